@@ -208,6 +208,9 @@ func (r *runningNode) openDataDirectory(f initialQuorum) error {
 	if err != nil {
 		return err
 	}
+	if !r.settings.isSingleNode() {
+		store.ForgetBrokerEpochIfLogsChanged()
+	}
 	r.store, r.meta = store, meta
 	return nil
 }

@@ -198,6 +198,11 @@ func (s *Store) markCleanShutdown(brokerEpoch int64) error {
 	if err := errors.Join(s.writeHighWatermarks(), s.writeRecoveryAndStartOffsets(), s.writeManifest()); err != nil {
 		return err
 	}
+	s.mu.Lock()
+	if len(s.mu.failed) > 0 {
+		brokerEpoch = -1 // A log could not be opened, so the controller must not trust this broker's replicas.
+	}
+	s.mu.Unlock()
 	return checkpoint.WriteCleanShutdown(s.fs, s.dir, brokerEpoch)
 }
 

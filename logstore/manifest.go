@@ -9,7 +9,9 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
@@ -144,6 +146,25 @@ func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
 		s.logger.Warn("manifest ignored, reading all logs instead", slog.String("path", s.path(manifestName)), slog.Any("err", err))
 	}
 	return all
+}
+
+// ForgetBrokerEpochIfLogsChanged compares the size and modification time of each segment with the
+// values at the last clean shutdown. If a segment differs, WasCleanShutdown returns the broker epoch -1
+// from then on. The controller then prefers other replicas as leaders (KIP-966). Call it before Load.
+func (s *Store) ForgetBrokerEpochIfLogsChanged() {
+	for key, entry := range s.manifest {
+		for name, recorded := range entry.files {
+			if !strings.HasSuffix(name, segment.LogSuffix) {
+				continue
+			}
+			path := filepath.Join(s.dir, partitionDirName(key.topic, key.partition), name)
+			if info, err := s.fs.Stat(path); err != nil || recorded != (fileSizeAndModTime{info.Size(), info.ModTime().UnixNano()}) {
+				s.logger.Warn("a segment changed while the broker was stopped, so the broker registers as after a crash", slog.String("path", path))
+				s.brokerEpoch = -1
+				return
+			}
+		}
+	}
 }
 
 // loadFromManifest loads a log from its entry in the manifest. The only file that it reads is the

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -235,7 +236,17 @@ func (a *imageApplier) applyTopic(t *controller.Topic) {
 	for _, want := range t.Partitions {
 		if p := next.partitions[want.ID]; p != nil {
 			a.assignRole(p, want)
+		} else if offline := next.broken[want.ID]; offline != nil {
+			a.reportLeaderWithoutLog(want, offline)
 		}
+	}
+}
+
+// reportLeaderWithoutLog handles a partition whose log could not be opened. It calls Options.CannotLead
+// if this broker is the partition's leader and another replica could take over.
+func (a *imageApplier) reportLeaderWithoutLog(p *controller.Partition, offline *OfflineError) {
+	if p.Leader == a.m.opt.NodeID && len(p.ISR)+len(p.ELR) > 1 && a.m.opt.CannotLead != nil {
+		a.m.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot open its log: %w", offline.Topic, p.ID, offline.Err))
 	}
 }
 

@@ -89,6 +89,14 @@ func (h *home) start() {
 }
 
 func (h *home) open() {
+	h.c.t.Helper()
+	if err := h.tryOpen(); err != nil {
+		h.c.t.Fatal(err)
+	}
+}
+
+// tryOpen is like open, but returns the errors of partitions that cannot be opened.
+func (h *home) tryOpen() error {
 	t := h.c.t
 	t.Helper()
 	var err error
@@ -118,9 +126,7 @@ func (h *home) open() {
 	if err := h.m.LoadLogs(context.Background(), im, h.topicConfig); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.m.ApplyMetadataImage(im, h.topicConfig); err != nil {
-		t.Fatal(err)
-	}
+	return h.m.ApplyMetadataImage(im, h.topicConfig)
 }
 
 func (h *home) image() *controller.Image {
