@@ -22,7 +22,7 @@ func (r *runningNode) warnNoQuorum() {
 	switch {
 	case r.settings.isSingleNode(): // A single node is just replaying a long log.
 	case st.CatchingUp && st.Epoch > 0:
-		r.log.Warn("this controller started without a metadata log and cannot vote until it has copied one: start the other controllers. "+
+		r.log.Warn("this controller started with a missing or shortened metadata log and cannot vote until it has copied the log: start the other controllers. "+
 			"If a majority is lost for good, stop this node and copy the directory of the metadata log from the most recent controller",
 			others, slog.String("metadata_log", r.control.metadataLog.Dir()))
 	default:

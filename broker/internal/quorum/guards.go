@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
 	"slices"
+	"strconv"
 
+	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// This file has the checks that prevent a node from starting if that could destroy committed
+// This file has the checks that prevent a node from starting or voting if that could destroy committed
 // metadata.
 
 // conflictFile is a marker file, written when the node stops because the leader lacks
@@ -66,4 +69,44 @@ func checkStoredVoters(fsys vfs.FS, dir string, voters []metadata.VoterNode) err
 	}
 	return fmt.Errorf("this node belongs to a cluster with the voters %v, but controller.quorum.voters names others or none: "+
 		"start it with its own settings; if the old list was wrong, delete %s", before, path)
+}
+
+// logEndFile holds the end offset of the metadata log while a voter is stopped. With it, the next
+// start can detect that the log was shortened in the meantime.
+const logEndFile = "quorum-log-end"
+
+// writeLogEndFile stores the end offset of the synced records, if this node shares the quorum with other voters.
+func (n *Node) writeLogEndFile() error {
+	if n.failed != nil || !n.opts.Quorum.Controller || len(n.state.Voters().Voters) < 2 {
+		return nil
+	}
+	end := min(n.log.FlushedOffset(), n.log.End().Offset)
+	return vfs.WriteFileAtomic(n.opts.FS, filepath.Join(n.log.Dir(), logEndFile), strconv.AppendInt(nil, end, 10))
+}
+
+// suspendVotingIfLogShortened sets and stores election.CatchingUp if the log now ends before the offset
+// in logEndFile. It then deletes that file, because a leader may rightly truncate the log later.
+func suspendVotingIfLogShortened(opts Options, log kraft.LogSummary, election *kraft.ElectionState) error {
+	dir := opts.Log.Dir()
+	path := filepath.Join(dir, logEndFile)
+	text, err := vfs.ReadFile(opts.FS, path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if endAtStop, err := strconv.ParseInt(string(text), 10, 64); err == nil && log.End < endAtStop {
+		opts.Logger.Error("the metadata log lost records while the node was stopped, copying them from the other controllers",
+			slog.String("dir", dir), slog.Int64("from_offset", log.End), slog.Int64("to_offset", endAtStop))
+		election.CatchingUp = true
+		var kraftVersion int16
+		if sets := log.VoterSets; len(sets) > 0 {
+			kraftVersion = sets[len(sets)-1].KRaftVersion
+		}
+		if err := writeElectionState(opts.FS, dir, *election, kraftVersion, opts.Quorum.StaticVoters...); err != nil {
+			return err
+		}
+	}
+	return errors.Join(opts.FS.Remove(path), opts.FS.SyncDir(dir))
 }

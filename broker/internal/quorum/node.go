@@ -166,6 +166,9 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := suspendVotingIfLogShortened(opts, log, &stored); err != nil {
+		return nil, err
+	}
 	// An empty log can mean a new node or a node that has lost its disk. The two cannot be
 	// told apart, so the node must catch up before it votes.
 	if opts.Quorum.Controller && log.End == 0 && len(newestVoters(log, opts.Quorum)) != 1 {
@@ -222,6 +225,9 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		n.background.Wait()
 		n.abortSnapshotDownload()
+		if err := n.writeLogEndFile(); err != nil {
+			n.opts.Logger.Warn("the end offset of the metadata log was not stored", slog.Any("err", err))
+		}
 	}()
 	n.failed = n.applyEffects(n.begin, eventPayload{})
 	tick := time.NewTimer(0)
