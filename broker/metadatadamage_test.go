@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
 // fileHarms are the ways in which a test damages a file. Nil deletes it.
@@ -149,6 +150,40 @@ func TestDamagedMetadataInCluster(t *testing.T) {
 		delete(n.all, 2)
 		if err := <-m.done; err == nil || !strings.Contains(err.Error(), "quorum-state is damaged") {
 			t.Errorf("a controller without its vote started: %v", err)
+		}
+	})
+}
+
+// The checksum of a batch does not cover its offset, length, leader epoch and format. A controller
+// must recover from a flipped bit in each byte of these fields.
+func TestDamagedMetadataBatchHeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.launchThree("broker,controller")
+		for at := range 17 {
+			topic := fmt.Sprintf("topic-%02d", at)
+			if _, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, topic); err != nil {
+				t.Fatal(err)
+			}
+			n.end(2)
+			const segment = "/data/" + metadataDir + "/00000000000000000000.log"
+			var intact []byte
+			if err := editFile(n.disks[2], segment, func(log []byte) []byte {
+				b := batch.Batch(log)
+				for !bytes.Contains(b[:b.Size()], []byte(topic)) {
+					b = b[b.Size():]
+				}
+				intact = bytes.Clone(b[:b.Size()])
+				b[at] ^= 0x10
+				return log
+			}); err != nil {
+				t.Fatal(err)
+			}
+			n.launch(2, "broker,controller")
+			n.await(2)
+			if log, err := vfs.ReadFile(n.disks[2], segment); !bytes.Contains(log, intact) {
+				t.Fatalf("byte %d of the header was not repaired: %v\n%s", at, err, n.all[2].log)
+			}
 		}
 	})
 }

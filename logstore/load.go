@@ -38,12 +38,12 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 			seg.SetDamagedRanges(was.holes[seg.BaseOffset()]) // Known damaged ranges; only needed if the segment is not rescanned.
 		}
 	}
-	if clean && l.topic == metadataTopic {
-		// The metadata log is short and must have no gap, so read all of it.
-		if reason := checkBatches(segs); reason != nil {
-			l.logger.Warn("metadata log is damaged", slog.String("dir", l.Dir()), slog.Any("reason", reason))
-			clean = false
+	if l.topic == metadataTopic {
+		intact, err := l.checkMetadataBatches(segs, clean)
+		if err != nil {
+			return err
 		}
+		clean = clean && intact
 	}
 	scannedFrom := len(segs)
 	if !clean {
@@ -205,16 +205,6 @@ func reasonToScanSegment(seg *segment.Segment, newest bool, files fileStatsByNam
 		return err
 	}
 	return seg.CheckLastBatch()
-}
-
-// checkBatches returns an error for the first damaged batch.
-func checkBatches(segs []*segment.Segment) error {
-	for _, seg := range segs {
-		if err := seg.ForEachValidBatch(0, seg.Size(), false, func(batch.Batch, int64) (bool, error) { return true, nil }); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // repairIndexes rebuilds the indexes of each of the first n segments for which the callback

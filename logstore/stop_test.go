@@ -212,6 +212,12 @@ func (w *stopWorld) work(n int) {
 			l.SetHighWatermark(l.End().Offset)
 		case p < 78:
 			to := max(l.StartOffset(), l.End().Offset-w.rng.Int64N(12))
+			if l.topic == metadataTopic { // The quorum truncates only between batches, so its log has no gaps.
+				for b, err := range l.Batches(to, to+1) {
+					w.must(err)
+					to = b.BaseOffset()
+				}
+			}
 			w.must(l.Truncate(to))
 			w.flushed[l.Dir()] = min(w.flushed[l.Dir()], l.writer.tail)
 		case p < 81:

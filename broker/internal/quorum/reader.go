@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -50,7 +51,8 @@ func (r *CommittedLogReader) read(ctx context.Context, to int64, reset func(), a
 				return err
 			}
 		}
-		for b, err := range log.Batches(r.next, to) {
+		from := r.next
+		for b, err := range log.Batches(from, to) {
 			if err != nil && log.StartOffset() > r.next {
 				break // A snapshot has replaced these records in the meantime.
 			}
@@ -64,6 +66,9 @@ func (r *CommittedLogReader) read(ctx context.Context, to int64, reset func(), a
 				return err
 			}
 			r.next = b.NextOffset()
+		}
+		if r.next == from && log.StartOffset() <= from && from < to {
+			return fmt.Errorf("the committed record at offset %d is missing", from)
 		}
 	}
 	return nil
