@@ -139,9 +139,9 @@ quorum: ## the metadata quorum at length: every order of events, planted faults,
 	$(GO) test -tags apache ./broker/internal/quorum/kraft -run TestApacheAgrees -v -timeout 1h
 
 .PHONY: faults
-faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rolling: rolling restarts; needs Linux
+faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rolling: rolling restarts; SECURE=1: SASL_SSL; needs Linux
 	cd integration && $(GO) test -count=1 -timeout 0 -v -run '^TestFaults$$' . \
-		-faults $(or $(DURATION),2m) -faults.seed $(or $(SEED),1) -faults.only '$(ONLY)'
+		-faults $(or $(DURATION),2m) -faults.seed $(or $(SEED),1) -faults.only '$(ONLY)' $(if $(SECURE),-faults.secure)
 
 .PHONY: mixed
 mixed: build ## clusters of Moldau and Apache Kafka 4.2 and 4.4 together, judged by Apache's tools

@@ -36,8 +36,9 @@ const (
 // cluster is three brokers that are also the controllers.
 type cluster struct {
 	nodes       []*MoldauBroker
-	files       []string // The port files.
-	controllers []string // The addresses of the controller listeners.
+	files       []string  // The port files.
+	controllers []string  // The addresses of the controller listeners.
+	login       []kgo.Opt // The TLS and SASL options that clients need.
 	client      *kgo.Client
 	adm         *kadm.Client
 }
@@ -87,7 +88,7 @@ func (c *cluster) start(t *testing.T) {
 	for i := range c.nodes {
 		c.launch(t, i)
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.addrs()...), kgo.RetryTimeout(healIn), kgo.MetadataMinAge(50*time.Millisecond))
+	client, err := kgo.NewClient(append(c.login, kgo.SeedBrokers(c.addrs()...), kgo.RetryTimeout(healIn), kgo.MetadataMinAge(50*time.Millisecond))...)
 	if err != nil {
 		t.Fatal(err)
 	}

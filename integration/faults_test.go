@@ -25,6 +25,7 @@ var (
 	faultsTime     = flag.Duration("faults", 0, "how long TestFaults draws faults; 0 skips the test")
 	faultsSeed     = flag.Uint64("faults.seed", 1, "the seed of the faults and transactions of TestFaults")
 	faultsOnly     = flag.String("faults.only", "", "the kinds of faults to draw, separated by commas; default: all")
+	faultsSecure   = flag.Bool("faults.secure", false, "use SASL_SSL on every listener, and ACLs")
 	faultsInterval = flag.Duration("faults.interval", 100*time.Millisecond, "the pause between two operations of a client of TestFaults")
 )
 
@@ -111,17 +112,20 @@ func newFaultRun(t *testing.T) *faultRun {
 			t.Fatal(err)
 		}
 	}
+	if *faultsSecure {
+		r.enableSecurity(t)
+	}
 	r.start(t)
 	r.heal(t)
 	r.load = newHistoryRun(t, historyConfig{
 		addrs: addrs, seed: *faultsSeed, interval: *faultsInterval, session: 6 * time.Second,
 		maxPoll: 200, readFrom: kgo.NewOffset().AtEnd().Relative(-500),
-		common: []kgo.Opt{
+		common: append([]kgo.Opt{
 			kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(3 * time.Second), kgo.DialTimeout(time.Second),
 			kgo.RequestTimeoutOverhead(*clusterSession), kgo.ProduceRequestTimeout(*clusterSession),
 			kgo.FetchMaxWait(time.Second), kgo.RebalanceTimeout(10 * time.Second),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }),
-		},
+		}, r.login...),
 	})
 	return r
 }

@@ -73,7 +73,7 @@ func newHistoryRun(t *testing.T, cfg historyConfig) *historyRun {
 		{name: "classic", out: "classic-out"},
 		{name: "consumer", out: "consumer-out", options: []kgo.Opt{kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer())}},
 	}}
-	created, err := admin(t, cfg.addrs[0]).CreateTopics(t.Context(), historyPartitions, int16(len(cfg.addrs)),
+	created, err := admin(t, cfg.addrs[0], cfg.common...).CreateTopics(t.Context(), historyPartitions, int16(len(cfg.addrs)),
 		map[string]*string{"segment.bytes": new("1048576")}, r.topics()...)
 	if err := errors.Join(err, created.Error()); err != nil {
 		t.Fatal(err)

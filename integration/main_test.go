@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -39,9 +40,9 @@ func newBroker(t *testing.T) Broker {
 }
 
 // admin returns an admin client that ends with the test.
-func admin(t *testing.T, addr string) *kadm.Client {
+func admin(t *testing.T, addr string, opts ...kgo.Opt) *kadm.Client {
 	t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
+	client, err := kgo.NewClient(append(slices.Clip(opts), kgo.SeedBrokers(addr))...)
 	if err != nil {
 		t.Fatal(err)
 	}
