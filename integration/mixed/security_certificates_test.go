@@ -11,6 +11,9 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"encoding/pem"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 )
@@ -32,6 +35,19 @@ func newAuthority(t *testing.T) *tls.Certificate {
 	return newCertificate(t, &x509.Certificate{
 		Subject: pkix.Name{CommonName: "authority"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}, nil)
+}
+
+// newAliceCertificate returns a certificate that the nodes map to the user alice, and a PEM file with
+// the key and the certificate.
+func newAliceCertificate(t *testing.T, authority *tls.Certificate) (certificate *tls.Certificate, file string) {
+	certificate = newCertificate(t, &x509.Certificate{Subject: pkix.Name{CommonName: "alice", OrganizationalUnit: []string{"mapped"}}}, authority)
+	key, err := x509.MarshalPKCS8PrivateKey(certificate.PrivateKey)
+	must(t, err)
+	text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
+	text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate.Leaf.Raw})...)
+	file = filepath.Join(t.TempDir(), "alice.pem")
+	must(t, os.WriteFile(file, text, 0o600))
+	return certificate, file
 }
 
 func oddSubjects() map[string]pkix.RDNSequence {

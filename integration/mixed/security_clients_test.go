@@ -4,10 +4,10 @@ package mixed
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -17,10 +17,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 )
 
 // A client writes the first value without a transaction and the second in one. Then it reads both in a group.
 var clientValues = []string{"plain", "committed"}
+
+// clientCertificate takes the place of a SASL mechanism on the SSL listener.
+const clientCertificate = "certificate"
 
 // clientRun is one library with one mechanism on one listener of one node.
 type clientRun struct {
@@ -32,6 +36,22 @@ type clientRun struct {
 
 func (r clientRun) addr() string { return r.addrs[r.side][r.listener] }
 
+func (r clientRun) protocol() string {
+	if r.listener == shortSessionSSL {
+		return saslSSL
+	}
+	return r.listener
+}
+
+// tlsConfig returns nil if the listener has no TLS.
+func (r clientRun) tlsConfig() *tls.Config {
+	config := r.tlsFor(r.listener).Clone()
+	if r.mechanism == clientCertificate {
+		config.Certificates = []tls.Certificate{*r.aliceCertificate}
+	}
+	return config
+}
+
 // runClients runs client libraries as alice, who has only the rights that they need.
 func runClients(c *comparison) {
 	c.admin.change(kmsg.CreateACLs, fields{"Creations": parseACLs(c.T, "alice",
@@ -42,7 +62,6 @@ func runClients(c *comparison) {
 	c.admin.require(kmsg.InitProducerID, fields{"TransactionalID": "app-first", "TransactionTimeoutMillis": 60_000})
 
 	c.Run("franz-go", func(t *testing.T) { runTogether(t, c.prepareRuns(t, "franz"), runFranz) })
-	rotateSigningKey(c)
 	c.Run("sarama", func(t *testing.T) { runTogether(t, c.prepareRuns(t, "sarama"), runSarama) })
 	c.Run("kcat", func(t *testing.T) {
 		if _, err := exec.LookPath("kcat"); err != nil {
@@ -51,38 +70,31 @@ func runClients(c *comparison) {
 		// kcat has no option for a signed token. Apache Kafka rejects the SCRAM of an older librdkafka:
 		// deviations.md#scram-repeated-nonce.
 		runTogether(t, slices.DeleteFunc(c.prepareRuns(t, "kcat"), func(r clientRun) bool {
-			return r.mechanism == oauthBearer || r.mechanism != plainMechanism && pairProducts[r.side] == apache
+			return r.mechanism == oauthBearer || strings.HasPrefix(r.mechanism, "SCRAM") && pairProducts[r.side] == apache
 		}), runKcat)
 	})
-	c.Run("java", func(t *testing.T) { runJava(t, c.nodePair, c.prepareRuns(t, "java")) })
+	c.Run("java", func(t *testing.T) { c.runProgram(t, "java", c.javaProgram()) })
+	c.Run("kafkajs", func(t *testing.T) { c.runProgram(t, "kafkajs", installKafkaJSProgram(t)) })
+	for _, library := range []string{"confluent-kafka", "kafka-python"} { // confluent-kafka contains librdkafka.
+		c.Run(library, func(t *testing.T) { c.runProgram(t, library, installPythonProgram(t, library)) })
+	}
 }
 
-// rotateSigningKey replaces the provider's key, and waits until the nodes accept only the new one.
-func rotateSigningKey(c *comparison) {
-	old := c.aliceLogin(oauthBearer)
-	c.provider.key.Store(newSigningKey(c.T, "second"))
-	for _, listener := range []string{saslPlaintext, saslSSL} {
-		for side, p := range pairProducts {
-			eventually(c.T, func() error { // Apache Kafka fetches the keys only after it has rejected a token.
-				if got := c.play(side, listener, logIn(c.aliceLogin(oauthBearer))); !strings.Contains(got, "PrincipalName=alice") {
-					return fmt.Errorf("%s of %s rejects the new key: %s", listener, p, got)
-				}
-				return nil
-			})
-		}
-		c.compareScripts(listener, map[string]script{"a JWT of the old key on " + listener: logIn(old)})
-	}
+func (p *nodePair) runsOnBothNodes(listener, mechanism, name string) []clientRun {
+	return []clientRun{{p, 0, listener, mechanism, name}, {p, 1, listener, mechanism, name}}
 }
 
 // prepareRuns returns all runs of a library, and creates their topics.
 func (p *nodePair) prepareRuns(t *testing.T, library string) (runs []clientRun) {
 	var topics []string
-	for _, listener := range []string{saslPlaintext, saslSSL} {
-		for _, mechanism := range mechanisms {
-			name := fmt.Sprintf("app-%s-%s-%s", library, listener, mechanism)
-			topics = append(topics, name)
-			runs = append(runs, clientRun{p, 0, listener, mechanism, name}, clientRun{p, 1, listener, mechanism, name})
-		}
+	add := func(listener, mechanism string) {
+		name := fmt.Sprintf("app-%s-%s-%s", library, listener, mechanism)
+		topics, runs = append(topics, name), append(runs, p.runsOnBothNodes(listener, mechanism, name)...)
+	}
+	add(ssl, clientCertificate)
+	for _, mechanism := range mechanisms {
+		add(saslPlaintext, mechanism)
+		add(saslSSL, mechanism)
 	}
 	newComparison(t, p).admin.change(kmsg.CreateTopics, newTopics(topics...))
 	return runs
@@ -103,11 +115,22 @@ func runTogether(t *testing.T, runs []clientRun, run func(context.Context, clien
 	running.Wait()
 }
 
-func runFranz(ctx context.Context, r clientRun) (got []string, err error) {
-	common := []kgo.Opt{kgo.SeedBrokers(r.addr()), kgo.SASL(r.aliceLogin(r.mechanism)), kgo.DefaultProduceTopic(r.name)}
-	if config := r.tlsFor(r.listener); config != nil {
-		common = append(common, kgo.DialTLSConfig(config))
+func franzOptions(r clientRun) []kgo.Opt {
+	options := []kgo.Opt{kgo.SeedBrokers(r.addr()), kgo.DialTLSConfig(r.tlsConfig()), kgo.DefaultProduceTopic(r.name)}
+	switch r.mechanism {
+	case clientCertificate:
+		return options
+	case oauthBearer:
+		return append(options, kgo.SASL(oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
+			token, err := r.provider.fetchToken(ctx)
+			return oauth.Auth{Token: token}, err
+		})))
 	}
+	return append(options, kgo.SASL(r.aliceLogin(r.mechanism)))
+}
+
+func runFranz(ctx context.Context, r clientRun) (got []string, err error) {
+	common := franzOptions(r)
 	member, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.ConsumerGroup(r.name), kgo.ConsumeTopics(r.name), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 	}, common...)...)
@@ -164,9 +187,9 @@ func saramaConfig(r clientRun) *sarama.Config {
 	c.Version, c.Net.MaxOpenRequests = sarama.V3_6_0_0, 1
 	c.Producer.Idempotent, c.Producer.RequiredAcks, c.Producer.Return.Successes = true, sarama.WaitForAll, true
 	c.Consumer.Offsets.Initial, c.Consumer.IsolationLevel, c.Consumer.Return.Errors = sarama.OffsetOldest, sarama.ReadCommitted, true
-	c.Net.TLS.Enable, c.Net.TLS.Config = r.listener == saslSSL, r.tlsFor(r.listener)
+	c.Net.TLS.Enable, c.Net.TLS.Config = r.listener != saslPlaintext, r.tlsConfig()
 	s := &c.Net.SASL
-	s.Enable, s.Mechanism, s.User, s.Password = true, sarama.SASLMechanism(r.mechanism), "alice", password
+	s.Enable, s.Mechanism, s.User, s.Password = r.listener != ssl, sarama.SASLMechanism(r.mechanism), "alice", password
 	s.TokenProvider = r.provider
 	s.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient { return &saramaSCRAM{mechanism: r.aliceLogin(r.mechanism)} }
 	return c
@@ -174,7 +197,8 @@ func saramaConfig(r clientRun) *sarama.Config {
 
 // Token implements sarama.AccessTokenProvider.
 func (p *identityProvider) Token() (*sarama.AccessToken, error) {
-	return &sarama.AccessToken{Token: p.key.Load().aliceToken}, nil
+	token, err := p.fetchToken(context.Background())
+	return &sarama.AccessToken{Token: token}, err
 }
 
 // saramaSCRAM gives franz-go's SCRAM to sarama, which has none of its own.
@@ -214,15 +238,18 @@ func (m *saramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim s
 }
 
 func runKcat(ctx context.Context, r clientRun) ([]string, error) {
+	login := []string{"-X", "sasl.mechanism=" + r.mechanism, "-X", "sasl.username=alice", "-X", "sasl.password=" + password}
+	if r.mechanism == clientCertificate {
+		login = []string{"-X", "ssl.key.location=" + r.aliceCertificateFile, "-X", "ssl.certificate.location=" + r.aliceCertificateFile}
+	}
 	var out strings.Builder
 	for _, step := range []struct{ input, args string }{
 		{clientValues[0], "-P -t NAME"},
 		{clientValues[1], "-P -t NAME -X transactional.id=NAME"},
 		{"", "-X auto.offset.reset=earliest -X isolation.level=read_committed -c 2 -G NAME NAME"},
 	} {
-		cmd := exec.CommandContext(ctx, "kcat", "-b", r.addr(), "-m", "60", "-X", "security.protocol="+r.listener, "-X", "ssl.ca.location="+r.certificateFile,
-			"-X", "sasl.mechanism="+r.mechanism, "-X", "sasl.username=alice", "-X", "sasl.password="+password)
-		cmd.Args = append(cmd.Args, strings.Fields(strings.ReplaceAll(step.args, "NAME", r.name))...)
+		cmd := exec.CommandContext(ctx, "kcat", "-b", r.addr(), "-m", "60", "-X", "security.protocol="+r.listener, "-X", "ssl.ca.location="+r.certificateFile)
+		cmd.Args = slices.Concat(cmd.Args, login, strings.Fields(strings.ReplaceAll(step.args, "NAME", r.name)))
 		var complaints strings.Builder
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(step.input+"\n"), &out, &complaints
 		if err := cmd.Run(); err != nil {
@@ -230,28 +257,4 @@ func runKcat(ctx context.Context, r clientRun) ([]string, error) {
 		}
 	}
 	return strings.Fields(out.String()), nil
-}
-
-// runJava does all runs in one JVM.
-func runJava(t *testing.T, p *nodePair, runs []clientRun) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", allowedURLs+p.provider.tokenURL,
-		"-Dlog4j2.configurationFile="+filepath.Join(apache.home(), "bin", "log4j2-tools.properties"),
-		"-cp", filepath.Join(apache.home(), "libs", "*"), "testdata/SecureClient.java", p.certificateFile, p.provider.tokenURL, password)
-	for _, r := range runs {
-		cmd.Args = append(cmd.Args, strings.Join([]string{r.addr(), r.listener, r.mechanism, r.name}, " "))
-	}
-	var complaints strings.Builder
-	cmd.Stderr = &complaints
-	out, err := cmd.Output()
-	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-	if err != nil || len(lines) != len(runs) {
-		t.Fatalf("java: %v\n%s%.3000s", err, out, complaints.String())
-	}
-	for i, r := range runs {
-		if !slices.Equal(strings.Fields(lines[i]), clientValues) {
-			t.Errorf("%s on %s: %s, want %q", r.name, pairProducts[r.side], lines[i], clientValues)
-		}
-	}
 }

@@ -3,62 +3,144 @@
 package mixed
 
 import (
-	"crypto"
-	"crypto/rand"
-	"crypto/rsa"
-	"crypto/sha256"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
-	"net/http/httptest"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"github.com/oauth2-proxy/mockoidc"
 )
 
 // allowedURLs begins the option of a JVM that lets Kafka's code reach an identity provider.
 const allowedURLs = "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="
 
+// oauthClientID is the id with which clients ask for tokens. mockoidc also uses it as the audience.
+const oauthClientID = "kafka"
+
 var base64URL = base64.RawURLEncoding.EncodeToString
 
-// identityProvider serves its public key and a token for alice. Any goroutine may use it.
+// identityProvider is a mockoidc server that issues tokens for alice. It adds two features that mockoidc
+// lacks: the client credentials grant, and publishing several keys. Any goroutine may use it.
 type identityProvider struct {
-	keysURL, tokenURL string
-	key               atomic.Pointer[signingKey]
+	issuer, keysURL, tokenURL string
+
+	key          atomic.Pointer[signingKey] // Signs new tokens.
+	keySet       atomic.Pointer[jsonKeySet] // The published keys.
+	javaRequests atomic.Int64               // The number of tokens that Java clients have requested.
 }
 
-type signingKey struct {
-	id         string
-	private    *rsa.PrivateKey
-	aliceToken string
+type jsonKeySet struct {
+	Keys []json.RawMessage `json:"keys"`
 }
 
 func startIdentityProvider(t *testing.T) *identityProvider {
-	p, mux := new(identityProvider), http.NewServeMux()
-	p.key.Store(newSigningKey(t, "first"))
-	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
-		key := p.key.Load()
-		fmt.Fprintf(w, `{"keys":[{"kty":"RSA","use":"sig","alg":"RS256","e":"AQAB","kid":%q,"n":%q}]}`, key.id, base64URL(key.private.N.Bytes()))
-	})
-	mux.HandleFunc("/token", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"access_token":%q}`, p.key.Load().aliceToken)
-	})
-	server := httptest.NewServer(mux)
-	t.Cleanup(server.Close)
-	p.keysURL, p.tokenURL = server.URL+"/keys", server.URL+"/token"
+	server, err := mockoidc.NewServer(nil)
+	must(t, err)
+	server.ClientID, server.ClientSecret = oauthClientID, password
+	// A new token is past half of its lifetime. So a Java client can be set to renew it every
+	// second, but no token expires on a slow machine.
+	server.AccessTTL = 5 * time.Hour
+	server.FastForward(-3 * time.Hour)
+
+	p := new(identityProvider)
+	must(t, server.AddMiddleware(p.middleware(server)))
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	must(t, server.Start(listener, nil))
+	t.Cleanup(func() { must(t, server.Server.Close()) })
+	p.issuer, p.keysURL, p.tokenURL = server.Issuer(), server.JWKSEndpoint(), server.TokenEndpoint()
+	p.key.Store(p.newKey(t))
+	p.publish(t, p.key.Load())
 	return p
 }
 
-func (p *identityProvider) settings() string {
-	return "sasl.oauthbearer.expected.issuer=provider\nsasl.oauthbearer.expected.audience=kafka\nsasl.oauthbearer.jwks.endpoint.url=" + p.keysURL + "\n"
+func (p *identityProvider) middleware(server *mockoidc.MockOIDC) func(http.Handler) http.Handler {
+	var mu sync.Mutex // mockoidc is not safe for concurrent use.
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == mockoidc.JWKSEndpoint {
+				_ = json.NewEncoder(w).Encode(p.keySet.Load()) // The node may have stopped.
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if strings.HasPrefix(r.UserAgent(), "Java") {
+				p.javaRequests.Add(1)
+			}
+			if r.FormValue("grant_type") == "client_credentials" { // Rewrite it as an authorization code grant.
+				server.SessionStore.Store["alice"] = &mockoidc.Session{User: &mockoidc.MockUser{Subject: "alice"}}
+				id, secret, _ := r.BasicAuth()
+				r.Form = map[string][]string{"grant_type": {"authorization_code"}, "code": {"alice"}, "client_id": {id}, "client_secret": {secret}}
+			}
+			server.Keypair = p.key.Load().pair
+			next.ServeHTTP(w, r)
+		})
+	}
 }
 
-func newSigningKey(t *testing.T, id string) *signingKey {
-	private, err := rsa.GenerateKey(rand.Reader, 2048)
+func (p *identityProvider) settings() string {
+	return fmt.Sprintf(`
+sasl.oauthbearer.expected.issuer=%s
+sasl.oauthbearer.expected.audience=%s
+sasl.oauthbearer.jwks.endpoint.url=%s
+`, p.issuer, oauthClientID, p.keysURL)
+}
+
+// publish replaces the keys that nodes can fetch.
+func (p *identityProvider) publish(t *testing.T, keys ...*signingKey) {
+	var all jsonKeySet
+	for _, key := range keys {
+		text, err := key.pair.JWKS()
+		must(t, err)
+		var one jsonKeySet
+		must(t, json.Unmarshal(text, &one))
+		all.Keys = append(all.Keys, one.Keys...)
+	}
+	p.keySet.Store(&all)
+}
+
+// fetchToken requests a token over HTTP, as an application does.
+func (p *identityProvider) fetchToken(ctx context.Context) (string, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.tokenURL, strings.NewReader("grant_type=client_credentials"))
+	if err != nil {
+		return "", err
+	}
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	req.SetBasicAuth(oauthClientID, password)
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return "", fmt.Errorf("%s answered %s", p.tokenURL, resp.Status)
+	}
+	var body struct {
+		Token string `json:"access_token"`
+	}
+	err = json.NewDecoder(resp.Body).Decode(&body)
+	return body.Token, err
+}
+
+// signingKey is a key of the provider. Tests use it to sign tokens that the provider would not issue.
+type signingKey struct {
+	pair               *mockoidc.Keypair
+	issuer, aliceToken string
+}
+
+func (p *identityProvider) newKey(t *testing.T) *signingKey {
+	pair, err := mockoidc.RandomKeypair(2048)
 	must(t, err)
-	key := &signingKey{id: id, private: private}
+	key := &signingKey{pair: pair, issuer: p.issuer}
 	key.aliceToken = key.sign(t, nil)
 	return key
 }
@@ -66,13 +148,9 @@ func newSigningKey(t *testing.T, id string) *signingKey {
 // sign returns a token for alice with some claims changed. A nil value removes a claim.
 func (k *signingKey) sign(t *testing.T, changes fields) string {
 	now := time.Now().Unix()
-	claims := fields{"sub": "alice", "iss": "provider", "aud": "kafka", "iat": now, "exp": now + 7200}.with(changes)
+	claims := fields{"sub": "alice", "iss": k.issuer, "aud": oauthClientID, "iat": now, "exp": now + 7200}.with(changes)
 	maps.DeleteFunc(claims, func(_ string, value any) bool { return value == nil })
-	payload, err := json.Marshal(claims)
+	token, err := k.pair.SignJWT(jwt.MapClaims(claims))
 	must(t, err)
-	text := base64URL(fmt.Appendf(nil, `{"alg":"RS256","kid":%q}`, k.id)) + "." + base64URL(payload)
-	digest := sha256.Sum256([]byte(text))
-	signature, err := rsa.SignPKCS1v15(nil, k.private, crypto.SHA256, digest[:])
-	must(t, err)
-	return text + "." + base64URL(signature)
+	return token
 }

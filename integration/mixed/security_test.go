@@ -36,6 +36,7 @@ func TestSecurityMatchesApache(t *testing.T) {
 	run("sasl", compareLogins)
 	run("certificates", compareCertificates)
 	run("clients", runClients)
+	run("key-rotation", rotateSigningKeys)
 }
 
 // pairProducts is the order of the products in all arrays of two.
@@ -47,17 +48,22 @@ type nodePair struct {
 	addrs     [2]map[string]string // By the name of the listener.
 	provider  *identityProvider
 	authority *tls.Certificate // Signs the certificates of clients.
+
+	aliceCertificate     *tls.Certificate
+	aliceCertificateFile string
 }
 
 func startNodePair(t *testing.T) *nodePair {
 	p := &nodePair{provider: startIdentityProvider(t), authority: newAuthority(t)}
 	p.keystores = newKeystores(t, p.authority.Leaf)
+	p.aliceCertificate, p.aliceCertificateFile = newAliceCertificate(t, p.authority)
 	users := append(slices.Collect(maps.Keys(aclSets())), "alice", "bob", "carol")
-	settings := securitySettings + p.settings + p.provider.settings() + loginModules(users, saslPlaintext, saslSSL, controllerListener) + `
-listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL
+	settings := securitySettings + p.settings + p.provider.settings() + loginModules(users, saslPlaintext, saslSSL, shortSessionSSL, controllerListener) + `
+listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL,SHORT_SESSION_SSL:SASL_SSL
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER
 sasl.mechanism.inter.broker.protocol=PLAIN
 listener.name.sasl_ssl.plain.connections.max.reauth.ms=3600000
+listener.name.short_session_ssl.oauthbearer.connections.max.reauth.ms=` + fmt.Sprint(shortSession.Milliseconds()) + `
 ssl.client.auth=required
 ssl.principal.mapping.rules=RULE:^CN=(.*?),OU=mapped$/$1/L,DEFAULT
 offsets.topic.num.partitions=1
@@ -68,7 +74,7 @@ group.consumer.max.session.timeout.ms=3600000
 	for _, side := range []int{1, 0} { // Moldau first, because it fails sooner if a setting is wrong.
 		n := &node{product: pairProducts[side], roles: combined, javaOptions: []string{allowedURLs + p.provider.keysURL}}
 		c := newCluster(t, staticVoters, settings, n)
-		p.addrs[side] = n.listenOn(t, saslPlaintext, saslSSL, ssl, plaintext)
+		p.addrs[side] = n.listenOn(t, saslPlaintext, saslSSL, shortSessionSSL, ssl, plaintext)
 		c.formatAndStart()
 	}
 	admin := newComparison(t, p).admin
