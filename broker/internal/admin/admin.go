@@ -5,7 +5,7 @@
 //	/livez         200 while the process runs
 //	/readyz        200 while clients are served, otherwise 503 and the reason
 //	/ca.pem        the certificate that clients must trust, with moldau.tls=true
-//	/debug/pprof/  profiles, see net/http/pprof
+//	/debug/pprof/  profiles, only for loopback clients; see net/http/pprof
 //
 // Not here: Kafka's own protocol (server, api).
 package admin
@@ -18,6 +18,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -51,11 +52,23 @@ func Handler(o Options) http.Handler {
 		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, string(o.CACertificate)) })
 	}
 	// pprof.Cmdline is not served, because the command line may contain passwords.
-	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	mux.HandleFunc("GET /debug/pprof/", loopbackOnly(pprof.Index))
+	mux.HandleFunc("GET /debug/pprof/profile", loopbackOnly(pprof.Profile))
+	mux.HandleFunc("GET /debug/pprof/symbol", loopbackOnly(pprof.Symbol))
+	mux.HandleFunc("GET /debug/pprof/trace", loopbackOnly(pprof.Trace))
 	return mux
+}
+
+// loopbackOnly refuses clients on other machines. Profiles reveal the broker's internals and slow it
+// down, but the listener often has to be reachable for metrics or /ca.pem.
+func loopbackOnly(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if client, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !client.Addr().IsLoopback() {
+			writeText(w, http.StatusForbidden, "profiles are served only over loopback; connect to localhost on the broker's machine or in its container")
+			return
+		}
+		serve(w, r)
+	}
 }
 
 func writeText(w http.ResponseWriter, status int, text string) {

@@ -55,6 +55,20 @@ func TestHandler(t *testing.T) {
 	get("/nothing", 404, "")
 }
 
+func TestRemoteClientsGetNoProfiles(t *testing.T) {
+	handler := admin.Handler(admin.Options{Metrics: prometheus.NewRegistry(), CACertificate: []byte("the certificate")})
+	for path, want := range map[string]int{
+		"/metrics": 200, "/ca.pem": 200,
+		"/debug/pprof/heap": 403, "/debug/pprof/profile": 403, "/debug/pprof/symbol": 403, "/debug/pprof/trace": 403,
+	} {
+		req, resp := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost"+path, nil), httptest.NewRecorder()
+		req.RemoteAddr = "172.17.0.1:40000"
+		if handler.ServeHTTP(resp, req); resp.Code != want {
+			t.Errorf("%s: status %d, want %d", path, resp.Code, want)
+		}
+	}
+}
+
 // A request that is under way when the end comes is answered, and Serve waits for it.
 func TestServeWaitsForRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
