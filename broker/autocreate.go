@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
@@ -20,7 +21,7 @@ const recreateDelay = 200 * time.Millisecond
 
 // autoCreateTopic creates a topic for a Metadata request, using the broker's defaults. As in Kafka,
 // the controller's defaults apply only to CreateTopics.
-func (r *runningNode) autoCreateTopic(ctx context.Context, topic string) error {
+func (r *runningNode) autoCreateTopic(ctx context.Context, topic string, send api.ControllerSender) error {
 	if r.control.deletions.contains(topic, time.Now()) {
 		return kerr.UnknownTopicOrPartition
 	}
@@ -28,7 +29,7 @@ func (r *runningNode) autoCreateTopic(ctx context.Context, topic string) error {
 	t.Topic = topic
 	t.NumPartitions = int32(r.settings.values.Int("num.partitions"))
 	t.ReplicationFactor = int16(r.settings.values.Int("default.replication.factor"))
-	return createTopic(ctx, r.control, t)
+	return createTopicVia(ctx, r.control, t, send)
 }
 
 // recentTopicDeletions remembers each deleted topic for the duration recreateDelay. It is safe for

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -172,10 +173,15 @@ func (c *controlPlane) countLiveBrokers() int16 {
 // createTopic creates a topic and waits until this broker serves it. It is no error if the
 // topic exists.
 func createTopic(ctx context.Context, control *controlPlane, t kmsg.CreateTopicsRequestTopic) error {
+	return createTopicVia(ctx, control, t, control.sendToController)
+}
+
+// createTopicVia is like createTopic, but the caller chooses how the request reaches the controller.
+func createTopicVia(ctx context.Context, control *controlPlane, t kmsg.CreateTopicsRequestTopic, send api.ControllerSender) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = 7
 	req.Topics = []kmsg.CreateTopicsRequestTopic{t}
-	resp, err := control.sendToController(ctx, req)
+	resp, err := send(ctx, req)
 	if err != nil {
 		return err
 	}

@@ -61,10 +61,10 @@ func TestRefusedAmongServed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			env := rightsNode(t)
 			create := env.AutoCreate
-			env.AutoCreate = func(ctx context.Context, topic string) error {
+			env.AutoCreate = func(ctx context.Context, topic string, send ControllerSender) error {
 				switch topic {
 				case "new":
-					return create(ctx, topic)
+					return create(ctx, topic, send)
 				case "no name/":
 					return kerr.InvalidTopicException
 				}

@@ -73,8 +73,8 @@ type Env struct {
 	// BeginQuorumEpoch and EndQuorumEpoch. It also serves AddRaftVoter and RemoveRaftVoter.
 	MetadataLog func(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 	// AutoCreate creates a topic with the default settings, for a Metadata request. Nil
-	// if auto.create.topics.enable is false.
-	AutoCreate func(ctx context.Context, topic string) error
+	// if auto.create.topics.enable is false. send applies the client's quota.
+	AutoCreate func(ctx context.Context, topic string, send ControllerSender) error
 	// Quorum returns the state of the metadata quorum.
 	Quorum func(context.Context) (QuorumState, error)
 	// Groups is the group coordinator.
@@ -101,6 +101,9 @@ type Env struct {
 	// check rules that apply to all handlers.
 	Audit func(*Call, kmsg.Response)
 }
+
+// ControllerSender sends a request to the active controller, and returns the response.
+type ControllerSender func(context.Context, kmsg.Request) (kmsg.Response, error)
 
 // ReplicaManager has the methods of replica.Manager that handlers use.
 type ReplicaManager interface {

@@ -41,16 +41,16 @@ func (e *Env) mustForwardToController(call *Call) bool {
 }
 
 // sendToControllerAsClient sends req, instead of the client's original request, to the active controller.
-// The request runs with the client's permissions.
+// The request runs with the client's permissions and its controller_mutation_rate.
 func (e *Env) sendToControllerAsClient(ctx context.Context, call *Call, req kmsg.Request) (kmsg.Response, error) {
 	if e.mustForwardToController(call) {
 		changed := *call
-		changed.Body = req.AppendTo(nil)
+		changed.Key, changed.Version, changed.Body = req.Key(), req.GetVersion(), req.AppendTo(nil)
 		if answer, ok := e.forwardToController(ctx, &changed); ok {
-			return decodeForwardedResponse(call, answer)
+			return decodeForwardedResponse(&changed, answer)
 		}
 	}
-	return e.Control(ctx, controller.Request{Body: req, Principal: call.Conn.Principal})
+	return e.Control(ctx, controller.Request{Body: req, Principal: call.Conn.Principal, AllowMutations: call.meter.allowImplicitMutations})
 }
 
 func decodeForwardedResponse(call *Call, answer EncodedResponse) (kmsg.Response, error) {

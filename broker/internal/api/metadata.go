@@ -180,7 +180,9 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 	if !m.env.hasClusterPermission(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
 		return nil, kerr.TopicAuthorizationFailed
 	}
-	err := m.env.AutoCreate(ctx, name)
+	err := m.env.AutoCreate(ctx, name, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		return m.env.sendToControllerAsClient(ctx, m.call, req)
+	})
 	if t, ok := m.env.Image().Topic(name); ok && m.env.Settings().Bool(config.AutoCreateWait) {
 		return t, nil
 	}

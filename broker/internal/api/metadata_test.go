@@ -62,8 +62,8 @@ func TestMetadataOfTopics(t *testing.T) {
 // TestMetadataCreates: a missing topic is made if client and broker want it, and what
 // comes of that is told.
 func TestMetadataCreates(t *testing.T) {
-	makes := func(n *node1, err error) func(context.Context, string) error {
-		return func(_ context.Context, topic string) error {
+	makes := func(n *node1, err error) func(context.Context, string, ControllerSender) error {
+		return func(_ context.Context, topic string, _ ControllerSender) error {
 			if err == nil {
 				n.topic(topic, 9, 2)
 			}

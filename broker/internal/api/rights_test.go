@@ -398,7 +398,7 @@ func rightsNode(t *testing.T) *Env {
 	n.MetadataLog = func(_ context.Context, req kmsg.Request) (kmsg.Response, error) { return req.ResponseKind(), nil }
 	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
 	n.Features = func() Features { return Features{Finalized: map[string]int16{groupFeature: 1}} }
-	n.AutoCreate = func(_ context.Context, topic string) error {
+	n.AutoCreate = func(_ context.Context, topic string, _ ControllerSender) error {
 		n.topic(topic, 9, 1)
 		return nil
 	}

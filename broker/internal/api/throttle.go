@@ -133,6 +133,12 @@ func (m *requestMeter) mutationCheck(strict bool) func(partitions int) bool {
 	}
 }
 
+// allowImplicitMutations checks controller_mutation_rate for a topic that is created automatically.
+// As in Kafka, the Metadata response gets no throttle time.
+func (m *requestMeter) allowImplicitMutations(partitions int) bool {
+	return m == nil || m.quotas.ChargeMutations(time.Now(), m.client, partitions, true) == 0
+}
+
 // applyThrottle writes the throttle time into a response, and returns that time. If the controller
 // has already put a longer throttle time into the response, the longer time is kept.
 func (m *requestMeter) applyThrottle(resp kmsg.Response) time.Duration {

@@ -155,6 +155,25 @@ func TestControllerMutationRate(t *testing.T) {
 	})
 }
 
+// One broker is the active controller, and the other two forward. All must use the same account.
+func TestMutationRateLimitsAutomaticCreation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bed := newTestbed(t)
+		bed.startCluster(bed.clusterConfigs())
+		// The window has 11 s, so the third topic exceeds the quota and is the last one to pass.
+		bed.connectToBroker(1, "admin").apply(quotaRequest("user", "admin", "controller_mutation_rate", 0.2))
+		time.Sleep(time.Second) // The other nodes read the change.
+		for round, want := range []error{nil, kerr.UnknownTopicOrPartition} {
+			for id := 1; id <= 3; id++ {
+				req := metadataRequest(fmt.Sprint("topic-", round, "-", id)).(*kmsg.MetadataRequest)
+				req.AllowAutoTopicCreation = true
+				resp := bed.connectToBroker(id, "admin").expect(req, want).(*kmsg.MetadataResponse)
+				checkEqual(t, "throttle time", resp.ThrottleMillis, 0)
+			}
+		}
+	})
+}
+
 func TestConnectionCreationRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 2
