@@ -170,6 +170,8 @@ type runningNode struct {
 	// controllers is the server for the controller listeners, or nil if the node has none.
 	controllers *server.Server
 	metrics     *server.Metrics // Shared by the client and controller servers.
+	// connSettings has the newest settings that limit client connections.
+	connSettings map[string]string
 
 	neighbours *interBrokerClients
 	fetchers   *replication.Fetchers
@@ -504,6 +506,7 @@ func (r *runningNode) applyMetadataImagesLoop(ctx context.Context) {
 // wait for a coordinator or a disk sync, because that would delay the next image.
 func (r *runningNode) applyMetadataImages() {
 	for _, im := range r.control.takePendingMetadataImages() {
+		r.updateConnLimits(im)
 		r.groups.countPartitions(im)
 		r.txns.countPartitions(im)
 		if d := im.Delta(); d.Full || len(d.Brokers) > 0 {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"net"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
@@ -63,35 +64,21 @@ func (r *runningNode) newClientServer() (*server.Server, error) {
 	cfg := server.Config{
 		Handler: r.clientRequestHandler(buffers), Listen: r.cfg.ListenFunc, Logger: r.log,
 		Metrics: r.serverMetrics(), Buffers: buffers, Quotas: r.control.quotas,
-		Limits:              protocol.FrameSizeLimits{Produce: int(v.Int("socket.request.max.bytes")), Unauthenticated: r.settings.unauthenticatedRequestBytes()},
-		MaxConnections:      zeroLimitToMinusOne(v.Int("max.connections")),
-		MaxConnectionsPerIP: zeroLimitToMinusOne(v.Int("max.connections.per.ip")),
-		AcceptRate:          max(1, int(v.Int("max.connection.creation.rate"))), // Kafka delays a connection by 1 s at most.
-		IdleTimeout:         v.DurationFromMillis("connections.max.idle.ms"),
+		Limits:      protocol.FrameSizeLimits{Produce: int(v.Int("socket.request.max.bytes")), Unauthenticated: r.settings.unauthenticatedRequestBytes()},
+		IdleTimeout: v.DurationFromMillis("connections.max.idle.ms"),
 	}
 	if n := v.Int("queued.max.request.bytes"); n > 0 {
 		cfg.QueuedBytes = n
 	}
 	var err error
-	if cfg.PerIPOverrides, err = parsePerIPLimits(v("max.connections.per.ip.overrides")); err != nil {
+	r.connSettings = connLimitSettings(r.settings.static)
+	if cfg.ConnLimits, err = parseConnLimits(context.Background(), r.connSettings, r.settings.listeners); err != nil {
 		return nil, err
-	}
-	if cfg.MaxConnectionsPerIP < 0 && len(cfg.PerIPOverrides) == 0 {
-		return nil, &SettingError{"max.connections.per.ip", "0", "no client could connect; list the allowed addresses in max.connections.per.ip.overrides"}
 	}
 	for _, l := range r.settings.listeners {
 		cfg.Listeners = append(cfg.Listeners, r.serverListener(l, false))
 	}
 	return server.New(cfg)
-}
-
-// zeroLimitToMinusOne converts a limit of 0 to -1, because in package server 0 means the default and -1
-// means a limit of zero.
-func zeroLimitToMinusOne(limit int64) int {
-	if limit == 0 {
-		return -1
-	}
-	return int(limit)
 }
 
 // clientRequestHandler returns the handler of all client requests.

@@ -25,9 +25,13 @@ func (r *runningNode) openControllerListeners() error {
 
 // serveOnControllerListeners serves a handler on the controller listeners.
 func (r *runningNode) serveOnControllerListeners(h server.Handler, buffers *protocol.BufferPool) (*server.Server, error) {
+	limits, err := parseConnLimits(context.Background(), connLimitSettings(r.settings.static), r.settings.controllers)
+	if err != nil {
+		return nil, err
+	}
 	cfg := server.Config{
-		Handler: h,
-		Listen:  r.cfg.ListenFunc, Logger: r.log, Metrics: r.serverMetrics(), Buffers: buffers,
+		Handler: h, ConnLimits: limits,
+		Listen: r.cfg.ListenFunc, Logger: r.log, Metrics: r.serverMetrics(), Buffers: buffers,
 		Limits:      protocol.FrameSizeLimits{Unauthenticated: r.settings.unauthenticatedRequestBytes()},
 		IdleTimeout: r.settings.values.DurationFromMillis("connections.max.idle.ms"),
 	}

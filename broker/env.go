@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"os"
 	"strconv"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -178,30 +176,6 @@ func hostName() string {
 		return "localhost"
 	}
 	return name
-}
-
-// parsePerIPLimits parses max.connections.per.ip.overrides: a list of ADDRESS:LIMIT.
-func parsePerIPLimits(text string) (map[string]int, error) {
-	out := map[string]int{}
-	for _, item := range dropEmptyStrings(config.SplitList(text)) {
-		i := strings.LastIndex(item, ":")
-		if i < 0 {
-			return nil, &SettingError{"max.connections.per.ip.overrides", item, "each entry is ADDRESS:LIMIT"}
-		}
-		limit, err := strconv.Atoi(item[i+1:])
-		if err != nil || limit < 0 {
-			return nil, &SettingError{"max.connections.per.ip.overrides", item, "each entry is ADDRESS:LIMIT"}
-		}
-		host := strings.Trim(item[:i], "[]")
-		ips, err := net.LookupIP(host)
-		if err != nil {
-			return nil, &SettingError{"max.connections.per.ip.overrides", item, host + " cannot be looked up"}
-		}
-		for _, ip := range ips {
-			out[ip.String()] = limit
-		}
-	}
-	return out, nil
 }
 
 // startAdminServer opens the admin listener for metrics and health, if one is configured.

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -212,15 +211,11 @@ func (b *Broker) CACertificate() []byte {
 
 // serverListener returns the server's configuration for a listener.
 func (r *runningNode) serverListener(l listener, isController bool) server.Listener {
-	out := server.Listener{
+	return server.Listener{
 		Name: l.Name, Protocol: string(l.Protocol), Bind: l.BindAddress(), Controller: isController,
 		Upgrade: r.security.TLSHandshake(l.Name), SASL: r.security.SASLConfig(l.Name),
 		InterBroker: len(r.settings.listeners) > 1 && l.Name == r.settings.interBrokerListener(),
 	}
-	if limit, err := strconv.ParseInt(r.settings.static[l.settingName("max.connections")], 10, 32); err == nil {
-		out.MaxConnections = zeroLimitToMinusOne(limit)
-	}
-	return out
 }
 
 // warnUnappliedUsers logs the users of moldau.users that do not exist or have another password.

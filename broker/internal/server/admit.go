@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -9,33 +10,66 @@ import (
 
 // connLimiter enforces the limits on connections. Any goroutine may use it.
 type connLimiter struct {
-	max       int
-	perIP     int
-	overrides map[string]int
-	rate      int // Connections per second.
-
 	mu struct {
 		sync.Mutex
 
-		open      int
-		listeners map[string]int
+		limits    ConnLimits
+		total     connUsage
+		listeners map[string]*connUsage
 		ips       map[string]int
-		freed     chan struct{} // Closed and replaced when a connection ends.
-
-		// A token bucket that limits the accept rate. Its capacity is the number of
-		// connections allowed per second.
-		tokens float64
-		filled time.Time
+		changed   chan struct{} // Closed and replaced when a connection ends or the limits change.
 	}
 }
 
+const unlimited = 1<<31 - 1
+
+// connUsage counts the connections of a server or of one listener. In its methods, a limit of 0
+// means no limit.
+type connUsage struct {
+	open int
+	// recent counts the accepted connections, and decreases at the accept rate. The connections of
+	// one second may therefore arrive in one burst.
+	recent    float64
+	updatedAt time.Time
+}
+
+func (u *connUsage) isFull(limit int) bool { return u.open >= cmp.Or(limit, unlimited) }
+
+// addRecent counts accepted connections, and returns how long the next connection must wait.
+func (u *connUsage) addRecent(now time.Time, accepted, perSecond int) time.Duration {
+	rate := float64(cmp.Or(perSecond, unlimited))
+	if now.After(u.updatedAt) {
+		u.recent, u.updatedAt = max(0, u.recent-rate*now.Sub(u.updatedAt).Seconds()), now
+	}
+	u.recent += float64(accepted)
+	return time.Duration(max(0, u.recent+1-rate) / rate * float64(time.Second))
+}
+
 func newConnLimiter(c Config) *connLimiter {
-	a := &connLimiter{max: c.MaxConnections, perIP: c.MaxConnectionsPerIP, overrides: c.PerIPOverrides, rate: c.AcceptRate}
-	a.mu.listeners = make(map[string]int)
+	a := new(connLimiter)
+	a.mu.limits = c.ConnLimits
+	a.mu.listeners = make(map[string]*connUsage)
+	for _, l := range c.Listeners {
+		a.mu.listeners[l.Name] = new(connUsage)
+	}
 	a.mu.ips = make(map[string]int)
-	a.mu.freed = make(chan struct{})
-	a.mu.tokens = float64(c.AcceptRate)
+	a.mu.changed = make(chan struct{})
 	return a
+}
+
+// SetConnLimits replaces the limits on connections. It closes no connection. A listener that is
+// already waiting for a client accepts that client, even if the new MaxConnections is reached.
+func (s *Server) SetConnLimits(limits ConnLimits) {
+	a := s.admission
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.mu.limits = limits
+	a.wakeListenersLocked()
+}
+
+func (a *connLimiter) wakeListenersLocked() {
+	close(a.mu.changed)
+	a.mu.changed = make(chan struct{})
 }
 
 // waitForCapacity blocks until the listener may accept another connection. Meanwhile clients wait in
@@ -60,27 +94,26 @@ func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 }
 
 // mayAccept reports whether a connection may be accepted now. If there are too many connections, it
-// returns a channel that is closed when one of them ends. If the accept rate is exceeded, it
+// returns a channel that is closed when that may have changed. If the accept rate is exceeded, it
 // returns the time to wait.
 func (a *connLimiter) mayAccept(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.open >= a.max && !l.InterBroker || l.MaxConnections != 0 && a.mu.listeners[l.Name] >= l.MaxConnections {
-		return a.mu.freed, 0
+	if a.mu.total.isFull(a.mu.limits.MaxConnections) && !l.InterBroker ||
+		a.mu.listeners[l.Name].isFull(a.mu.limits.PerListener[l.Name].MaxConnections) {
+		return a.mu.changed, 0
 	}
-	a.refillTokensLocked(now)
-	if a.mu.tokens < 1 {
-		return nil, time.Duration((1 - a.mu.tokens) / float64(a.rate) * float64(time.Second))
-	}
-	return nil, 0
+	return nil, a.chargeRatesLocked(l, now, 0)
 }
 
-func (a *connLimiter) refillTokensLocked(now time.Time) {
-	if !a.mu.filled.IsZero() {
-		a.mu.tokens += now.Sub(a.mu.filled).Seconds() * float64(a.rate)
+// chargeRatesLocked counts accepted connections for the rates that apply to a listener. It returns
+// how long the listener's next connection must wait.
+func (a *connLimiter) chargeRatesLocked(l Listener, now time.Time, accepted int) time.Duration {
+	pause := a.mu.listeners[l.Name].addRecent(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
+	if l.InterBroker {
+		return pause
 	}
-	a.mu.tokens = min(a.mu.tokens, float64(a.rate))
-	a.mu.filled = now
+	return max(pause, a.mu.total.addRecent(now, accepted, a.mu.limits.AcceptRate))
 }
 
 // tryAddConn counts an accepted connection. It returns false if the client address has too
@@ -88,17 +121,16 @@ func (a *connLimiter) refillTokensLocked(now time.Time) {
 func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.refillTokensLocked(now)
-	a.mu.tokens--
-	most, ok := a.overrides[ip]
+	a.chargeRatesLocked(l, now, 1)
+	most, ok := a.mu.limits.PerIPOverrides[ip]
 	if !ok {
-		most = a.perIP
+		most = cmp.Or(a.mu.limits.MaxConnectionsPerIP, unlimited)
 	}
 	if a.mu.ips[ip] >= most {
 		return false
 	}
-	a.mu.open++
-	a.mu.listeners[l.Name]++
+	a.mu.total.open++
+	a.mu.listeners[l.Name].open++
 	a.mu.ips[ip]++
 	return true
 }
@@ -107,13 +139,12 @@ func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time) bool {
 func (a *connLimiter) removeConn(l Listener, ip string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mu.open--
-	a.mu.listeners[l.Name]--
+	a.mu.total.open--
+	a.mu.listeners[l.Name].open--
 	if a.mu.ips[ip]--; a.mu.ips[ip] == 0 {
 		delete(a.mu.ips, ip)
 	}
-	close(a.mu.freed)
-	a.mu.freed = make(chan struct{})
+	a.wakeListenersLocked()
 }
 
 // clientIP returns the client's IP address, which is the key for the per-IP connection limit.

@@ -58,6 +58,22 @@ type Config struct {
 	// clients.
 	QueuedWait time.Duration
 
+	// ConnLimits has the initial limits on connections.
+	ConnLimits
+	// Quotas limits the rate of new connections from each address. Default: no limit.
+	Quotas *quota.Manager
+
+	// IdleTimeout is how long the server waits for a client to send its next request, or to
+	// read from a response, before it closes the connection. Default 10 min; a negative value
+	// disables the timeout. Kafka's connections.max.idle.ms.
+	IdleTimeout time.Duration
+	// UpgradeTimeout limits the duration of the TLS handshake (Listener.Upgrade). Default 10
+	// s. Kafka has no such setting and applies only its idle timeout.
+	UpgradeTimeout time.Duration
+}
+
+// ConnLimits limits the connections of a server. The zero value of a field means its default.
+type ConnLimits struct {
 	// MaxConnections is the maximum number of open connections (max.connections, default 2147483647).
 	// Further clients wait to be accepted. A negative value allows no connections, as 0 does in Kafka.
 	MaxConnections int
@@ -71,17 +87,13 @@ type Config struct {
 	// AcceptRate is how many connections are accepted per second. Further ones wait.
 	// Default 2147483647. Kafka's max.connection.creation.rate.
 	AcceptRate int
-	// Quotas limits the rate of new connections from each address. Default: no limit.
-	Quotas *quota.Manager
-
-	// IdleTimeout is how long the server waits for a client to send its next request, or to
-	// read from a response, before it closes the connection. Default 10 min; a negative value
-	// disables the timeout. Kafka's connections.max.idle.ms.
-	IdleTimeout time.Duration
-	// UpgradeTimeout limits the duration of the TLS handshake (Listener.Upgrade). Default 10
-	// s. Kafka has no such setting and applies only its idle timeout.
-	UpgradeTimeout time.Duration
+	// PerListener has additional limits, by listener name.
+	PerListener map[string]ListenerLimits
 }
+
+// ListenerLimits limits one listener. Its fields have the same meaning as in ConnLimits. Kafka's
+// settings for them have the prefix listener.name.NAME.
+type ListenerLimits struct{ MaxConnections, AcceptRate int }
 
 // Listener is one entry of Kafka's listeners.
 type Listener struct {
@@ -94,11 +106,9 @@ type Listener struct {
 	Bind string
 	// Controller is set if the listener is in controller.listener.names.
 	Controller bool
-	// InterBroker exempts the listener from Config.MaxConnections, so that clients cannot stop replication.
+	// InterBroker exempts the listener from the server's MaxConnections and AcceptRate, so that
+	// clients cannot stop replication.
 	InterBroker bool
-	// MaxConnections limits the connections of this listener; 0 is no limit, negative allows none. Kafka's
-	// listener.name.<name>.max.connections.
-	MaxConnections int
 	// Upgrade, if not nil, runs the TLS handshake. It returns the encrypted connection
 	// and the principal of the client certificate. It must return when ctx ends.
 	Upgrade func(ctx context.Context, nc net.Conn) (upgraded net.Conn, principal string, err error)
@@ -107,8 +117,6 @@ type Listener struct {
 }
 
 func (l Listener) usesSASL() bool { return strings.HasPrefix(l.Protocol, "SASL_") }
-
-const unlimited = 1<<31 - 1
 
 // withDefaults replaces zero values with their defaults.
 func (c Config) withDefaults() Config {
@@ -127,9 +135,6 @@ func (c Config) withDefaults() Config {
 	c.Limits = c.Limits.WithDefaults()
 	c.QueuedBytes = cmp.Or(c.QueuedBytes, 256<<20)
 	c.QueuedWait = cmp.Or(c.QueuedWait, 30*time.Second)
-	c.MaxConnections = cmp.Or(c.MaxConnections, unlimited)
-	c.MaxConnectionsPerIP = cmp.Or(c.MaxConnectionsPerIP, unlimited)
-	c.AcceptRate = cmp.Or(c.AcceptRate, unlimited)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 10*time.Minute)
 	c.UpgradeTimeout = cmp.Or(c.UpgradeTimeout, 10*time.Second)
 	return c

@@ -22,7 +22,7 @@ import (
 func TestMaxConnections(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"of the broker":   func(c *Config) { c.MaxConnections = 2 },
-		"of the listener": func(c *Config) { c.Listeners[0].MaxConnections = 2 },
+		"of the listener": func(c *Config) { c.PerListener = map[string]ListenerLimits{c.Listeners[0].Name: {MaxConnections: 2}} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

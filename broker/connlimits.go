@@ -1,0 +1,107 @@
+package broker
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// hostLookupTimeout limits how long the host names in a changed max.connections.per.ip.overrides can
+// delay the next metadata image.
+const hostLookupTimeout = 2 * time.Second
+
+// updateConnLimits applies the dynamic settings that limit client connections, if they have changed.
+func (r *runningNode) updateConnLimits(im *controller.Image) {
+	layers := configLayers(r.settings.static, im, r.meta.NodeID)
+	values := connLimitSettings(layers.Static, layers.ClusterDefault, layers.Broker)
+	if maps.Equal(values, r.connSettings) {
+		return
+	}
+	r.connSettings = values
+	ctx, cancel := context.WithTimeout(context.Background(), hostLookupTimeout)
+	defer cancel()
+	limits, err := parseConnLimits(ctx, values, r.settings.listeners)
+	if err != nil {
+		r.log.Error("the connection limits were not changed; correct the dynamic setting", slog.Any("err", err))
+		return
+	}
+	r.mu.server.SetConnLimits(limits)
+}
+
+// connLimitSettings returns the settings that limit connections. Later layers override earlier ones.
+func connLimitSettings(layers ...map[string]string) map[string]string {
+	out := map[string]string{}
+	for _, layer := range layers {
+		for name, value := range layer {
+			if strings.Contains(name, "max.connection") {
+				out[name] = strings.TrimSpace(value)
+			}
+		}
+	}
+	return out
+}
+
+// parseConnLimits returns the limits for the server of the given listeners.
+func parseConnLimits(ctx context.Context, values map[string]string, listeners []listener) (limits server.ConnLimits, err error) {
+	// Package server takes 0 for no limit, so a configured 0 needs another value.
+	const (
+		noConnections = -1
+		lowestRate    = 1 // Kafka delays a connection by 1 s at most.
+	)
+	parse := func(name string, insteadOfZero int) int {
+		n, err := strconv.Atoi(values[name]) // The result is 0 if the setting is absent.
+		if err == nil && n <= 0 {
+			return insteadOfZero
+		}
+		return n
+	}
+	limits = server.ConnLimits{
+		MaxConnections:      parse("max.connections", noConnections),
+		MaxConnectionsPerIP: parse("max.connections.per.ip", noConnections),
+		AcceptRate:          parse("max.connection.creation.rate", lowestRate),
+		PerListener:         map[string]server.ListenerLimits{},
+	}
+	for _, l := range listeners {
+		limits.PerListener[l.Name] = server.ListenerLimits{
+			MaxConnections: parse(l.settingName("max.connections"), noConnections),
+			AcceptRate:     parse(l.settingName("max.connection.creation.rate"), lowestRate),
+		}
+	}
+	limits.PerIPOverrides, err = parsePerIPLimits(ctx, values["max.connections.per.ip.overrides"])
+	if err == nil && limits.MaxConnectionsPerIP == noConnections && len(limits.PerIPOverrides) == 0 {
+		err = &SettingError{"max.connections.per.ip", "0", "no client could connect; list the allowed addresses in max.connections.per.ip.overrides"}
+	}
+	return limits, err
+}
+
+// parsePerIPLimits parses max.connections.per.ip.overrides: a list of ADDRESS:LIMIT.
+func parsePerIPLimits(ctx context.Context, text string) (map[string]int, error) {
+	out := map[string]int{}
+	for _, item := range dropEmptyStrings(config.SplitList(text)) {
+		i := strings.LastIndex(item, ":")
+		if i < 0 {
+			return nil, &SettingError{"max.connections.per.ip.overrides", item, "each entry is ADDRESS:LIMIT"}
+		}
+		limit, err := strconv.Atoi(item[i+1:])
+		if err != nil || limit < 0 {
+			return nil, &SettingError{"max.connections.per.ip.overrides", item, "each entry is ADDRESS:LIMIT"}
+		}
+		host := strings.Trim(item[:i], "[]")
+		ips, err := net.DefaultResolver.LookupIP(ctx, "ip", host)
+		if err != nil {
+			return nil, &SettingError{"max.connections.per.ip.overrides", item, host + " cannot be looked up"}
+		}
+		for _, ip := range ips {
+			out[ip.String()] = limit
+		}
+	}
+	return out, nil
+}
