@@ -5,6 +5,7 @@
 //   - codec: compresses and decompresses the records of a batch as streams.
 //   - metadata: the records of the cluster metadata log.
 //   - config: the settings of topics, brokers and groups.
+//   - keystore, jaas, scram, oauthlogin: the parts of TLS and SASL that brokers and tools share.
 //
 // This package itself holds request frames and their headers.
 //

@@ -1,12 +1,18 @@
 package main
 
 import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/protocol/jaas"
 )
 
 func writeTempFile(t *testing.T, content string) string {
@@ -65,6 +71,38 @@ func TestHealthNeedsNoCredentials(t *testing.T) {
 	} {
 		if _, errs, code := execute(t, "", "health", "--config", writeTempFile(t, "listeners="+listeners)); code != 0 {
 			t.Errorf("%s: exit code %d: %s", name, code, errs)
+		}
+	}
+}
+
+func TestCommandsLogInWithOAuth(t *testing.T) {
+	// The provider issues an unsigned token whose user is the requested scope.
+	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, secret, _ := r.BasicAuth(); secret != "hunter2" {
+			http.Error(w, `{"error":"invalid_client"}`, http.StatusUnauthorized)
+			return
+		}
+		encode := base64.RawURLEncoding.EncodeToString
+		claims := fmt.Appendf(nil, `{"sub":%q,"exp":%d}`, r.PostFormValue("scope"), time.Now().Add(time.Hour).Unix())
+		fmt.Fprintf(w, `{"access_token":"%s.%s."}`, encode([]byte(`{"alg":"none"}`)), encode(claims))
+	}))
+	defer provider.Close()
+	mb := brokertest.Start(t, brokertest.Users(map[string]string{"admin": "secret"}), brokertest.Topic("orders", 1),
+		brokertest.Config("sasl.enabled.mechanisms=OAUTHBEARER", "moldau.oauthbearer.unsafe=true"))
+	for name, tc := range map[string]struct {
+		options string
+		code    int
+		want    string
+	}{
+		"the token is valid":              {"clientSecret=hunter2 scope=alice", 0, "1 acknowledged"},
+		"the provider rejects the secret": {"clientSecret=hunter3 scope=alice", 1, "invalid_client"},
+		"the broker rejects the token":    {"clientSecret=hunter2", 1, "no user name"},
+	} {
+		file := writeTempFile(t, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url="+provider.URL+
+			"\nsasl.jaas.config="+jaas.OAuthBearerModule+" required clientId=app "+tc.options+";")
+		out, errs, code := execute(t, "tea\n", "produce", "orders", "-b", mb.Addr(), "--client-config", file)
+		if out += errs; code != tc.code || !strings.Contains(out, tc.want) {
+			t.Errorf("%s: exit code %d, want %d with %q:\n%s", name, code, tc.code, tc.want, out)
 		}
 	}
 }

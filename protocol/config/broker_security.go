@@ -82,7 +82,7 @@ func securitySettings() []*Definition {
 		},
 		{
 			Name: "sasl.login.callback.handler.class", Type: ClassRef, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "A Java class. If nodes log in with OAUTHBEARER, a class that Moldau lacks stops the start.",
 		},
 		{
 			Name: "sasl.login.class", Type: ClassRef, NoDefault: true,
@@ -90,35 +90,35 @@ func securitySettings() []*Definition {
 		},
 		{
 			Name: "sasl.login.connect.timeout.ms", Type: Int, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.login.read.timeout.ms", Type: Int, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.login.refresh.buffer.seconds", Type: Short, Default: "300", Update: PerBroker,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.login.refresh.min.period.seconds", Type: Short, Default: "60", Update: PerBroker,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.login.refresh.window.factor", Type: Double, Default: "0.8", Update: PerBroker,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.login.refresh.window.jitter", Type: Double, Default: "0.05", Update: PerBroker,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.login.retry.backoff.max.ms", Type: Long, Default: "10000",
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.login.retry.backoff.ms", Type: Long, Default: "100",
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.mechanism.controller.protocol", Type: String, Default: "GSSAPI", Class: Works,
@@ -130,55 +130,55 @@ func securitySettings() []*Definition {
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.algorithm", Type: String, Default: "RS256",
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.claim.aud", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.claim.exp.seconds", Type: Int, Default: "300",
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.claim.iss", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.claim.jti.include", Type: Boolean, Default: "false",
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.claim.nbf.seconds", Type: Int, Default: "60",
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.claim.sub", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.file", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.private.key.file", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.private.key.passphrase", Type: Password, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
 			Name: "sasl.oauthbearer.assertion.template.file", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "Setting for getting bearer tokens. It has no effect in Moldau.",
 		},
 		{
-			Name: "sasl.oauthbearer.client.credentials.client.id", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Name: "sasl.oauthbearer.client.credentials.client.id", Type: String, NoDefault: true, Class: Works,
+			Doc: "The client id with which this node gets bearer tokens to log in to other nodes.",
 		},
 		{
-			Name: "sasl.oauthbearer.client.credentials.client.secret", Type: Password, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Name: "sasl.oauthbearer.client.credentials.client.secret", Type: Password, NoDefault: true, Class: Works,
+			Doc: "The client secret with which this node gets bearer tokens.",
 		},
 		{
 			Name: "sasl.oauthbearer.clock.skew.seconds", Type: Int, Default: "30", Class: Works,
@@ -210,15 +210,15 @@ func securitySettings() []*Definition {
 		},
 		{
 			Name: "sasl.oauthbearer.jwt.retriever.class", Type: ClassRef, Default: "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever",
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Doc: "A Java class. If nodes log in with OAUTHBEARER, a class that Moldau lacks stops the start.",
 		},
 		{
 			Name: "sasl.oauthbearer.jwt.validator.class", Type: ClassRef, Default: "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
 			Doc: "A Java class. On a secured listener, classes other than Kafka's own stop the start.",
 		},
 		{
-			Name: "sasl.oauthbearer.scope", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Name: "sasl.oauthbearer.scope", Type: String, NoDefault: true, Class: Works,
+			Doc: "The scope that this node requests for its bearer tokens.",
 		},
 		{
 			Name: "sasl.oauthbearer.scope.claim.name", Type: String, Default: "scope",
@@ -229,8 +229,8 @@ func securitySettings() []*Definition {
 			Doc: "The claim of a bearer token that has the user's name.",
 		},
 		{
-			Name: "sasl.oauthbearer.token.endpoint.url", Type: String, NoDefault: true,
-			Doc: "Setting for getting bearer tokens, which Moldau's nodes do not use with each other.",
+			Name: "sasl.oauthbearer.token.endpoint.url", Type: String, NoDefault: true, Class: Works,
+			Doc: "Where this node gets its bearer tokens: an https, http or file URL.",
 		},
 		{
 			Name: "sasl.server.callback.handler.class", Type: ClassRef, NoDefault: true,

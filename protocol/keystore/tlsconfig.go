@@ -39,6 +39,17 @@ func (s Stores) ServerConfig(get Settings) (*tls.Config, error) {
 	return c, nil
 }
 
+// ClientSettings looks up the settings of a client. The check of host names is on by default.
+func ClientSettings(values map[string]string) Settings {
+	return func(name string) string {
+		value, ok := values[name]
+		if !ok && name == "ssl.endpoint.identification.algorithm" {
+			return "https"
+		}
+		return strings.TrimSpace(value)
+	}
+}
+
 // ClientConfig returns the TLS configuration for a connection to host. Without a truststore, the
 // certificate authorities of the operating system are trusted. The host name is checked only if
 // ssl.endpoint.identification.algorithm is not empty. If that setting is not set, the Settings

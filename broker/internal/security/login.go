@@ -16,6 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
+	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -35,13 +36,24 @@ func newLogin(s listenerSettings) (l login, err error) {
 	}
 	s = s.withMechanism(cmp.Or(s.static[setting], scram.SHA512.String()))
 	m, isSCRAM := scram.ParseMechanism(s.mechanism)
-	if !isSCRAM && s.mechanism != plainMechanism {
-		return l, fmt.Errorf("%s is %s, which Moldau's nodes cannot use with each other; use one of %s", setting, s.mechanism, defaultMechanisms)
+	if !isSCRAM && s.mechanism != plainMechanism && s.mechanism != oauthMechanism {
+		return l, fmt.Errorf("%s is %s, which Moldau's nodes cannot use with each other; use %s or %s", setting, s.mechanism, defaultMechanisms, oauthMechanism)
 	}
-	if enabled, ok := s.lookup("sasl.enabled.mechanisms"); ok && s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
+	if enabled := cmp.Or(s.getWithoutDefault("sasl.enabled.mechanisms"), defaultMechanisms); s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
 		return l, fmt.Errorf("%s is %s; use one of sasl.enabled.mechanisms, which has %s", setting, s.mechanism, enabled)
 	}
-	user, err := loginUser(s)
+	if err := s.rejectCustomClasses("sasl.client.callback.handler.class", "sasl.login.class"); err != nil {
+		return l, err
+	}
+	options, err := s.jaasOptions()
+	if err != nil {
+		return l, err
+	}
+	if s.mechanism == oauthMechanism {
+		l.mechanism, err = oauthlogin.NewMechanism(s.getWithoutDefault, options)
+		return l, err
+	}
+	user, err := loginUser(s, options)
 	if err != nil {
 		return l, err
 	}
@@ -61,13 +73,9 @@ func newLogin(s listenerSettings) (l login, err error) {
 
 // loginUser returns the user name and password that this node sends to other nodes. They come from
 // the JAAS login module. If the module names no user, the first entry of moldau.users is used.
-func loginUser(s listenerSettings) (User, error) {
-	if err := s.rejectCustomClasses("sasl.client.callback.handler.class", "sasl.login.class"); err != nil {
-		return User{}, err
-	}
-	options, err := s.jaasOptions()
-	if err != nil || options["username"] != "" {
-		return User{options["username"], options["password"]}, err
+func loginUser(s listenerSettings, jaasOptions map[string]string) (User, error) {
+	if jaasOptions["username"] != "" {
+		return User{jaasOptions["username"], jaasOptions["password"]}, nil
 	}
 	users, err := ParseUsers(s.static[config.FirstUsers])
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -14,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security/oauth"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 	"github.com/moldau-broker/moldau/protocol/config"
-	"github.com/moldau-broker/moldau/protocol/keystore"
+	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
@@ -120,18 +119,10 @@ func (n *Node) newTokenValidator(s listenerSettings, jaasOptions map[string]stri
 		return nil, errors.New("OAUTHBEARER needs sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience, " +
 			"because tokens for other services would otherwise be valid here")
 	}
-	// As in Kafka, the TLS settings for the identity provider are options of the login module.
-	options := listenerSettings{static: jaasOptions}.get
-	stores, err := keystore.Load(options)
+	client, err := oauthlogin.NewHTTPClient(at.Hostname(), jaasOptions)
 	if err != nil {
-		return nil, fmt.Errorf("login module of OAUTHBEARER: %w", err)
+		return nil, err
 	}
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
-	if transport.TLSClientConfig, err = stores.ClientConfig(options, at.Hostname()); err != nil {
-		return nil, fmt.Errorf("login module of OAUTHBEARER: %w", err)
-	}
-	// The HTTP client does not follow redirects, because a redirect could lead from https to http.
-	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	v.Keys = oauth.NewKeySet(at, client, get.DurationFromMillis("sasl.oauthbearer.jwks.endpoint.refresh.ms"), n.cfg.Logger)
 	return v, nil
 }

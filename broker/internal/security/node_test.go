@@ -78,7 +78,7 @@ func TestSettingsErrors(t *testing.T) {
 		"a broken URL":                     {bearer + "https://a:hunter2@%|moldau.oauthbearer.unsafe=true", "jwks.endpoint.url"},
 		"no audience":                      {bearer + "https://a|sasl.oauthbearer.expected.issuer=a", "expected.audience"},
 		"no issuer":                        {bearer + "https://a|sasl.oauthbearer.expected.audience=a", "expected.issuer"},
-		"OAUTHBEARER between nodes":        {"sasl.mechanism.inter.broker.protocol=OAUTHBEARER", "cannot use with each other"},
+		"GSSAPI between nodes":             {"sasl.mechanism.inter.broker.protocol=GSSAPI", "cannot use with each other"},
 		"the nodes' mechanism is off":      {"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol"},
 		"no user for other nodes":          {"moldau.users=", "listener.name.in.scram-sha-512.sasl.jaas.config"},
 		"a comma in a password":            {"moldau.users=a:my,hunter2", "entry 2"},

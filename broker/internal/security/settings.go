@@ -55,6 +55,12 @@ func (s listenerSettings) get(name string) string {
 	return config.LayeredSettings{}.BrokerValues()(name)
 }
 
+// getWithoutDefault returns the value of a setting, or "" if the setting is not set.
+func (s listenerSettings) getWithoutDefault(name string) string {
+	value, _ := s.lookup(name)
+	return value
+}
+
 // builtInClasses lists the Java classes of Kafka whose behaviour Moldau implements. The names omit
 // the package org.apache.kafka.common.security.
 var builtInClasses = []string{

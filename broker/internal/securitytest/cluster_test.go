@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
@@ -151,5 +152,31 @@ func TestClusterSurvivesFullRestart(t *testing.T) {
 		produce(t, after, "after")
 		checkConsumed(t, after, "before", "after")
 		bed.connectToBroker(2, "alice").expect(createTopicRequest("forbidden"), kerr.TopicAuthorizationFailed)
+	})
+}
+
+// The nodes log in as alice. Her first token expires before the workload begins.
+func TestClusterLogsInWithBearerTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lifetime = 15 * time.Second
+		bed := newTestbed(t)
+		path := bed.writeFile("token", []byte(signBearerToken(lifetime)))
+		configs := bed.clusterConfigs()
+		for _, cfg := range configs {
+			maps.Copy(cfg.Settings, bed.oauthSettings())
+			maps.Copy(cfg.Settings, settings{
+				"sasl.mechanism.inter.broker.protocol": "OAUTHBEARER",
+				"sasl.mechanism.controller.protocol":   "OAUTHBEARER",
+				"sasl.oauthbearer.token.endpoint.url":  "file:" + filepath.ToSlash(path),
+				"sasl.oauthbearer.clock.skew.seconds":  "0",
+				"super.users":                          "User:alice;User:admin",
+			})
+		}
+		bed.startCluster(configs)
+		synctest.Wait() // No node reads the file while it is replaced.
+		bed.writeFile("token", []byte(signBearerToken(time.Hour)))
+		time.Sleep(lifetime)
+		bed.prepareWorkload()
+		bed.runWorkload("host-2:9092", bed.clientTLS(), userLogin("admin"))
 	})
 }

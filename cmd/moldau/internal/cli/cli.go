@@ -25,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 )
 
 // Exit codes.
@@ -145,6 +146,8 @@ func (a *app) addErrorHint(err error) error {
 	switch {
 	case cluster.IsTLSError(err):
 		return fmt.Errorf("%w; check --ca-file, or the ssl settings of --client-config", err)
+	case errors.Is(err, oauthlogin.ErrNoToken):
+		return err
 	case cluster.IsLoginError(err):
 		return fmt.Errorf("%s refused the login: %w; check --user, --mechanism and $%s", a.bootstrap, err, passwordVariable)
 	case errors.Is(err, context.DeadlineExceeded):

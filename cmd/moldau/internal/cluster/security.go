@@ -22,6 +22,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/jaas"
 	"github.com/moldau-broker/moldau/protocol/keystore"
+	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 )
 
 // SetupTimeout is Kafka's default of socket.connection.setup.timeout.ms.
@@ -34,13 +35,7 @@ func SecurityOptions(settings map[string]string, setupTimeout time.Duration) ([]
 	if err != nil {
 		return nil, err
 	}
-	get := func(name string) string {
-		value, ok := settings[name]
-		if !ok && name == "ssl.endpoint.identification.algorithm" {
-			return "https"
-		}
-		return strings.TrimSpace(value)
-	}
+	get := keystore.ClientSettings(settings)
 	usesTLS, usesSASL, err := ParseSecurityProtocol(get("security.protocol"))
 	if err != nil {
 		return nil, err
@@ -104,8 +99,8 @@ func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, er
 
 func newSASLMechanism(get keystore.Settings) (sasl.Mechanism, error) {
 	name := cmp.Or(get("sasl.mechanism"), "GSSAPI") // Kafka's default.
-	if name != "PLAIN" && name != "SCRAM-SHA-256" && name != "SCRAM-SHA-512" {
-		return nil, fmt.Errorf("sasl.mechanism=%s is not supported by moldau's tools: use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", name)
+	if name != "PLAIN" && name != "SCRAM-SHA-256" && name != "SCRAM-SHA-512" && name != "OAUTHBEARER" {
+		return nil, fmt.Errorf("sasl.mechanism=%s is not supported by moldau's tools: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", name)
 	}
 	module, err := readLoginModule(get("sasl.jaas.config"))
 	if err != nil {
@@ -115,6 +110,10 @@ func newSASLMechanism(get keystore.Settings) (sasl.Mechanism, error) {
 		User: module.Options["username"], Pass: module.Options["password"], IsToken: strings.EqualFold(module.Options["tokenauth"], "true"),
 	}
 	switch {
+	case name == "OAUTHBEARER" && module.Class == jaas.OAuthBearerModule:
+		return oauthlogin.NewMechanism(get, module.Options)
+	case name == "OAUTHBEARER":
+		return nil, fmt.Errorf("sasl.mechanism=OAUTHBEARER needs the login module %s, not %s", jaas.OAuthBearerModule, module.Class)
 	case module.Class != jaas.PlainModule && module.Class != jaas.SCRAMModule:
 		return nil, fmt.Errorf("the login module %s is not supported by moldau's tools: use %s or %s", module.Class, jaas.PlainModule, jaas.SCRAMModule)
 	case auth.User == "" || auth.Pass == "":
@@ -141,7 +140,7 @@ func readLoginModule(setting string) (jaas.Module, error) {
 	}
 	option := jaasFileOption.FindStringSubmatch(os.Getenv("KAFKA_OPTS"))
 	if option == nil {
-		return jaas.Module{}, errors.New("SASL needs a user and a password; set sasl.jaas.config")
+		return jaas.Module{}, errors.New("SASL needs a login module; set sasl.jaas.config")
 	}
 	text, err := os.ReadFile(option[1])
 	if err != nil {
@@ -165,7 +164,7 @@ func IsTLSError(err error) bool {
 
 // IsLoginError reports whether TLS or SASL has failed, so that another attempt would fail too.
 func IsLoginError(err error) bool {
-	return IsTLSError(err) || errors.Is(err, kerr.SaslAuthenticationFailed) ||
+	return IsTLSError(err) || errors.Is(err, oauthlogin.ErrNoToken) || errors.Is(err, kerr.SaslAuthenticationFailed) ||
 		errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
 }
 

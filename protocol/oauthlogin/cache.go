@@ -1,0 +1,90 @@
+package oauthlogin
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// requestPause protects the identity provider from nodes that repeat a failing login.
+	requestPause = time.Second
+	// requestTimeout is shorter than the 10 s in which a connection must be set up. The caller can
+	// therefore report that the identity provider is the cause.
+	requestTimeout = 8 * time.Second
+	// renewalTimeout applies while the old token is valid. It is short, because logins wait for the
+	// request, and controllers start an election after 2 s without contact.
+	renewalTimeout = time.Second
+)
+
+// tokenCache lets all connections share one token. It is safe for concurrent use.
+type tokenCache struct {
+	request  func(context.Context) (string, error)
+	rejected atomic.Bool
+	// state holds one value, which a caller removes while it uses the value. Unlike with a mutex,
+	// other callers can stop waiting when their context ends.
+	state chan cacheState
+}
+
+type cacheState struct {
+	token            string
+	renewAt, expires time.Time
+	lastRequest      time.Time // When the last request ended.
+	lastErr          error
+}
+
+func newTokenCache(request func(context.Context) (string, error)) *tokenCache {
+	c := &tokenCache{request: request, state: make(chan cacheState, 1)}
+	c.state <- cacheState{}
+	return c
+}
+
+// markRejected makes the cache renew its token early. The provider may have withdrawn the token's key.
+func (c *tokenCache) markRejected() { c.rejected.Store(true) }
+
+// get returns the token. Like Kafka, it renews the token after 80% of its lifetime. If the renewal
+// fails, get returns the old token until that token expires.
+func (c *tokenCache) get(ctx context.Context) (string, error) {
+	var s cacheState
+	select {
+	case s = <-c.state:
+		defer func() { c.state <- s }()
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+	now := time.Now()
+	if c.rejected.Swap(false) {
+		s.renewAt, s.expires = now, now
+	}
+	if !now.Before(s.renewAt) && now.Sub(s.lastRequest) >= requestPause {
+		timeout := requestTimeout
+		if now.Before(s.expires) {
+			timeout = renewalTimeout
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		token, err := c.request(ctx)
+		if s.lastRequest, s.lastErr = time.Now(), err; err == nil {
+			s.token, s.expires = token, expiryOf(token)
+			s.renewAt = now.Add(s.expires.Sub(now) / 5 * 4)
+		}
+	}
+	if s.lastErr != nil && !time.Now().Before(s.expires) {
+		return "", s.lastErr
+	}
+	return s.token, nil
+}
+
+// expiryOf returns the claim "exp" of a JSON Web Token, or a time in the past if there is none.
+func expiryOf(token string) time.Time {
+	_, rest, _ := strings.Cut(token, ".")
+	payload, _, _ := strings.Cut(rest, ".")
+	var claims struct{ Exp float64 }
+	if text, err := base64.RawURLEncoding.DecodeString(payload); err != nil || json.Unmarshal(text, &claims) != nil {
+		return time.Time{}
+	}
+	return time.Unix(int64(claims.Exp), 0)
+}
