@@ -24,13 +24,17 @@ func TestJavaModule(t *testing.T) {
 // javaRoundtrip takes numbers through an image by each class of the Java module.
 func javaRoundtrip(t *testing.T, image string, env ...string) {
 	t.Helper()
-	jars := javaJars(t)
-	cmd := program(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", filepath.Join(jars, "*"),
-		"java/Roundtrip.java", image)
+	cmd := javaProgram(t, "java/Roundtrip.java", image)
 	cmd.Env = append(cmd.Environ(), env...)
 	const read = ": read 100, in another container 100\n"
 	wantOutput(t, cmd, "KafkaContainer"+read+"ConfluentKafkaContainer"+read+"older, with ZooKeeper"+read+"older, without"+read+
 		"StrimziKafkaCluster"+read)
+}
+
+// javaProgram returns the command that runs a Java source file against an image.
+func javaProgram(t *testing.T, source, image string) *exec.Cmd {
+	t.Helper()
+	return program(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", filepath.Join(javaJars(t), "*"), source, image)
 }
 
 // javaJars has Maven copy what java/pom.xml names, once per state of that file, and
