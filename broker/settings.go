@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -72,7 +73,13 @@ func resolveSettings(c Config) (*settings, error) {
 		}
 		s.static["listeners"] = "PLAINTEXT://" + c.Listen
 		delete(s.static, "advertised.listeners")
-		delete(s.static, "listener.security.protocol.map")
+		protocols, err := parseSecurityProtocolMap(s.static["listener.security.protocol.map"])
+		if err != nil {
+			return nil, err
+		}
+		if !cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT").IsSecured() { // The map can give TLS or SASL to this name.
+			delete(s.static, "listener.security.protocol.map")
+		}
 	}
 	for name, value := range defaultSettings() {
 		if _, ok := s.static[name]; !ok {

@@ -77,6 +77,16 @@ func TestResolveListeners(t *testing.T) {
 			settings: map[string]string{"listeners": "SSL://:9092,CONTROLLER://:9093"},
 			wantErr:  "without TLS and SASL",
 		},
+		"--listen keeps the protocol of the default listener": {
+			listen:   "127.0.0.1:0",
+			settings: map[string]string{"listener.security.protocol.map": "PLAINTEXT:SASL_SSL"},
+			want:     []listener{{Name: "PLAINTEXT", Protocol: "SASL_SSL", Host: "127.0.0.1", AdvertisedHost: "127.0.0.1"}},
+		},
+		"--listen does not hide a misspelled protocol": {
+			listen:   "127.0.0.1:0",
+			settings: map[string]string{"listener.security.protocol.map": "PLAINTEXT:SASL_TLS"},
+			wantErr:  "SASL_TLS",
+		},
 		"a controller listener beside a secured one needs a protocol": {
 			settings: map[string]string{"listeners": "SSL://:9092,CONTROLLER://:9093"},
 			wantErr:  "no entry for the controller listener",
