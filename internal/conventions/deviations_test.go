@@ -14,7 +14,7 @@ var (
 	// deviationRow matches a row of docs/deviations.md: its id, then three more cells.
 	deviationRow = regexp.MustCompile("(?m)^\\| `([a-z0-9-]+)` \\|(?:[^|\n]*[^|\\s][^|\n]*\\|){3}$")
 	// deviationUse matches a reference to a row in Go code.
-	deviationUse = regexp.MustCompile(`(?:deviations\.md#|\.Deviates\("|deviations \+ ")([a-z0-9-]+)`)
+	deviationUse = regexp.MustCompile(`(?:deviations\.md#|\.ReportKnownDeviation\("|deviations \+ ")([a-z0-9-]+)`)
 )
 
 // ids returns what the pattern captures in the text.
