@@ -99,6 +99,10 @@ benchstat: ## Go benchmarks, six runs; REF=main compares with that commit
 suite: build ## every scenario of the compatibility suite; BROKER=apache: strictly; HOST:PORT: another broker
 	.ci/with-broker $(BROKER) sh -c 'bin/moldau-compat --bootstrap $$BOOTSTRAP $${RESTART:+--restart "$$RESTART"} $${HALT:+--stop "$$HALT"} $(STRICT)'
 
+.PHONY: suite-security
+suite-security: build ## the suite's area security, on a broker with SASL_SSL and ACLs; BROKER=apache: strictly
+	.ci/with-secured-broker $(BROKER) sh -c 'bin/moldau-compat --bootstrap $$BOOTSTRAP --area security --ca-file "$$CA_FILE" --user admin --mechanism PLAIN $(STRICT)'
+
 .PHONY: suite-reports
 suite-reports: ## the suite on this broker, Apache Kafka and kfake; writes docs/reports/0005-suite.md
 	.ci/suite-reports

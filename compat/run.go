@@ -22,6 +22,9 @@ type Runner struct {
 	Bootstrap string
 	// Dial makes the connections. Default: net.Dialer.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Security is needed if the listener has TLS or SASL. Without it, the scenarios of the area
+	// security are skipped.
+	Security scenario.Security
 	// Parallel is how many scenarios run at the same time. Default 8.
 	Parallel int
 	// Strict makes a scenario fail even if the broker's deviation from Kafka is known and intended.
@@ -79,7 +82,7 @@ type RequestResponseText struct {
 // moves the coordinators to the tested broker first, and moves them back at the end. It returns an
 // error only if a move fails or the broker is unreachable.
 func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Report, err error) {
-	target, err := scenario.NewTargetBroker(ctx, r.Bootstrap, r.Dial)
+	target, err := scenario.NewSecuredTargetBroker(ctx, r.Bootstrap, r.Dial, r.Security)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", r.Bootstrap, err)
 	}

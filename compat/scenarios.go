@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenarios/protocol"
 	"github.com/moldau-broker/moldau/compat/scenarios/replication"
 	"github.com/moldau-broker/moldau/compat/scenarios/restart"
+	"github.com/moldau-broker/moldau/compat/scenarios/security"
 	"github.com/moldau-broker/moldau/compat/scenarios/storage"
 	"github.com/moldau-broker/moldau/compat/scenarios/topics"
 	"github.com/moldau-broker/moldau/compat/scenarios/transactions"
@@ -26,8 +27,8 @@ import (
 func Scenarios() []scenario.Scenario {
 	all := slices.Concat(
 		admin.All, clients.All, cluster.All, configs.All, fetch.All, groups.All,
-		metadata.All, offsets.All, produce.All, protocol.All, replication.All, restart.All, storage.All,
-		topics.All, transactions.All,
+		metadata.All, offsets.All, produce.All, protocol.All, replication.All, restart.All, security.All,
+		storage.All, topics.All, transactions.All,
 	)
 	slices.SortFunc(all, func(a, b scenario.Scenario) int { return strings.Compare(a.ID, b.ID) })
 	return all

@@ -42,7 +42,10 @@ type PendingRequest struct {
 // ErrClosed says that the broker closed the connection.
 var ErrClosed = errors.New("the broker closed the connection")
 
-func dial(ctx context.Context, dialer func(context.Context, string, string) (net.Conn, error), addr, client string) (*Conn, error) {
+// DialFunc opens a connection, like the method DialContext of net.Dialer.
+type DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+func dial(ctx context.Context, dialer DialFunc, addr, client string) (*Conn, error) {
 	c, err := dialer(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
@@ -89,12 +92,16 @@ func (c *Conn) SendRaw(b []byte) error {
 // ReadFrame reads one response and returns it without the length prefix: the correlation ID,
 // the rest of the header, and the body.
 func (c *Conn) ReadFrame() ([]byte, error) {
+	return c.readFrame(4)
+}
+
+func (c *Conn) readFrame(minBytes uint32) ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(c.in, size[:]); err != nil {
 		return nil, normalizeClosedError(err)
 	}
 	n := binary.BigEndian.Uint32(size[:])
-	if n < 4 || n > maxFrame {
+	if n < minBytes || n > maxFrame {
 		return nil, fmt.Errorf("a response of %d bytes", n)
 	}
 	b := make([]byte, n)

@@ -13,6 +13,8 @@
 // brokers (barrier.go). Multi-broker scenarios send requests to other brokers with T.UseBroker and
 // T.RunOnBroker (brokers.go).
 //
-// Play runs one scenario against a TargetBroker. Package compat runs many scenarios and reports the
+// If the listener has TLS or SASL, each connection is secured before a scenario gets it (security.go).
+//
+// Execute runs one scenario against a TargetBroker. Package compat runs many scenarios and reports the
 // results. The scenarios themselves are in compat/scenarios.
 package scenario

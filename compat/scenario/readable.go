@@ -90,11 +90,14 @@ func writeStruct(b *strings.Builder, v reflect.Value) {
 		first = false
 		b.WriteString(field.Name)
 		b.WriteByte(':')
-		if field.Name == "ErrorCode" {
+		switch field.Name {
+		case "ErrorCode":
 			b.WriteString(ErrorCodeName(int16(v.Field(i).Int())))
-			continue
+		case "SASLAuthBytes", "SaltedPassword", "HMAC":
+			fmt.Fprintf(b, "<%d secret bytes>", v.Field(i).Len())
+		default:
+			writeValue(b, v.Field(i))
 		}
-		writeValue(b, v.Field(i))
 	}
 	b.WriteByte('}')
 }

@@ -78,13 +78,23 @@ func (t *T) Conn() *Conn {
 	return t.main[t.node]
 }
 
+// RunOnConn runs f with c in place of the scenario's first connection.
+func (t *T) RunOnConn(c *Conn, f func()) {
+	before := t.main
+	defer func() { t.main = before }()
+	t.main = map[int32]*Conn{t.node: c}
+	f()
+}
+
 // Dial makes another connection, which is closed at the end of the scenario.
 func (t *T) Dial() *Conn { return t.DialWithClientID("moldau-compat") }
 
 // DialWithClientID opens a new connection that uses the given client id. The connection is closed
 // at the end of the scenario.
-func (t *T) DialWithClientID(clientID string) *Conn {
-	c, err := dial(t.ctx, t.target.dial, t.Addr(), clientID)
+func (t *T) DialWithClientID(clientID string) *Conn { return t.dialWith(t.target.dial, clientID) }
+
+func (t *T) dialWith(dialer DialFunc, clientID string) *Conn {
+	c, err := dial(t.ctx, dialer, t.Addr(), clientID)
 	if err != nil {
 		t.Fatalf("connect: %v", err)
 	}

@@ -18,7 +18,8 @@ import (
 // TargetBroker is the broker that scenarios run against.
 type TargetBroker struct {
 	addr     string
-	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
+	dialTCP  DialFunc
+	security Security
 	versions map[int16]kmsg.ApiVersionsResponseApiKey
 	answered *apiVersionCoverage
 	node     int32
@@ -34,13 +35,18 @@ type TargetBroker struct {
 
 // NewTargetBroker connects to the broker at addr and reads the advertised versions and the node id.
 // If dialer is nil, it uses a net.Dialer.
-func NewTargetBroker(ctx context.Context, addr string, dialer func(ctx context.Context, network, addr string) (net.Conn, error)) (*TargetBroker, error) {
+func NewTargetBroker(ctx context.Context, addr string, dialer DialFunc) (*TargetBroker, error) {
+	return NewSecuredTargetBroker(ctx, addr, dialer, Security{})
+}
+
+// NewSecuredTargetBroker is like NewTargetBroker for a listener with TLS or SASL.
+func NewSecuredTargetBroker(ctx context.Context, addr string, dialer DialFunc, security Security) (*TargetBroker, error) {
 	t := &TargetBroker{
-		addr: addr, dial: dialer, versions: make(map[int16]kmsg.ApiVersionsResponseApiKey),
+		addr: addr, dialTCP: dialer, security: security, versions: make(map[int16]kmsg.ApiVersionsResponseApiKey),
 		answered: new(apiVersionCoverage), run: strconv.FormatInt(time.Now().UnixMilli(), 36), serial: new(atomic.Int64),
 	}
-	if t.dial == nil {
-		t.dial = new(net.Dialer).DialContext
+	if t.dialTCP == nil {
+		t.dialTCP = new(net.Dialer).DialContext
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -107,7 +113,7 @@ func (t *TargetBroker) SetStopFunc(stop func(ctx context.Context) error) { t.sto
 // waitUntilResponsive waits until the broker answers.
 func (t *TargetBroker) waitUntilResponsive(ctx context.Context) error {
 	for {
-		_, err := NewTargetBroker(ctx, t.addr, t.dial)
+		_, err := NewSecuredTargetBroker(ctx, t.addr, t.dialTCP, t.security)
 		if err == nil {
 			return nil
 		}

@@ -15,7 +15,7 @@ import (
 const casesPage = "docs/reports/0004-cases.md"
 
 // caseAreas maps each area of cases to its last number. All numbers are odd.
-var caseAreas = map[string]int{"P": 19, "F": 23, "G": 23, "T": 21, "A": 25, "ST": 15, "C": 13, "O": 19}
+var caseAreas = map[string]int{"P": 19, "F": 23, "G": 23, "T": 21, "A": 25, "S": 19, "ST": 15, "C": 13, "O": 19}
 
 var (
 	caseRow    = regexp.MustCompile(`(?m)^\| ([A-Z]+\d\d) \|(.*)\|(.*)\|(.*)\|(.*)\|$`)

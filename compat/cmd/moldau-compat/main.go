@@ -7,6 +7,9 @@
 // a second broker and prints only the differences. The exit code is 1 if a scenario failed or
 // differs, and 2 if the command line is invalid or a broker is unreachable.
 //
+// For a listener with TLS, give --ca-file. For a listener with SASL, give a super user with --user
+// and its password in MOLDAU_PASSWORD. The scenarios of the area security need such a listener.
+//
 // If the broker is part of a cluster, all group and transaction coordinators are moved to that
 // broker during the run, so use only a test cluster.
 package main
@@ -47,6 +50,8 @@ type options struct {
 	release                    string
 	restart, againstRestart    string
 	stop, againstStop          string
+	caFile                     string
+	security                   compat.Security
 	areas, cases               []string
 	parallel                   int
 	strict, quick, list        bool
@@ -78,6 +83,9 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	f.StringVar(&o.againstRestart, "against-restart", "", "the same `command` for the second broker")
 	f.StringVar(&o.stop, "stop", "", "a shell `command` that stops the broker until --restart runs; enables the scenarios about a cluster with a stopped broker")
 	f.StringVar(&o.againstStop, "against-stop", "", "the `command` of --stop for the second broker")
+	f.StringVar(&o.caFile, "ca-file", "", "connect with TLS and trust the certificates in this PEM `file`")
+	f.StringVar(&o.security.Admin.User, "user", "", "log in with SASL as this super `user`, whose password is in "+passwordVariable)
+	f.StringVar(&o.security.Admin.Mechanism, "mechanism", "SCRAM-SHA-512", "the SASL `mechanism` of --user: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
 	f.BoolVar(&o.quick, "quick", false, "leave out slow scenarios")
 	f.BoolVar(&o.failFast, "fail-fast", false, "start no further scenario after one has failed")
 	f.BoolVar(&o.list, "list", false, "print the scenarios and exit")
@@ -109,6 +117,9 @@ func (o options) runScenarios(ctx context.Context, out, progress io.Writer) erro
 		return fmt.Errorf("--release %s: want a release of Kafka, such as 3.9", o.release)
 	case !slices.Contains([]string{"table", "json", "junit", "html"}, o.format):
 		return fmt.Errorf("--format %s: want table, json, junit or html", o.format)
+	}
+	if err := completeSecurity(&o.security, o.caFile); err != nil {
+		return err
 	}
 	report, err := o.newRunner(o.name, o.bootstrap, o.restart, o.stop, progress).Run(ctx, scenarios)
 	if err != nil {
@@ -161,7 +172,7 @@ func formatMinKafkaRelease(s compat.Scenario) string {
 }
 
 func (o options) newRunner(name, addr, restart, stop string, progress io.Writer) compat.Runner {
-	r := compat.Runner{Name: name, Bootstrap: addr, Parallel: o.parallel, Strict: o.strict, Quick: o.quick, FailFast: o.failFast, Release: o.release}
+	r := compat.Runner{Name: name, Bootstrap: addr, Security: o.security, Parallel: o.parallel, Strict: o.strict, Quick: o.quick, FailFast: o.failFast, Release: o.release}
 	if restart != "" {
 		r.Restart = func(ctx context.Context) error { return runShellCommand(ctx, restart) }
 	}

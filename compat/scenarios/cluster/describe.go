@@ -17,7 +17,7 @@ var describeScenarios = []scenario.Scenario{
 	{ID: "cluster.describe", Says: "DescribeCluster returns the cluster id, the brokers and a controller.", Refs: []string{"KIP-700", "nisshi#443", "case A17"}, Run: testDescribeCluster},
 	{ID: "cluster.describe.operations", Says: "DescribeCluster returns authorized operations if the request asks for them.", Refs: []string{"KIP-700", "kafka-ui#3141", "case A17"}, Run: testClusterAuthorizedOperations},
 	{ID: "cluster.describe.endpoint-type", Says: "A broker returns MISMATCHED_ENDPOINT_TYPE if DescribeCluster asks for controllers, and UNSUPPORTED_ENDPOINT_TYPE for unknown types.", Refs: []string{"KIP-919"}, Since: "3.7", Run: testDescribeClusterEndpointType},
-	{ID: "cluster.acls.disabled", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED.", Refs: []string{"kafka-ui#3820"}, Run: testDescribeACLsWithoutAuthorizer},
+	{ID: "cluster.acls.disabled", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED.", Refs: []string{"kafka-ui#3820", "case S13"}, Run: testDescribeACLsWithoutAuthorizer},
 	{ID: "cluster.features.update", Says: "UpdateFeatures rejects unknown features and unsupported levels.", Refs: []string{"KIP-584", "KIP-1022"}, Run: testUpdateFeaturesErrors},
 	{ID: "cluster.describe.whole-answer", Says: "DescribeCluster returns the same brokers as Metadata, and none with an error about the endpoint type.", Refs: []string{"KIP-700", "KIP-919", "KIP-1073"}, Run: testDescribeClusterResponse},
 	{ID: "cluster.acls.disabled.whole-answer", Says: "Without an authorizer DescribeAcls returns SECURITY_DISABLED and a message.", Run: testDescribeACLsResponse},

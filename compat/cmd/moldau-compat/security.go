@@ -1,0 +1,33 @@
+package main
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+
+	"github.com/moldau-broker/moldau/compat"
+)
+
+// passwordVariable is used instead of a flag, because other users of a machine can read command lines.
+const passwordVariable = "MOLDAU_PASSWORD"
+
+// completeSecurity adds the password from the environment and the certificates from caFile.
+func completeSecurity(s *compat.Security, caFile string) error {
+	s.Admin.Password = os.Getenv(passwordVariable)
+	if s.Admin.User != "" && s.Admin.Password == "" {
+		return fmt.Errorf("--user %s: put the password into the environment variable %s", s.Admin.User, passwordVariable)
+	}
+	if caFile == "" {
+		return nil
+	}
+	certificates, err := os.ReadFile(caFile)
+	if err != nil {
+		return fmt.Errorf("--ca-file: %w", err)
+	}
+	s.TLS = &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
+	if !s.TLS.RootCAs.AppendCertsFromPEM(certificates) {
+		return fmt.Errorf("--ca-file %s: want a file with certificates in PEM format", caFile)
+	}
+	return nil
+}

@@ -1,0 +1,88 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+)
+
+// Security says how to connect to a listener with TLS or SASL. The zero value means PLAINTEXT.
+type Security struct {
+	// TLS is nil if the listener has no TLS.
+	TLS *tls.Config
+	// Admin is a super user. Its User is empty if the listener has no SASL.
+	Admin Login
+}
+
+// dial opens a connection that is ready for any request: the TLS handshake and the login are done.
+func (t *TargetBroker) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	dialer, admin := t.dialerWithTLS(t.security.TLS), t.security.Admin
+	if admin.User == "" {
+		return dialer(ctx, network, addr)
+	}
+	c, err := dial(ctx, dialer, addr, "moldau-compat")
+	if err != nil {
+		return nil, err
+	}
+	if _, err = c.LogIn(ctx, admin, 0); err == nil {
+		err = c.net.SetDeadline(time.Time{}) // The context limits only the login.
+	}
+	if err != nil {
+		_ = c.Close()
+		return nil, fmt.Errorf("log in as %s with %s: %w", admin.User, admin.Mechanism, err)
+	}
+	return c.net, nil
+}
+
+// dialerWithTLS returns a dialer that does the TLS handshake, unless config is nil.
+func (t *TargetBroker) dialerWithTLS(config *tls.Config) DialFunc {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := t.dialTCP(ctx, network, addr)
+		if err != nil || config == nil {
+			return c, err
+		}
+		host, _, _ := net.SplitHostPort(addr) // The dialer has accepted the address.
+		named := config.Clone()
+		named.ServerName = cmp.Or(named.ServerName, host)
+		secured := tls.Client(c, named)
+		if err := secured.HandshakeContext(ctx); err != nil {
+			return nil, errors.Join(fmt.Errorf("TLS handshake: %w", err), c.Close())
+		}
+		return secured, nil
+	}
+}
+
+// AdminLogin returns the login of the super user. It skips the scenario if there is none.
+func (t *T) AdminLogin() Login {
+	if t.target.security.Admin.User == "" {
+		t.SkipNotApplicable("no user for SASL was given")
+	}
+	return t.target.security.Admin
+}
+
+// TLSConfig returns a copy of the TLS configuration. It skips the scenario if there is none.
+func (t *T) TLSConfig() *tls.Config {
+	if t.target.security.TLS == nil {
+		t.SkipNotApplicable("no certificate authority for TLS was given")
+	}
+	return t.target.security.TLS.Clone()
+}
+
+// DialWithoutLogin is like DialWithClientID, but leaves the SASL login to the caller.
+func (t *T) DialWithoutLogin(clientID string) *Conn {
+	return t.dialWith(t.target.dialerWithTLS(t.target.security.TLS), clientID)
+}
+
+// TryDialTLS connects with another TLS configuration, or without TLS if config is nil. It does not
+// log in. The connection is closed at the end of the scenario.
+func (t *T) TryDialTLS(config *tls.Config) (*Conn, error) {
+	c, err := dial(t.ctx, t.target.dialerWithTLS(config), t.Addr(), "moldau-compat")
+	if err == nil {
+		t.conns = append(t.conns, c)
+	}
+	return c, err
+}

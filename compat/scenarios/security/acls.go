@@ -1,0 +1,165 @@
+package security
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+var aclScenarios = []scenario.Scenario{
+	{ID: "security.acls.delete", Says: "An ACL that was created twice exists once, and DeleteAcls returns it and ends its effect.", Run: testDeleteACL},
+	{ID: "security.acls.filters", Says: "A MATCH filter finds the literal, prefixed and wildcard ACLs that apply to a name, and other filters compare names exactly.", Refs: []string{"KIP-290"}, Run: testACLFilters},
+	{ID: "security.acls.principal-without-type", Says: "CreateAcls rejects a principal without a type with INVALID_REQUEST and a message.", Refs: []string{"case S15"}, Run: testPrincipalWithoutType},
+	{ID: "security.acls.overlapping-prefixes", Says: "All prefixes of a name apply, also one of a single character, and a denial wins.", Since: "3.3.1", Refs: []string{"case S09"}, Run: testOverlappingPrefixes},
+	{ID: "security.acls.hosts-and-principals", Says: "An ACL for another host does not apply, and an ACL for User:* applies to every user.", Run: testHostsAndPrincipals},
+	{ID: "security.acls.implied-operations", Says: "Allowing Write also allows Describe, but denying Read does not deny it.", Run: testImpliedOperations},
+}
+
+type acl = kmsg.CreateACLsRequestCreation
+
+func (u user) allow(operation kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) acl {
+	return acl{
+		ResourceType: kind, ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+		Principal: "User:" + u.User, Host: "*", Operation: operation, PermissionType: kmsg.ACLPermissionTypeAllow,
+	}
+}
+
+func (u user) allowTopic(operation kmsg.ACLOperation, topic string) acl {
+	return u.allow(operation, kmsg.ACLResourceTypeTopic, topic)
+}
+
+func asDenial(a acl) acl {
+	a.PermissionType = kmsg.ACLPermissionTypeDeny
+	return a
+}
+
+func asPrefix(a acl) acl {
+	a.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
+	return a
+}
+
+// newUserWithoutRights creates a user. It skips the scenario if the broker has no authorizer.
+// The broker's allow.everyone.if.no.acl.found must be false, which is the default.
+func newUserWithoutRights(t *scenario.T) user {
+	u := newUser(t)
+	findACLs(t, u.allowTopic(kmsg.ACLOperationAny, "*"))
+	return u
+}
+
+func tryCreateACL(t *scenario.T, a acl) kmsg.CreateACLsResponseResult {
+	resp := roundTrip[*kmsg.CreateACLsResponse](t, t.Conn(), &kmsg.CreateACLsRequest{Creations: []acl{a}})
+	t.Cleanup(func() { deleteACL(t, a) })
+	return scenario.RequireSingle(t, "results", resp.Results)
+}
+
+// createACLs creates ACLs and waits until the broker has them.
+func createACLs(t *scenario.T, acls ...acl) {
+	for _, a := range acls {
+		t.RequireNoErrorCode("CreateAcls", tryCreateACL(t, a).ErrorCode)
+		t.WaitUntil("the ACL of "+a.ResourceName, func() bool { return len(findACLs(t, a)) > 0 })
+	}
+}
+
+func describeACLs(t *scenario.T, filter acl) *kmsg.DescribeACLsResponse {
+	return roundTrip[*kmsg.DescribeACLsResponse](t, t.Conn(), &kmsg.DescribeACLsRequest{
+		ResourceType: filter.ResourceType, ResourceName: &filter.ResourceName, ResourcePatternType: filter.ResourcePatternType,
+		Principal: &filter.Principal, Host: &filter.Host, Operation: filter.Operation, PermissionType: filter.PermissionType,
+	})
+}
+
+// findACLs returns the sorted resource names of the ACLs that match a filter.
+func findACLs(t *scenario.T, filter acl) (names []string) {
+	resp := describeACLs(t, filter)
+	if resp.ErrorCode == kerr.SecurityDisabled.Code {
+		t.SkipNotApplicable("the broker has no authorizer")
+	}
+	t.RequireNoErrorCode("DescribeAcls", resp.ErrorCode)
+	for _, r := range resp.Resources {
+		names = append(names, r.ResourceName)
+	}
+	slices.Sort(names)
+	return names
+}
+
+func deleteACL(t *scenario.T, a acl) kmsg.DeleteACLsResponseResult {
+	req := &kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{{
+		ResourceType: a.ResourceType, ResourceName: &a.ResourceName, ResourcePatternType: a.ResourcePatternType,
+		Principal: &a.Principal, Host: &a.Host, Operation: a.Operation, PermissionType: a.PermissionType,
+	}}}
+	return scenario.RequireSingle(t, "results", roundTrip[*kmsg.DeleteACLsResponse](t, t.Conn(), req).Results)
+}
+
+// describeTopic returns the metadata of a topic as the user sees it.
+func describeTopic(t *scenario.T, u user, topic string) kmsg.MetadataResponseTopic {
+	req := scenario.MetadataRequest(topic)
+	req.IncludeTopicAuthorizedOperations = true
+	return scenario.RequireSingle(t, "topics", roundTrip[*kmsg.MetadataResponse](t, u.conn, req).Topics)
+}
+
+func testDeleteACL(t *scenario.T) {
+	u, topic := newUserWithoutRights(t), t.NewTopic(1)
+	a := u.allowTopic(kmsg.ACLOperationDescribe, topic)
+	createACLs(t, a, a)
+	t.RequireNoErrorCode("with the ACL", describeTopic(t, u, topic).ErrorCode)
+	scenario.RequireEqual(t, "resource", scenario.RequireSingle(t, "deleted ACLs", deleteACL(t, a).MatchingACLs).ResourceName, topic)
+	t.WaitUntil("the end of the permission", func() bool { return describeTopic(t, u, topic).ErrorCode == kerr.TopicAuthorizationFailed.Code })
+	scenario.RequireEqual(t, "ACLs of the second deletion", len(deleteACL(t, a).MatchingACLs), 0)
+}
+
+func testACLFilters(t *scenario.T) {
+	u, prefix := newUserWithoutRights(t), t.UniqueName("t")
+	name := prefix + "-a"
+	read := func(topic string) acl { return u.allowTopic(kmsg.ACLOperationRead, topic) }
+	createACLs(t, read(name), read(prefix+"-b"), asPrefix(read(prefix)), read("*"))
+	for pattern, want := range map[kmsg.ACLResourcePatternType][]string{
+		kmsg.ACLResourcePatternTypeMatch:    {"*", prefix, name},
+		kmsg.ACLResourcePatternTypeAny:      {name},
+		kmsg.ACLResourcePatternTypeLiteral:  {name},
+		kmsg.ACLResourcePatternTypePrefixed: nil,
+	} {
+		filter := read(name)
+		filter.ResourcePatternType = pattern
+		scenario.RequireEqualLists(t, pattern.String(), findACLs(t, filter), want)
+	}
+}
+
+func testPrincipalWithoutType(t *scenario.T) {
+	u := newUserWithoutRights(t)
+	a := u.allowTopic(kmsg.ACLOperationRead, t.UniqueName("t"))
+	a.Principal = u.User
+	result := tryCreateACL(t, a)
+	t.RequireErrorCode("CreateAcls", result.ErrorCode, kerr.InvalidRequest)
+	t.RequireContains("the message", result.ErrorMessage, "principal")
+}
+
+func testOverlappingPrefixes(t *scenario.T) {
+	u, other, prefix := newUserWithoutRights(t), newUser(t), t.UniqueName("t")
+	topic := prefix + "-z"
+	t.CreateTopic(topic, 1)
+	const describe = kmsg.ACLOperationDescribe
+	createACLs(t, asPrefix(u.allowTopic(describe, topic[:1])), asPrefix(other.allowTopic(describe, prefix)), asPrefix(other.allowTopic(describe, prefix+"-a")))
+	t.RequireNoErrorCode("the short prefix", describeTopic(t, u, topic).ErrorCode)
+	createACLs(t, u.allowTopic(describe, topic), asDenial(asPrefix(u.allowTopic(describe, prefix))))
+	t.RequireErrorCode("the denied prefix", describeTopic(t, u, topic).ErrorCode, kerr.TopicAuthorizationFailed)
+	t.RequireNoErrorCode("the other user", describeTopic(t, other, topic).ErrorCode)
+}
+
+func testHostsAndPrincipals(t *scenario.T) {
+	u, topic := newUserWithoutRights(t), t.NewTopic(1)
+	a := u.allowTopic(kmsg.ACLOperationDescribe, topic)
+	a.Host = "192.0.2.1" // RFC 5737 reserves this address for documentation.
+	createACLs(t, a)
+	t.RequireErrorCode("an ACL for another host", describeTopic(t, u, topic).ErrorCode, kerr.TopicAuthorizationFailed)
+	a.Host, a.Principal = "*", "User:*"
+	createACLs(t, a)
+	t.RequireNoErrorCode("an ACL for all users", describeTopic(t, u, topic).ErrorCode)
+}
+
+func testImpliedOperations(t *scenario.T) {
+	u, topic := newUserWithoutRights(t), t.NewTopic(1)
+	createACLs(t, u.allowTopic(kmsg.ACLOperationWrite, topic), asDenial(u.allowTopic(kmsg.ACLOperationRead, topic)))
+	scenario.RequireEqual(t, "authorized operations", describeTopic(t, u, topic).AuthorizedOperations, 1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationDescribe)
+}

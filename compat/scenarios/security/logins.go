@@ -1,0 +1,96 @@
+package security
+
+import (
+	"crypto/rand"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+const clientID = "moldau-compat"
+
+func handshake(t *scenario.T, c *scenario.Conn, mechanism string) *kmsg.SASLHandshakeResponse {
+	return scenario.RoundTripOnConn[*kmsg.SASLHandshakeResponse](t, c, 1, &kmsg.SASLHandshakeRequest{Mechanism: mechanism})
+}
+
+// dialAndHandshake returns a connection on which the broker expects the first SASL message. It
+// skips the scenario if the mechanism is not enabled.
+func dialAndHandshake(t *scenario.T, mechanism string) *scenario.Conn {
+	c := t.DialWithoutLogin(clientID)
+	code := handshake(t, c, mechanism).ErrorCode
+	if code == kerr.UnsupportedSaslMechanism.Code {
+		t.SkipNotApplicable("%s is not enabled", mechanism)
+	}
+	t.RequireNoErrorCode("SaslHandshake", code)
+	return c
+}
+
+func authenticate(t *scenario.T, c *scenario.Conn, message []byte) *kmsg.SASLAuthenticateResponse {
+	return roundTrip[*kmsg.SASLAuthenticateResponse](t, c, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message})
+}
+
+func tryLogIn(t *scenario.T, c *scenario.Conn, l scenario.Login) error {
+	_, err := c.LogIn(t.Context(), l, t.NewestVersion(kmsg.SASLAuthenticate, 2))
+	return err
+}
+
+// isAccepted logs in and reports whether the broker accepts the credentials. It skips the scenario
+// if the mechanism is not enabled.
+func isAccepted(t *scenario.T, c *scenario.Conn, l scenario.Login) bool {
+	err := tryLogIn(t, c, l)
+	if errors.Is(err, kerr.UnsupportedSaslMechanism) {
+		t.SkipNotApplicable("%s is not enabled", l.Mechanism)
+	}
+	if err != nil {
+		requireError(t, "login of "+l.User, err, kerr.SaslAuthenticationFailed)
+	}
+	return err == nil
+}
+
+// awaitLogin returns an authenticated connection. It retries, because a broker learns new
+// credentials after the controller has confirmed them.
+func awaitLogin(t *scenario.T, l scenario.Login) (c *scenario.Conn) {
+	t.WaitUntil("a login of "+l.User, func() bool {
+		c = t.DialWithoutLogin(clientID)
+		return isAccepted(t, c, l)
+	})
+	return c
+}
+
+// awaitRejection waits until the broker rejects credentials that were valid before.
+func awaitRejection(t *scenario.T, l scenario.Login) {
+	t.WaitUntil("a failed login of "+l.User, func() bool { return !isAccepted(t, t.DialWithoutLogin(clientID), l) })
+}
+
+// requireRejected checks that a login fails and that the broker serves no request afterwards.
+func requireRejected(t *scenario.T, c *scenario.Conn, l scenario.Login) {
+	scenario.RequireEqual(t, "the login of "+l.User+" is accepted", isAccepted(t, c, l), false)
+	requireNotServed(t, c)
+}
+
+// isServed reports whether the broker answers a Metadata request instead of closing the connection.
+func isServed(t *scenario.T, c *scenario.Conn) bool {
+	req := scenario.MetadataRequest()
+	req.Version = t.NewestVersion(kmsg.Metadata, 9)
+	_, err := c.RoundTrip(req)
+	if err != nil {
+		requireError(t, "Metadata", err, scenario.ErrClosed)
+	}
+	return err == nil
+}
+
+func requireServed(t *scenario.T, c *scenario.Conn) {
+	scenario.RequireEqual(t, "Metadata is answered", isServed(t, c), true)
+}
+
+func requireNotServed(t *scenario.T, c *scenario.Conn) {
+	scenario.RequireEqual(t, "Metadata is answered", isServed(t, c), false)
+}
+
+func withNewPassword(l scenario.Login) scenario.Login {
+	l.Password = rand.Text()
+	return l
+}

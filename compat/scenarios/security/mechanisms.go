@@ -1,0 +1,115 @@
+package security
+
+import (
+	"bytes"
+	"crypto/rand"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+var mechanismScenarios = []scenario.Scenario{
+	{ID: "security.plain.login", Says: "A successful PLAIN login returns bytes that are empty and not null, in every version.", Refs: []string{"case S07", "case S19"}, Run: testPlainLogin},
+	{ID: "security.plain.rejected", Says: "PLAIN rejects a wrong password and an unknown user with the same message, and closes the connection.", Run: testPlainRejected},
+	{ID: "security.sasl.malformed-message", Says: "A malformed message of PLAIN or SCRAM gets SASL_AUTHENTICATION_FAILED and closes the connection.", Run: testMalformedMessage},
+	{ID: "security.sasl.authorization-id", Says: "A client may name its own user as authorization id, but no other user.", Run: testAuthorizationID},
+	{ID: "security.scram.wrong-password", Says: "A wrong SCRAM proof gets SASL_AUTHENTICATION_FAILED, and no further request is served.", Refs: []string{"case S01"}, Run: testSCRAMWrongPassword},
+	{ID: "security.scram.unknown-user", Says: "The first SCRAM message of an unknown user gets SASL_AUTHENTICATION_FAILED.", Run: testSCRAMUnknownUser},
+	{ID: "security.scram.replay", Says: "The messages of a successful SCRAM login do not work on another connection.", Run: testSCRAMReplay},
+	{ID: "security.scram.escaped-name", Says: "A user whose name has a comma and an equals sign can log in with SCRAM.", Refs: []string{"RFC 5802"}, Run: testSCRAMEscapedName},
+}
+
+// plainLogin returns the super user's login, because no request can create a user for PLAIN.
+func plainLogin(t *scenario.T) scenario.Login {
+	if t.AdminLogin().Mechanism != scenario.Plain {
+		t.SkipNotApplicable("no user for PLAIN was given")
+	}
+	return t.AdminLogin()
+}
+
+func testPlainLogin(t *scenario.T) {
+	t.ForEachVersion(kmsg.SASLAuthenticate, 0, 2, func(v int16) {
+		_, message, err := plainLogin(t).Begin(t.Context())
+		requireError(t, "the first message", err, nil)
+		c := dialAndHandshake(t, scenario.Plain)
+		t.SendRequest(c, v, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message})
+		frame, err := c.ReadFrame()
+		requireError(t, "SaslAuthenticate", err, nil)
+		body, resp := frame[4:], &kmsg.SASLAuthenticateResponse{Version: v}
+		if resp.IsFlexible() {
+			body = bytes.TrimPrefix(body, []byte{0}) // The header has no tagged fields.
+		}
+		requireError(t, "decode the response", resp.ReadFrom(body), nil)
+		t.RequireNoErrorCode("SaslAuthenticate", resp.ErrorCode)
+		// Compare the encoding, because kmsg decodes null as empty. Java's client fails on null.
+		resp.SASLAuthBytes = []byte{}
+		scenario.RequireEqualLists(t, "the encoded response", body, resp.AppendTo(nil))
+		requireServed(t, c)
+	})
+}
+
+// requireMessageRejected sends a SASL message that must end the login, and returns the error message.
+func requireMessageRejected(t *scenario.T, c *scenario.Conn, message []byte) string {
+	resp := authenticate(t, c, message)
+	t.RequireErrorCode("SaslAuthenticate", resp.ErrorCode, kerr.SaslAuthenticationFailed)
+	t.RequireConnClosed(c)
+	return scenario.ValueOr(resp.ErrorMessage, "")
+}
+
+func testPlainRejected(t *scenario.T) {
+	errorFor := func(name string) string {
+		return requireMessageRejected(t, dialAndHandshake(t, scenario.Plain), []byte("\x00"+name+"\x00"+rand.Text()))
+	}
+	scenario.RequireEqual(t, "the message for an unknown user", errorFor(t.UniqueName("u")), errorFor(plainLogin(t).User))
+}
+
+func testMalformedMessage(t *scenario.T) {
+	for _, mechanism := range []string{scenario.Plain, scenario.SCRAM256} {
+		t.SetFailurePrefix(mechanism)
+		requireMessageRejected(t, dialAndHandshake(t, mechanism), []byte("hello"))
+	}
+}
+
+func testAuthorizationID(t *scenario.T) {
+	logins := []scenario.Login{t.AdminLogin(), newUser(t).Login}
+	for i, l := range logins {
+		l.AuthorizationID = l.User
+		requireError(t, "login of "+l.User, tryLogIn(t, t.DialWithoutLogin(clientID), l), nil)
+		l.AuthorizationID = logins[1-i].User
+		requireRejected(t, t.DialWithoutLogin(clientID), l)
+	}
+}
+
+func testSCRAMWrongPassword(t *scenario.T) {
+	requireRejected(t, t.DialWithoutLogin(clientID), withNewPassword(newUser(t).Login))
+}
+
+func testSCRAMUnknownUser(t *scenario.T) {
+	l := newLogin(t)
+	requireRejected(t, t.DialWithoutLogin(clientID), l)
+	if authenticate(t, dialAndHandshake(t, l.Mechanism), []byte("n,,n="+l.User+",r=nonce")).ErrorCode == 0 {
+		t.ReportKnownDeviation("scram-unknown-user", "only the second message fails")
+	}
+}
+
+func testSCRAMReplay(t *scenario.T) {
+	u := newUser(t)
+	session, first, err := u.Begin(t.Context())
+	requireError(t, "the first message", err, nil)
+	c := dialAndHandshake(t, u.Mechanism)
+	_, final, err := session.Challenge(authenticate(t, c, first).SASLAuthBytes)
+	requireError(t, "the broker's challenge", err, nil)
+	t.RequireNoErrorCode("the final message", authenticate(t, c, final).ErrorCode)
+
+	attacker := dialAndHandshake(t, u.Mechanism)
+	t.RequireNoErrorCode("the replayed first message", authenticate(t, attacker, first).ErrorCode)
+	requireMessageRejected(t, attacker, final)
+}
+
+func testSCRAMEscapedName(t *scenario.T) {
+	l := newLogin(t)
+	l.User += ",a=b"
+	requireServed(t, createUser(t, l).conn)
+}

@@ -1,0 +1,79 @@
+package security
+
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+var sessionScenarios = []scenario.Scenario{
+	{ID: "security.reauth.same-user", Says: "A client whose session has a lifetime can log in again on the same connection.", Refs: []string{"KIP-368"}, Run: testReauthenticate},
+	{ID: "security.reauth.other-user", Says: "Re-authentication as another user fails and closes the connection.", Run: testReauthenticateAsOtherUser},
+	{ID: "security.reauth.other-mechanism", Says: "Re-authentication with another mechanism closes the connection without an error code.", Run: testReauthenticateWithOtherMechanism},
+	{ID: "security.reauth.changed-password", Says: "Re-authentication fails if the password has changed since the first login.", Run: testReauthenticateWithOldPassword},
+	{ID: "security.reauth.expired-session", Says: "The session of a delegation token ends with the token, and the next request closes the connection.", Slow: true, Run: testExpiredSession},
+}
+
+// openExpiringSession logs in. It skips the scenario if the session has no lifetime.
+func openExpiringSession(t *scenario.T, l scenario.Login) *scenario.Conn {
+	c := t.DialWithoutLogin(clientID)
+	resp, err := c.LogIn(t.Context(), l, t.NewestVersion(kmsg.SASLAuthenticate, 2))
+	requireError(t, "the first login", err, nil)
+	if resp.SessionLifetimeMillis == 0 {
+		t.SkipNotApplicable("connections.max.reauth.ms is not set")
+	}
+	return c
+}
+
+func testReauthenticate(t *scenario.T) {
+	for _, l := range []scenario.Login{t.AdminLogin(), newUser(t).Login} {
+		c := openExpiringSession(t, l)
+		resp, err := c.LogIn(t.Context(), l, 1)
+		requireError(t, "the second login", err, nil)
+		scenario.RequireEqual(t, "the new session has a lifetime", resp.SessionLifetimeMillis > 0, true)
+		requireServed(t, c)
+	}
+}
+
+func testReauthenticateAsOtherUser(t *scenario.T) {
+	requireRejected(t, openExpiringSession(t, newUser(t).Login), newUser(t).Login)
+}
+
+func testReauthenticateWithOtherMechanism(t *scenario.T) {
+	l := newUser(t).Login
+	c := openExpiringSession(t, l)
+	l.Mechanism = scenario.SCRAM512
+	createUser(t, l)
+	if err := tryLogIn(t, c, l); errors.Is(err, kerr.SaslAuthenticationFailed) {
+		t.ReportKnownDeviation("reauthentication-errors", "the client gets SASL_AUTHENTICATION_FAILED first")
+	} else {
+		requireError(t, "the second login", err, scenario.ErrClosed)
+	}
+	requireNotServed(t, c)
+}
+
+func testReauthenticateWithOldPassword(t *scenario.T) {
+	old := newUser(t).Login
+	c := openExpiringSession(t, old)
+	createUser(t, withNewPassword(old))
+	requireServed(t, c)
+	requireRejected(t, c, old)
+}
+
+func testExpiredSession(t *scenario.T) {
+	owner := newUser(t)
+	openExpiringSession(t, owner.Login)
+	// On a busy machine a token can expire before its first use. The next token then lives longer.
+	for lifetime := time.Second; ; lifetime *= 2 {
+		token := createToken(t, owner, &kmsg.CreateDelegationTokenRequest{MaxLifetimeMillis: lifetime.Milliseconds()})
+		t.Sleep(lifetime / 4) // The broker learns the token after the controller has confirmed it.
+		if c := t.DialWithoutLogin(clientID); isAccepted(t, c, tokenLogin(token)) && isServed(t, c) {
+			t.WaitUntil("the end of the session", func() bool { return !isServed(t, c) })
+			return
+		}
+	}
+}

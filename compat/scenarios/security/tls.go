@@ -1,0 +1,55 @@
+package security
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+var tlsScenarios = []scenario.Scenario{
+	{ID: "security.tls.versions", Says: "A TLS listener serves TLS 1.2 and TLS 1.3.", Since: "2.6", Refs: []string{"KIP-573"}, Run: testTLSVersions},
+	{ID: "security.tls.old-versions", Says: "A TLS listener rejects TLS 1.0 and TLS 1.1.", Since: "2.5", Refs: []string{"KIP-553"}, Run: testOldTLSVersions},
+	{ID: "security.tls.plaintext-client", Says: "A TLS listener does not answer a request that is not encrypted.", Run: testPlaintextClient},
+	{ID: "security.tls.large-batch", Says: "A batch that fills many TLS records is produced and fetched unchanged.", Run: testLargeBatch},
+}
+
+func testTLSVersions(t *scenario.T) {
+	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+		config := t.TLSConfig()
+		config.MinVersion, config.MaxVersion = version, version
+		c, err := t.TryDialTLS(config)
+		requireError(t, tls.VersionName(version), err, nil)
+		requireAPIVersions(t, c)
+	}
+}
+
+func testOldTLSVersions(t *scenario.T) {
+	config := t.TLSConfig()
+	config.MinVersion, config.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
+	if _, err := t.TryDialTLS(config); err == nil || t.Context().Err() != nil {
+		t.Fatalf("the broker did not reject the handshake")
+	}
+}
+
+func testPlaintextClient(t *scenario.T) {
+	t.TLSConfig() // Skips the scenario without TLS.
+	c, err := t.TryDialTLS(nil)
+	requireError(t, "connect", err, nil)
+	t.SendRequest(c, 0, kmsg.NewPtrApiVersionsRequest())
+	// The broker may send a TLS alert before it closes the connection. An alert is not a valid frame.
+	if _, err := c.ReadFrame(); err == nil {
+		t.Fatalf("the broker answered without TLS")
+	}
+	t.RequireConnClosed(c)
+}
+
+func testLargeBatch(t *scenario.T) {
+	t.TLSConfig() // Skips the scenario without TLS.
+	topic, value := t.NewTopic(1), strings.Repeat(rand.Text(), 20_000)
+	t.MustProduce(topic, scenario.BatchOfValues(value))
+	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{value})
+}

@@ -1,0 +1,111 @@
+package security
+
+import (
+	"bytes"
+	"encoding/base64"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+var tokenScenarios = []scenario.Scenario{
+	{ID: "security.tokens.login", Says: "A delegation token logs in with the rights of its owner, but only with its HMAC and the extension tokenauth.", Refs: []string{"KIP-48"}, Run: testTokenLogin},
+	{ID: "security.tokens.no-token-from-token", Says: "A client that has logged in with a token cannot create or renew tokens.", Run: testNoTokenFromToken},
+	{ID: "security.tokens.renew", Says: "The owner and the renewers can renew a token up to its maximum lifetime, and other users cannot.", Run: testRenewToken},
+	{ID: "security.tokens.expire", Says: "ExpireDelegationToken with a negative period removes the token.", Run: testExpireToken},
+	{ID: "security.tokens.describe", Says: "DescribeDelegationToken returns a token to its owner, but not to a user without rights.", Run: testDescribeTokens},
+}
+
+const hourMs = 3_600_000
+
+type delegationToken = kmsg.CreateDelegationTokenResponse
+
+// createToken creates a token. It skips the scenario if tokens are disabled.
+func createToken(t *scenario.T, owner user, req *kmsg.CreateDelegationTokenRequest) *delegationToken {
+	token := roundTrip[*delegationToken](t, owner.conn, req)
+	if token.ErrorCode == kerr.DelegationTokenAuthDisabled.Code {
+		t.SkipNotApplicable("delegation.token.secret.key is not set")
+	}
+	t.RequireNoErrorCode("CreateDelegationToken", token.ErrorCode)
+	t.Cleanup(func() { removeToken(t, awaitLogin(t, owner.Login), token) })
+	return token
+}
+
+// newToken creates a token for an hour and logs in with it.
+func newToken(t *scenario.T, owner user, renewers ...user) (token *delegationToken, holder user) {
+	req := &kmsg.CreateDelegationTokenRequest{MaxLifetimeMillis: hourMs}
+	for _, u := range renewers {
+		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: u.User})
+	}
+	token = createToken(t, owner, req)
+	l := tokenLogin(token)
+	return token, user{l, awaitLogin(t, l)}
+}
+
+func tokenLogin(token *delegationToken) scenario.Login {
+	return scenario.Login{Mechanism: scenario.SCRAM256, User: token.TokenID, Password: base64.StdEncoding.EncodeToString(token.HMAC), IsToken: true}
+}
+
+func renewToken(t *scenario.T, u user, token *delegationToken) *kmsg.RenewDelegationTokenResponse {
+	return roundTrip[*kmsg.RenewDelegationTokenResponse](t, u.conn, &kmsg.RenewDelegationTokenRequest{HMAC: token.HMAC, RenewTimeMillis: 2 * hourMs})
+}
+
+func removeToken(t *scenario.T, c *scenario.Conn, token *delegationToken) int16 {
+	return roundTrip[*kmsg.ExpireDelegationTokenResponse](t, c, &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: -1}).ErrorCode
+}
+
+func testTokenLogin(t *scenario.T) {
+	owner, topic := newUserWithoutRights(t), t.NewTopic(1)
+	_, holder := newToken(t, owner)
+	t.RequireErrorCode("without an ACL", describeTopic(t, holder, topic).ErrorCode, kerr.TopicAuthorizationFailed)
+	createACLs(t, owner.allowTopic(kmsg.ACLOperationDescribe, topic))
+	t.RequireNoErrorCode("with an ACL for the owner", describeTopic(t, holder, topic).ErrorCode)
+	requireRejected(t, t.DialWithoutLogin(clientID), withNewPassword(holder.Login))
+	holder.IsToken = false
+	requireRejected(t, t.DialWithoutLogin(clientID), holder.Login)
+}
+
+func testNoTokenFromToken(t *scenario.T) {
+	token, holder := newToken(t, newUser(t))
+	created := roundTrip[*delegationToken](t, holder.conn, kmsg.NewPtrCreateDelegationTokenRequest())
+	t.RequireErrorCode("create", created.ErrorCode, kerr.DelegationTokenRequestNotAllowed)
+	t.RequireErrorCode("renew", renewToken(t, holder, token).ErrorCode, kerr.DelegationTokenRequestNotAllowed)
+}
+
+func testRenewToken(t *scenario.T) {
+	owner, renewer := newUser(t), newUser(t)
+	token, _ := newToken(t, owner, renewer)
+	scenario.RequireEqual(t, "maximum lifetime in ms", token.MaxTimestamp-token.IssueTimestamp, hourMs)
+	t.RequireErrorCode("another user renews", renewToken(t, newUser(t), token).ErrorCode, kerr.DelegationTokenOwnerMismatch)
+	for _, u := range []user{owner, renewer} {
+		resp := renewToken(t, u, token)
+		t.RequireNoErrorCode(u.User+" renews", resp.ErrorCode)
+		scenario.RequireEqual(t, "expiry time", resp.ExpiryTimestamp, token.MaxTimestamp)
+	}
+}
+
+func testExpireToken(t *scenario.T) {
+	owner := newUser(t)
+	token, holder := newToken(t, owner)
+	t.RequireErrorCode("another user removes", removeToken(t, newUser(t).conn, token), kerr.DelegationTokenOwnerMismatch)
+	t.RequireNoErrorCode("the owner removes", removeToken(t, owner.conn, token))
+	awaitRejection(t, holder.Login)
+	t.RequireErrorCode("renew", renewToken(t, owner, token).ErrorCode, kerr.DelegationTokenNotFound)
+}
+
+func testDescribeTokens(t *scenario.T) {
+	describe := func(u user) []kmsg.DescribeDelegationTokenResponseTokenDetail {
+		resp := roundTrip[*kmsg.DescribeDelegationTokenResponse](t, u.conn, kmsg.NewPtrDescribeDelegationTokenRequest())
+		t.RequireNoErrorCode("DescribeDelegationToken", resp.ErrorCode)
+		return resp.TokenDetails
+	}
+	owner := newUserWithoutRights(t)
+	token, _ := newToken(t, owner)
+	got := scenario.RequireSingle(t, "tokens of the owner", describe(owner))
+	scenario.RequireEqual(t, "token id", got.TokenID, token.TokenID)
+	scenario.RequireEqual(t, "owner", got.PrincipalName, owner.User)
+	scenario.RequireEqual(t, "the HMAC is the same", bytes.Equal(got.HMAC, token.HMAC), true)
+	scenario.RequireEqual(t, "tokens of another user", len(describe(newUser(t))), 0)
+}

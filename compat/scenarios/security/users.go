@@ -1,0 +1,122 @@
+package security
+
+import (
+	"crypto/pbkdf2"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/sha512"
+	"hash"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+var userScenarios = []scenario.Scenario{
+	{ID: "security.users.mechanisms", Says: "A user has a separate credential for each SCRAM mechanism.", Refs: []string{"KIP-554", "case S03"}, Run: testCredentialPerMechanism},
+	{ID: "security.users.describe", Says: "DescribeUserScramCredentials returns mechanism and iterations, and errors for unknown and repeated names.", Run: testDescribeUsers},
+	{ID: "security.users.delete", Says: "A deleted user cannot log in, but its open connections continue.", Run: testDeleteUser},
+	{ID: "security.users.invalid", Says: "AlterUserScramCredentials rejects an empty name, an unknown mechanism, too few or too many iterations and a repeated user.", Run: testInvalidCredentials},
+}
+
+// iterations is the lowest number that Kafka accepts for SCRAM.
+const iterations = 4096
+
+var scramMechanisms = map[string]struct {
+	code int8
+	hash func() hash.Hash
+}{scenario.SCRAM256: {1, sha256.New}, scenario.SCRAM512: {2, sha512.New}}
+
+type credential = kmsg.AlterUserSCRAMCredentialsRequestUpsertion
+
+// user is a SCRAM user with an authenticated connection.
+type user struct {
+	scenario.Login
+	conn *scenario.Conn
+}
+
+// newLogin returns the login of a user that does not exist yet.
+func newLogin(t *scenario.T) scenario.Login {
+	return scenario.Login{Mechanism: scenario.SCRAM256, User: t.UniqueName("u"), Password: rand.Text()}
+}
+
+func newUser(t *scenario.T) user { return createUser(t, newLogin(t)) }
+
+// createUser creates or replaces a credential, and logs in with it.
+func createUser(t *scenario.T, l scenario.Login) user {
+	t.RequireNoErrorCode("create "+l.User, setCredentials(t, credentialFor(t, l)))
+	t.Cleanup(func() { deleteCredential(t, l) })
+	return user{l, awaitLogin(t, l)}
+}
+
+func credentialFor(t *scenario.T, l scenario.Login) credential {
+	m, salt := scramMechanisms[l.Mechanism], []byte(rand.Text())
+	salted, err := pbkdf2.Key(m.hash, l.Password, salt, iterations, m.hash().Size())
+	requireError(t, "salt the password", err, nil)
+	return credential{Name: l.User, Mechanism: m.code, Iterations: iterations, Salt: salt, SaltedPassword: salted}
+}
+
+func alterUser(t *scenario.T, req *kmsg.AlterUserSCRAMCredentialsRequest) int16 {
+	return scenario.RequireSingle(t, "results", roundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](t, t.Conn(), req).Results).ErrorCode
+}
+
+func setCredentials(t *scenario.T, credentials ...credential) int16 {
+	return alterUser(t, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: credentials})
+}
+
+func deleteCredential(t *scenario.T, l scenario.Login) int16 {
+	return alterUser(t, &kmsg.AlterUserSCRAMCredentialsRequest{
+		Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: l.User, Mechanism: scramMechanisms[l.Mechanism].code}},
+	})
+}
+
+func testCredentialPerMechanism(t *scenario.T) {
+	with256 := newLogin(t)
+	with512 := with256
+	with512.Mechanism = scenario.SCRAM512
+	createUser(t, with512)
+	requireRejected(t, t.DialWithoutLogin(clientID), with256)
+	createUser(t, withNewPassword(with256))
+	requireServed(t, awaitLogin(t, with512))
+}
+
+func testDescribeUsers(t *scenario.T) {
+	describe := func(names ...string) kmsg.DescribeUserSCRAMCredentialsResponseResult {
+		req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
+		for _, name := range names {
+			req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
+		}
+		return scenario.RequireSingle(t, "results", roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](t, t.Conn(), req).Results)
+	}
+	u := newUser(t)
+	info := scenario.RequireSingle(t, "credentials", describe(u.User).CredentialInfos)
+	scenario.RequireEqual(t, "mechanism", info.Mechanism, scramMechanisms[u.Mechanism].code)
+	scenario.RequireEqual(t, "iterations", info.Iterations, iterations)
+	t.RequireErrorCode("an unknown user", describe(t.UniqueName("u")).ErrorCode, kerr.ResourceNotFound)
+	t.RequireErrorCode("a repeated user", describe(u.User, u.User).ErrorCode, kerr.DuplicateResource)
+}
+
+func testDeleteUser(t *scenario.T) {
+	u := newUser(t)
+	t.RequireNoErrorCode("delete", deleteCredential(t, u.Login))
+	awaitRejection(t, u.Login)
+	requireServed(t, u.conn)
+	t.RequireErrorCode("delete again", deleteCredential(t, u.Login), kerr.ResourceNotFound)
+}
+
+func testInvalidCredentials(t *scenario.T) {
+	l := newLogin(t)
+	valid := credentialFor(t, l)
+	t.Cleanup(func() { deleteCredential(t, l) })
+	setChanged := func(change func(*credential)) int16 {
+		c := valid
+		change(&c)
+		return setCredentials(t, c)
+	}
+	t.RequireErrorCode("an empty name", setChanged(func(c *credential) { c.Name = "" }), kerr.UnacceptableCredential)
+	t.RequireErrorCode("mechanism 3", setChanged(func(c *credential) { c.Mechanism = 3 }), kerr.UnsupportedSaslMechanism)
+	t.RequireErrorCode("4095 iterations", setChanged(func(c *credential) { c.Iterations = 4095 }), kerr.UnacceptableCredential)
+	t.RequireErrorCode("16385 iterations", setChanged(func(c *credential) { c.Iterations = 16385 }), kerr.UnacceptableCredential)
+	t.RequireErrorCode("a repeated user", setCredentials(t, valid, valid), kerr.DuplicateResource)
+}
