@@ -6,6 +6,7 @@
 //   - metadata: the records of the cluster metadata log.
 //   - config: the settings of topics, brokers and groups.
 //   - keystore, jaas, scram, oauthlogin: the parts of TLS and SASL that brokers and tools share.
+//   - pattern: compiles the regular expressions in requests.
 //
 // This package itself holds request frames and their headers.
 //

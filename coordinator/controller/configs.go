@@ -126,16 +126,29 @@ func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlterat
 		old = s.cfg.Schema.DefaultValue(kind, op.Key)
 	}
 	items := slices.DeleteFunc(splitComma(old), func(v string) bool { return v == "" })
-	for _, v := range splitComma(*op.Value) {
-		i := slices.Index(items, v)
-		switch {
-		case word == "APPEND" && i < 0:
-			items = append(items, v)
-		case word == "SUBTRACT" && i >= 0:
-			items = slices.Delete(items, i, i+1)
+	if op.Op == kmsg.IncrementalAlterConfigOpSubtract {
+		toRemove := countItems(splitComma(*op.Value)) // As in Kafka, each item removes one occurrence.
+		items = slices.DeleteFunc(items, func(v string) bool {
+			toRemove[v]--
+			return toRemove[v] >= 0
+		})
+	} else {
+		present := countItems(items)
+		for _, v := range splitComma(*op.Value) {
+			if present[v]++; present[v] == 1 {
+				items = append(items, v)
+			}
 		}
 	}
 	return new(strings.Join(items, ",")), nil
+}
+
+func countItems(items []string) map[string]int {
+	counts := map[string]int{}
+	for _, item := range items {
+		counts[item]++
+	}
+	return counts
 }
 
 // splitComma splits a string as Java's String.split(",") does: it drops empty parts at

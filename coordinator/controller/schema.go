@@ -3,7 +3,6 @@ package controller
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/pattern"
 )
 
 // KafkaConfigSchema implements ConfigSchema with the settings of protocol/config. The zero value
@@ -170,11 +170,11 @@ func checkClientMetrics(name string, after map[string]string) error {
 			return newAPIError(kerr.InvalidRequest, "Invalid value %s for %s, interval must be between 100 and 3600000 (1 hour)", v, metricsInterval)
 		}
 	}
-	for _, pattern := range config.SplitList(after[metricsMatch]) {
-		part, expr, ok := strings.Cut(pattern, "=")
-		_, err := regexp.Compile(strings.TrimSpace(expr))
+	for _, item := range config.SplitList(after[metricsMatch]) {
+		part, expr, ok := strings.Cut(item, "=")
+		_, err := pattern.Compile(strings.TrimSpace(expr))
 		if !ok || strings.Contains(expr, "=") || !slices.Contains(matchable, strings.TrimSpace(part)) || err != nil {
-			return fmt.Errorf("Illegal client matching pattern: %s", pattern) //nolint:staticcheck // Kafka's words.
+			return fmt.Errorf("Illegal client matching pattern: %s", item) //nolint:staticcheck // Kafka's words.
 		}
 	}
 	return nil

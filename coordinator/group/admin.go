@@ -1,7 +1,6 @@
 package group
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -23,11 +22,7 @@ const describeNotFound = 6
 // listGroups handles ListGroups (16), versions 0 to 5, for this shard's groups.
 func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
-	passes := func(filter []string, value string) bool {
-		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool {
-			return strings.EqualFold(strings.TrimSpace(f), value)
-		})
-	}
+	wantsState, wantsType := newNameFilter(req.StatesFilter), newNameFilter(req.TypesFilter)
 	for _, id := range sortedKeys(s.groups) {
 		g := s.findGroupForRead(id)
 		if g == nil {
@@ -37,13 +32,23 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 		if g.consumers != nil {
 			state, typ, protocol = g.consumers.state(), consumerType, consumerProtocol
 		}
-		if passes(req.StatesFilter, state) && passes(req.TypesFilter, typ) {
+		if wantsState(state) && wantsType(typ) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: id, ProtocolType: protocol, GroupState: state, GroupType: typ,
 			})
 		}
 	}
 	s.queueReply(t, resp)
+}
+
+// newNameFilter returns a function that reports whether a name is in the list, ignoring case. An
+// empty list accepts all names.
+func newNameFilter(names []string) func(string) bool {
+	set := map[string]bool{}
+	for _, name := range names {
+		set[strings.ToLower(strings.TrimSpace(name))] = true
+	}
+	return func(name string) bool { return len(set) == 0 || set[strings.ToLower(name)] }
 }
 
 // describeGroups handles DescribeGroups (15), versions 0 to 6, for this shard's groups. The

@@ -222,12 +222,9 @@ func (g *classicGroup) updateMember(m *member, protocols []kmsg.JoinGroupRequest
 // adjustProtocolCounts updates how many members support each protocol: it adds n for each protocol
 // of m. Duplicate protocol names count once.
 func (g *classicGroup) adjustProtocolCounts(m *member, n int) {
-	for i, p := range m.protocols {
-		if slices.ContainsFunc(m.protocols[:i], func(q kmsg.JoinGroupRequestProtocol) bool { return q.Name == p.Name }) {
-			continue
-		}
-		if g.supports[p.Name] += n; g.supports[p.Name] == 0 {
-			delete(g.supports, p.Name)
+	for name := range protocolNames(m.protocols) {
+		if g.supports[name] += n; g.supports[name] == 0 {
+			delete(g.supports, name)
 		}
 	}
 }

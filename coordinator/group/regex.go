@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/pattern"
 )
 
 // regexPause is the minimum time between two lookups of the topics that match a group's
@@ -48,7 +49,7 @@ func (r ResolveRegexRequest) MatchTopics() ResolveRegexResult {
 	compiled := make(map[string]*regexp.Regexp, len(r.Regexes))
 	for _, expr := range r.Regexes {
 		out.Topics[expr] = nil
-		if re, err := compileTopicRegex(expr); err == nil { // Another release may have accepted an invalid pattern.
+		if re, err := pattern.Compile(expr); err == nil { // Another release may have accepted an invalid pattern.
 			compiled[expr] = re
 		}
 	}
@@ -71,17 +72,9 @@ func (r ResolveRegexRequest) MatchTopics() ResolveRegexResult {
 	return out
 }
 
-// compileTopicRegex compiles a pattern so that it matches only whole names.
-func compileTopicRegex(expr string) (*regexp.Regexp, error) {
-	if _, err := regexp.Compile(expr); err != nil {
-		return nil, err // Unbalanced parentheses in expr could pair with those added below.
-	}
-	return regexp.Compile(`\A(?:` + expr + `)\z`)
-}
-
 // validateRegex returns an error if a pattern is invalid.
 func validateRegex(expr string) *apiError {
-	_, err := compileTopicRegex(expr)
+	_, err := pattern.Compile(expr)
 	if err == nil {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/protocol/pattern"
 )
 
 // describeTransactions handles DescribeTransactions (65), version 0, for ids of this shard.
@@ -60,9 +61,9 @@ func (s *Shard) listTransactions(t coordinator.RequestID, f ListFilter) {
 
 // ListFilter holds the filters of a ListTransactions request (66), versions 0 to 2.
 type ListFilter struct {
-	producerIDs []int64  // Empty matches all producer ids.
-	states      []string // Empty matches all states.
-	longerMs    int64    // Matches transactions open for longer; negative matches all.
+	producerIDs map[int64]bool  // Empty matches all producer ids.
+	states      map[string]bool // Empty matches all states.
+	longerMs    int64           // Matches transactions open for longer; negative matches all.
 	pattern     *regexp.Regexp
 }
 
@@ -70,31 +71,34 @@ type ListFilter struct {
 // not valid transaction states. The pattern must match the whole transactional id and uses RE2
 // syntax. Kafka uses Java's syntax, which is the same for the patterns that clients use.
 func NewListFilter(req *kmsg.ListTransactionsRequest) (f ListFilter, unknown []string, errorCode int16) {
-	f = ListFilter{producerIDs: req.ProducerIDFilters, states: req.StateFilters, longerMs: req.DurationFilterMillis}
+	f = ListFilter{producerIDs: map[int64]bool{}, states: map[string]bool{}, longerMs: req.DurationFilterMillis}
 	if req.Version < 1 {
 		f.longerMs = -1
 	}
+	for _, id := range req.ProducerIDFilters {
+		f.producerIDs[id] = true
+	}
+	known := kmsg.TransactionStateStrings()
 	for _, name := range req.StateFilters {
-		if !slices.Contains(kmsg.TransactionStateStrings(), name) && !slices.Contains(unknown, name) {
+		if !f.states[name] && !slices.Contains(known, name) {
 			unknown = append(unknown, name)
 		}
+		f.states[name] = true
 	}
 	if p := req.TransactionalIDPattern; p != nil && *p != "" {
-		// Validate the pattern on its own first, because an unbalanced ")" in it could close
-		// the "(?:" that is added below.
-		if _, err := regexp.Compile(*p); err != nil {
+		var err error
+		if f.pattern, err = pattern.Compile(*p); err != nil {
 			return f, nil, kerr.InvalidRegularExpression.Code
 		}
-		f.pattern = regexp.MustCompile(`^(?:` + *p + `)$`)
 	}
 	return f, unknown, 0
 }
 
 func (f ListFilter) matches(e *txnIDState, nowMs int64) bool {
 	switch {
-	case len(f.producerIDs) > 0 && !slices.Contains(f.producerIDs, e.producerID):
+	case len(f.producerIDs) > 0 && !f.producerIDs[e.producerID]:
 		return false
-	case len(f.states) > 0 && !slices.Contains(f.states, e.status.String()):
+	case len(f.states) > 0 && !f.states[e.status.String()]:
 		return false
 	case f.longerMs >= 0 && nowMs-e.startMs <= f.longerMs:
 		return false

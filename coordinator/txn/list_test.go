@@ -2,6 +2,8 @@ package txn
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,9 +19,11 @@ func TestNewFilter(t *testing.T) {
 	}{
 		"nothing":            {},
 		"states":             {states: []string{"Ongoing", "Dead", "PrepareEpochFence"}},
-		"a state in capital": {states: []string{"ONGOING", "Empty", "x"}, unknown: []string{"ONGOING", "x"}},
+		"a state in capital": {states: []string{"ONGOING", "Empty", "x", "x"}, unknown: []string{"ONGOING", "x"}},
 		"a pattern":          {pattern: "a|b"},
 		"no pattern":         {pattern: "[", code: kerr.InvalidRegularExpression.Code},
+		"an open quotation":  {pattern: `\Qa`},
+		"a huge program":     {pattern: strings.Repeat("a{1000}", 40), code: kerr.InvalidRegularExpression.Code},
 		"one that escapes":   {pattern: "a)(?:b", code: kerr.InvalidRegularExpression.Code},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -29,5 +33,16 @@ func TestNewFilter(t *testing.T) {
 				t.Errorf("code %d, unknown %q", code, unknown)
 			}
 		})
+	}
+}
+
+// If NewListFilter compares all pairs of names, this test runs into the timeout of go test.
+func TestFilterWithManyStates(t *testing.T) {
+	names := make([]string, 800_000)
+	for i := range names {
+		names[i] = strconv.Itoa(i)
+	}
+	if _, unknown, _ := NewListFilter(&kmsg.ListTransactionsRequest{StateFilters: names}); !slices.Equal(unknown, names) {
+		t.Errorf("%d unknown states, want all %d in their order", len(unknown), len(names))
 	}
 }

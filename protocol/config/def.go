@@ -237,8 +237,10 @@ func SplitList(v string) []string {
 // distinct removes duplicate items. Kafka does the same, and logs a warning.
 func distinct(items []string) []string {
 	var out []string
+	seen := map[string]bool{}
 	for _, item := range items {
-		if !slices.Contains(out, item) {
+		if !seen[item] {
+			seen[item] = true
 			out = append(out, item)
 		}
 	}

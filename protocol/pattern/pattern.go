@@ -1,0 +1,59 @@
+// Package pattern compiles the regular expressions that clients send in requests.
+//
+// Package regexp matches in linear time, but its own limits allow an expression of a few KiB that
+// takes seconds and hundreds of MiB to compile. This package rejects such expressions first
+// (docs/deviations.md#pattern-size).
+package pattern
+
+import (
+	"regexp"
+	"regexp/syntax"
+)
+
+const (
+	// maxSize limits the bytes of an expression, and the estimated instructions of its program. It
+	// is enough for an expression that lists a thousand topic names.
+	maxSize = 32 << 10
+	// maxUnicodeClasses limits the classes that are expensive to parse. One \pL takes 5 KiB, and one
+	// case-insensitive range over all of Unicode takes milliseconds.
+	maxUnicodeClasses = 16
+)
+
+// unicodeClass matches the start of a named Unicode class, and the end of a range that can be wide.
+var unicodeClass = regexp.MustCompile(`\\[pP]|-\\x\{|-[^[:ascii:]]`)
+
+// Compile compiles an RE2 expression so that it matches only whole strings. Errors have the type
+// *syntax.Error.
+func Compile(expr string) (*regexp.Regexp, error) {
+	tooLarge := &syntax.Error{Code: syntax.ErrLarge, Expr: expr}
+	if len(expr) > maxSize || len(unicodeClass.FindAllStringIndex(expr, -1)) > maxUnicodeClasses {
+		return nil, tooLarge
+	}
+	// Parse the expression alone, because unbalanced parentheses could pair with those added below.
+	parsed, err := syntax.Parse(expr, syntax.Perl)
+	if err != nil {
+		return nil, err
+	}
+	if estimateInstructions(parsed) > maxSize {
+		return nil, tooLarge
+	}
+	if _, err := syntax.Parse(expr+`\E`, syntax.Perl); err == nil {
+		expr += `\E` // The expression has an open \Q, which would also quote the text added below.
+	}
+	return regexp.Compile(`\A(?:` + expr + `)\z`)
+}
+
+// estimateInstructions returns the size of an expression after repetitions such as x{9} are expanded.
+func estimateInstructions(re *syntax.Regexp) int {
+	if re.Op == syntax.OpLiteral {
+		return len(re.Rune)
+	}
+	n := 1
+	for _, sub := range re.Sub {
+		n += estimateInstructions(sub)
+	}
+	if re.Op == syntax.OpRepeat {
+		n *= max(1, re.Min, re.Max)
+	}
+	return n
+}
