@@ -81,11 +81,12 @@ func writeText(w http.ResponseWriter, status int, text string) {
 // finish.
 func Serve(ctx context.Context, l net.Listener, o Options) error {
 	s := &http.Server{
-		Handler:           Handler(o),
-		ReadHeaderTimeout: 10 * time.Second,
-		IdleTimeout:       time.Minute,
-		MaxHeaderBytes:    16 << 10,
-		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+		Handler:        Handler(o),
+		ReadTimeout:    10 * time.Second,
+		WriteTimeout:   time.Minute, // Package pprof adds the duration of a profile.
+		IdleTimeout:    time.Minute,
+		MaxHeaderBytes: 16 << 10,
+		ErrorLog:       slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
 	}
 	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {

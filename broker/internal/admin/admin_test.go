@@ -17,6 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 )
 
+const address = "127.0.0.1:9644"
+
 func TestHandler(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "moldau_test_total", Help: "A count."})
@@ -72,7 +74,6 @@ func TestRemoteClientsGetNoProfiles(t *testing.T) {
 // A request that is under way when the end comes is answered, and Serve waits for it.
 func TestServeWaitsForRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const address = "127.0.0.1:9644"
 		network := memnet.New()
 		l, err := network.Listen("tcp", address)
 		if err != nil {
@@ -113,4 +114,38 @@ func TestServeWaitsForRequests(t *testing.T) {
 		}
 		time.Sleep(time.Second) // In the bubble: a shutdown that nobody waits for ends.
 	})
+}
+
+func TestStalledClientsAreDisconnected(t *testing.T) {
+	for name, request := range map[string]string{
+		"the header never ends":    "GET /livez HTTP/1.1\r\n",
+		"the body never arrives":   "GET /livez HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\n",
+		"the response is not read": "GET /ca.pem HTTP/1.1\r\nHost: a\r\n\r\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				network := memnet.New()
+				l, err := network.Listen("tcp", address)
+				if err != nil {
+					t.Fatal(err)
+				}
+				go admin.Serve(t.Context(), l, admin.Options{
+					Metrics: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
+					CACertificate: make([]byte, 1<<20), // More than the connection buffers.
+				})
+				conn, err := network.Dial(t.Context(), "tcp", address)
+				if err != nil {
+					t.Fatal(err)
+				}
+				io.WriteString(conn, request)
+				time.Sleep(2 * time.Minute)
+				conn.SetReadDeadline(time.Now().Add(time.Second))
+				if _, err := io.Copy(io.Discard, conn); err != nil {
+					t.Errorf("the connection is still open: %v", err)
+				}
+				conn.Close()
+				time.Sleep(time.Second) // The server finishes with the connection.
+			})
+		})
+	}
 }
