@@ -113,7 +113,7 @@ var homes = []home{
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
 	{
 		[]string{"testing", "github.com/google/go-cmp", "pgregory.net/rapid", "go.uber.org/goleak"},
-		[]string{"broker/brokertest", "coordinator/coordtest", "protocol/formattest", "compat", "integration"},
+		[]string{"broker/brokertest", "broker/internal/planted", "coordinator/coordtest", "protocol/formattest", "compat", "integration"},
 		true,
 	},
 }

@@ -6,8 +6,7 @@ type fault struct {
 	edits []edit
 }
 
-// edit replaces code that a file has exactly once. In the replacement, CODE stands for that code,
-// and FAULT is true if the fault is switched on.
+// edit holds arguments of planted.Sources.Plant, which explains the words CODE and FAULT.
 type edit struct{ file, code, replacement string }
 
 const (

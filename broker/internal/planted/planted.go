@@ -1,0 +1,93 @@
+// Package planted builds tests from sources with deliberate faults, to show that the tests find them.
+// One build contains all faults, and an environment variable switches one of them on. The files of
+// the repository do not change, because the go command reads the faulty copies from an overlay.
+package planted
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+const faultVariable = "PLANTED_FAULT"
+
+// Sources is a module with planted faults. Only the goroutine of the test may use it.
+type Sources struct {
+	t     *testing.T
+	root  string
+	files map[string]string // The content of changed and new files, by absolute path.
+}
+
+// NewSources returns the module in the directory root, without faults. The methods take paths that
+// are relative to root.
+func NewSources(t *testing.T, root string) *Sources {
+	t.Helper()
+	root, err := filepath.Abs(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &Sources{t: t, root: root, files: map[string]string{}}
+}
+
+// Plant replaces code that a file has exactly once. In the replacement, CODE stands for that code,
+// and FAULT is true if the named fault is switched on.
+func (s *Sources) Plant(fault, file, code, replacement string) {
+	s.t.Helper()
+	path := filepath.Join(s.root, file)
+	original, err := os.ReadFile(path)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	text := cmp.Or(s.files[path], string(original))
+	if n := strings.Count(text, code); n != 1 {
+		s.t.Errorf("%s has %q %d times: adapt the fault %q", file, code, n, fault)
+	}
+	words := strings.NewReplacer("CODE", code, "FAULT", fmt.Sprintf("(plantedFault == %q)", fault))
+	s.files[path] = strings.Replace(text, code, words.Replace(replacement), 1)
+	dir := filepath.Dir(path)
+	s.files[filepath.Join(dir, "planted.go")] = fmt.Sprintf(`package %s; import "os"; var plantedFault = os.Getenv(%q)`, filepath.Base(dir), faultVariable)
+}
+
+// BuildTests builds the tests of the package in dir. A compile error fails the calling test.
+func (s *Sources) BuildTests(dir string) Program {
+	s.t.Helper()
+	temp := s.t.TempDir()
+	write := func(name string, content []byte) string {
+		path := filepath.Join(temp, name)
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			s.t.Fatal(err)
+		}
+		return path
+	}
+	replace := map[string]string{}
+	for path, text := range s.files {
+		replace[path] = write(fmt.Sprintf("%d.go", len(replace)), []byte(text))
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	p := Program{path: filepath.Join(temp, "test.exe"), dir: filepath.Join(s.root, dir)}
+	build := exec.CommandContext(s.t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-w", "-overlay", write("overlay.json", overlay), "-o", p.path)
+	build.Dir = p.dir
+	if out, err := build.CombinedOutput(); err != nil {
+		s.t.Fatalf("building the tests of %s: %v\n%s", dir, err, out)
+	}
+	return p
+}
+
+// Program is the test binary of one package. Any goroutine may use it.
+type Program struct{ path, dir string }
+
+// Run runs the program with one fault switched on, or none if the name is empty. It returns the output.
+func (p Program) Run(ctx context.Context, fault string, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(ctx, p.path, args...)
+	cmd.Dir, cmd.Env = p.dir, append(os.Environ(), faultVariable+"="+fault)
+	return cmd.CombinedOutput()
+}
