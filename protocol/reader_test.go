@@ -311,3 +311,23 @@ func FuzzReader(f *testing.F) {
 		}
 	})
 }
+
+// A frame must keep its content while other connections take buffers from the same pool.
+func TestReadersDoNotShareBuffers(t *testing.T) {
+	var pool BufferPool
+	var frames [][]byte
+	for i := range 20 {
+		size := 100 << (i % 10)
+		sent := append(binary.BigEndian.AppendUint32(nil, uint32(size)), bytes.Repeat([]byte{byte(i)}, size)...)
+		frame, err := NewFrameReader(bytes.NewReader(sent), &pool, nil).ReadRawFrame(size)
+		if err != nil {
+			t.Fatal(err)
+		}
+		frames = append(frames, frame)
+	}
+	for i, frame := range frames {
+		if bytes.Count(frame, []byte{byte(i)}) != len(frame) {
+			t.Errorf("the frame of connection %d has bytes of another connection", i)
+		}
+	}
+}

@@ -251,3 +251,12 @@ func TestDeleteTopicsDisabled(t *testing.T) {
 		}
 	}
 }
+
+// A topic's name becomes part of a directory's name.
+func TestTopicNameCannotBeAPath(t *testing.T) {
+	for _, name := range []string{".", "..", "../a", "/a", `..\a`, "c:a", "a\x00"} {
+		if CheckTopicName(name) == "" {
+			t.Errorf("%q is accepted", name)
+		}
+	}
+}

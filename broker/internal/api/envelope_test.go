@@ -108,6 +108,20 @@ func TestEnvelopeRefusals(t *testing.T) {
 	}
 }
 
+// Without this check, a client could vote, register as a broker, or forward requests as any user.
+func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
+	env := &Env{Authorizer: authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+		return op != kmsg.ACLOperationClusterAction
+	})}
+	for key, r := range betweenNodes {
+		req := key.Request()
+		req.SetVersion(r.max)
+		if got := reflect.ValueOf(between(t, env, req)).Elem().FieldByName("ErrorCode").Int(); got != int64(kerr.ClusterAuthorizationFailed.Code) {
+			t.Errorf("%s: code %d, want CLUSTER_AUTHORIZATION_FAILED", key.Name(), got)
+		}
+	}
+}
+
 // TestNodesAreToldWhoIsNoController holds that a request of a broker to a controller that is
 // not active gets NOT_CONTROLLER, so that the broker looks for the other one.
 func TestNodesAreToldWhoIsNoController(t *testing.T) {

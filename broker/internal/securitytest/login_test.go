@@ -75,6 +75,7 @@ func TestDisabledMechanismIsRefused(t *testing.T) {
 		c := bed.connect(saslAddress, nil)
 		checkError(t, "SCRAM-SHA-256", c.logIn(userLogin("alice")), kerr.UnsupportedSaslMechanism)
 		c.expectDisconnect(&kmsg.ApiVersionsRequest{})
+		bed.connect(saslAddress, nil).expect(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}, kerr.UnsupportedSaslMechanism)
 		bed.connect(saslTLSAddress, bed.clientTLS()).mustLogIn(userLogin("alice"))
 	})
 }
