@@ -10,6 +10,10 @@ BROKER   ?= moldau
 SCALE    ?= 0.25
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
+# The Go release that builds the binaries. The go command downloads it if necessary. It is pinned,
+# because older releases have known vulnerabilities in TLS and HTTP. RELEASE_GO=local uses the installed Go.
+RELEASE_GO ?= $(shell cat .ci/release-go)
+
 # The control has nothing that it does otherwise on purpose.
 STRICT := $(if $(filter apache apache-cluster,$(BROKER)),--strict)
 
@@ -25,8 +29,8 @@ help: ## list the targets
 .PHONY: build
 build: ## build bin/moldau, bin/moldau-bench and bin/moldau-compat
 	@mkdir -p bin
-	$(GO) build -trimpath -ldflags '-X main.version=$(VERSION)' -o bin/ ./cmd/...
-	cd compat && $(GO) build -trimpath -o ../bin/ ./cmd/...
+	GOTOOLCHAIN=$(RELEASE_GO) $(GO) build -trimpath -ldflags '-X main.version=$(VERSION)' -o bin/ ./cmd/...
+	cd compat && GOTOOLCHAIN=$(RELEASE_GO) $(GO) build -trimpath -o ../bin/ ./cmd/...
 
 .PHONY: run
 run: build ## build and serve on localhost:9092, data in ./data (LISTEN, DATA)
@@ -134,6 +138,14 @@ sim: ## a simulated cluster under faults: SEEDS (200) runs from seed FIRST (1)
 .PHONY: sim-faults
 sim-faults: ## plant faults in the broker, one at a time; the simulation must find each
 	GOGC=400 $(GO) test ./broker/internal/sim -run TestPlantedFaults -count=1 -v -timeout 1h -sim.faults
+
+.PHONY: security-faults
+security-faults: ## plant vulnerabilities in the broker, one at a time; a test must find each
+	$(GO) test ./broker/internal/securitytest -run TestPlantedFaults -count=1 -v -timeout 1h -security.faults
+
+.PHONY: vulncheck
+vulncheck: ## govulncheck: known vulnerabilities of the dependencies and of Go (VULNDB=URL: another database)
+	.ci/vulncheck
 
 .PHONY: quorum
 quorum: ## the metadata quorum at length: every order of events, planted faults, Apache Kafka's own client beside it
