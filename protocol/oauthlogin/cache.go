@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -51,10 +52,30 @@ func (c *tokenCache) get(ctx context.Context) (string, error) {
 	var s cacheState
 	select {
 	case s = <-c.state:
-		defer func() { c.state <- s }()
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
+	// The request continues if the caller gives up, so that the next login finds a token even if the
+	// identity provider is slower than the caller's timeout.
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		c.renewIfDue(context.WithoutCancel(ctx), &s)
+		c.state <- s
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+		return "", fmt.Errorf("waiting for a token from the identity provider: %w", context.Cause(ctx))
+	}
+	if s.lastErr != nil && !time.Now().Before(s.expires) {
+		return "", s.lastErr
+	}
+	return s.token, nil
+}
+
+// renewIfDue requests a new token if the cached token is old or was rejected.
+func (c *tokenCache) renewIfDue(ctx context.Context, s *cacheState) {
 	now := time.Now()
 	if c.rejected.Swap(false) {
 		s.renewAt, s.expires = now, now
@@ -72,10 +93,6 @@ func (c *tokenCache) get(ctx context.Context) (string, error) {
 			s.renewAt = now.Add(s.expires.Sub(now) / 5 * 4)
 		}
 	}
-	if s.lastErr != nil && !time.Now().Before(s.expires) {
-		return "", s.lastErr
-	}
-	return s.token, nil
 }
 
 // expiryOf returns the claim "exp" of a JSON Web Token, or a time in the past if there is none.

@@ -48,3 +48,19 @@ func TestCacheRenewsTokens(t *testing.T) {
 		}
 	})
 }
+
+func TestRequestOutlivesItsCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTokenCache(func(ctx context.Context) (string, error) {
+			time.Sleep(3 * time.Second)
+			return "token", ctx.Err()
+		})
+		for _, want := range []string{"", "token"} {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			if got, err := c.get(ctx); got != want {
+				t.Errorf("got the token %q and the error %v, want %q", got, err, want)
+			}
+			cancel()
+		}
+	})
+}
