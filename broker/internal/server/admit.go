@@ -41,7 +41,7 @@ func (u *connUsage) addRecent(now time.Time, accepted, perSecond int) time.Durat
 	if now.After(u.updatedAt) {
 		u.recent, u.updatedAt = max(0, u.recent-rate*now.Sub(u.updatedAt).Seconds()), now
 	}
-	u.recent += float64(accepted)
+	u.recent = min(u.recent, rate) + float64(accepted) // Without min, lowering the rate could block a listener for minutes.
 	return time.Duration(max(0, u.recent+1-rate) / rate * float64(time.Second))
 }
 

@@ -1,0 +1,15 @@
+package server
+
+import (
+	"testing"
+	"time"
+)
+
+func TestLoweredAcceptRateDoesNotBlockForLong(t *testing.T) {
+	var usage connUsage
+	now := time.Now()
+	usage.addRecent(now, 1000, 1000)
+	if pause := usage.addRecent(now, 0, 5); pause != 200*time.Millisecond {
+		t.Errorf("the next connection waits %v at five connections a second", pause)
+	}
+}
