@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -43,14 +45,20 @@ func waitUntil(ctx context.Context, what string, ok func() bool) error {
 	return nil
 }
 
-// freeAddr returns a free loopback address. If another process takes the address before the
-// broker listens on it, the broker reports an error.
+var portsTried atomic.Int32
+
+// freeAddr returns a free loopback address, a different one in each call. The port is below those that
+// the system gives to outgoing connections, so it stays free while a broker restarts.
 func freeAddr(t testing.TB) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	const firstPort, ports = 25_000, 4000
+	for range ports {
+		addr := fmt.Sprint("127.0.0.1:", firstPort+(os.Getpid()*97+int(portsTried.Add(1)))%ports)
+		if l, err := net.Listen("tcp", addr); err == nil {
+			_ = l.Close()
+			return addr
+		}
 	}
-	defer l.Close()
-	return l.Addr().String()
+	t.Fatal("no free port")
+	return ""
 }

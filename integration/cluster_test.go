@@ -315,6 +315,7 @@ func newClusterLoad(addrs []string) *clusterLoad {
 func (l *clusterLoad) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(l.addrs...), kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.UnknownTopicRetries(-1), // The load may start before every node knows the topic.
 		// A paused node takes requests and does not answer them.
 		kgo.RequestTimeoutOverhead(*clusterSession / 2), kgo.ProduceRequestTimeout(*clusterSession / 2),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
@@ -403,12 +404,14 @@ func (l *clusterLoad) transact(ctx context.Context) error {
 		}
 		id := strconv.Itoa(n)
 		outcome := kgo.TransactionEndTry(n%3 != 2)
+		var failed firstErrorRecorder
 		err := client.BeginTransaction()
 		for i := 0; i < perTransaction && err == nil; i++ {
-			client.Produce(work, &kgo.Record{Partition: int32(i % 3), Value: fmt.Appendf(nil, "txn %s %d", id, i)}, nil)
+			client.Produce(work, &kgo.Record{Partition: int32(i % 3), Value: fmt.Appendf(nil, "txn %s %d", id, i)},
+				func(_ *kgo.Record, err error) { failed.add(err) })
 		}
 		if err == nil {
-			err = client.Flush(work)
+			err = errors.Join(client.Flush(work), failed.get())
 		}
 		if err == nil {
 			err = client.EndTransaction(work, outcome)

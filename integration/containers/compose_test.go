@@ -8,6 +8,7 @@ import (
 	"net"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -97,6 +98,9 @@ func newProject(t *testing.T, file string) *project {
 	return p
 }
 
+var issuedPorts sync.Map
+
+// freePort returns a free port, a different one in each call.
 func freePort(t *testing.T) string {
 	t.Helper()
 	free, err := net.Listen("tcp", "127.0.0.1:0")
@@ -107,6 +111,9 @@ func freePort(t *testing.T) string {
 	free.Close()
 	if err != nil {
 		t.Fatal(err)
+	}
+	if _, issued := issuedPorts.LoadOrStore(port, true); issued {
+		return freePort(t)
 	}
 	return port
 }
