@@ -162,9 +162,12 @@ func TestDamagedMetadataBatchHeader(t *testing.T) {
 		n.launchThree("broker,controller")
 		for at := range 17 {
 			topic := fmt.Sprintf("topic-%02d", at)
-			if _, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, topic); err != nil {
-				t.Fatal(err)
+			for _, name := range []string{topic, topic + "-next"} { // Only a following batch reveals a damaged epoch.
+				if _, err := n.admin(2).CreateTopic(t.Context(), 1, 1, nil, name); err != nil {
+					t.Fatal(err)
+				}
 			}
+			time.Sleep(time.Second) // Node 2 copies the records.
 			n.end(2)
 			const segment = "/data/" + metadataDir + "/00000000000000000000.log"
 			var intact []byte
