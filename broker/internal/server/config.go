@@ -67,8 +67,9 @@ type Config struct {
 	// read from a response, before it closes the connection. Default 10 min; a negative value
 	// disables the timeout. Kafka's connections.max.idle.ms.
 	IdleTimeout time.Duration
-	// UpgradeTimeout limits the duration of the TLS handshake (Listener.Upgrade). Default 10
-	// s. Kafka has no such setting and applies only its idle timeout.
+	// UpgradeTimeout limits the time until the server's first answer in a TLS handshake
+	// (Listener.Upgrade), and then the rest of the handshake. Default 10 s. Kafka has no such setting
+	// and applies only its idle timeout.
 	UpgradeTimeout time.Duration
 }
 
@@ -110,7 +111,8 @@ type Listener struct {
 	// clients cannot stop replication.
 	InterBroker bool
 	// Upgrade, if not nil, runs the TLS handshake. It returns the encrypted connection
-	// and the principal of the client certificate. It must return when ctx ends.
+	// and the principal of the client certificate. It must return when ctx ends. It must wait only
+	// for nc, because it holds one of a few slots at all other times (handshake.go).
 	Upgrade func(ctx context.Context, nc net.Conn) (upgraded net.Conn, principal string, err error)
 	// SASL has the mechanisms of a SASL_PLAINTEXT or SASL_SSL listener.
 	SASL *sasl.Config

@@ -45,6 +45,7 @@ type conn struct {
 	counted  bool                    // True if Server.unread tracks the response being written.
 
 	loginTimer *time.Timer // Runs while the client is not authenticated.
+	tlsSocket  *tlsSocket  // The layer between nc and raw; nil without TLS.
 }
 
 // errShutdown is the reason for closing idle connections at broker shutdown.
@@ -229,26 +230,6 @@ func (c *conn) unreadPeekedByte() {
 	}
 }
 
-// upgradeToTLS runs the TLS handshake of the listener, if it has one.
-func (c *conn) upgradeToTLS(ctx context.Context) error {
-	if c.listener.Upgrade != nil {
-		ctx, cancel := context.WithTimeout(ctx, c.server.cfg.UpgradeTimeout)
-		defer cancel()
-		nc, principal, err := c.listener.Upgrade(ctx, c.nc)
-		switch {
-		case err != nil && c.server.isDraining():
-			return errShutdown
-		case err != nil:
-			return &clientCausedError{"handshake", err}
-		}
-		c.setNetConn(nc)
-		if !c.listener.usesSASL() {
-			c.info.Principal = principal
-		}
-	}
-	return nil
-}
-
 // setNetConn makes nc the connection for all further reads and writes.
 func (c *conn) setNetConn(nc net.Conn) {
 	c.nc = nc
@@ -271,6 +252,9 @@ func (c *conn) close() {
 	}
 	if c.in != nil {
 		c.in.Close()
+	}
+	if c.tlsSocket != nil {
+		c.tlsSocket.releaseBuffers()
 	}
 	c.server.cfg.Buffers.Put(c.out.held)
 	c.server.unread.untrack(c) // Needed only if a panic skipped the normal cleanup.

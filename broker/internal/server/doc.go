@@ -18,5 +18,6 @@
 // goroutines: watch.go and pending.go.
 //
 // This package does not interpret requests (see package api), and does not implement TLS or
-// SASL (see Listener.Upgrade and the handler).
+// SASL (see Listener.Upgrade and the handler). For TLS it only limits the CPU use of
+// handshakes (handshake.go) and combines records into large system calls (tlssocket.go).
 package server

@@ -92,6 +92,10 @@ func (r idleTimeoutReader) Read(p []byte) (int, error) {
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
+	if s := c.tlsSocket; s != nil {
+		s.expectedIn = c.in.RemainingFrameBytes() - c.in.Buffered()
+		defer func() { s.expectedIn = 0 }() // The disconnect watcher must wait without a buffer.
+	}
 	for began := time.Now(); ; {
 		deadline := c.readDeadline(began)
 		if err := c.nc.SetReadDeadline(deadline); err != nil {

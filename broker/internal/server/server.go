@@ -30,6 +30,9 @@ type Server struct {
 	warner    *ratelog.Logger
 	ids       atomic.Uint64
 
+	handshakes handshakeLimiter
+	tlsBuffers chan struct{} // A semaphore for the buffers of all tlsSockets.
+
 	ctx      context.Context // The parent of the contexts of all connections.
 	cancel   context.CancelCauseFunc
 	draining chan struct{} // Closed when Shutdown begins.
@@ -67,6 +70,8 @@ func New(cfg Config) (*Server, error) {
 	s.decoding.demand = s.demand
 	s.unread = newUnreadResponseLimiter(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
 	s.admission = newConnLimiter(s.cfg)
+	s.handshakes = newHandshakeLimiter()
+	s.tlsBuffers = make(chan struct{}, maxTLSBuffers)
 	s.warner = ratelog.New(s.cfg.Logger)
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.accepting, s.stopAccepting = context.WithCancel(s.ctx)

@@ -49,6 +49,10 @@ func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
 		return nil
 	}
 	if c.tcp == nil {
+		// A tracked response keeps its small writes, because they show that the client still reads.
+		if c.tlsSocket != nil && !c.counted {
+			c.tlsSocket.expectedOut.Store(int64(c.out.n + total))
+		}
 		return c.sendViaCopyBuffer(parts)
 	}
 	return c.sendTCP(parts)
@@ -266,8 +270,13 @@ func (c *conn) extendWriteDeadline() {
 	if c.counted {
 		c.server.unread.recordReadProgress(c)
 	}
-	if idle := c.server.cfg.IdleTimeout; idle > 0 {
-		c.nc.SetWriteDeadline(time.Now().Add(idle)) //nolint:errcheck // A closed connection fails in the write itself.
+	c.server.setIdleWriteDeadline(c.nc)
+}
+
+// setIdleWriteDeadline makes writes to nc fail after IdleTimeout from now.
+func (s *Server) setIdleWriteDeadline(nc net.Conn) {
+	if idle := s.cfg.IdleTimeout; idle > 0 {
+		nc.SetWriteDeadline(time.Now().Add(idle)) //nolint:errcheck // A closed connection fails in the write itself.
 	}
 }
 

@@ -1,0 +1,131 @@
+package server
+
+import (
+	"net"
+	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/protocol"
+)
+
+const (
+	// tlsRecordBytes is the most plaintext that one TLS record carries.
+	tlsRecordBytes = 16 << 10
+	// tlsBufferBytes is the size of a buffer for the TLS records of one system call.
+	tlsBufferBytes = 256 << 10
+	// maxTLSBuffers limits these buffers to 16 MiB for the whole server, because a client that stalls
+	// keeps its buffer. A connection that gets no buffer transfers its records one by one.
+	maxTLSBuffers = 64
+)
+
+// tlsSocket is the socket below a TLS connection. Package crypto/tls reads and writes about one
+// record at a time, and tlsSocket combines these calls into large system calls. It holds a buffer
+// only during a large request or response.
+//
+// One goroutine may read while another one writes. The locks of tls.Conn ensure this, also when a
+// read causes a write, such as the reply to a key update.
+type tlsSocket struct {
+	net.Conn
+	server    *Server
+	handshake *handshakeSlot // Nil after the handshake.
+
+	expectedIn int // The bytes of the current request that the server still waits for.
+	in         *protocol.Buffer
+	unread     []byte // A slice of in.
+
+	// expectedOut starts as the size of the current response, and Write subtracts the size of each
+	// record. A record is longer than its plaintext, so the last record always causes a flush.
+	expectedOut atomic.Int64
+	out         *protocol.Buffer
+	unsent      int // The number of bytes in out.
+}
+
+func (s *tlsSocket) Read(p []byte) (int, error) {
+	if s.handshake != nil {
+		return s.handshake.read(s.Conn, p)
+	}
+	if s.in == nil {
+		if s.expectedIn <= max(len(p), 2*tlsRecordBytes) || !s.tryAcquireBuffer(&s.in) {
+			return s.Conn.Read(p)
+		}
+		n, err := s.Conn.Read(s.in.B[:min(s.expectedIn, tlsBufferBytes)])
+		if n == 0 {
+			s.releaseBuffer(&s.in)
+			return 0, err
+		}
+		s.unread = s.in.B[:n]
+	}
+	n := copy(p, s.unread)
+	if s.unread = s.unread[n:]; len(s.unread) == 0 {
+		s.unread = nil
+		s.releaseBuffer(&s.in)
+	}
+	return n, nil
+}
+
+func (s *tlsSocket) Write(record []byte) (int, error) {
+	if s.handshake != nil {
+		return s.handshake.write(s.Conn, record)
+	}
+	more := s.expectedOut.Add(-int64(len(record))) > 0
+	if s.unsent+len(record) > tlsBufferBytes {
+		if err := s.flush(); err != nil {
+			return 0, err
+		}
+	}
+	if s.out == nil && (!more || !s.tryAcquireBuffer(&s.out)) {
+		return s.writeAll(record)
+	}
+	n := copy(s.out.B[s.unsent:], record)
+	s.unsent += n
+	if more {
+		return n, nil
+	}
+	return n, s.flush()
+}
+
+// flush writes the buffered records and releases their buffer.
+func (s *tlsSocket) flush() error {
+	_, err := s.writeAll(s.out.B[:s.unsent])
+	s.unsent = 0
+	s.releaseBuffer(&s.out)
+	return err
+}
+
+// writeAll extends the deadline as long as the client reads. This must happen below TLS, because a
+// tls.Conn cannot write again after a timeout.
+func (s *tlsSocket) writeAll(p []byte) (int, error) {
+	for written := 0; ; {
+		n, err := s.Conn.Write(p[written:])
+		written += n
+		if !isTimeoutAfterPartialWrite(int64(n), err) {
+			return written, err
+		}
+		s.server.setIdleWriteDeadline(s.Conn)
+	}
+}
+
+// tryAcquireBuffer stores a buffer in *b. It returns false if maxTLSBuffers are in use.
+func (s *tlsSocket) tryAcquireBuffer(b **protocol.Buffer) bool {
+	select {
+	case s.server.tlsBuffers <- struct{}{}:
+		*b = s.server.cfg.Buffers.Get(tlsBufferBytes)
+		return true
+	default:
+		return false
+	}
+}
+
+// releaseBuffer releases the buffer in *b, if there is one.
+func (s *tlsSocket) releaseBuffer(b **protocol.Buffer) {
+	if *b != nil {
+		s.server.cfg.Buffers.Put(*b)
+		*b = nil
+		<-s.server.tlsBuffers
+	}
+}
+
+// releaseBuffers discards all buffered bytes. No goroutine may use the socket any more.
+func (s *tlsSocket) releaseBuffers() {
+	s.releaseBuffer(&s.in)
+	s.releaseBuffer(&s.out)
+}
