@@ -95,6 +95,10 @@ bench: ## this broker, the floor, kfake and Apache Kafka in turn; writes docs/be
 bench-cluster: build apache-tools ## three nodes beside three of Apache Kafka; writes docs/benchmarks-cluster.md (PARTS=idle: ten idle minutes)
 	bin/moldau-bench cluster --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/benchmarks-cluster.md $(if $(PARTS),--parts $(PARTS))
 
+.PHONY: bench-security
+bench-security: build apache-tools ## TLS and 1,000 logins at once, beside Apache Kafka; writes docs/benchmarks-security.md
+	bin/moldau-bench security --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/benchmarks-security.md
+
 .PHONY: benchstat
 benchstat: ## Go benchmarks, six runs; REF=main compares with that commit
 	.ci/benchstat $(REF)

@@ -14,11 +14,10 @@ import (
 
 // clusterBench compares a cluster of this broker with a cluster of Apache Kafka.
 type clusterBench struct {
-	parts                               []string
-	scale                               float64
-	partitions                          int
-	idle                                time.Duration
-	moldau, apache, dir, report, commit string
+	sideBySideOptions
+	parts      []string
+	partitions int
+	idle       time.Duration
 
 	clusters []*cluster // Moldau's, then Apache Kafka's if it is measured.
 	filled   bool       // fillPartitions has already run.
@@ -28,7 +27,7 @@ type clusterBench struct {
 type clusterBenchSection struct {
 	name, title string
 	withApache  bool
-	measure     func(*clusterBench, context.Context) ([]clusterReportRow, error)
+	measure     func(*clusterBench, context.Context) ([]sideBySideRow, error)
 }
 
 // clusterParts lists the sections of the benchmark in the order in which they run. The idle
@@ -56,14 +55,9 @@ func clusterCommand() *cobra.Command {
 	}
 	set := cmd.Flags()
 	set.StringSliceVar(&b.parts, "parts", []string{"speed", "failover", "restart"}, "some of speed, failover, idle and restart")
-	set.Float64Var(&b.scale, "scale", 1, "a factor for the length of each run of the part speed")
 	set.IntVar(&b.partitions, "partitions", 10_000, "the number of partitions for the parts idle and restart")
 	set.DurationVar(&b.idle, "idle", 10*time.Minute, "the length of the part idle")
-	set.StringVar(&b.moldau, "moldau", "bin/moldau", "the `program` of this broker")
-	set.StringVar(&b.apache, "apache", "", "the `directory` that compat/apache/control has filled (default: leave Apache Kafka out)")
-	set.StringVar(&b.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
-	set.StringVar(&b.report, "report", "", "replace the sections of the measured parts in this Markdown `file`")
-	set.StringVar(&b.commit, "commit", "unknown", "the commit that the report names")
+	b.addFlags(cmd)
 	return cmd
 }
 
@@ -127,15 +121,5 @@ func (b *clusterBench) runSection(ctx context.Context, part clusterBenchSection,
 	if err != nil {
 		return fmt.Errorf("%s: %w", part.name, err)
 	}
-	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
-		b.commit, m.when.Format(time.DateTime), b.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatClusterTable(figures))
-	fmt.Fprint(out, setMarkdownSection("", part.title, body))
-	if b.report == "" {
-		return nil
-	}
-	old, err := os.ReadFile(b.report)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return os.WriteFile(b.report, []byte(setMarkdownSection(string(old), part.title, body)), 0o644)
+	return b.writeSection(out, part.title, m, figures)
 }

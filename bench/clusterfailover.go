@@ -23,7 +23,7 @@ type leaderStopMethod struct {
 
 // measureFailover measures how long a producer waits when the leader of its partition is stopped or
 // killed.
-func (b *clusterBench) measureFailover(ctx context.Context) ([]clusterReportRow, error) {
+func (b *clusterBench) measureFailover(ctx context.Context) ([]sideBySideRow, error) {
 	stopped := []performanceGoal{{text: "≤ 300 ms", limit: 300}}
 	killed := []performanceGoal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
 	outages := []leaderStopMethod{
@@ -32,9 +32,9 @@ func (b *clusterBench) measureFailover(ctx context.Context) ([]clusterReportRow,
 		{"kill -9 of the leader", (*brokerProcess).kill, false, killed},
 		{"kill -9 of a leader that is the active controller", (*brokerProcess).kill, true, killed},
 	}
-	figures := make([]clusterReportRow, len(outages))
+	figures := make([]sideBySideRow, len(outages))
 	for i, o := range outages {
-		figures[i] = clusterReportRow{name: o.name, format: "%.0f ms", goals: o.goals}
+		figures[i] = sideBySideRow{name: o.name, format: "%.0f ms", goals: o.goals}
 	}
 	for _, c := range b.clusters {
 		for i, o := range outages {

@@ -25,7 +25,6 @@ controller.quorum.voters=%s
 listeners=PLAINTEXT://%s,CONTROLLER://%s
 inter.broker.listener.name=PLAINTEXT
 controller.listener.names=CONTROLLER
-log.dirs=%s
 min.insync.replicas=2
 log.segment.delete.delay.ms=1000
 log.initial.task.delay.ms=1000
@@ -66,6 +65,19 @@ func apacheNodeCommand(home string) nodeCommandBuilder {
 	}
 }
 
+// startWithSettings starts a node with a new data directory below dir, and does not wait.
+func (p *brokerProcess) startWithSettings(ctx context.Context, dir, settings string, command nodeCommandBuilder) (err error) {
+	p.data = filepath.Join(dir, strings.ReplaceAll(p.name, " ", "-"))
+	p.log = p.data + ".log"
+	if err := os.WriteFile(p.data+".properties", []byte(settings+"log.dirs="+p.data+"\n"), 0o644); err != nil {
+		return err
+	}
+	if p.argv, err = command(ctx, p.data+".properties"); err != nil {
+		return err
+	}
+	return p.startWithoutWaiting()
+}
+
 // start starts the nodes in dir and waits until they serve. The caller must call kill, also
 // after an error.
 func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuilder) error {
@@ -81,16 +93,8 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuil
 	}
 	for id := range clusterSize {
 		p := &brokerProcess{name: fmt.Sprintf("%s %d", c.name, id), addr: addrs[id]}
-		p.data = filepath.Join(dir, strings.ReplaceAll(p.name, " ", "-"))
-		p.log = p.data + ".log"
-		text := fmt.Appendf(nil, nodeSettings, id, strings.Join(voters, ","), p.addr, controllers[id], p.data, c.admins[id])
-		if err := os.WriteFile(p.data+".properties", text, 0o644); err != nil {
-			return err
-		}
-		if p.argv, err = command(ctx, p.data+".properties"); err != nil {
-			return err
-		}
-		if err := p.startWithoutWaiting(); err != nil {
+		settings := fmt.Sprintf(nodeSettings, id, strings.Join(voters, ","), p.addr, controllers[id], c.admins[id])
+		if err := p.startWithSettings(ctx, dir, settings, command); err != nil {
 			return err
 		}
 		c.nodes = append(c.nodes, p)

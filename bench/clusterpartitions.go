@@ -29,7 +29,7 @@ func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
 }
 
 // measureNodeRestart measures a controlled restart of one node.
-func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]clusterReportRow, error) {
+func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]sideBySideRow, error) {
 	c, err := b.fillPartitions(ctx)
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]clusterReportR
 	}
 	took := time.Since(began)
 	resident, err := c.residentMemoryRow()
-	return []clusterReportRow{
+	return []sideBySideRow{
 		{fmt.Sprintf("%d partitions: from SIGTERM until all replicas are in sync", b.partitions), "%.2f s", []float64{took.Seconds()}, []performanceGoal{{text: "≤ 5 s", limit: 5}}},
 		{"of that, until the process has ended", "%.2f s", []float64{stopped.Seconds()}, nil},
 		resident,
@@ -52,7 +52,7 @@ func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]clusterReportR
 }
 
 // measureIdlePartitions measures the cluster while no client uses it.
-func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]clusterReportRow, error) {
+func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]sideBySideRow, error) {
 	c, err := b.fillPartitions(ctx)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]clusterRepo
 		return nil, err
 	}
 	resident, err := c.residentMemoryRow()
-	return []clusterReportRow{
+	return []sideBySideRow{
 		{fmt.Sprintf("%d partitions: ISR changes in %s", b.partitions, b.idle), "%.0f", []float64{after - before}, []performanceGoal{{text: "none"}}},
 		{"CPU of all nodes", "%.1f %% of a core", []float64{100 * cpu.Seconds() / b.idle.Seconds()}, nil},
 		resident,
@@ -83,16 +83,16 @@ func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]clusterRepo
 }
 
 // residentMemoryRow returns the report row with the largest resident memory of any node.
-func (c *cluster) residentMemoryRow() (clusterReportRow, error) {
+func (c *cluster) residentMemoryRow() (sideBySideRow, error) {
 	var most int64
 	for _, p := range c.nodes {
 		m, err := readProcessMemory(p.pid())
 		if err != nil {
-			return clusterReportRow{}, err
+			return sideBySideRow{}, err
 		}
 		most = max(most, m.anonBytes+m.fileBytes)
 	}
-	return clusterReportRow{"resident memory of the largest node afterwards", "%.0f MiB", []float64{float64(most) / (1 << 20)}, []performanceGoal{{text: "≤ 200 MiB", limit: 200}}}, nil
+	return sideBySideRow{"resident memory of the largest node afterwards", "%.0f MiB", []float64{float64(most) / (1 << 20)}, []performanceGoal{{text: "≤ 200 MiB", limit: 200}}}, nil
 }
 
 // countISRChanges returns how many changes of in-sync replicas the leaders have proposed.

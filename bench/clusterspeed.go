@@ -3,19 +3,11 @@ package bench
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 )
 
-// Each load starts with warm-up runs that are not counted, so that the JVM has time to compile
-// its code.
-const (
-	warmRuns    = 2
-	countedRuns = 3
-)
-
 // measurementFunc runs a load once and returns the measured value.
-type measurementFunc func() (float64, error)
+type measurementFunc = func() (float64, error)
 
 // measureMedians runs the load on each cluster and then runs the additional measurements. It
 // repeats this several times. It returns one median for each cluster, followed by one for each
@@ -26,26 +18,20 @@ func (b *clusterBench) measureMedians(ctx context.Context, load func(context.Con
 		trials = append(trials, func() (float64, error) { return load(ctx, c) })
 	}
 	trials = append(trials, further...)
-	runs := make([][]float64, len(trials))
-	for range warmRuns + countedRuns {
-		for i, try := range trials {
-			v, err := try()
-			if err != nil {
-				return nil, err
-			}
-			runs[i] = append(runs[i], v)
-		}
+	runs, err := runInTurns(trials)
+	if err != nil {
+		return nil, err
 	}
 	out := make([]float64, len(trials))
 	for i := range runs {
-		out[i] = slices.Sorted(slices.Values(runs[i][warmRuns:]))[countedRuns/2]
+		out[i] = medianOf(runs[i])
 	}
 	return out, nil
 }
 
 // measureSpeed measures throughput, latency and CPU time. The load with the most requests comes
 // first, because it warms the JVM for the others.
-func (b *clusterBench) measureSpeed(ctx context.Context) ([]clusterReportRow, error) {
+func (b *clusterBench) measureSpeed(ctx context.Context) ([]sideBySideRow, error) {
 	throughput, err := b.measureMedians(ctx, b.singleConnectionThroughput)
 	if err != nil {
 		return nil, err
@@ -67,7 +53,7 @@ func (b *clusterBench) measureSpeed(ctx context.Context) ([]clusterReportRow, er
 		return nil, err
 	}
 	cpu, floor := cpu[:len(b.clusters)], cpu[len(b.clusters)]
-	return []clusterReportRow{
+	return []sideBySideRow{
 		{"CPU of all nodes", "%.2f s/GiB", cpu, []performanceGoal{
 			{text: fmt.Sprintf("≤ 1.4 × the floor of %.2f s/GiB (is %.2f ×)", floor, cpu[0]/floor), limit: 1.4 * floor},
 			{text: "≤ half of Apache's", limit: 0.5, ofApache: true},
@@ -89,11 +75,6 @@ func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float
 		RecordBytes: 1024, RatePerSecond: 1000, Acks: -1, Duration: time.Duration(b.scale * float64(2*time.Second)),
 	})
 	return r.Latency.P99.Seconds() * 1000, err
-}
-
-// largeBatchProduceLoad returns the load used to measure CPU time: half a GiB in large batches.
-func (b *clusterBench) largeBatchProduceLoad() ProduceLoad {
-	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(b.scale * (512 << 10))}
 }
 
 // cpuSecondsPerGiB returns the CPU seconds of all nodes per GiB.

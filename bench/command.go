@@ -31,7 +31,8 @@ func Command() *cobra.Command {
 			"process on this machine, it also reports the CPU time and memory of the broker.\n" +
 			"Without --topic it creates a topic, and deletes it afterwards.",
 	}
-	cmd.AddCommand(produceCommand(), consumeCommand(), e2eCommand(), baselineServerCommand(), compareCommand(), clusterCommand())
+	cmd.AddCommand(produceCommand(), consumeCommand(), e2eCommand(), baselineServerCommand(), compareCommand(), clusterCommand(),
+		securityCommand(), loginsCommand())
 	return cmd
 }
 

@@ -9,7 +9,8 @@
 // (baseline.go), a baseline server that does only what every broker must do: framing, CRC, write
 // and sendfile. The meaningful result is the ratio of a broker to the floor.
 //
-// `make bench-cluster` (cluster.go) compares clusters of three nodes.
+// `make bench-cluster` (cluster.go) compares clusters of three nodes. `make bench-security`
+// (security.go) measures TLS and logins.
 //
 // Begin with workloads.go, the list of what is measured, then measure.go.
 //

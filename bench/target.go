@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -26,6 +27,8 @@ type TargetBroker struct {
 	Replicas int16
 	// TopicConfigs are the settings of a created topic.
 	TopicConfigs map[string]string
+	// TLS configures the encryption of all connections; nil means no encryption.
+	TLS *tls.Config
 }
 
 // newClient returns a client of the target.
@@ -34,6 +37,9 @@ func (t TargetBroker) newClient(opts ...kgo.Opt) (*kgo.Client, error) {
 		// A node may not know a new topic yet, so refresh metadata sooner than the client's
 		// default of 5 s.
 		opts = append([]kgo.Opt{kgo.MetadataMinAge(100 * time.Millisecond), kgo.UnknownTopicRetries(-1)}, opts...)
+	}
+	if t.TLS != nil {
+		opts = append([]kgo.Opt{kgo.DialTLSConfig(t.TLS)}, opts...)
 	}
 	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(t.Bootstrap...), kgo.ClientID("moldau-bench")}, opts...)...)
 }

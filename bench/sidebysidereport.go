@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// clusterReportRow is a row in the report about clusters.
-type clusterReportRow struct {
+// sideBySideRow is a row in a table that compares this broker with Apache Kafka.
+type sideBySideRow struct {
 	name   string
 	format string    // Prints a value with its unit.
 	values []float64 // Moldau's, then Apache Kafka's if measured.
@@ -33,7 +33,7 @@ func (g performanceGoal) formatPassOrFail(values []float64) string {
 	return g.text + ": **missed**"
 }
 
-func formatClusterTable(figures []clusterReportRow) string {
+func formatSideBySideTable(figures []sideBySideRow) string {
 	var b strings.Builder
 	b.WriteString("| | Moldau | Apache Kafka | targets |\n|---|---|---|---|\n")
 	for _, f := range figures {

@@ -1,0 +1,144 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+)
+
+// securityBench compares the cost of TLS and of logins on this broker and on Apache Kafka.
+type securityBench struct {
+	sideBySideOptions
+	logins int
+
+	keystore string         // The PEM file with the key and the certificate of all nodes.
+	nodes    []*securedNode // Moldau, then Apache Kafka if it is measured.
+}
+
+func securityCommand() *cobra.Command {
+	var b securityBench
+	cmd := &cobra.Command{
+		Use:    "security",
+		Hidden: true,
+		Short:  "Measure TLS and logins on this broker and on Apache Kafka (make bench-security)",
+		Args:   cobra.NoArgs,
+		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
+	}
+	b.addFlags(cmd)
+	cmd.Flags().IntVar(&b.logins, "logins", 1000, "the number of clients that log in at once")
+	return cmd
+}
+
+// run runs the benchmark. Missing a performance target is not an error.
+func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, partLimit)
+	defer cancel()
+	m := readMachineInfo()
+	if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
+		return err
+	}
+	defer func() {
+		for _, n := range b.nodes {
+			_ = n.kill() // The process may have ended already.
+		}
+		err = errors.Join(err, os.RemoveAll(b.dir))
+	}()
+	b.keystore = filepath.Join(b.dir, "keystore.pem")
+	if err := writeKeystore(b.keystore); err != nil {
+		return err
+	}
+	if err := b.startNode(ctx, "Moldau", "", moldauNodeCommand(b.moldau)); err != nil {
+		return err
+	}
+	if b.apache != "" {
+		if err := b.startNode(ctx, nameApache, apacheSecuritySettings, apacheNodeCommand(b.apache)); err != nil {
+			return err
+		}
+	}
+	throughput, err := b.measureThroughput(ctx)
+	if err != nil {
+		return err
+	}
+	logins, err := b.measureLogins(ctx)
+	if err != nil {
+		return err
+	}
+	return b.writeSection(out, "Results", m, append(throughput, logins...))
+}
+
+// transferResult is the result of filling a topic and reading it.
+type transferResult struct{ produced, consumed Result }
+
+// measureThroughput measures producing and consuming, with and without TLS.
+func (b *securityBench) measureThroughput(ctx context.Context) ([]sideBySideRow, error) {
+	var produce, consume []sideBySideRow
+	for _, protocol := range []string{"PLAINTEXT", "SSL"} {
+		runs, err := runOnListeners(ctx, b.nodes, protocol, b.produceAndConsume)
+		if err != nil {
+			return nil, err
+		}
+		rows := func(name string, pick func(transferResult) Result) []sideBySideRow {
+			return []sideBySideRow{
+				medianRow(name+": rate", "%.0f MiB/s", runs, func(r transferResult) float64 { return pick(r).BytesPerSecond() / (1 << 20) }),
+				medianRow(name+": CPU of the broker", "%.2f s/GiB", runs, func(r transferResult) float64 { return pick(r).CPUPerGiB() }),
+			}
+		}
+		produce = append(produce, rows("produce, "+protocol, func(r transferResult) Result { return r.produced })...)
+		consume = append(consume, rows("consume, "+protocol, func(r transferResult) Result { return r.consumed })...)
+	}
+	return append(produce, consume...), nil
+}
+
+// produceAndConsume writes half a GiB to a new topic, and reads it.
+func (b *securityBench) produceAndConsume(ctx context.Context, t TargetBroker) (r transferResult, err error) {
+	topic, remove, err := t.ensureTopic(ctx)
+	if err != nil {
+		return r, err
+	}
+	defer remove()
+	t.Topic = topic
+	load := b.largeBatchProduceLoad()
+	if err := warmPageCache(b.dir, load.Count<<10); err != nil {
+		return r, err
+	}
+	if r.produced, err = Produce(ctx, t, load); err != nil {
+		return r, err
+	}
+	r.consumed, err = Consume(ctx, t, ConsumeLoad{})
+	return r, err
+}
+
+// runOnListeners runs a load on one listener of each node. It returns the counted runs of each node.
+func runOnListeners[R any](ctx context.Context, nodes []*securedNode, protocol string, load func(context.Context, TargetBroker) (R, error)) ([][]R, error) {
+	trials := make([]func() (R, error), len(nodes))
+	for i, n := range nodes {
+		trials[i] = func() (R, error) {
+			ctx, cancel := n.contextUntilExit(ctx, partLimit)
+			defer cancel()
+			r, err := load(ctx, n.listeners[protocol])
+			if err != nil {
+				err = fmt.Errorf("%s, listener %s: %w", n.name, protocol, err)
+			}
+			return r, err
+		}
+	}
+	return runInTurns(trials)
+}
+
+// medianRow returns a row with the median of a value over the runs of each node.
+func medianRow[R any](name, format string, runs [][]R, value func(R) float64) sideBySideRow {
+	row := sideBySideRow{name: name, format: format}
+	for _, results := range runs {
+		values := make([]float64, len(results))
+		for i, r := range results {
+			values[i] = value(r)
+		}
+		row.values = append(row.values, medianOf(values))
+	}
+	return row
+}

@@ -1,0 +1,154 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// measureLogins measures how much many simultaneous logins delay a client that is already connected.
+func (b *securityBench) measureLogins(ctx context.Context) ([]sideBySideRow, error) {
+	var rows []sideBySideRow
+	for _, protocol := range []string{"SASL_PLAINTEXT", "SASL_SSL"} {
+		runs, err := runOnListeners(ctx, b.nodes, protocol, b.pingDuringLogins)
+		if err != nil {
+			return nil, err
+		}
+		slowest := make([]float64, len(runs))
+		for node, results := range runs {
+			for _, r := range results {
+				slowest[node] = max(slowest[node], r.Latency.Max.Seconds()*1000)
+			}
+		}
+		name := fmt.Sprintf("%d logins, %s: ", b.logins, protocol)
+		rows = append(rows,
+			sideBySideRow{name + "slowest request of another client", "%.0f ms", slowest, []performanceGoal{{text: "≤ 100 ms", limit: 100}}},
+			medianRow(name+"time until all are done", "%.2f s", runs, func(r Result) float64 { return r.Elapsed.Seconds() }),
+			medianRow(name+"CPU of the broker", "%.2f s", runs, func(r Result) float64 { return r.Broker.CPU.Seconds() }))
+	}
+	return rows, nil
+}
+
+// pingDuringLogins sends small requests while other clients log in. The result has the latency of
+// these requests, and the duration and CPU time of the logins.
+func (b *securityBench) pingDuringLogins(ctx context.Context, t TargetBroker) (Result, error) {
+	salted, err := saltLoginPassword()
+	if err != nil {
+		return Result{}, err
+	}
+	cl, err := t.newLoginClient(salted)
+	if err != nil {
+		return Result{}, err
+	}
+	defer cl.CloseAllowingRebalance()
+	if err := ping(ctx, cl); err != nil {
+		return Result{}, err
+	}
+	var logins Result
+	var done atomic.Bool
+	pings, err := runWorkers(ctx, 0, 2, func(ctx context.Context, worker int, sum *workerResult) (err error) {
+		if worker == 0 {
+			defer done.Store(true)
+			logins, err = b.runLoginsProcess(ctx, t)
+			return err
+		}
+		for err == nil && !done.Load() && sleepWithContext(ctx, time.Millisecond) == nil {
+			began := time.Now()
+			err = ping(ctx, cl)
+			sum.latency.Add(time.Since(began))
+		}
+		return err
+	})
+	logins.Latency = pings.Latency
+	return logins, err
+}
+
+// runLoginsProcess runs the logins in a child process. In this process, their goroutines would delay
+// the client whose latency is measured.
+func (b *securityBench) runLoginsProcess(ctx context.Context, t TargetBroker) (r Result, err error) {
+	self, err := os.Executable()
+	if err != nil {
+		return r, err
+	}
+	args := []string{"logins", "--bootstrap", t.Bootstrap[0], "--pid", strconv.Itoa(t.PID), "--count", strconv.Itoa(b.logins)}
+	if t.TLS != nil {
+		args = append(args, "--ca-file", b.keystore)
+	}
+	out, err := exec.CommandContext(ctx, self, args...).CombinedOutput()
+	if err != nil {
+		return r, fmt.Errorf("the logins failed: %w\n%s", err, out)
+	}
+	err = json.Unmarshal(out, &r)
+	return r, err
+}
+
+func loginsCommand() *cobra.Command {
+	var t TargetBroker
+	var count int
+	var caFile string
+	cmd := &cobra.Command{
+		Use:    "logins",
+		Hidden: true,
+		Short:  "Log in with many clients at once; the command security runs this as a child process",
+		Args:   cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if caFile != "" {
+				if t.TLS, err = loadClientTLS(caFile); err != nil {
+					return err
+				}
+			}
+			r, err := logInAtOnce(cmd.Context(), t, count)
+			if err != nil {
+				return err
+			}
+			return json.NewEncoder(cmd.OutOrStdout()).Encode(r)
+		},
+	}
+	set := cmd.Flags()
+	set.StringSliceVar(&t.Bootstrap, "bootstrap", nil, "the `HOST:PORT` of a SASL listener")
+	set.IntVar(&t.PID, "pid", 0, "the broker's process `id`")
+	set.IntVar(&count, "count", 1, "the number of clients")
+	set.StringVar(&caFile, "ca-file", "", "use TLS, and trust the certificates in this PEM `file`")
+	return cmd
+}
+
+// logInAtOnce makes count clients connect, log in and send one request. All connections stay open
+// until the last client is done.
+func logInAtOnce(ctx context.Context, t TargetBroker, count int) (Result, error) {
+	salted, err := saltLoginPassword()
+	if err != nil {
+		return Result{}, err
+	}
+	clients := make([]*kgo.Client, count)
+	for i := range clients {
+		if clients[i], err = t.newLoginClient(salted); err != nil {
+			return Result{}, err
+		}
+		defer clients[i].CloseAllowingRebalance()
+	}
+	return runWorkers(ctx, t.PID, count, func(ctx context.Context, worker int, _ *workerResult) error {
+		return ping(ctx, clients[worker])
+	})
+}
+
+// newLoginClient returns a client that logs in as loginUser. Its timeouts are long, because a JVM
+// that has just started is slow at TLS handshakes.
+func (t TargetBroker) newLoginClient(saltedPassword []byte) (*kgo.Client, error) {
+	return t.newClient(kgo.SASL(presaltedSCRAM{saltedPassword}), kgo.DisableClientMetrics(),
+		kgo.DialTimeout(time.Minute), kgo.RequestTimeoutOverhead(time.Minute))
+}
+
+// ping sends a Metadata request for no topics. It always uses the same connection and does not retry.
+func ping(ctx context.Context, cl *kgo.Client) error {
+	_, err := cl.SeedBrokers()[0].Request(ctx, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
+	return err
+}

@@ -1,0 +1,75 @@
+package bench
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// sideBySideOptions holds the flags of the commands that measure this broker beside Apache Kafka.
+type sideBySideOptions struct {
+	scale                               float64
+	moldau, apache, dir, report, commit string
+}
+
+func (o *sideBySideOptions) addFlags(cmd *cobra.Command) {
+	set := cmd.Flags()
+	set.Float64Var(&o.scale, "scale", 1, "a factor for the length of each run that measures speed")
+	set.StringVar(&o.moldau, "moldau", "bin/moldau", "the `program` of this broker")
+	set.StringVar(&o.apache, "apache", "", "the `directory` that compat/apache/control has filled (default: leave Apache Kafka out)")
+	set.StringVar(&o.dir, "dir", "", "the `directory` for the data of the brokers (default: the system's temporary one)")
+	set.StringVar(&o.report, "report", "", "replace the sections of the measured parts in this Markdown `file`")
+	set.StringVar(&o.commit, "commit", "unknown", "the commit that the report names")
+}
+
+// largeBatchProduceLoad returns the load used to measure CPU time: half a GiB in large batches.
+func (o *sideBySideOptions) largeBatchProduceLoad() ProduceLoad {
+	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(o.scale * (512 << 10))}
+}
+
+// writeSection prints a table and writes it to the report. m is from before the measurements.
+func (o *sideBySideOptions) writeSection(out io.Writer, title string, m machineInfo, figures []sideBySideRow) error {
+	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
+		o.commit, m.when.Format(time.DateTime), o.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatSideBySideTable(figures))
+	fmt.Fprint(out, setMarkdownSection("", title, body))
+	if o.report == "" {
+		return nil
+	}
+	old, err := os.ReadFile(o.report)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return os.WriteFile(o.report, []byte(setMarkdownSection(string(old), title, body)), 0o644)
+}
+
+// Each load starts with warm-up runs that are not counted, so that the JVM has time to compile
+// its code.
+const (
+	warmRuns    = 2
+	countedRuns = 3
+)
+
+// runInTurns runs all trials one after the other, and repeats this several times. For each trial it
+// returns the results of the counted runs.
+func runInTurns[R any](trials []func() (R, error)) ([][]R, error) {
+	results := make([][]R, len(trials))
+	for run := range warmRuns + countedRuns {
+		for i, try := range trials {
+			r, err := try()
+			if err != nil {
+				return nil, err
+			}
+			if run >= warmRuns {
+				results[i] = append(results[i], r)
+			}
+		}
+	}
+	return results, nil
+}
+
+func medianOf(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
