@@ -101,6 +101,7 @@ func (c *conn) serveNextRequest() error {
 	if err != nil {
 		return err
 	}
+	c.awaitLoginTurn()
 	answer, err := c.handleRequest(size)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"runtime"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
@@ -34,6 +35,21 @@ func (c *conn) stopLoginTimer() {
 	}
 }
 
+// maxLoginTurns is how many login requests may wait in the queue of Go's scheduler. Together they
+// need about 1 ms of CPU time. With fewer, logins would be very slow on a busy broker.
+const maxLoginTurns = 16
+
+// awaitLoginTurn lets other goroutines run before a request of a client that is not authenticated.
+// Each such request is cheap, but other clients would wait behind a thousand of them. A turn ends
+// before the request is handled, so neither a slow client nor a waiting handler can hold one.
+func (c *conn) awaitLoginTurn() {
+	if !c.info.Authenticated {
+		c.server.loginTurns <- struct{}{}
+		runtime.Gosched()
+		<-c.server.loginTurns
+	}
+}
+
 // serveRawSASLMessage serves a SASL message that has a size but no request header. Clients send
 // these after version 0 of SaslHandshake.
 func (c *conn) serveRawSASLMessage() error {
@@ -41,6 +57,7 @@ func (c *conn) serveRawSASLMessage() error {
 	if err != nil {
 		return err
 	}
+	c.awaitLoginTurn()
 	return c.finishRequest(api.ServeRawSASLMessage(c.life, &c.info, message), false)
 }
 

@@ -31,6 +31,7 @@ type Server struct {
 	ids       atomic.Uint64
 
 	handshakes handshakeLimiter
+	loginTurns chan struct{} // A semaphore; see awaitLoginTurn.
 	tlsBuffers chan struct{} // A semaphore for the buffers of all tlsSockets.
 
 	ctx      context.Context // The parent of the contexts of all connections.
@@ -71,6 +72,7 @@ func New(cfg Config) (*Server, error) {
 	s.unread = newUnreadResponseLimiter(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
 	s.admission = newConnLimiter(s.cfg)
 	s.handshakes = newHandshakeLimiter()
+	s.loginTurns = make(chan struct{}, maxLoginTurns)
 	s.tlsBuffers = make(chan struct{}, maxTLSBuffers)
 	s.warner = ratelog.New(s.cfg.Logger)
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
