@@ -67,9 +67,8 @@ type Config struct {
 	// read from a response, before it closes the connection. Default 10 min; a negative value
 	// disables the timeout. Kafka's connections.max.idle.ms.
 	IdleTimeout time.Duration
-	// UpgradeTimeout limits the time until the server's first answer in a TLS handshake
-	// (Listener.Upgrade), and then the rest of the handshake. Default 10 s. Kafka has no such setting
-	// and applies only its idle timeout.
+	// UpgradeTimeout limits the total time that a TLS handshake (Listener.Upgrade) waits for the
+	// client. Default 10 s. Kafka has no such setting and applies only its idle timeout.
 	UpgradeTimeout time.Duration
 }
 

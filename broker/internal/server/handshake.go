@@ -4,12 +4,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net"
 	"runtime"
 	"time"
 )
 
-var errHandshakeTimeout = errors.New("the TLS handshake timed out, because the client is slow or too many clients connect at once")
+// maxHandshakeWait is how long a new handshake may wait for a slot. By then, Kafka's clients have
+// given up (socket.connection.setup.timeout.max.ms).
+const maxHandshakeWait = 30 * time.Second
+
+var (
+	errHandshakeTimeout  = errors.New("the client did not finish its TLS handshake in time")
+	errHandshakeOverload = errors.New("the TLS handshake waited too long for the CPU, because too many clients connect at once; max.connection.creation.rate can slow them down")
+)
 
 // handshakeLimiter limits how many TLS handshakes use the CPU at the same time. Go's scheduler has
 // no priorities, so a request would otherwise wait behind the signatures for all new connections.
@@ -17,9 +23,9 @@ var errHandshakeTimeout = errors.New("the TLS handshake timed out, because the c
 type handshakeLimiter struct {
 	// slots is a semaphore that keeps half of the CPU cores free for other work.
 	slots chan struct{}
-	// entry lets only one unanswered handshake at a time wait for a slot. So a handshake that the
-	// server has already answered finishes soon. With a single queue, it would wait behind all new
-	// handshakes again, and under overload all of them would time out.
+	// entry lets only one new handshake at a time wait for a slot, so a handshake that has begun
+	// finishes soon. With a single queue, it would wait behind all new handshakes after every read and
+	// write, and under overload all clients would give up.
 	entry chan struct{}
 }
 
@@ -32,52 +38,51 @@ func newHandshakeLimiter() handshakeLimiter {
 // use it.
 type handshakeSlot struct {
 	limiter  handshakeLimiter
-	ctx      context.Context // Ends when the handshake times out.
-	onAnswer func()          // Called before the first write.
+	ctx      context.Context
+	timer    *time.Timer   // Cancels ctx. It runs only during reads and writes.
+	timeLeft time.Duration // How much longer the server waits for the client.
 	held     bool
-	answered bool // The server has written to the client.
-}
-
-func (h *handshakeSlot) read(socket net.Conn, p []byte) (int, error) {
-	return h.callWithoutSlot(socket.Read, p)
-}
-
-func (h *handshakeSlot) write(socket net.Conn, p []byte) (int, error) {
-	if !h.answered {
-		h.answered = true
-		h.onAnswer()
-	}
-	return h.callWithoutSlot(socket.Write, p)
+	entered  bool // The handshake has passed limiter.entry.
 }
 
 // callWithoutSlot releases the slot, reads or writes p, and then waits for a slot.
 func (h *handshakeSlot) callWithoutSlot(transfer func([]byte) (int, error), p []byte) (int, error) {
 	h.release()
+	began := time.Now()
+	h.timer.Reset(h.timeLeft)
 	n, err := transfer(p)
+	h.timer.Stop()
+	h.timeLeft -= time.Since(began)
 	if err != nil {
 		return n, err
 	}
-	return n, h.acquire()
+	if err := h.acquire(); err != nil {
+		return 0, err
+	}
+	return n, nil
 }
 
 func (h *handshakeSlot) acquire() error {
-	if !h.answered {
-		if err := h.await(h.limiter.entry); err != nil {
+	if !h.entered {
+		h.entered = true
+		ctx, cancel := context.WithTimeoutCause(h.ctx, maxHandshakeWait, errHandshakeOverload)
+		defer cancel()
+		if err := acquireSemaphore(ctx, h.limiter.entry); err != nil {
 			return err
 		}
 		defer func() { <-h.limiter.entry }()
 	}
-	err := h.await(h.limiter.slots)
+	err := acquireSemaphore(h.ctx, h.limiter.slots)
 	h.held = err == nil
 	return err
 }
 
-func (h *handshakeSlot) await(semaphore chan<- struct{}) error {
+func acquireSemaphore(ctx context.Context, semaphore chan<- struct{}) error {
 	select {
 	case semaphore <- struct{}{}:
 		return nil
-	case <-h.ctx.Done():
-		return context.Cause(h.ctx)
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }
 
@@ -98,8 +103,7 @@ func (c *conn) upgradeToTLS(ctx context.Context) error {
 	timeout := c.server.cfg.UpgradeTimeout
 	timer := time.AfterFunc(timeout, func() { cancel(errHandshakeTimeout) })
 	defer timer.Stop()
-	// The first answer restarts the timer, because the wait for a slot may have used most of the time.
-	slot := &handshakeSlot{limiter: c.server.handshakes, ctx: ctx, onAnswer: func() { timer.Reset(timeout) }}
+	slot := &handshakeSlot{limiter: c.server.handshakes, ctx: ctx, timer: timer, timeLeft: timeout}
 	defer slot.release()
 	c.tlsSocket = &tlsSocket{Conn: c.raw, server: c.server, handshake: slot}
 	nc, principal, err := c.listener.Upgrade(ctx, c.tlsSocket)

@@ -33,16 +33,16 @@ func startWithHandshake(t *testing.T, compute func(hello byte) []byte) *rig {
 	})
 }
 
-func TestOverloadFinishesAnsweredHandshakes(t *testing.T) {
+func TestOverloadFinishesStartedHandshakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startWithHandshake(t, func(hello byte) []byte {
-			time.Sleep(900 * time.Millisecond)
+			time.Sleep(maxHandshakeWait * 2 / 5)
 			return []byte{hello}
 		})
 		slots := cap(r.handshakes.slots)
 		var served atomic.Int64
 		var clients sync.WaitGroup
-		for range 30 * slots {
+		for range 10 * slots {
 			c := r.dial()
 			c.send([]byte{0})
 			clients.Go(func() {
@@ -57,11 +57,11 @@ func TestOverloadFinishesAnsweredHandshakes(t *testing.T) {
 		}
 		clients.Wait()
 		synctest.Wait()
-		// Each slot computes 11 answers before the timeout of 10 s.
-		if got := int(served.Load()); got != 11*slots {
-			t.Errorf("%d clients were served with %d slots, want %d", got, slots, 11*slots)
+		// Each slot begins three handshakes within maxHandshakeWait, and one more has passed the entry.
+		if got := int(served.Load()); got != 3*slots+1 {
+			t.Errorf("%d clients were served with %d slots, want %d", got, slots, 3*slots+1)
 		}
-		if !strings.Contains(r.log.String(), errHandshakeTimeout.Error()) {
+		if !strings.Contains(r.log.String(), errHandshakeOverload.Error()) {
 			t.Errorf("the log does not explain why the other clients failed:\n%s", r.log)
 		}
 	})

@@ -41,7 +41,7 @@ type tlsSocket struct {
 
 func (s *tlsSocket) Read(p []byte) (int, error) {
 	if s.handshake != nil {
-		return s.handshake.read(s.Conn, p)
+		return s.handshake.callWithoutSlot(s.Conn.Read, p)
 	}
 	if s.in == nil {
 		if s.expectedIn <= max(len(p), 2*tlsRecordBytes) || !s.tryAcquireBuffer(&s.in) {
@@ -64,7 +64,7 @@ func (s *tlsSocket) Read(p []byte) (int, error) {
 
 func (s *tlsSocket) Write(record []byte) (int, error) {
 	if s.handshake != nil {
-		return s.handshake.write(s.Conn, record)
+		return s.handshake.callWithoutSlot(s.Conn.Write, record)
 	}
 	more := s.expectedOut.Add(-int64(len(record))) > 0
 	if s.unsent+len(record) > tlsBufferBytes {
