@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// On systems other than Linux the baseline server works, but its cost is not the minimum
-// possible.
+// This file has portable replacements for Linux system calls. The baseline server is less efficient
+// with them.
 
 func datasync(file *os.File) error { return file.Sync() }
 

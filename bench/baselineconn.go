@@ -157,7 +157,7 @@ func (c *baselineConn) finishResponse(spanBytes int64) {
 	binary.BigEndian.PutUint32(c.out, uint32(int64(len(c.out)-4)+spanBytes))
 }
 
-// handleProduce handles Produce 9 to 11, batch by batch.
+// handleProduce handles a Produce request of versions 9 to 11. It processes one batch at a time.
 func (c *baselineConn) handleProduce(q requestHeader, r *requestReader) error {
 	r.skip(r.readCompactLength()) // The transactional id.
 	acks := r.readInt16()

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// copyBelow is the size up to which a response is copied and sent with one write. sendfile
-// copies nothing but needs another system call.
+// copyBelow is the size limit for responses that are copied into a buffer and sent with one write.
+// Larger responses use sendfile, which avoids the copy but needs an extra system call.
 const copyBelow = 64 << 10
 
 // handleFetch handles Fetch 12 without sessions.

@@ -207,8 +207,9 @@ func (c *cluster) awaitInSync(ctx context.Context, node int) error {
 	}
 }
 
-// startNodeAndAwaitISR starts a stopped node and waits until its replicas are in sync. It polls a different
-// node, because that node has seen the replicas leave the ISR.
+// startNodeAndAwaitISR starts a stopped node and waits until its replicas are in sync. It reads the
+// ISR from another node, because the restarted node may still report the ISR from before it
+// stopped.
 func (c *cluster) startNodeAndAwaitISR(ctx context.Context, node int) error {
 	if _, err := c.nodes[node].start(ctx); err != nil {
 		return err

@@ -65,8 +65,8 @@ func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]sideBySideR
 	if err != nil {
 		return nil, err
 	}
-	// Wait until all replicas are in sync: if the controller removed a replica from the ISR,
-	// adding it back is counted as an ISR change.
+	// The leaders' counters miss replicas that the controller removed from the ISR. So wait until the
+	// leaders have added such replicas back, which they do count.
 	if err := c.awaitInSync(ctx, 0); err != nil {
 		return nil, err
 	}

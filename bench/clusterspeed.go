@@ -9,9 +9,9 @@ import (
 // measurementFunc runs a load once and returns the measured value.
 type measurementFunc = func() (float64, error)
 
-// measureMedians runs the load on each cluster and then runs the additional measurements. It
-// repeats this several times. It returns one median for each cluster, followed by one for each
-// additional measurement.
+// measureMedians runs a benchmark several times on each cluster and returns the median result of
+// each cluster. It repeats any extra measurement functions in the same way, and appends their
+// medians.
 func (b *clusterBench) measureMedians(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...measurementFunc) ([]float64, error) {
 	trials := make([]measurementFunc, 0, len(b.clusters)+len(further))
 	for _, c := range b.clusters {

@@ -56,7 +56,7 @@ func (f *commandFlags) addProduceFlags(cmd *cobra.Command) {
 	set.IntVar(&f.produce.Connections, "connections", 1, "the number of producing clients, each with its own connection")
 }
 
-// runLoadAndPrint runs a load with the timeout of --timeout, and prints the result.
+// runLoadAndPrint runs a benchmark and prints its result. The --timeout flag limits the run time.
 func (f *commandFlags) runLoadAndPrint(cmd *cobra.Command, drive func(ctx context.Context) (Result, error)) error {
 	acks := map[string]int{"0": 0, "1": 1, "-1": -1, "all": -1}
 	var ok bool

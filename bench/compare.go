@@ -388,7 +388,8 @@ func (c brokerComparison) warmUpBroker(ctx context.Context, p *brokerProcess) er
 	return err
 }
 
-// warmSmall is the number of single-record requests that warm each broker.
+// warmSmall is the number of single-record requests that are sent to warm up each broker before the
+// measurements.
 const warmSmall = 40_000
 
 // asLoadTarget returns the broker as a TargetBroker whose topics delete their files without delay. By

@@ -15,11 +15,11 @@ import (
 type ConsumeLoad struct {
 	// Consumers is the number of clients. Each reads the whole topic.
 	Consumers int
-	// CPU is the broker CPU time at which the benchmark ends. Until then, new clients read the topic
-	// again and again. If CPU is 0, each client reads the topic once.
+	// CPU makes the benchmark read the topic repeatedly until the broker has used this much CPU time.
+	// If CPU is 0, each client reads the topic once.
 	CPU time.Duration
-	// Fill is the load that fills the topic before it is consumed, if TargetBroker.Topic is empty.
-	// Filling is not measured.
+	// Fill configures the producers that fill the topic before the measurement starts. It is used only
+	// if TargetBroker.Topic does not name an existing topic.
 	Fill ProduceLoad
 }
 
@@ -103,7 +103,8 @@ func (t TargetBroker) consumeToEnd(ctx context.Context, topic string, starts map
 	fetches := &fetchLatencyHook{}
 	cl, err := t.newClient(
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}),
-		// The last record may be a transaction marker.
+		// Receive transaction markers too. Otherwise the consumer would never see the end of a partition
+		// whose last record is a marker.
 		kgo.KeepControlRecords(),
 		kgo.WithHooks(fetches),
 	)
@@ -141,7 +142,7 @@ func (t TargetBroker) consumeToEnd(ctx context.Context, topic string, starts map
 	return nil
 }
 
-// fetchLatencyHook is a hook of the client that measures each fetch.
+// fetchLatencyHook is a franz-go client hook that measures the latency of each Fetch request.
 type fetchLatencyHook struct {
 	mu struct {
 		sync.Mutex

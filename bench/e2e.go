@@ -13,7 +13,7 @@ import (
 type EndToEndLoad struct {
 	// RecordBytes is the size of each value, at least 8.
 	RecordBytes int
-	// RatePerSecond is the number of records per second, at even intervals.
+	// RatePerSecond is the number of records to send per second. They are sent at even intervals.
 	RatePerSecond int
 	// Duration is how long the measurement lasts, not counting the warm-up.
 	Duration time.Duration
@@ -89,7 +89,7 @@ func produceUntilReceived(ctx context.Context, producer, consumer *kgo.Client) e
 }
 
 // sendAtRate sends records at the configured rate. The first eight bytes of each value hold the
-// send time, in nanoseconds since the package variable epoch.
+// send time, in nanoseconds since a fixed reference time.
 func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -120,8 +120,8 @@ func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total in
 // the monotonic clock, so changes of the wall clock do not matter.
 var epoch = time.Now()
 
-// consumeAndMeasureLatency reads the given total number of records and measures their latency. The
-// parameter skip is the number of initial records that are not measured.
+// consumeAndMeasureLatency consumes the given total number of records and measures their latency.
+// It ignores the first "skip" records in the measurement.
 func consumeAndMeasureLatency(ctx context.Context, cl *kgo.Client, skip, total int64, sum *workerResult) error {
 	for seen := int64(0); seen < total; {
 		polled := cl.PollFetches(ctx)

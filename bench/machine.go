@@ -39,7 +39,8 @@ func readMachineInfo() machineInfo {
 	return m
 }
 
-// readProcField returns the value of a name in a file of "name: value" lines.
+// readProcField reads a file of "name: value" lines, as in /proc, and returns the value for the
+// given name.
 func readProcField(path, name string) (string, bool) {
 	text, err := os.ReadFile(path)
 	if err != nil {

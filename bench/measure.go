@@ -106,8 +106,7 @@ type loadStopCondition struct {
 	cpu      time.Duration // When the broker has spent this CPU time.
 }
 
-// recordBudget tells the workers of a load how many records they may send, until the loadStopCondition is
-// reached.
+// recordBudget tracks how many more records the benchmark's workers may send before they must stop.
 type recordBudget struct {
 	counted bool
 	left    atomic.Int64
@@ -117,8 +116,8 @@ type recordBudget struct {
 // cpuEvery is how often a recordBudget reads the CPU time of the broker.
 const cpuEvery = 5 * time.Millisecond
 
-// newRecordBudget returns a budget that starts counting now. The caller must cancel ctx to release
-// the budget's resources.
+// newRecordBudget returns a recordBudget, which tells a benchmark when to stop sending records.
+// Time limits count from this call. The caller must cancel ctx to release the budget's resources.
 func newRecordBudget(ctx context.Context, pid int, a loadStopCondition) (*recordBudget, error) {
 	b := &recordBudget{counted: a.count > 0}
 	b.left.Store(a.count)

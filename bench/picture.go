@@ -135,7 +135,8 @@ func (a chartAxis) draw(b *strings.Builder, bottom int) {
 	}
 }
 
-// drawBar draws a bar from 1 to the ratio.
+// drawBar draws one horizontal bar. The bar starts at the axis value 1 and ends at the measured
+// ratio.
 func (a chartAxis) drawBar(b *strings.Builder, y int, one chartBar) {
 	from, to := a.position(1), a.position(one.ratio)
 	left := sideMargin + labelWidth + min(from, to)

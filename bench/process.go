@@ -11,7 +11,7 @@ import (
 
 // ResourceUsage is the CPU time and memory of a process during a measurement.
 type ResourceUsage struct {
-	// CPU is user and system time of all its threads.
+	// CPU is the user and system CPU time of all threads of the process.
 	CPU time.Duration `json:"cpu_ns"`
 	// AnonPeakBytes is the peak of the anonymous memory: heap and stacks.
 	AnonPeakBytes int64 `json:"anon_peak_bytes"`
@@ -89,7 +89,8 @@ func startResourceMeter(pid int) (*resourceMeter, error) {
 	return m, nil
 }
 
-// samplePeakMemory reads the memory at intervals, and sends the peak at the end.
+// samplePeakMemory reads the memory usage of the process periodically. When the meter stops, it
+// sends the highest values to the channel m.peak.
 func (m *resourceMeter) samplePeakMemory(peak memoryUsage) {
 	ticker := time.NewTicker(sampleEvery)
 	defer ticker.Stop()
@@ -107,7 +108,8 @@ func (m *resourceMeter) samplePeakMemory(peak memoryUsage) {
 	m.peak <- peak
 }
 
-// finish ends the measurement. It returns nil if the meter has no process.
+// finish ends the measurement and returns the CPU and memory usage. It returns nil if no process
+// was being measured.
 func (m *resourceMeter) finish() (*ResourceUsage, error) {
 	if m.pid == 0 {
 		return nil, nil //nolint:nilnil // No process, nothing spent, no fault.

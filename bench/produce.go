@@ -17,15 +17,15 @@ type ProduceLoad struct {
 	BatchBytes int32
 	// Compression is none, gzip, snappy, lz4 or zstd.
 	Compression string
-	// Acks is 0, 1 or -1 for all. With all, the producer is idempotent.
+	// Acks is the producer's acks setting: 0, 1 or -1 (all). With -1, the producer is idempotent.
 	Acks int
 	// Connections is the number of clients, each with its own connection.
 	Connections int
 	// OneByOne makes each client wait for the acknowledgement before it sends the next
 	// record. So each request has one record.
 	OneByOne bool
-	// Count is the total number of records to send. If Count is 0, the field CPU sets the broker CPU
-	// time at which the load ends. If both are 0, the load ends after Duration.
+	// Count is the total number of records to send. If Count is 0, producers run until the broker has
+	// used the CPU time given in CPU. If both are 0, they run for Duration.
 	Count    int64
 	CPU      time.Duration
 	Duration time.Duration

@@ -36,7 +36,8 @@ type restartPerformanceGoals struct {
 // restartFixture holds the functions that wait for, verify and delete the test data of a restart
 // benchmark.
 type restartFixture struct {
-	// await waits until the broker has finished its work.
+	// await waits until the restarted broker has finished the work being measured, such as loading
+	// offsets or compacting a log.
 	await func(ctx context.Context, p *brokerProcess) error
 	// check verifies the data after the restart. It is nil if await already verifies the data.
 	check func(ctx context.Context, p *brokerProcess) error
@@ -126,7 +127,8 @@ func (c brokerComparison) measureRestart(ctx context.Context, r restartBenchmark
 	return found
 }
 
-// measureStartup starts the broker and waits until its work is finished.
+// measureStartup starts the broker. It measures the time until the broker first responds, and the
+// time until the broker finishes the work that the benchmark waits for.
 func (found *restartResult) measureStartup(ctx context.Context, r restartBenchmark, p *brokerProcess, given restartFixture) error {
 	if err := p.startWithoutWaiting(); err != nil {
 		return err
@@ -195,8 +197,8 @@ func (r restartReportRow) checkGoals() []performanceGoalResult {
 	return all
 }
 
-// formatItemsPerSecond formats the number of items processed per second, not counting the time before the
-// broker's first response.
+// formatItemsPerSecond formats the broker's work rate after a restart, such as compacted keys per
+// second. The time counts from the broker's first response.
 func (r restartReportRow) formatItemsPerSecond(found restartResult) string {
 	if r.count == 0 {
 		return "–"

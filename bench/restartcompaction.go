@@ -17,15 +17,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// compactionBytes is the target for anonymous memory during compaction. It is the sum of
-// log.cleaner.dedupe.buffer.size (128 MiB by default), another half of that size while the key
-// table grows, and 64 MiB for the rest of the broker.
+// compactionBytes is the most anonymous memory that the broker should use during compaction. It
+// allows 128 MiB for the cleaner's offset map (the default log.cleaner.dedupe.buffer.size), 64 MiB
+// for resizing that map, and 64 MiB for the rest of the broker.
 const compactionBytes = 256 << 20
 
-// compactionBenchmark returns a restart benchmark with a log of n keys, each written twice, in a topic
-// that has just been switched to compaction. It ends when the cleaner's checkpoint covers the
-// log. The broker compacts soon after startup, so most of the measured memory is used for
-// compaction.
+// compactionBenchmark returns a benchmark of log compaction. It writes n keys twice each, enables
+// compaction for the topic, and restarts the broker. It ends when the cleaner's checkpoint shows
+// that the log is compacted. Because the broker has just started, most of the measured memory is
+// used for compaction.
 func compactionBenchmark(n int64) restartBenchmark {
 	return restartBenchmark{
 		name: fmt.Sprintf("compaction of %s keys", formatMillions(n)), done: "compacted", count: n, units: "keys",
@@ -43,8 +43,9 @@ func compactionBenchmark(n int64) restartBenchmark {
 	}
 }
 
-// compactionLimit is the timeout for each phase of the compaction benchmark. Ten million keys
-// do not fit into a key table of the default size, so the cleaner reads the log several times.
+// compactionLimit is the timeout for each phase of the compaction benchmark. It is long because ten
+// million keys do not fit into the cleaner's default offset map, so the cleaner reads the log
+// several times.
 const compactionLimit = 20 * time.Minute
 
 // formatMillions formats a count in millions, such as "1.5 M". It writes counts below 100,000 in
@@ -83,8 +84,9 @@ func fillCompactionTopic(ctx context.Context, p *brokerProcess, n int64) (restar
 	return given, k.enableCompactionAndRoll(ctx, p)
 }
 
-// setCleanerBackoff lowers or resets log.cleaner.backoff.ms, depending on op. With the default value,
-// a cleaner that looks for work before the topics are loaded waits 15 s before it looks again.
+// setCleanerBackoff sets log.cleaner.backoff.ms to 100 ms or resets it, depending on the given
+// operation. The default would distort the benchmark: if the log cleaner first runs before the
+// topics are loaded, it finds no work and sleeps for 15 s.
 func setCleanerBackoff(ctx context.Context, t TargetBroker, op kadm.IncrementalOp) error {
 	cl, err := t.newClient()
 	if err != nil {
@@ -182,7 +184,8 @@ func (k *compactionTopic) enableCompactionAndRoll(ctx context.Context, p *broker
 	if err != nil {
 		return fmt.Errorf("the settings of %s: %w", k.topic, err)
 	}
-	// The broker applies the settings some time after it has accepted them.
+	// Keep producing until the segment rolls, because the new segment.ms does not take effect
+	// immediately.
 	for k.end < 2*k.keys {
 		if err := cl.ProduceSync(ctx, &kgo.Record{Key: []byte("roll"), Value: []byte("roll")}).FirstErr(); err != nil {
 			return err
@@ -248,7 +251,7 @@ func (k *compactionTopic) verifyCompacted(ctx context.Context, p *brokerProcess)
 		}
 		var wrong error
 		polled.EachRecord(func(rec *kgo.Record) {
-			// One record is in the active segment, which is not compacted.
+			// Stop at offset k.end. The record there is in the active segment, which is never compacted.
 			ended = ended || rec.Offset >= k.end
 			if ended || len(rec.Key) != keyBytes {
 				return

@@ -117,8 +117,8 @@ func (g groupsWithOffsets) awaitOffsets(ctx context.Context, p *brokerProcess) e
 	return nil
 }
 
-// fetchOffsets sends OffsetFetch directly to the broker, because the client would first look up the
-// coordinator and wait too long before it retries.
+// fetchOffsets fetches and verifies the committed offsets of a range of groups. It bypasses
+// franz-go's coordinator lookup, whose long retry backoff would distort the measured time.
 func (g groupsWithOffsets) fetchOffsets(ctx context.Context, cl *kgo.Client, from, upTo int) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	for _, name := range g.groups[from:upTo] {

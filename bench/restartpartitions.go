@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// createdTopicCount is the number of topics over which the partitions are spread, because
-// Kafka rejects a request that needs more than 10,000 metadata records.
+// createdTopicCount is the number of topics that the benchmark creates. One topic is not enough for
+// all partitions, because Kafka rejects a request that needs more than 10,000 metadata records.
 const createdTopicCount = 10
 
-// createdTopics are new topics and their numbers of partitions.
+// createdTopics holds the names and partition counts of the topics that the benchmark created.
 type createdTopics struct {
 	topics []string
 	sizes  []int

@@ -25,25 +25,26 @@ func (c brokerComparison) needsRun(w workload, name string, cells []workloadResu
 	return n < least || w.runs == 0 && n < mostRuns*least && needsMoreRuns(w, name, cells)
 }
 
-// anyBrokerNeedsRun reports whether any broker needs run n of a workload.
+// anyBrokerNeedsRun reports whether the workload must run again on any broker. n is the index of
+// the next run.
 func (c brokerComparison) anyBrokerNeedsRun(w workload, peers []*brokerProcess, all map[string][]workloadResult, n int) bool {
 	return slices.ContainsFunc(peers, func(p *brokerProcess) bool { return c.needsRun(w, p.name, all[p.name], n) })
 }
 
 const (
-	// exactError is the relative standard error at which a broker's measured cost is precise
-	// enough: two measurements then differ by less than 5 % in 19 of 20 cases.
+	// exactError is the target precision of a benchmark result, as a relative standard error. At this
+	// precision, two measurements differ by less than 5 % with a probability of 95 %.
 	exactError = 0.018
-	// mostRuns is the maximum number of runs, as a multiple of the usual number. It matters on
-	// a busy machine, where results vary more.
+	// mostRuns limits the repetitions of a benchmark whose results vary, for example on a busy
+	// machine. The limit is this factor times the normal number of runs.
 	mostRuns = 4
-	// foreignRuns is the maximum number of runs for kfake and Apache Kafka. A few runs are
-	// enough, because their costs are not close to any target.
+	// foreignRuns is the maximum number of benchmark runs for kfake and Apache Kafka. Their results
+	// need little precision, because they are far from the thresholds of the performance goals.
 	foreignRuns = 3
 )
 
-// needsMoreRuns reports whether a broker's results for a workload still vary too much. Only
-// targets that are relative to the baseline server need this precision.
+// needsMoreRuns reports whether a workload must be repeated because a broker's results still vary
+// too much. This applies only to workloads with a CPU goal, and never to kfake or Apache Kafka.
 func needsMoreRuns(w workload, name string, cells []workloadResult) bool {
 	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
@@ -70,7 +71,7 @@ func standardError(cells []workloadResult, by comparisonMetric) float64 {
 }
 
 // hasFailedTwice reports whether a workload has failed twice on a broker. Such a workload is not
-// tried again, because each attempt may last until the timeout cellLimit.
+// tried again, because each attempt may run until it times out.
 func hasFailedTwice(cells []workloadResult) bool {
 	return len(cells) == 2 && cells[0].err != nil && cells[1].err != nil
 }

@@ -34,7 +34,8 @@ func (r Result) printTableOrJSON(w io.Writer, format string) error {
 	return out.Flush()
 }
 
-// jsonObject returns the result with its rates, for JSON.
+// jsonObject returns a value to encode as JSON: the result plus its computed throughput and CPU
+// cost.
 func (r Result) jsonObject() any {
 	return struct {
 		Result

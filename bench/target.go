@@ -18,8 +18,8 @@ type TargetBroker struct {
 	Bootstrap []string
 	// PID is the broker's process id, or 0 if the broker does not run on this machine.
 	PID int
-	// Topic is an existing topic. If it is empty, each load creates a topic and deletes it
-	// afterwards.
+	// Topic is the name of an existing topic. If it is "", each benchmark run creates a topic and
+	// deletes it afterwards.
 	Topic string
 	// Partitions is the number of partitions of a created topic.
 	Partitions int

@@ -18,8 +18,8 @@ type TransactionLoad struct {
 	// Producers is the number of clients. Each has its own transactional id, connection and
 	// partition.
 	Producers int
-	// Count is the total number of transactions of all clients. If Count is 0, the field CPU sets the
-	// broker CPU time at which the load ends.
+	// Count is the total number of transactions that the clients run. If it is 0, the clients run
+	// until the broker has used the CPU time given in the field CPU.
 	Count int64
 	CPU   time.Duration
 }

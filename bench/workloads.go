@@ -38,7 +38,7 @@ type workload struct {
 	except []string
 	// runs limits the number of runs of a slow workload. 0 means no limit.
 	runs int
-	// writes is the approximate number of bytes that one run writes when the workloadScale is 1.
+	// writes is the approximate number of bytes that one run of the workload writes, before scaling.
 	writes int64
 	// takes estimates how long a run takes on a quiet machine of two cores.
 	takes func(s workloadScale) time.Duration
@@ -58,9 +58,9 @@ type workloadPerformanceGoals struct {
 // workloadScale sets how much work the comparison does.
 type workloadScale float64
 
-// cpuTimePerRun returns the broker CPU time after which a run of most workloads ends. With the default
-// scale, 7 runs add up to more than 2 s. Runs do not have a fixed size, because some brokers
-// would then use so little CPU time that two measurements of the same binary differ by 25 %.
+// cpuTimePerRun returns how much CPU time the broker must use before a benchmark run ends. It
+// applies to most workloads. With a fixed amount of data instead, fast brokers would use too little
+// CPU time to measure reliably: results would vary by 25 %.
 func (s workloadScale) cpuTimePerRun() time.Duration {
 	return max(time.Duration(float64(s)*1200)*time.Millisecond, time.Millisecond)
 }
@@ -73,9 +73,9 @@ func (s workloadScale) scaledDuration(n float64) time.Duration {
 	return max(time.Duration(float64(s)*n*float64(time.Second)), 3*time.Second)
 }
 
-// cpuLimitedRunTimeEstimator returns a function that estimates the duration of a run that ends when the
-// broker has used its CPU time budget. share is the fraction of the time that the broker keeps
-// one core busy.
+// cpuLimitedRunTimeEstimator returns a function that estimates how long a benchmark run takes. The
+// estimate is the run's CPU time budget divided by share, the broker's expected CPU utilization (1
+// means one busy core).
 func cpuLimitedRunTimeEstimator(share float64) func(workloadScale) time.Duration {
 	return func(s workloadScale) time.Duration { return time.Duration(float64(s.cpuTimePerRun()) / share) }
 }
@@ -125,8 +125,8 @@ func consumeWorkload(name string, want workloadPerformanceGoals, recordBytes, co
 	}
 }
 
-// largeTopicWorkload returns a workload that reads a large topic once. The workload's name includes the
-// topic size, because the memory target applies to that size.
+// largeTopicWorkload returns a workload that reads a large topic once. The workload's name includes
+// the topic size, because the goal for the broker's memory use is defined for a specific size.
 func largeTopicWorkload(s workloadScale) workload {
 	const bytes, recordBytes = 10 * gib, 10 << 10
 	return workload{

@@ -31,16 +31,15 @@ func (r *runningNode) logListeners() {
 	}
 }
 
-// advertisedAddress returns the address that the listener advertises, and a description of the
-// clients that can reach it. The address is empty if the listener advertises to each client
-// the address that the client connected to.
+// advertisedAddress returns the listener's advertised address, and a text that says which clients
+// can reach it. The address is empty if no advertised host is set. In that case each client is told
+// the address that it connected to.
 func (l listener) advertisedAddress() (address, serves string) {
 	switch {
 	case l.AdvertisedHost == "":
-		// With port forwarding, the broker sees and advertises the destination address of the
-		// forwarding, such as a container's address. On Linux, that address is reachable from
-		// the container's host, but not from other machines or from a host that runs
-		// containers in a virtual machine.
+		// If a port is forwarded to a container, the broker advertises the container's own address.
+		// Clients on the container's Linux host can reach that address. Clients on other machines cannot,
+		// and neither can a host that runs containers in a virtual machine.
 		return "", "whoever reaches that address itself, by a forwarded port or without"
 	case isLoopback(l.AdvertisedHost):
 		serves = "clients on this machine"
@@ -71,9 +70,11 @@ type advertisedLoopbackWarner struct {
 	}
 }
 
-// warn logs the warning and suggests a value for advertised.listeners. It logs nothing if the
-// client's address may be the gateway of a container network, because that client is the
-// container's host, which can reach a published port through the loopback address.
+// warn logs, once per listener, that a remote client was told to connect to a loopback address. It
+// suggests a value for advertised.listeners.
+//
+// It logs nothing if the client's address looks like the gateway of a container network. Such a
+// client runs on the container's host, where a loopback address does reach a published port.
 func (m *advertisedLoopbackWarner) warn(c *api.Conn, host string) {
 	peer, err := netip.ParseAddrPort(c.Peer.String())
 	if err != nil {
@@ -127,9 +128,9 @@ func localNetworks() []netip.Prefix {
 	return out
 }
 
-// containerGatewayIPs returns the addresses that the host may have if this broker runs in a
-// container. Container engines give the host the first address of each network. The result leaves
-// out this machine's own address in each network.
+// containerGatewayIPs guesses the IP addresses of the container host, in case this broker runs in a
+// container. It returns the first address of each network, because container engines give that
+// address to the host. It skips networks in which the broker itself has that address.
 func containerGatewayIPs(own []netip.Prefix) map[netip.Addr]bool {
 	out := map[netip.Addr]bool{}
 	for _, p := range own {

@@ -301,7 +301,8 @@ func (r *runningNode) startController(ctx context.Context) error {
 	slow := time.AfterFunc(quorumPatience, r.warnNoQuorum)
 	err = r.control.awaitMetadataOffset(ctx, 0)
 	if err == nil {
-		// Operators stop the next node as soon as this node is ready, so this node must be able to vote by then.
+		// Wait until this node has caught up and can vote. In a rolling restart, the next node is stopped
+		// as soon as this node reports that it is ready.
 		_, err = r.control.node.WaitForStatus(ctx, func(st quorum.Status) bool { return !st.CatchingUp })
 	}
 	slow.Stop()
@@ -344,8 +345,8 @@ func (r *runningNode) preferFatalError(err error) error {
 }
 
 // setUpAndRegisterBroker creates the components that serve requests, and registers this broker with
-// the controller. It then waits until the broker has caught up with the metadata log. With outdated
-// metadata, the broker would treat some of its in-sync replicas as not assigned to it.
+// the controller. It then waits until the broker has caught up with the metadata log, because old
+// metadata may omit replicas that are now assigned to this broker.
 func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	r.setStartupWaitReason("the controller")
 	r.createReplicasAndCoordinators()

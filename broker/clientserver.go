@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// endpointsToRegister returns the addresses to register for this broker's listeners. A listener with
-// port 0 is bound now, because its address includes the port.
+// endpointsToRegister returns the listener addresses that this broker registers with the
+// controller. If a listener has port 0, it binds the listener now to learn the real port.
 func (r *runningNode) endpointsToRegister(srv *server.Server) ([]registeredListener, error) {
 	var out []registeredListener
 	for _, l := range r.settings.listeners {
@@ -28,8 +28,8 @@ func (r *runningNode) endpointsToRegister(srv *server.Server) ([]registeredListe
 			}
 		}
 		if ep.host == "" {
-			// Register this machine's host name for other nodes to use. Clients of this
-			// listener are instead given the address that they connected to.
+			// The listener has no advertised host, so register this machine's host name for other nodes to
+			// connect to. Clients do not get this name; each client gets the address that it connected to.
 			ep.host = hostName()
 		}
 		out = append(out, ep)

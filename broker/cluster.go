@@ -230,8 +230,9 @@ func (s *settings) kraftConfig(meta logstore.MetaProperties) kraft.Config {
 	return c
 }
 
-// isThisNode reports whether an address of controller.quorum.bootstrap.servers is this node's
-// own controller listener. Kafka's own server.properties names localhost there.
+// isThisNode reports whether an address from controller.quorum.bootstrap.servers is this node's own
+// controller listener. A loopback host also matches, because Kafka's sample server.properties uses
+// localhost in that setting.
 func (s *settings) isThisNode(server string) bool {
 	host, port, _ := net.SplitHostPort(server)
 	if !slices.ContainsFunc(s.controllers, func(l listener) bool { return strconv.Itoa(cmp.Or(l.AdvertisedPort, l.Port)) == port }) {

@@ -40,16 +40,17 @@ type Config struct {
 	ListenFunc func(network, address string) (net.Listener, error)
 	// DialFunc connects to other nodes. Default net.Dialer.
 	DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
-	// Wrap may replace the handler of all client requests, to observe or answer some of
-	// them. Its types are internal, so only packages in this folder can set it.
+	// Wrap is optional middleware around the handler of client requests. It can observe requests or
+	// answer them itself. Only packages under broker/ can set it, because server.Handler is an
+	// internal type.
 	Wrap func(server.Handler) server.Handler
 	// Logger receives the broker's log. Default: none.
 	Logger *slog.Logger
 	// Metrics registers the broker's metrics. Default: a new registry, which the admin
 	// listener serves.
 	Metrics prometheus.Registerer
-	// Gatherer provides the metrics for /metrics of the admin listener. Default: Metrics,
-	// if it is a Gatherer.
+	// Gatherer provides the metrics that the admin listener serves at /metrics. It defaults to the
+	// field Metrics, if that value implements prometheus.Gatherer.
 	Gatherer prometheus.Gatherer
 }
 

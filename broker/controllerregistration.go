@@ -40,7 +40,7 @@ func (r *runningNode) keepControllerRegistered(ctx context.Context) {
 			replaced = registered
 			moved, retry = nil, time.After(time.Minute)
 		case accepted && registered == replaced:
-			// The metadata image does not have the new registration yet.
+			// The registration was accepted, but this node's metadata does not show it yet. Keep waiting.
 		case im.MetadataVersion() >= metadata.Level37IV0:
 			replaced = registered
 			if err := r.registerController(ctx, req); err != nil {

@@ -47,7 +47,8 @@ type controlPlane struct {
 	// published is signaled when a new metadata image is available.
 	published chan struct{}
 	ended     chan struct{} // Closed when followMetadataLog has returned: there will be no more images.
-	// seed is the initial state for the newest instance of the controller's state machine.
+	// seed is a copy of the cluster metadata, taken when this node last became the quorum leader. The
+	// active controller starts from this copy.
 	seed atomic.Pointer[controller.StateSnapshot]
 
 	// snapshotted describes the last snapshot: its offset, when it was written, and the
@@ -443,19 +444,18 @@ func (c *controlPlane) awaitAppliedOffset(ctx context.Context, offset int64) {
 	}
 }
 
-// appliedOffset returns the offset of the newest applied image, and a channel that is closed when
-// a newer one is applied.
+// appliedOffset returns the metadata log offset up to which this node has applied the cluster
+// metadata. The channel is closed when the node applies newer metadata.
 func (c *controlPlane) appliedOffset() (applied int64, moved <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.applied, c.mu.moved
 }
 
-// startTrackingAppliedOffset changes when a metadata image counts as applied. Before this call, an
-// image counts as applied when it is published. After this call, only setAppliedOffset marks it as
-// applied.
+// startTrackingAppliedOffset makes the caller responsible for reporting applied metadata with
+// setAppliedOffset. Before this call, metadata counts as applied as soon as it is published.
 //
-// It returns the oldest pending image. At least one image must have been published.
+// It returns the oldest queued metadata image. At least one image must have been published.
 func (c *controlPlane) startTrackingAppliedOffset() *controller.Image {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -508,7 +508,7 @@ func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every s
 	if err := c.node.TakeSnapshot(ctx, im.Offset, now, records); err != nil {
 		return fmt.Errorf("metadata snapshot: %w", err)
 	}
-	// Read the size again, because the snapshot may have deleted a part of the log.
+	// Read the log size again, because taking a snapshot may delete old log segments.
 	last.at, last.bytes, last.offset = now, c.metadataLogSize(), im.Offset
 	return nil
 }

@@ -100,9 +100,9 @@ func (s *settings) checkDirectoryBelongsToNode(cfg Config, meta logstore.MetaPro
 	return nil
 }
 
-// formatDataDirectory initializes the data directory for a new node. A single node becomes the only voter
-// of a new cluster; otherwise the voters come from f. meta.properties is written last, so that
-// after a crash the directory still counts as unformatted.
+// formatDataDirectory initializes the data directory for a new node. In a single-node cluster, the
+// node becomes the only voter. Otherwise the given initialQuorum supplies the voters. The file
+// meta.properties is written last, so that the directory still counts as unformatted after a crash.
 func formatDataDirectory(cfg Config, s *settings, f initialQuorum, store *logstore.Store) (logstore.MetaProperties, error) {
 	meta := logstore.MetaProperties{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newRandomUUID())}
 	if meta.ClusterID == "" {

@@ -36,13 +36,14 @@ type initialQuorum struct {
 	users     []*metadata.UserScramCredentialRecord // Given to Format.
 }
 
-// discoverCluster discovers which cluster a node with an empty data directory belongs to, so that
-// the user need not format the directory. The cluster may be an Apache Kafka cluster.
-// discoverCluster returns no error if ctx is canceled.
+// discoverCluster finds the cluster of a node whose data directory is empty, so that the user need
+// not format the directory. The cluster may run Apache Kafka. If ctx is canceled, discoverCluster
+// returns no error.
 //
-// A broker waits until a controller reports the cluster id. A controller with static voters
-// asks once; without an answer, it derives the id from the voter list, as the other
-// controllers do. A controller with bootstrap servers uses the protocol in package formation.
+// A broker waits until a controller reports the cluster id. A controller with static voters asks
+// the other controllers once. If it gets no answer, it computes the id from the voter list, which
+// gives the same id on every controller. A controller with bootstrap servers negotiates with them
+// whether to create or join a cluster (see package formation).
 func (r *runningNode) discoverCluster(ctx context.Context) (initialQuorum, error) {
 	s := r.settings
 	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0

@@ -23,7 +23,8 @@ type FirstVoters struct {
 	List string
 }
 
-// toInitialQuorum returns the voters to store in a new directory, and the id of that directory.
+// toInitialQuorum returns the initial voters and the directory id with which to format a new data
+// directory.
 func (v FirstVoters) toInitialQuorum(s *settings) (initialQuorum, error) {
 	switch {
 	case v == FirstVoters{}:

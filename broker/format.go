@@ -20,9 +20,10 @@ type FeatureLevel struct {
 // errFormatted means that the data directory is formatted already.
 var errFormatted = errors.New("the data directory is formatted already")
 
-// Format formats the data directory of cfg. Run does that for an empty directory, so Format is
-// only needed to choose the cluster id, the first voters or the first users beforehand (KIP-900;
-// package protocol/scram makes their credentials). It returns the initial feature levels.
+// Format formats the configured data directory and returns the initial feature levels. Broker.Run
+// formats an empty directory automatically. Call Format only to choose the cluster id, the initial
+// voters or the initial SCRAM users (KIP-900). Package protocol/scram creates the users'
+// credentials.
 func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentialRecord) ([]FeatureLevel, error) {
 	if cfg.FS == nil {
 		cfg.FS = vfs.OS

@@ -116,8 +116,8 @@ func (g *groupCoordinator) resolveTopicPatterns(partition, _ int32, message any)
 	}
 	g.work.Go(func() {
 		defer func() { <-g.lookups }()
-		// Ignore errors: if the shard has moved to another broker, it repeats the lookup
-		// there.
+		// Ignore errors. If the group coordinator has moved to another broker, the new coordinator
+		// resolves the regexes again.
 		_, _ = g.runtime.SubmitAndWait(g.ctx, partition, message.(group.ResolveRegexRequest).MatchTopics())
 	})
 }
@@ -132,9 +132,9 @@ func (g *groupCoordinator) WriteTxnMarker(ctx context.Context, partition int32, 
 	return err
 }
 
-// removeDeletedTopicOffsets removes the committed offsets of the topics that im deletes. It does not
-// block: each coordinator shard is notified in the background, as soon as it is able to remove
-// the offsets.
+// removeDeletedTopicOffsets removes the committed offsets of the topics that were deleted in the
+// given metadata update. It does not block: a goroutine does the work for each __consumer_offsets
+// partition that this broker leads.
 func (g *groupCoordinator) removeDeletedTopicOffsets(im *controller.Image) {
 	offsets, ok := im.Topic(offsetsTopic)
 	if !ok || len(im.Delta().Deleted) == 0 {
@@ -154,8 +154,8 @@ func (g *groupCoordinator) removeDeletedTopicOffsets(im *controller.Image) {
 	}
 }
 
-// notifyDeletedTopics notifies a partition's coordinator shard of deleted topics until none are
-// pending.
+// notifyDeletedTopics sends queued topic deletions to the group coordinator of one
+// __consumer_offsets partition, until the queue is empty.
 func (g *groupCoordinator) notifyDeletedTopics(partition int32) {
 	for {
 		g.deletions.Lock()

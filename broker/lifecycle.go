@@ -43,8 +43,8 @@ type registeredListener struct {
 	protocol       security.Protocol
 }
 
-// newLifecycleManager returns the membership of a broker that is not registered yet.
-// previousEpoch is the broker epoch of the last clean stop, or -1.
+// newLifecycleManager returns a lifecycleManager for a broker that has not registered with the
+// controller yet. previousEpoch is the broker epoch of the last clean shutdown, or -1.
 func newLifecycleManager(control *controlPlane, s *settings, meta logstore.MetaProperties, endpoints []registeredListener, previousEpoch int64, log *slog.Logger) *lifecycleManager {
 	m := &lifecycleManager{
 		control: control, log: log, interval: s.values.DurationFromMillis("broker.heartbeat.interval.ms"),

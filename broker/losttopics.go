@@ -31,8 +31,8 @@ const (
 // are corrupted, truncated or deleted. restoreTopics finds the topics from their partition
 // directories, which the broker would otherwise treat as stray. It cannot recover topic settings.
 //
-// The parameter internal describes the coordinators' internal topics as this broker would create
-// them. restoreTopics does nothing if the quorum has other voters, because their metadata is
+// The last arguments describe internal topics, such as __consumer_offsets, as this broker would
+// create them. restoreTopics does nothing if the quorum has other voters, because their metadata is
 // authoritative.
 func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store, meta logstore.MetaProperties, internal ...kmsg.CreateTopicsRequestTopic) error {
 	dirs, err := store.ListPartitionDirs()
@@ -140,7 +140,8 @@ type lostTopicRestorer struct {
 	names   []string
 }
 
-// restoreTopic restores a lost topic, or the lost partitions of an existing topic.
+// restoreTopic recreates the metadata records of a topic or of partitions that exist on disk but
+// are missing from the cluster metadata.
 func (r *lostTopicRestorer) restoreTopic(name string, found []partitionDirInfo) {
 	id := r.topicID(name, found)
 	known, ok := r.im.Topic(name)
@@ -186,9 +187,9 @@ func (r *lostTopicRestorer) restoreTopic(name string, found []partitionDirInfo) 
 	}
 }
 
-// topicID returns the id of the topic that the found partition directories belong to. It returns
-// zero if that topic was deleted. It also returns zero if no directory has a topic id, because
-// such directories might not be partitions at all.
+// topicID determines a topic's id from its partition directories on disk. It returns zero if the
+// topic was deleted. It also returns zero if no id can be found, because the directories might then
+// not be partitions at all.
 func (r *lostTopicRestorer) topicID(name string, found []partitionDirInfo) (id [16]byte) {
 	known, ok := r.im.Topic(name)
 	for _, p := range found {
@@ -218,7 +219,8 @@ func (r *lostTopicRestorer) restoreSettings(name string) (partitions int32) {
 			return t.NumPartitions
 		}
 	}
-	// The topic's retention settings are lost, so no record may expire.
+	// The topic's original retention settings are lost. Disable retention, so that no records are
+	// deleted by mistake.
 	set(config.RetentionMs, "-1")
 	set(config.RetentionBytes, "-1")
 	return 0

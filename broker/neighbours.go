@@ -83,8 +83,8 @@ func brokerListenerAddress(im *controller.Image, id int32, listener string) (pee
 	return peer.Endpoint{}, false
 }
 
-// setUpReplication creates the components that connect this broker's replicas to those on
-// other brokers.
+// setUpReplication creates the replica fetchers, the clients for other brokers, and the sender of
+// ISR changes.
 func (r *runningNode) setUpReplication() {
 	v := r.settings.values
 	r.neighbours = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)

@@ -97,7 +97,8 @@ func (s *settings) warnUnusedSecuritySettings() {
 	}
 }
 
-// listenerUses lists the listeners on which this node accepts connections or reaches other nodes.
+// listenerUses returns the listeners whose security must be set up: those that accept connections,
+// and those used to connect to other nodes.
 func (s *settings) listenerUses() []security.Listener {
 	var out []security.Listener
 	cluster := !s.isSingleNode()
@@ -177,8 +178,8 @@ func (r *runningNode) imageOrNil() *controller.Image {
 	return r.control.image.Load()
 }
 
-// generateCertificate prepares the certificate of moldau.tls=true. The certificate is valid for the
-// advertised hosts and for all addresses of this machine.
+// generateCertificate generates the broker's TLS certificate if moldau.tls=true is set. The
+// certificate is valid for the advertised hosts and for all addresses of this machine.
 func (r *runningNode) generateCertificate(context.Context) error {
 	if !r.settings.values.Bool(config.GenerateTLS) {
 		return nil

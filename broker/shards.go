@@ -21,7 +21,8 @@ import (
 // manages an internal topic and runs one shard (a coordinator state machine) for each
 // partition of the topic that this broker leads. Its methods may be called concurrently.
 type shardedCoordinator struct {
-	// topic is the request that creates the topic if it does not exist.
+	// topic is the CreateTopics entry that is used to create the coordinator's internal topic if it is
+	// missing.
 	topic kmsg.CreateTopicsRequestTopic
 	// fewerReplicas allows the topic to have fewer replicas if there are too few brokers.
 	fewerReplicas bool
@@ -74,8 +75,8 @@ func (p *shardedCoordinator) partitionForKey(key string) int32 {
 	return coordinator.PartitionForKey(key, p.countPartitions(p.control.image.Load()))
 }
 
-// CallShard sends a request to the coordinator shard that is responsible for key, and waits for the
-// reply.
+// CallShard sends a request to the shard responsible for the key, and waits for the reply. A shard
+// is the state machine for one partition of the coordinator's internal topic.
 func (p *shardedCoordinator) CallShard(ctx context.Context, key string, in any) (any, error) {
 	return p.runtime.SubmitAndWait(ctx, p.partitionForKey(key), in)
 }
@@ -114,8 +115,9 @@ func (p *shardedCoordinator) createInternalTopic(ctx context.Context) error {
 	return p.runtime.WaitUntilLoaded(ctx)
 }
 
-// onLeadershipChange starts or stops the coordinator shard of a partition when its leadership
-// changes. It reports whether the partition belongs to this coordinator's internal topic.
+// onLeadershipChange starts coordinating a partition when this broker becomes its leader, and stops
+// when this broker loses the leadership. It returns false if the partition is not in this
+// coordinator's internal topic.
 func (p *shardedCoordinator) onLeadershipChange(l replica.LeadershipChange) bool {
 	if l.Partition.Topic() != p.topic.Topic {
 		return false

@@ -89,9 +89,8 @@ func (r *runningNode) shutdownServer(s *server.Server) {
 func (r *runningNode) closeStore(clean bool) error {
 	switch {
 	case !r.loaded:
-		// The partitions are unchanged since the previous shutdown. If that shutdown was
-		// clean, the controller must still treat the replicas as complete at the next
-		// registration (KIP-966).
+		// The logs were not loaded, so they are unchanged. If the previous shutdown was clean, record
+		// this one as clean too. The controller then knows that no records were lost (KIP-966).
 		epoch, _ := r.store.WasCleanShutdown()
 		if r.member != nil && epoch >= 0 {
 			epoch = max(epoch, r.member.brokerEpoch())

@@ -18,7 +18,7 @@ import (
 // transactionsTopic is the topic that stores the state of transactions.
 const transactionsTopic = "__transaction_state"
 
-// retryAsking is the delay before retrying a request that a coordinator shard could not
+// retryAsking is the delay before retrying a request that the transaction coordinator could not
 // accept. maxRetryAsking is the maximum delay when the retries back off.
 const (
 	retryAsking    = 100 * time.Millisecond
@@ -55,8 +55,8 @@ func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func
 		NewShard: func(int32) coordinator.Shard { return txn.New(cfg) },
 		Deliver:  t.handleShardMessage,
 		Logger:   host.Logger,
-		// Kafka uses the transaction's timeout here, but clients wait no longer than
-		// request.timeout.ms anyway.
+		// Kafka waits for the log write for up to the transaction's timeout. This broker uses
+		// request.timeout.ms, because clients wait no longer than that anyway.
 		CommitTimeout: s.values.DurationFromMillis("request.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "transaction"),
 	})
@@ -85,8 +85,9 @@ func (t *txnCoordinator) onLeadershipChange(l replica.LeadershipChange) {
 	}
 }
 
-// handleShardMessage handles a message from a coordinator shard. It must not block or send a request to a
-// shard.
+// handleShardMessage handles a request to write markers or to allocate producer ids. The request
+// comes from a shard, the state machine of one __transaction_state partition. This method must not
+// block, and must not call a shard directly.
 func (t *txnCoordinator) handleShardMessage(partition, epoch int32, message any) {
 	switch m := message.(type) {
 	case txn.WriteMarkersRequest:
@@ -105,9 +106,9 @@ func (t *txnCoordinator) handleShardMessage(partition, epoch int32, message any)
 	}
 }
 
-// sendToShard sends a request to a coordinator shard and retries while the shard is
-// unavailable. If the shard is reloaded in the meantime, the shard itself asks again for any
-// data it still needs.
+// sendToShard sends a message to the coordinator of one __transaction_state partition, and retries
+// while that coordinator is unavailable. Other errors are ignored, because a reloaded coordinator
+// requests any missing data again.
 func (t *txnCoordinator) sendToShard(partition int32, in any) {
 	for {
 		_, err := t.runtime.SubmitAndWait(t.ctx, partition, in)

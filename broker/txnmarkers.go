@@ -51,7 +51,8 @@ func (m *markerSender) enqueue(partition, epoch int32, owes txn.WriteMarkersRequ
 	m.handleEvent(marker.SendMarkersEvent{Partition: partition, Epoch: epoch, Markers: owes})
 }
 
-// dropMarkersOfShard drops the markers of a shard that this broker no longer leads.
+// dropMarkersOfShard discards the pending transaction markers of a __transaction_state partition
+// that this broker no longer leads.
 func (m *markerSender) dropMarkersOfShard(partition, epoch int32) {
 	m.handleEvent(marker.CoordinatorResignedEvent{Partition: partition, Epoch: epoch})
 }

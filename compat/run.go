@@ -78,9 +78,9 @@ type RequestResponseText struct {
 	Response string `json:"response"`
 }
 
-// Run runs the scenarios and returns a report. A failed scenario is not an error. In a cluster, Run
-// moves the coordinators to the tested broker first, and moves them back at the end. It returns an
-// error only if a move fails or the broker is unreachable.
+// Run runs the scenarios and returns a report. In a cluster, it first makes the tested broker the
+// coordinator of all groups and transactions, and undoes this at the end. It returns an error only
+// if that fails or the broker is unreachable. Failed scenarios appear only in the report.
 func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Report, err error) {
 	target, err := scenario.NewSecuredTargetBroker(ctx, r.Bootstrap, r.Dial, r.Security)
 	if err != nil {

@@ -64,14 +64,14 @@ type shardActor struct {
 	published int64
 }
 
-// queuedInput is a request or event that waits for the shard to handle it.
+// queuedInput is a request or event that waits for the coordinator's state machine to handle it.
 type queuedInput struct {
 	ticket RequestID
 	in     any
 }
 
-// replyAwaitingCommit is a reply that waits until the log is committed up to the offset in its
-// field end. If the field send is not nil, the entry holds an outgoing message instead of a reply.
+// replyAwaitingCommit holds a reply or an outgoing message that must wait until the log is
+// committed up to a given offset.
 type replyAwaitingCommit struct {
 	end   int64
 	since time.Time
@@ -98,8 +98,9 @@ func newShardActor(rt *Runtime, partition, epoch int32, log Log) *shardActor {
 	return a
 }
 
-// loadAfterPreviousActorStops loads the shard. It first waits for the actor of the previous leader
-// epoch to stop, because that actor may still be appending to the log.
+// loadAfterPreviousActorStops loads the coordinator's state from the log. It first waits until the
+// shardActor of the previous leader epoch has stopped, because that one may still be appending to
+// the log.
 func (a *shardActor) loadAfterPreviousActorStops(old *shardActor) {
 	if old != nil {
 		<-old.done
@@ -133,8 +134,8 @@ func (a *shardActor) submitInput(in any) (<-chan replyOrError, error) {
 	return answers, nil
 }
 
-// onCommit is called when the result of Log.CommittedOffset or Log.Err has changed. It runs the
-// shard on a new goroutine, because the caller may hold the log's lock.
+// onCommit is called when the log has committed more records or has failed. The event is processed
+// on another goroutine, because the caller may hold the log's lock.
 func (a *shardActor) onCommit() {
 	a.mu.Lock()
 	a.mu.commit = true
@@ -189,8 +190,8 @@ func (a *shardActor) stop(err error) {
 	}
 }
 
-// releaseResources frees the resources of a stopped actor and closes a.done. It is the last call of the
-// goroutine that runs the shard.
+// releaseResources frees the resources of a stopped shardActor and closes the channel a.done. The
+// actor's goroutine calls it just before exiting.
 func (a *shardActor) releaseResources() {
 	if a.alarm != nil {
 		a.alarm.Stop()
@@ -200,10 +201,10 @@ func (a *shardActor) releaseResources() {
 	close(a.done)
 }
 
-// discardShardAfterError discards the shard after an error, and sends an error to all waiting
-// callers. The shard is reloaded, unless it already failed within reloadPause. Losing the
-// leadership does not count as a failure and causes no reload. The calling goroutine must own the
-// shard, and gives up ownership.
+// discardShardAfterError drops the coordinator partition's in-memory state and fails all waiting
+// requests. The state is then reloaded from the log, unless leadership was lost or the previous
+// failure was less than reloadPause ago. The caller must have exclusive access to the state, and
+// loses that access.
 func (a *shardActor) discardShardAfterError(err error) {
 	if a.alarm != nil {
 		a.alarm.Stop()
@@ -259,7 +260,8 @@ func (a *shardActor) failWaitersLocked(err error) {
 	}
 }
 
-// loadDoneChan returns a channel that is closed when the actor is no longer loading.
+// loadDoneChan returns a channel that is closed when the loading of the coordinator's state from
+// the log has ended.
 func (a *shardActor) loadDoneChan() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()

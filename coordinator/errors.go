@@ -7,8 +7,8 @@ var (
 	// corresponds to Kafka's COORDINATOR_LOAD_IN_PROGRESS.
 	ErrLoading = errors.New("coordinator is loading its log")
 
-	// ErrNotCoordinator means that this process does not lead the shard's partition.
-	// Another broker may be the coordinator. Kafka's NOT_COORDINATOR.
+	// ErrNotCoordinator means that this process does not lead the partition that stores the requested
+	// state. Another broker may be the coordinator. It corresponds to Kafka's NOT_COORDINATOR.
 	ErrNotCoordinator = errors.New("not the coordinator of this key")
 
 	// ErrUnavailable means that the shard cannot answer now: its queue is full, it is

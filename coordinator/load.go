@@ -12,8 +12,8 @@ import (
 // are at most message.max.bytes before compression.
 const maxRecordBytes = 128 << 20
 
-// loadShard replays the log into a new shard and then handles the queued inputs. The calling
-// goroutine must own the shard (mu.running).
+// loadShard rebuilds the coordinator's state from the log and then handles the queued inputs. The
+// caller must have exclusive access to the state, which mu.running grants.
 func (a *shardActor) loadShard() {
 	select {
 	case a.rt.loads <- struct{}{}:
@@ -42,7 +42,7 @@ func (a *shardActor) loadShard() {
 	a.run(-1)
 }
 
-// replayLog creates a new shard from the log.
+// replayLog rebuilds the coordinator state of the partition by replaying its log into a new Shard.
 func (a *shardActor) replayLog() error {
 	if err := a.log.Err(); err != nil {
 		return err
@@ -75,15 +75,15 @@ func logLevelForLoadTime(took time.Duration) slog.Level {
 	return slog.LevelDebug
 }
 
-// notifyShardLoaded calls Shard.OnLoaded and executes the effects it returns, which may include writing
-// records.
+// notifyShardLoaded tells the state machine that its log has been loaded. It then performs the
+// actions that the state machine requests, such as writing records.
 func (a *shardActor) notifyShardLoaded() error {
 	a.publishCommittedOffset()
 	return a.step(0, nil, a.shard.OnLoaded)
 }
 
-// LogReplayer applies the records of a coordinator log. It is either a Shard or a read-only
-// consumer of a shard's log.
+// LogReplayer applies the records of a coordinator's log to in-memory state. Both coordinators
+// (Shard) and code that only reads their logs implement it.
 type LogReplayer interface {
 	Replay(RecordMetadata, Record) error
 	ReplayMarker(producerID int64, epoch int16, commit bool)
@@ -104,8 +104,8 @@ func ReplayBatch(s LogReplayer, b batch.Batch) (records int, err error) {
 	for it.Next() {
 		at.Offset, at.TimestampMs = it.Offset(), it.Timestamp()
 		r := it.Record()
-		// Copy the key and the value, because the iterator reuses its buffers and the shard
-		// may keep the record.
+		// Copy the key and the value, because the iterator reuses its buffers and Replay may keep the
+		// record.
 		if err := s.Replay(at, Record{Key: cloneBytes(r.Key), Value: cloneBytes(r.Value)}); err != nil {
 			return records, fmt.Errorf("offset %d: %w", at.Offset, err)
 		}

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// DefaultQueueLimit is the default number of inputs that may be queued for one shard. A
-// connection waits for the reply before it sends its next input, so the queue fills up only if
-// this many connections use the same shard.
+// DefaultQueueLimit is the default maximum number of queued requests for one coordinator partition.
+// Each connection queues one request at a time, so it takes this many connections to fill the
+// queue.
 const DefaultQueueLimit = 16384
 
 // Options configure a Runtime. Only NewShard is required.
@@ -24,8 +24,9 @@ type Options struct {
 	// NewShard returns an empty shard for a partition. It is called for each load, from any
 	// goroutine.
 	NewShard func(partition int32) Shard
-	// Deliver is called with each message in Effects.Sends and the shard's leader epoch. It
-	// must not block or call the runtime. Required only if shards send messages.
+	// Deliver receives each outgoing message (Effects.Sends) of a Shard, with the Shard's partition
+	// and leader epoch. It must not block or call the Runtime. It is required only if shards send
+	// messages.
 	Deliver func(partition, epoch int32, message any)
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
@@ -182,8 +183,8 @@ func (rt *Runtime) WaitUntilLoaded(ctx context.Context) error {
 	return nil
 }
 
-// Close stops all shards and waits for running shards to finish. Waiting callers get
-// ErrUnavailable. Close writes nothing to the logs.
+// Close stops the state machines (shards) of all partitions and waits until they have stopped.
+// Callers that are waiting for a reply get ErrUnavailable. Close writes nothing to the logs.
 func (rt *Runtime) Close() {
 	rt.mu.Lock()
 	rt.mu.closed = true
@@ -197,7 +198,8 @@ func (rt *Runtime) Close() {
 	}
 }
 
-// sortedActors returns the actors of all shards, ordered by partition.
+// sortedActors returns the actors that run this coordinator's partitions, ordered by partition
+// number.
 func (rt *Runtime) sortedActors() []*shardActor {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// workItem is the work for one iteration of the actor's loop: either notifications (a
-// commit, due timers) or one input.
+// workItem is the work for one iteration of a shardActor's event loop. It holds either one queued
+// input, or flags saying that records were committed or timers are due.
 type workItem struct {
 	commit, due bool
 	job         queuedInput // job.ticket is 0 if this round has no input.
 }
 
-// run handles at most the given number of work items (-1 means no limit), and hands any remaining
-// work to a new goroutine. The calling goroutine must own the shard, and no longer owns it when run
-// returns.
+// run handles at most the given number of work items (-1 means no limit). A new goroutine handles
+// the rest. The caller must have exclusive access to the coordinator's state (mu.running), and
+// loses it when run returns.
 func (a *shardActor) run(rounds int) {
 	for ; rounds != 0; rounds-- {
 		w, ok := a.takeNextWorkItem()
@@ -34,8 +34,8 @@ func (a *shardActor) run(rounds int) {
 	}
 }
 
-// hasMoreWork reports whether the actor has more work. If not, it clears mu.running, so the
-// calling goroutine no longer owns the shard.
+// hasMoreWork reports whether work is pending. If not, it clears mu.running, which ends the
+// caller's exclusive access to the coordinator's state.
 func (a *shardActor) hasMoreWork() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -46,9 +46,9 @@ func (a *shardActor) hasMoreWork() bool {
 	return true
 }
 
-// takeNextWorkItem returns the next work to do. If there is none, the calling goroutine gives up
-// ownership of the shard. Commit notifications come first, because they unblock the callers
-// that have waited longest.
+// takeNextWorkItem returns the next commit notification, due timer or queued request. Commit
+// notifications come first, because they unblock the oldest requests. If there is no work, it
+// returns false, and the caller must stop using the state machine.
 func (a *shardActor) takeNextWorkItem() (workItem, bool) {
 	a.mu.Lock()
 	if a.mu.phase == stopped {
@@ -120,8 +120,9 @@ func (a *shardActor) fireDueTimers() error {
 	return nil
 }
 
-// step runs one transition of the shard's state machine. It calls the given function and executes
-// the returned effects.
+// step runs one transition of the coordinator's state machine. It calls the given function and
+// carries out the result: it appends records, sets timers, and handles replies and outgoing
+// messages.
 func (a *shardActor) step(t RequestID, in any, decide func(ShardCallContext) Effects) error {
 	m := a.newCallContext()
 	eff := decide(m)
@@ -197,8 +198,8 @@ func (a *shardActor) applyEffects(now time.Time, eff Effects) {
 	}
 }
 
-// commitTimeoutTimerKey is the key of the timer that fires when the oldest waiting reply may have
-// reached CommitTimeout. The runtime keeps this timer in the same queue as the shard's timers.
+// commitTimeoutTimerKey identifies the timer that fails requests whose records are not committed
+// within CommitTimeout.
 type commitTimeoutTimerKey struct{}
 
 // failTimedOutReplies sends ErrNotCommitted for each reply that has reached Options.CommitTimeout.
@@ -219,8 +220,8 @@ func (a *shardActor) failTimedOutReplies(now time.Time) {
 	}
 }
 
-// publishCommittedOffset reports the committed offset to the shard, and sends the replies and messages that
-// were waiting for this commit.
+// publishCommittedOffset tells the coordinator's state machine how far its log is committed. It
+// then sends the replies and messages that were waiting for this commit.
 func (a *shardActor) publishCommittedOffset() {
 	committed := a.log.CommittedOffset()
 	if committed > a.published {
@@ -266,7 +267,8 @@ func (a *shardActor) newCallContext() ShardCallContext {
 	return ShardCallContext{Now: time.Now(), Rand: a.rand, NextOffset: a.log.End()}
 }
 
-// scheduleNextTimer sets the actor's single time.Timer to fire when the shard's earliest timer is due.
+// scheduleNextTimer sets a.alarm to fire at the earliest deadline in a.timers, so that one
+// time.Timer serves all of them.
 func (a *shardActor) scheduleNextTimer() {
 	at, ok := a.timers.nextDeadline()
 	if at.Equal(a.alarmAt) {

@@ -11,36 +11,35 @@ type Record struct {
 	Key, Value []byte
 }
 
-// RequestID identifies a caller that waits for the reply to an input. The runtime chooses it;
-// a shard only stores it and copies it into a Reply. 0 means that no caller waits.
+// RequestID identifies a request whose sender waits for a reply. The Runtime assigns the id, and
+// the coordinator's state machine copies it into the Reply. 0 means that no reply is expected.
 type RequestID uint64
 
 // ShardCallContext holds the external values that a shard may use during one call: the time, a random
 // source and the log end offset.
 type ShardCallContext struct {
-	// Now is the current time. It has a monotonic clock reading, so Sub and After never see
-	// time go backwards while the shard stays loaded; timers rely on this. The wall-clock
-	// time, which is written to logs, may go backwards.
+	// Now is the current time. Timers rely on its monotonic clock reading, which never goes backwards.
+	// Its wall-clock reading, which is written to logs, may go backwards.
 	Now time.Time
 	// Rand is the only source of randomness. Tests pass a seeded one.
 	Rand *rand.Rand
-	// NextOffset is the offset that the first record returned by this call will get.
+	// NextOffset is the log end offset. The next record that the coordinator writes gets this offset.
 	NextOffset int64
 }
 
-// Effects lists the actions that a shard asks the runtime to execute. The runtime first
-// appends the records as one batch. Once all records that the shard had seen are committed, it
-// sends the replies and then the messages in Sends. It drops replies for which no caller waits
-// (To is 0), and sets the timers last.
+// Effects lists the actions that a coordinator state machine (Shard) asks the runtime to perform.
+// The runtime appends Records to the log as one batch. It delivers Replies and then Sends once
+// these and all earlier records are committed. A reply whose To field is 0 is dropped, because no
+// caller waits for it. Timers are set last.
 type Effects struct {
 	Records []Record
 	// Within is the transaction to which the records belong. It is nil if the records are not
 	// transactional.
 	Within  *TxnIdentity
 	Replies []Reply
-	// Sends are messages for Options.Deliver, in order. A message is lost if the leadership
-	// ends or the shard fails before delivery, so Shard.OnLoaded must resend every message that
-	// must not be lost.
+	// Sends lists outgoing messages, which the runtime passes to Options.Deliver in order. Undelivered
+	// messages are lost if this broker stops leading the partition or the Shard fails. Shard.OnLoaded
+	// must therefore send all essential messages again.
 	Sends  []any
 	Timers []Timer
 }
@@ -80,16 +79,17 @@ type RecordMetadata struct {
 //
 // No method blocks, does I/O, starts a goroutine or reads a clock.
 type Shard interface {
-	// Step handles one input. t identifies the waiting caller. The shard returns the Reply for
-	// t either from this call or from a later call.
+	// Step handles one input, such as a client request. The RequestID identifies the caller that waits
+	// for the Reply. The Reply may be in the Effects returned by this call or by a later call.
 	Step(m ShardCallContext, t RequestID, in any) Effects
 
-	// OnAppendRejected is called instead of Replay if the log rejected the records that Step, OnTimer
-	// or OnLoaded returned. Nothing was written, and the runtime drops the replies and timers of that
-	// call. It executes the effects of OnAppendRejected instead, which must not contain records.
+	// OnAppendRejected is called if the log rejected the records returned by Step, OnTimer or
+	// OnLoaded. Nothing was written, so the runtime does not call Replay, and it drops the replies and
+	// timers that came with the records. The runtime executes the result of OnAppendRejected instead.
+	// That result must not contain records.
 	//
-	// After Step, the request ID and the input are the same values that Step received. After OnTimer,
-	// they are 0 and the timer's key. After OnLoaded, they are 0 and nil.
+	// If the records came from Step, the arguments "t" and "in" are the same as in that call.
+	// Otherwise "t" is 0, and "in" is the timer's key (OnTimer) or nil (OnLoaded).
 	OnAppendRejected(m ShardCallContext, t RequestID, in any, err error) Effects
 
 	// OnTimer is called when a timer that the shard set through Effects.Timers is due. The runtime
@@ -110,7 +110,8 @@ type Shard interface {
 	OnLoaded(m ShardCallContext) Effects
 }
 
-// CommitListener is a Shard that needs to know which of its records are committed.
+// CommitListener is an optional interface. A Shard implements it to be notified when the records
+// that it wrote are committed.
 type CommitListener interface {
 	// OnCommitted tells the shard that all records below the given offset are committed. The
 	// offset never decreases. OnCommitted is not called while the shard handles an input.

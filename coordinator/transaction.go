@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// TxnIdentity identifies the transaction to which Effects.Records belong. The records take effect
-// when a TxnMarker commits the transaction, and are discarded if a TxnMarker aborts it.
+// TxnIdentity identifies the producer transaction in which a coordinator writes records. The
+// records take effect if the transaction commits, and are discarded if it aborts.
 type TxnIdentity struct {
 	ProducerID int64
 	Epoch      int16
-	// Guard is the verification guard of KIP-890. It proves to the log that this partition was added
-	// to the transaction. This package does not interpret the value.
+	// Guard is an opaque token that proves to the log that this partition was added to the
+	// transaction. Kafka calls it a verification guard (KIP-890).
 	Guard uint64
 }
 
@@ -29,8 +29,8 @@ type TxnMarker struct {
 	Version          int16
 }
 
-// TxnLog is a Log that supports transactions. A shard needs one if it sets Effects.Within or
-// receives TxnMarker inputs.
+// TxnLog is a Log that supports transactions. A coordinator needs it to write transactional records
+// or transaction markers.
 type TxnLog interface {
 	Log
 
@@ -42,7 +42,7 @@ type TxnLog interface {
 	AppendTxnMarker(now time.Time, m TxnMarker) error
 }
 
-// txnLog returns the actor's log as a TxnLog.
+// txnLog returns the log as a TxnLog. It panics if the log does not support transactions.
 func (a *shardActor) txnLog() TxnLog {
 	l, ok := a.log.(TxnLog)
 	if !ok {
@@ -51,7 +51,8 @@ func (a *shardActor) txnLog() TxnLog {
 	return l
 }
 
-// appendRecords appends eff.Records to the log, as part of a transaction if eff.Within is set.
+// appendRecords appends the state machine's new records to the log. If eff.Within names a
+// transaction, the records become part of that transaction.
 func (a *shardActor) appendRecords(now time.Time, eff Effects) (base int64, err error) {
 	if eff.Within != nil {
 		return a.txnLog().AppendTransactional(now, *eff.Within, eff.Records)

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// MoldauBroker is a process of the binary under test.
+// MoldauBroker runs the moldau binary under test as a separate process.
 type MoldauBroker struct {
 	bin, dir string
 	args     []string // Arguments in addition to the data directory and the address.

@@ -47,8 +47,9 @@ func (l *Log) AppendWithVerificationGuard(now time.Time, b batch.Batch, epoch in
 	return l.appendAsLeader(now, b, epoch, o, g, 0)
 }
 
-// TxnVerificationGuard returns the verification guard (KIP-890) for a transactional batch; see
-// producer.State.StartTxnVerification. Any goroutine may call it.
+// TxnVerificationGuard starts the verification of a producer's transaction with the coordinator
+// (KIP-890). It returns a token that the caller passes later, when it appends the batch. Any
+// goroutine may call it.
 func (l *Log) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,16 +10,17 @@ import (
 
 // offsetCheckpointFile is a checkpoint file of the data directory, with one offset for each log.
 //
-// After a failed write, the file may hold a log's old or new offset. The store assumes the higher
-// one, because an offset that is too high can cause data loss after a crash. The next write then
-// replaces the file even if no offset has changed.
+// After a failed write, it is unknown whether the file holds the old or the new offsets. The store
+// assumes the worse case, the higher offset, which could lose data after a crash. It also rewrites
+// the file at the next checkpoint, even if no offset has changed.
 type offsetCheckpointFile struct {
 	name     string
 	most     map[partitionKey]int64 // The highest offsets that the file on disk may contain.
 	doubtful bool                   // The last write failed.
 }
 
-// write durably replaces the file, unless it has these values already.
+// write durably replaces the checkpoint file with the given offsets. It does nothing if the file
+// already contains them.
 func (f *offsetCheckpointFile) write(s *Store, values map[partitionKey]int64) error {
 	if !f.doubtful && maps.Equal(values, f.most) {
 		return nil
@@ -35,7 +36,7 @@ func (f *offsetCheckpointFile) write(s *Store, values map[partitionKey]int64) er
 	return nil
 }
 
-// sortedCheckpointEntries returns the entries of a checkpoint in order.
+// sortedCheckpointEntries returns the entries of a checkpoint, sorted by topic and partition.
 func sortedCheckpointEntries(values map[partitionKey]int64) []checkpoint.PartitionOffset {
 	list := make([]checkpoint.PartitionOffset, 0, len(values))
 	for key, v := range values {
@@ -47,9 +48,9 @@ func sortedCheckpointEntries(values map[partitionKey]int64) []checkpoint.Partiti
 	return list
 }
 
-// collectCheckpointOffsets returns the offsets to write to a checkpoint file. The first callback
-// returns the offset of an open log, or false to omit the log. For a log that Load could not open,
-// the second callback selects the offset from the old checkpoints.
+// collectCheckpointOffsets returns each partition's offset for a checkpoint file. For an open log,
+// the first callback supplies the offset, or returns false to omit the log. A log that failed to
+// open keeps its previously checkpointed offset, which the second callback supplies.
 func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) map[partitionKey]int64 {
 	all := make(map[partitionKey]int64)
 	s.mu.Lock()
@@ -82,9 +83,9 @@ func (s *Store) writeRecoveryAndStartOffsets() error {
 	return s.writeRecoveryPointsLocked()
 }
 
-// writeStartOffsetsLocked writes the checkpoint of log start offsets. Unlike Kafka, it includes
-// start offsets that equal the first segment's base offset, because they are needed until the
-// removal of older segments is durable.
+// writeStartOffsetsLocked writes the checkpoint of log start offsets. Unlike Kafka, it also
+// includes a start offset that equals the first segment's base offset, because deleted older
+// segments may reappear after a power failure.
 func (s *Store) writeStartOffsetsLocked() error {
 	return s.pointsFile.starts.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.StartOffset(), l.StartOffset() > 0 },
 		func(p checkpointOffsets) int64 { return p.start }))
@@ -95,8 +96,9 @@ func (s *Store) writeRecoveryPointsLocked() error {
 		func(p checkpointOffsets) int64 { return p.flushed }))
 }
 
-// rewriteCheckpointsIfTooHigh immediately rewrites the checkpoints of recovery points and log start offsets if
-// l's values on disk may be higher than its current values.
+// rewriteCheckpointsIfTooHigh makes sure that the checkpoint files are not ahead of the log. If the
+// stored recovery point or log start offset may be higher than the log's current value, it rewrites
+// that file immediately.
 func (s *Store) rewriteCheckpointsIfTooHigh(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
 	s.pointsFile.Lock()

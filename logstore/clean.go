@@ -88,10 +88,9 @@ func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.S
 	for below < len(list) && list[below].Base < keys.End() {
 		below++
 	}
-	// Checkpoint the recovery point first, because compaction may remove the last batches of a
-	// segment, which leaves an offset gap. If that gap were above the recovery point and
-	// compaction were later turned off, crash recovery would mistake the gap for lost records;
-	// see checkGapAfterSegment.
+	// Write the recovery point to disk before compacting. Compaction can leave an offset gap between
+	// segments. If compaction is later turned off, crash recovery treats such a gap above the recovery
+	// point as lost records; see checkGapAfterSegment.
 	if err := c.log.store.writeRecoveryAndStartOffsets(); err != nil {
 		return compact.Stats{}, 0, err
 	}
@@ -289,10 +288,10 @@ func (w *compactedSegmentWriter) flush() error {
 // finish completes the .cleaned files and syncs them and their directory. This must happen before
 // they replace the source segments.
 //
-// The parameter "filled" is the base offset of the last non-empty source segment. If compaction
-// removed all batches from that offset on, finish adds an empty segment there. The reason is that
-// crash recovery deletes only source segments that begin below the end of the new segments. A
-// source segment that survived could bring back a deleted value.
+// The argument is the base offset of the last non-empty source segment. If compaction removed all
+// batches from that offset on, finish adds an empty segment there, so that the new segments still
+// cover that source segment. Otherwise crash recovery would keep the source segment, and deleted
+// values could reappear.
 func (w *compactedSegmentWriter) finish(filled int64) error {
 	if len(w.made) == 0 { // The source segments had no batches.
 		if err := w.startSegment(); err != nil {
@@ -419,9 +418,9 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 	return l.removeSnapshots(func(offset int64) bool { return slices.Contains(gone, offset) })
 }
 
-// moveToNextSegment adjusts a log position after compaction. If m points past the last batch
-// of the replaced segments (sources), the result points to the beginning of the following
-// segment.
+// moveToNextSegment adjusts a log position after compaction has replaced the given segments. A
+// position at the very end of these segments moves to the start of the next segment. Other
+// positions are unchanged.
 func (m LogPosition) moveToNextSegment(sources []*segment.Segment, end int64) LogPosition {
 	if m.Offset >= end && m.Segment >= sources[0].BaseOffset() && m.Segment < end {
 		return LogPosition{m.Offset, end, 0}

@@ -160,7 +160,7 @@ func (l *Log) advanceCompactedOffset(offset, cuts int64) {
 	}
 }
 
-// lowerCompactedOffset records that nothing at or above offset is compacted.
+// lowerCompactedOffset marks all records at or above the given offset as not yet compacted.
 func (l *Log) lowerCompactedOffset(offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

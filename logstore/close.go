@@ -64,13 +64,14 @@ func (l *Log) prepareClose() error {
 	if err := st.activeSegment().FinalizeIndexes(); err != nil {
 		return l.wrapIOError("close", err)
 	}
-	// Take the snapshot at the end of the last batch on disk, because that offset becomes the
-	// log end offset at the next startup. The current log end offset can be higher after a
-	// truncation.
+	// Take the producer state snapshot at the end offset of the last batch on disk, because the log
+	// will end there after a restart. Do not use the current log end offset, which can be higher after
+	// a truncation.
 	if err := l.takeProducerSnapshot(l.writer.tail); err != nil {
 		return l.wrapIOError("close", err)
 	}
-	// Seal the active segment, so that one pass syncs its data and its indexes.
+	// Treat the active segment as complete, so that the next sync covers its indexes as well as its
+	// data.
 	if st.activeSegment().HasUnsyncedIndexes() || l.FlushedOffset() < st.end.Offset {
 		l.sync.names.recordChange() // New index files may need a directory sync.
 		l.sealSegment(st.activeSegment())
@@ -104,9 +105,9 @@ func (l *Log) syncAndCloseFiles() error {
 	return nil
 }
 
-// syncWholeFileSystem makes many logs durable at shutdown by syncing their whole file system twice.
-// The first sync makes the new content of the leader epoch files durable, and these files are
-// renamed into place before the second sync. After an error, no log is marked as synced.
+// syncWholeFileSystem makes many logs durable at shutdown by syncing the whole file system instead
+// of each file. It syncs twice: after writing the temporary leader epoch files, and after renaming
+// them. If it fails, no log is marked as synced.
 func (s *Store) syncWholeFileSystem(v vfs.VolumeSyncer, logs []*Log) error {
 	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.onlyActiveSegmentNeedsSync() || !v.ContainsDir(l.Dir()) })
 	if len(logs) < manyLogs {
@@ -126,8 +127,8 @@ func (s *Store) syncWholeFileSystem(v vfs.VolumeSyncer, logs []*Log) error {
 	return nil
 }
 
-// onlyActiveSegmentNeedsSync reports whether the active segment is the only sealed segment that still
-// needs a sync.
+// onlyActiveSegmentNeedsSync reports whether the active segment has been closed for writing and is
+// the only segment that still waits for a sync.
 func (l *Log) onlyActiveSegmentNeedsSync() bool {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()

@@ -49,9 +49,9 @@ func (l *Log) EpochForOffset(offset int64) int32 {
 	return l.mu.epochs.EpochForOffset(offset)
 }
 
-// loadEpochs reads the leader epoch file. If that file has changed since the clean shutdown but the
-// .log files have not, loadEpochs uses the epochs saved in the manifest. Otherwise, if the file is
-// damaged or contradicts the batches, it rebuilds the epochs from the batches.
+// loadEpochs reads the leader epoch file. If the file was modified while the broker was stopped,
+// but the .log files were not, it uses the copy of the epochs saved at shutdown. Otherwise, if the
+// file is damaged or contradicts the batches, it rebuilds the epochs from the batches.
 func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *manifestEntry) error {
 	list, err := checkpoint.ReadEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
 	reason := errIfCheckpointCorrupt(err)
@@ -90,9 +90,9 @@ func sameLogFiles(a, b fileStatsByName) bool {
 	return maps.Equal(logs(a), logs(b))
 }
 
-// checkEpochsMatchSegment compares the leader epoch list with the first batch of the newest
-// non-empty segment. The result "reason" describes the mismatch, or is nil if they agree. start is
-// the log start offset.
+// checkEpochsMatchSegment checks that the leader epoch list agrees with the first batch of the
+// newest non-empty segment. The first result describes a mismatch, and the second result is a read
+// error. A batch below the log start offset is not checked.
 func checkEpochsMatchSegment(e checkpoint.LeaderEpochList, segs []*segment.Segment, start int64) (reason, err error) {
 	for _, seg := range slices.Backward(segs) {
 		first, ok, err := firstBatchHeader(seg)

@@ -24,18 +24,17 @@ type syncState struct {
 		running   bool
 		done      chan struct{} // Closed when the running sync ends.
 		snapshots []int64       // Producer snapshots that are not synced.
-		// sealed lists the segments whose index files are complete but not synced. The
-		// recovery point must not advance past them, because only the recovery scan can
-		// rebuild lost indexes.
+		// sealed lists the rolled segments whose index files are not synced yet. The recovery point must
+		// not advance past them, so that recovery can rebuild their indexes after a crash.
 		sealed []*sealedSegment
 	}
 	epochs    sync.Mutex // Held while the leader epoch file is written.
 	snapshots sync.Mutex // Held while producer snapshots are synced.
 }
 
-// sealedSegment is an entry in the list of segments that wait for a sync. Each call of
-// Log.sealSegment creates a distinct entry, because a segment can be sealed again after a truncation
-// has made it active.
+// sealedSegment is a list entry for a segment that was closed for appends and waits for a sync. A
+// truncation can reopen a segment, so the same segment can be closed twice. This wrapper lets the
+// two entries be told apart.
 type sealedSegment struct{ *segment.Segment }
 
 // dirSyncTracker tracks which changes to a directory are durable, by giving each change a
@@ -101,15 +100,16 @@ func (l *Log) flushSealedSegments() error {
 	return l.flushTo(l.state.Load().activeSegment().BaseOffset(), false)
 }
 
-// hasUnsyncedSealedSegments reports whether any sealed segment still needs a sync.
+// hasUnsyncedSealedSegments reports whether any rolled (no longer active) segment still needs an
+// fsync.
 func (l *Log) hasUnsyncedSealedSegments() bool {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	return len(l.sync.mu.sealed) > 0
 }
 
-// flushTo blocks until all records below the target offset are durable. If the parameter "active"
-// is false, it also waits until the indexes of all sealed segments are durable.
+// flushTo blocks until all records below the target offset are durable. If the second argument is
+// false, it also waits until the indexes of all rolled segments are durable.
 func (l *Log) flushTo(target int64, active bool) error {
 	for l.sync.flushed.Load() < target || !active && l.hasUnsyncedSealedSegments() {
 		if err := l.Err(); err != nil {
@@ -161,8 +161,8 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 	l.sync.mu.Lock()
 	waiting := l.sync.mu.sealed
 	l.sync.mu.Unlock()
-	// The active segment can also be in the list of sealed segments: at shutdown, or if a
-	// truncation removed the segments after it.
+	// The list of segments that wait for a sync normally holds only rolled segments. It can also hold
+	// the active segment: at shutdown, or if a truncation made a rolled segment active again.
 	amongSealed := slices.ContainsFunc(waiting, func(s *sealedSegment) bool { return s.Segment == st.segments[last] })
 	if !active && !amongSealed {
 		end = st.segments[last].BaseOffset()
@@ -241,9 +241,9 @@ func (l *Log) syncFile(name string) (err error) {
 	return f.Sync()
 }
 
-// advanceFlushedOffset advances the flushed offset to the offset "end", unless the log was
-// truncated after the snapshot st was taken. The parameter "all" is true if the active segment was
-// synced too.
+// advanceFlushedOffset records that the log is durable up to the given end offset. It does nothing
+// if the log was truncated after the caller read the log state st. The parameter "all" is true if
+// the active segment was synced too.
 func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, synced []*sealedSegment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()

@@ -20,8 +20,8 @@ type checkpointOffsets struct {
 }
 
 // load opens a log whose directory exists. After an unclean shutdown it scans the segments that may
-// not have been durable. The caller passes the log's manifest entry if files have changed since the
-// manifest was written, and nil otherwise.
+// not have been synced. The last argument is the log's state as saved at shutdown. It is nil unless
+// the log's files have changed since then.
 func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifestEntry) error {
 	found, err := l.listDirectory()
 	if err != nil {
@@ -91,7 +91,8 @@ type logDirListing struct {
 	snapshots []int64 // Offsets of the producer snapshots, ascending.
 }
 
-// listDirectory lists the directory after recoverInterruptedCompaction has cleaned it up.
+// listDirectory lists the log's files. It also cleans up after an interrupted compaction and
+// deletes index files that have no segment.
 func (l *Log) listDirectory() (logDirListing, error) {
 	files, unsettled, err := listFiles(l.fs, l.Dir())
 	if err != nil {
@@ -207,9 +208,9 @@ func reasonToScanSegment(seg *segment.Segment, newest bool, files fileStatsByNam
 	return seg.CheckLastBatch()
 }
 
-// repairIndexes rebuilds the indexes of each of the first n segments for which the callback
-// reasonToScan returns an error. It does not change the batches. It removes invalid bytes only at
-// the end of the log, because new batches would otherwise be appended after those bytes.
+// repairIndexes calls the callback for each of the first n segments. If the callback returns an
+// error, it rebuilds that segment's indexes. Valid batches are not changed. Invalid bytes are
+// removed only at the end of the log, where new batches will be appended.
 func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reasonToScan func(i int) error) error {
 	for i, seg := range segs[:n] {
 		reason := reasonToScan(i)
@@ -250,7 +251,7 @@ func (l *Log) reportLostRecords(seg *segment.Segment, found segment.RecoveryResu
 	}
 }
 
-// logDamagedRecords logs which records between two valid batches are lost.
+// logDamagedRecords logs the range of offsets that were lost because part of a segment is damaged.
 func (s *Store) logDamagedRecords(d segment.DamageReport) {
 	s.logger.Error("records lost: damaged bytes in a segment were skipped", slog.String("path", d.Path), slog.Int64("position", d.Position),
 		slog.Int64("bytes", d.SizeBytes), slog.Int64("from_offset", d.From), slog.Int64("to_offset", d.To), slog.String("reason", d.Reason))
@@ -271,13 +272,12 @@ func (l *Log) newBatchReplayFunc(seg *segment.Segment, p *producer.State) func(b
 	}
 }
 
-// recoverSegments scans the segments from the recovery point on. It returns the remaining segments and
-// the producer state at their end.
+// recoverSegments scans the segments from the recovery point on. It returns the remaining segments
+// and the producer state at their end.
 //
-// After a power failure, any unsynced data may be missing, so recover truncates the log at the
-// first invalid batch. The remaining log is a prefix of the written data. If the machine was
-// not rebooted, the kernel has kept all writes, so an invalid batch means corruption, and
-// recover skips only that batch.
+// After a reboot, any unsynced data may be missing, so the log is truncated at the first invalid
+// batch. Without a reboot, the kernel has kept all writes, so an invalid batch means corruption and
+// only that batch is skipped. The metadata log never skips a batch.
 func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.State, error) {
 	if len(segs) == 0 {
 		return nil, nil, nil
@@ -345,10 +345,10 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 	return segs, prod, nil
 }
 
-// checkGapAfterSegment returns a reason if batches are missing between the i-th segment and the next one.
-// Scanning a segment cannot detect that whole batches were lost at its end. Normally each
-// segment's base offset equals the end offset of the previous segment. Compaction and
-// interrupted retention also leave gaps, but only below the offset "from".
+// checkGapAfterSegment detects batches that were lost at the end of segs[i], by comparing its end
+// offset with the next segment's base offset. If there is a gap, the first result describes it.
+// Gaps below the offset "from" are ignored, because compaction or interrupted retention may have
+// caused them.
 func (l *Log) checkGapAfterSegment(segs []*segment.Segment, i int, from int64) (reason, err error) {
 	if i+1 == len(segs) || segs[i+1].BaseOffset() <= from || l.config.Load().Compact {
 		return nil, nil
@@ -366,9 +366,9 @@ func (l *Log) checkGapAfterSegment(segs []*segment.Segment, i int, from int64) (
 	}, nil
 }
 
-// overflowsRelativeOffset reports whether the offsets of the segment's leading valid batches would
-// overflow the relative offsets of a segment whose base offset is "from". It does not use the
-// indexes.
+// overflowsRelativeOffset reports whether the segment has an offset that is too far above the given
+// base offset to fit into a 32-bit index entry. It scans the batches, without using the indexes,
+// and stops at the first invalid batch.
 func overflowsRelativeOffset(seg *segment.Segment, from int64) (beyond bool, err error) {
 	err = seg.ForEachBatch(0, seg.Size(), func(b batch.Batch, _ int64) (bool, error) {
 		if b.CheckCRC() != nil {
@@ -448,9 +448,9 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 	return st, err
 }
 
-// loadProducersAtStartup initializes the producer state at startup. If the segments were
-// scanned, it uses the state from the scan. If there is no snapshot after a clean shutdown, it
-// writes empty snapshots as Kafka does.
+// loadProducersAtStartup initializes the producer state at startup. If log recovery has already
+// rebuilt that state from the segments, the state is reused. If no producer snapshot exists after a
+// clean shutdown, empty snapshots are written, as in Kafka.
 func (l *Log) loadProducersAtStartup(now time.Time, st *logState, clean bool, scanned *producer.State) error {
 	none := len(l.writer.snapshots) == 0
 	if err := l.removeSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {

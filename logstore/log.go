@@ -56,10 +56,9 @@ type Log struct {
 		jitter    time.Duration
 		touched   bool // The files have changed since the last clean shutdown.
 		refused   bool // The last write failed, for example because the disk was full.
-		// tail is the offset after the last batch on disk. It is lower than the log end offset
-		// after a truncation into the middle of a batch, which removes the whole batch. A new
-		// segment uses tail as its base offset, so that recovery can detect lost batches at
-		// the end of the previous segment.
+		// tail is the offset after the last batch on disk. It can be below the log end offset, because
+		// truncating in the middle of a batch removes the whole batch. New segments start at tail, so a
+		// gap between two segments tells recovery that batches were lost.
 		tail int64
 	}
 
@@ -84,8 +83,8 @@ type Log struct {
 // logState is an immutable snapshot of a log for readers. Log.publishState replaces it with a new
 // snapshot.
 type logState struct {
-	// segments has at least one element. Its elements must never be overwritten, because several
-	// snapshots share the underlying array.
+	// segments has at least one element. Never overwrite an element, because several logState values
+	// share the underlying array.
 	segments []*segment.Segment
 	start    int64 // First offset that may be read.
 	end      LogPosition
@@ -144,8 +143,8 @@ func (l *Log) publishState(change func(*logState)) {
 			l.checkInvariants()
 			return
 		}
-		// Look up the position on disk without holding l.mu. No truncation can run
-		// concurrently, because the log has a single writer.
+		// Find the file position of the last stable offset. This disk read is safe without l.mu, because
+		// the log has a single writer, so no truncation can run concurrently.
 		at, err := l.positionOfOffset(next, missing)
 		if err != nil {
 			l.logger.Error("last stable offset cannot be read from disk, read_committed consumers receive no more records",

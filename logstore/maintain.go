@@ -72,7 +72,8 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	return errors.Join(errs...)
 }
 
-// applyRetention applies retention to all logs and removes the files of removed segments.
+// applyRetention applies the retention limits to all logs except the metadata log. It also deletes
+// the files of segments that are no longer part of a log.
 func (s *Store) applyRetention(now time.Time) error {
 	var errs []error
 	began := s.now()
@@ -91,8 +92,8 @@ func (s *Store) applyRetention(now time.Time) error {
 		return errors.Join(append(errs, err)...)
 	}
 	for _, l := range logs {
-		// The file deletion delay must start at the current time. Add the elapsed time, because checking
-		// all logs may have taken long.
+		// The delay before the files are deleted must start at the current time. The variable "now" may
+		// be stale after checking all logs, so add the elapsed time.
 		errs = append(errs, ignoreClosedError(l.removeDroppedSegmentFiles(now.Add(s.now().Sub(began)))))
 	}
 	return errors.Join(errs...)
@@ -117,8 +118,8 @@ func (l *Log) requestMaintenance() {
 	}
 }
 
-// flushIfDue flushes the whole log if its flush interval has elapsed, and otherwise syncs only
-// the sealed segments.
+// flushIfDue syncs the whole log if its flush interval has elapsed. Otherwise it syncs only the
+// segments before the active segment.
 func (l *Log) flushIfDue(now time.Time) (err error) {
 	if l.Err() != nil {
 		return nil // The log's failure was already reported.
@@ -172,12 +173,12 @@ func (s *Store) deleteDueFiles(now time.Time) error {
 // waits for syncs, and file systems can combine concurrent syncs.
 const closeThreads = 8
 
-// Close flushes and closes all logs and writes the checkpoints. At the very end it writes the
-// clean shutdown file with the broker epoch. If anything fails, it does not write that file,
-// and the next start checks the logs.
+// Close flushes and closes all logs and writes the checkpoints. Finally it writes the clean
+// shutdown file with the broker epoch. After any failure it omits that file, so the next startup
+// checks the logs.
 //
-// If Load has not succeeded, Close leaves the checkpoints as they are. It then writes the clean
-// shutdown file only if Open found one and Load was not called.
+// If Load failed, Close writes neither the checkpoints nor the clean shutdown file. If Load was
+// never called, Close only restores the clean shutdown file that Open removed, if there was one.
 func (s *Store) Close(brokerEpoch int64) error {
 	if !s.markClosed() {
 		return nil
@@ -206,7 +207,8 @@ func (s *Store) markCleanShutdown(brokerEpoch int64) error {
 	return checkpoint.WriteCleanShutdown(s.fs, s.dir, brokerEpoch)
 }
 
-// restoreCleanShutdownFiles rewrites the manifest and the clean shutdown file, which Open has removed.
+// restoreCleanShutdownFiles recreates the two files that Open removed: the clean shutdown marker
+// and the manifest, which holds the state of each log at shutdown.
 func (s *Store) restoreCleanShutdownFiles(brokerEpoch int64) error {
 	if err := vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeManifest(s.manifest)); err != nil {
 		return err

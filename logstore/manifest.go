@@ -31,7 +31,7 @@ const manifestName = ".moldau_manifest"
 // ignored.
 const manifestVersion = 2
 
-// manifestEntry is the manifest's entry for one log.
+// manifestEntry is the state of one log as saved in the manifest file at a clean shutdown.
 type manifestEntry struct {
 	topicID   [16]byte
 	start     int64
@@ -85,8 +85,8 @@ func (l *Log) manifestEntry() (manifestEntry, bool) {
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	// Omit the log from the manifest if segments removed by retention still have files, or if
-	// all batches are below the log start offset.
+	// Make the next startup read this log's files if segments removed by retention are still on disk,
+	// or if all batches are below the log start offset.
 	if len(l.writer.retired) > 0 || l.writer.tail < l.StartOffset() {
 		return manifestEntry{}, false
 	}
@@ -107,7 +107,8 @@ func (l *Log) manifestEntry() (manifestEntry, bool) {
 	}, true
 }
 
-// writeManifest writes the manifest after all logs are closed.
+// writeManifest saves the state of the logs in one file, so that the next startup does not have to
+// read each log. Call it after all logs are closed.
 func (s *Store) writeManifest() error {
 	all := make(map[partitionKey]manifestEntry)
 	for _, l := range s.Logs() {
@@ -121,9 +122,10 @@ func (s *Store) writeManifest() error {
 	return vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeManifest(all))
 }
 
-// readAndDeleteManifest reads and deletes the manifest, because it is valid only for the most recent
-// shutdown. The clean shutdown file is deleted afterwards, so that a manifest never remains
-// without that file.
+// readAndDeleteManifest returns the content of the manifest, the file in which a clean shutdown
+// saves the state of the logs. It deletes the file, because the content is valid for only one
+// startup. Call it before deleting the clean shutdown file, so that a crash cannot leave only the
+// manifest behind.
 func (s *Store) readAndDeleteManifest() ([]byte, error) {
 	path := s.path(manifestName)
 	bytes, err := vfs.ReadFile(s.fs, path)
@@ -136,7 +138,8 @@ func (s *Store) readAndDeleteManifest() ([]byte, error) {
 	return bytes, s.fs.Remove(path)
 }
 
-// readManifest decodes the manifest if the last shutdown was clean.
+// readManifest decodes the log states that the last shutdown saved in the manifest file. It returns
+// nil if that shutdown was not clean.
 func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
 	if !s.clean || bytes == nil {
 		return nil
@@ -148,9 +151,9 @@ func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
 	return all
 }
 
-// ForgetBrokerEpochIfLogsChanged compares the size and modification time of each segment with the
-// values at the last clean shutdown. If a segment differs, WasCleanShutdown returns the broker epoch -1
-// from then on. The controller then prefers other replicas as leaders (KIP-966). Call it before Load.
+// ForgetBrokerEpochIfLogsChanged resets the stored broker epoch to -1 if the size or modification
+// time of any segment changed while the broker was stopped. The controller then treats the last
+// shutdown as unclean, and prefers other replicas as leaders (KIP-966). Call it before Load.
 func (s *Store) ForgetBrokerEpochIfLogsChanged() {
 	for key, entry := range s.manifest {
 		for name, recorded := range entry.files {
@@ -167,8 +170,9 @@ func (s *Store) ForgetBrokerEpochIfLogsChanged() {
 	}
 }
 
-// loadFromManifest loads a log from its entry in the manifest. The only file that it reads is the
-// newest producer snapshot, and only if the log has producer state.
+// loadFromManifest restores a log from the state that the last clean shutdown saved in the manifest
+// file. It reads none of the log's files, except the newest producer snapshot if the log has
+// producer state.
 func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
 	var found logDirListing
 	found.addFiles(r.files)
@@ -176,8 +180,8 @@ func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
 		return errManifest
 	}
 	l.mu.epochs, l.writer.snapshots, l.writer.tail = r.epochs, found.snapshots, r.end
-	// If the newest leader epoch has no batch yet, the manifest includes that epoch, but the
-	// leader epoch file may not.
+	// If the newest leader epoch has no batch yet, it may be missing from the leader epoch file.
+	// Remember that it still has to be written.
 	if e, ok := l.mu.epochs.Latest(); ok {
 		l.mu.epochWaits = e.Start >= r.end
 	}
@@ -244,9 +248,9 @@ func encodeManifest(all map[partitionKey]manifestEntry) []byte {
 	return b
 }
 
-// fileKinds lists common file names and suffixes. The manifest encodes a file name as an index
-// into this list. The index of a suffix is followed by the segment's base offset, and index 0
-// is followed by the full name.
+// fileKinds lists common file names and suffixes, so that the manifest file can store a list index
+// instead of a name. For a segment file, the manifest stores the index of the suffix and then the
+// base offset. For an unlisted name, it stores 0 and then the full name.
 var fileKinds = [...]string{
 	"", checkpoint.PartitionMetadata, checkpoint.LeaderEpochs,
 	segment.LogSuffix, segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix, segment.SnapshotSuffix,

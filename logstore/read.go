@@ -95,8 +95,8 @@ func (l *Log) lastBatchBoundary(seg *segment.Segment, first segment.BatchPositio
 	return seg.LastBatchBoundary(first.Position+first.SizeBytes, limit)
 }
 
-// locateBatchForRead finds the first batch that ends at or above offset, and the position up to which its
-// segment may be read.
+// locateBatchForRead finds the first batch whose last offset is at least the given offset. It also
+// returns the batch's segment and the byte position in that segment where reading must stop.
 func (l *Log) locateBatchForRead(st *logState, offset int64, upTo LogPosition) (*segment.Segment, segment.BatchPosition, int64, bool, error) {
 	i := st.segmentIndexOf(offset)
 	l.mu.Lock()
@@ -158,9 +158,8 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 	}
 }
 
-// forEachBatch calls yield for each batch in this snapshot of the log that contains offsets in [from,
-// to). If the parameter "past" is true, it skips damaged batches. It returns nil if yield returned
-// false.
+// forEachBatch calls yield for each batch that contains offsets in [from, to). If the bool argument
+// is true, it skips damaged batches. If yield returns false, it stops and returns nil.
 func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		seg := s.segments[i]
@@ -210,8 +209,9 @@ func (l *Log) AbortedTxns(from, upTo int64) ([]producer.AbortedTxn, error) {
 	return found, err
 }
 
-// AbortedTxnsInSpan returns the aborted transactions that a reader of the span needs. Like Kafka, it
-// may also return some that end after the span.
+// AbortedTxnsInSpan returns the aborted transactions that a read_committed consumer needs to filter
+// the given range of batches. Like Kafka, it may also return transactions that end after this
+// range.
 func (l *Log) AbortedTxnsInSpan(s Span) ([]producer.AbortedTxn, error) {
 	if s.r == nil {
 		return nil, nil
@@ -223,8 +223,8 @@ func (l *Log) AbortedTxnsInSpan(s Span) ([]producer.AbortedTxn, error) {
 	return l.AbortedTxns(s.r.at.Offset, upTo)
 }
 
-// AbortedTxnsForEmptyFetch returns the aborted transactions for a fetch at the offset "from" whose size limit
-// was too small for the first batch. As in Kafka, the result is the same as if that batch had
+// AbortedTxnsForEmptyFetch returns the aborted transactions for a fetch that got no records because
+// the first batch exceeded its size limit. As in Kafka, the result is the same as if that batch had
 // been returned.
 func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []producer.AbortedTxn, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
@@ -244,7 +244,7 @@ func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []pr
 	return found, err
 }
 
-// offsetUpperBoundAt returns an exclusive upper bound for the offsets of all batches that begin
+// offsetUpperBoundAt returns an offset that is higher than every offset in the batches that begin
 // before the given byte position in seg.
 func (l *Log) offsetUpperBoundAt(st *logState, seg *segment.Segment, position int64) (int64, error) {
 	offset, ok, err := seg.OffsetUpperBoundAt(position)

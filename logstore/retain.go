@@ -7,14 +7,14 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// ApplyRetention removes old segments and returns how many: segments below the log start, then segments
-// above the size limit, then expired ones. It never removes uncommitted records, and always
-// keeps one segment. A segment expires by the timestamps of its records, so a timestamp in the
-// far future keeps it.
+// ApplyRetention removes old segments and returns their number. It applies the log start offset,
+// then retention.bytes, then retention.ms. It never removes uncommitted records, and always keeps
+// one segment. Age is based on record timestamps, so a timestamp in the future delays a segment's
+// expiry.
 //
-// The removed segments can no longer be read, but Store.RunMaintenance deletes their files only
-// after the new log start offset is durable. Otherwise a crash could bring back some of the
-// files and leave a gap in the log.
+// Removed segments can no longer be read, but Store.RunMaintenance deletes their files only after
+// the new log start offset is durable. Otherwise a crash could bring back some of the files and
+// leave a gap in the log.
 func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -129,7 +129,8 @@ func countExpiredSegments(segs []segmentRetentionInfo, age time.Duration, now ti
 	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool { return now.Sub(r.newest) > age })
 }
 
-// countCommittedSegments counts segments below the high watermark, except an empty active one.
+// countCommittedSegments counts the segments that end at or below the high watermark. It does not
+// count the active segment if that segment is empty.
 func countCommittedSegments(segs []segmentRetentionInfo, hw int64) int {
 	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool { return r.end <= hw && (!r.active || r.bytes > 0) })
 }
@@ -163,9 +164,11 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	return nil
 }
 
-// removeDroppedSegmentFiles removes the files of the segments that ApplyRetention dropped from the log. The new
-// log start offset must already be durable. The metadata log has no checkpoint for that offset
-// and starts at its oldest segment, so its segments are removed one at a time.
+// removeDroppedSegmentFiles deletes the files of segments that retention has removed from the log.
+// The new log start offset must already be durable.
+//
+// The metadata log does not store its start offset; it starts at its oldest segment file. Its
+// segments are therefore deleted one at a time, so that a crash cannot leave a gap.
 func (l *Log) removeDroppedSegmentFiles(now time.Time) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()

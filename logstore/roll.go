@@ -64,10 +64,10 @@ func (l *Log) roll(now time.Time, base int64) error {
 	return nil
 }
 
-// syncBeforeRoll syncs data before a segment roll if crash recovery could not detect the loss of
-// that data. There are two such cases. A lost first segment looks like the result of retention. A
-// gap in a compacted log looks like the result of compaction. In both cases, a follower would never
-// fetch the lost records again.
+// syncBeforeRoll syncs to disk before a new segment is started, if the log is compacted or has only
+// one segment. In these cases, crash recovery could not detect lost data, so a follower would not
+// fetch it again. Recovery would assume that compaction had removed the records, or that retention
+// had deleted the first segment.
 func (l *Log) syncBeforeRoll(st *logState) error {
 	if l.config.Load().Compact {
 		if err := st.activeSegment().Sync(false); err != nil {
@@ -90,10 +90,10 @@ func (l *Log) removeUnfinishedSegment(fresh *segment.Segment, why error) error {
 	return why
 }
 
-// undoRoll reverts a segment roll after the append that caused it has failed. This is needed
-// only if the new segment begins after an offset gap, because the next append may have offsets
-// inside that gap. before is the log state before the roll. The new file is durably removed
-// before any further append, so that a crash cannot bring it back.
+// undoRoll removes a new segment after the first append to it has failed, and restores the segments
+// of the given earlier state. This is needed only if the new segment begins after an offset gap,
+// because the next append may have offsets inside that gap. The removal is synced before any
+// further append, so that a crash cannot bring the file back.
 func (l *Log) undoRoll(before *logState) error {
 	fresh, old := l.state.Load().activeSegment(), before.activeSegment()
 	l.publishState(func(s *logState) {
@@ -116,7 +116,8 @@ func (l *Log) undoRoll(before *logState) error {
 	return l.syncDirectories()
 }
 
-// sealSegment marks the files of a segment as complete, to be synced by the next flush.
+// sealSegment queues a segment that will get no more writes, so that the next flush syncs its files
+// to disk.
 func (l *Log) sealSegment(seg *segment.Segment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()

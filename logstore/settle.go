@@ -48,8 +48,8 @@ func (l *Log) recoverInterruptedCompaction() error {
 	if len(plan.adopt) > 0 {
 		l.logger.Info("interrupted compaction completed", slog.String("dir", l.Dir()), slog.Int("files", len(plan.adopt)))
 	}
-	// Sync the renames now. The old segments are already deleted, so losing the new segment in
-	// a crash would leave a gap in the log.
+	// Sync the directory to make the renames durable. Compaction has already deleted the old segments,
+	// so a crash that loses the compacted segment would leave a gap in the log.
 	return l.fs.SyncDir(l.Dir())
 }
 
@@ -94,7 +94,8 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 		if err != nil {
 			return compactionRecoveryPlan{}, err
 		}
-		// An empty .swap segment replaces the old segment of the same name.
+		// Extend the range of replaced offsets to at least base+1, so that even an empty .swap segment
+		// replaces the old segment with the same base offset.
 		lo, hi = min(lo, base), max(hi, end, base+1)
 	}
 	for _, e := range entries {

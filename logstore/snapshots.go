@@ -56,7 +56,8 @@ func (l *Log) writeSnapshot(offset int64, bytes []byte) (err error) {
 	return err
 }
 
-// removeSnapshots deletes each producer snapshot for whose offset the callback returns true.
+// removeSnapshots passes the offset of each producer snapshot to the callback, and deletes the
+// snapshot if the callback returns true.
 func (l *Log) removeSnapshots(doomed func(offset int64) bool) error {
 	var errs []error
 	l.writer.snapshots = slices.DeleteFunc(l.writer.snapshots, func(offset int64) bool {
@@ -163,7 +164,7 @@ func replayProducers(p *producer.State, st *logState, end int64) error {
 	return errors.Join(err, failed)
 }
 
-// reloadProducers resets the producer state to offset end after a truncation.
+// reloadProducers rebuilds the producer state after the log was truncated to the given end offset.
 func (l *Log) reloadProducers(now time.Time, end int64) error {
 	st := l.state.Load()
 	if err := l.loadProducers(st, end, now); err != nil {

@@ -34,9 +34,9 @@ func (s Span) Len() int {
 	return int(s.r.n)
 }
 
-// OmittedPartialBatchBytes returns how many bytes of the next, partial batch would still fit within the fetch
-// size limit. The span omits these bytes, because clients ignore a partial batch. Kafka sends
-// them and counts them towards fetch.min.bytes.
+// OmittedPartialBatchBytes returns how many bytes of the next batch would still fit within the
+// fetch size limit. Kafka sends such a partial batch and counts it towards fetch.min.bytes. This
+// broker does not send it, because clients ignore it.
 func (s Span) OmittedPartialBatchBytes() int {
 	if s.r == nil {
 		return 0
@@ -44,8 +44,8 @@ func (s Span) OmittedPartialBatchBytes() int {
 	return int(s.r.held)
 }
 
-// StartPosition returns the offset at which the read started, with the file position of the span's
-// first batch. It returns the zero LogPosition if the span is empty.
+// StartPosition returns the offset at which the read started, and the file position of the first
+// batch that was read. It returns the zero LogPosition if nothing was read.
 func (s Span) StartPosition() LogPosition {
 	if s.r == nil {
 		return LogPosition{}
@@ -53,10 +53,10 @@ func (s Span) StartPosition() LogPosition {
 	return s.r.at
 }
 
-// AppendMappedBuffers appends the span to dst as slices of a read-only mapping. Pass them only to system
-// calls such as writev: if the file is truncated, Go code that reads them crashes, but a system
-// call returns an error. If there is no mapping, AppendMappedBuffers returns false and dst unchanged. Only
-// one goroutine may call it.
+// AppendMappedBuffers appends this range of the segment file to dst, as read-only memory-mapped
+// slices. Pass the slices only to system calls such as writev, because Go code that reads them
+// crashes if the file is truncated. If the file cannot be mapped, it returns dst unchanged and
+// false. Only one goroutine may call it.
 func (s Span) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 	if s.r == nil {
 		return dst, true
@@ -72,8 +72,9 @@ func (s Span) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 	return append(dst, r.bytes), true
 }
 
-// File returns the file descriptor and the position of the span, for sendfile; false if the
-// file system has no descriptors. The descriptor is valid until Release.
+// File returns the descriptor of the segment file and the byte position at which the batches start,
+// for use with sendfile. ok is false if the Span is empty or the file system has no descriptors.
+// The descriptor is valid until Release.
 func (s Span) File() (fd uintptr, offset int64, ok bool) {
 	if s.r == nil {
 		return 0, 0, false
@@ -82,7 +83,7 @@ func (s Span) File() (fd uintptr, offset int64, ok bool) {
 	return fd, s.r.at.Position, ok
 }
 
-// ReadAt implements io.ReaderAt. Offset 0 is the beginning of the span.
+// ReadAt implements io.ReaderAt. off is relative to the start of the file range that s covers.
 func (s Span) ReadAt(p []byte, off int64) (int, error) {
 	if s.r == nil || off >= s.r.n {
 		return 0, io.EOF
@@ -98,7 +99,7 @@ func (s Span) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// CopyTo reads the whole span into p, which must have at least Len bytes.
+// CopyTo copies this range of the segment file into p, which must have at least s.Len() bytes.
 func (s Span) CopyTo(p []byte) error {
 	if s.r == nil {
 		return nil
@@ -107,9 +108,9 @@ func (s Span) CopyTo(p []byte) error {
 	return err
 }
 
-// Release unpins the file and the mapping. It removes the pages that were sent from the
-// process's page tables, so that they do not count as resident memory; the page cache keeps
-// them. Further calls do nothing.
+// Release ends this reader's use of the segment file and its memory mapping. It also drops the
+// mapped pages from the process's resident memory; they stay in the page cache. Further calls do
+// nothing.
 func (s Span) Release() {
 	r := s.r
 	if r == nil || r.released.Swap(true) {

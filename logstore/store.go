@@ -107,8 +107,8 @@ type Store struct {
 	clean       bool
 	loadBegun   bool // Load was called, and may have changed logs.
 
-	// These maps hold the content of the checkpoint files and the manifest, as read by Open.
-	// They are nil after Load.
+	// These maps hold the per-partition data that Open read from the checkpoint files and the manifest
+	// file. They are nil after Load.
 	points   map[partitionKey]checkpointOffsets
 	manifest map[partitionKey]manifestEntry
 
@@ -132,9 +132,9 @@ type Store struct {
 	cleanerSecret  [16]byte             // Secret for hashing record keys; see compact.NewOffsetMap.
 	cleaned        offsetCheckpointFile // The log cleaner's checkpoint; used only by the cleaner.
 	highWatermarks offsetCheckpointFile // The high watermark checkpoint; used only by RunMaintenance.
-	// pointsFile holds the checkpoints of recovery points and log start offsets, and is locked
-	// while they are written. If these files held offsets that are too high, records would be
-	// lost after a crash.
+	// pointsFile holds the checkpoint files for recovery points and log start offsets. Its mutex
+	// serializes the writes, because an outdated offset that is too high could lose records after a
+	// crash.
 	pointsFile struct {
 		sync.Mutex
 		recovery, starts offsetCheckpointFile
@@ -454,7 +454,7 @@ func (l *Log) closeIdleFiles() {
 // read the clock themselves.
 func (s *Store) now() time.Time { return time.Now() }
 
-// jitter returns a random duration in the range [0, most).
+// jitter returns a random duration from 0 up to, but not including, the given limit.
 func (s *Store) jitter(most time.Duration) time.Duration {
 	if most <= 0 {
 		return 0

@@ -172,10 +172,11 @@ func isBadFileContentError(err error) bool {
 	return corrupt || batch || old
 }
 
-// readTopicID reads the topic id from the partition.metadata file in dir. The caller passes the id
-// from the manifest if the batches are unchanged since the shutdown, and zero otherwise. If the
-// file is missing, is damaged or contradicts the manifest, readTopicID returns the caller's id. It
-// also writes that id to the file, unless the id is zero.
+// readTopicID reads the topic id from the partition.metadata file in dir. The second argument is
+// the id saved at the last shutdown, or zero if no saved id can be trusted.
+//
+// If the file is missing, is damaged or differs from the saved id, readTopicID repairs the file and
+// returns the saved id. Without a saved id, it returns zero for a missing or damaged file.
 func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 	path := filepath.Join(dir, checkpoint.PartitionMetadata)
 	id, err := checkpoint.ReadTopicID(s.fs, path)

@@ -44,9 +44,8 @@ func (l *Log) Truncate(to int64) error {
 }
 
 func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
-	// Publish the new state before changing the files, so that new reads do not see the data
-	// being removed. A read in progress gets an error, or bytes that fail the client's
-	// checksum.
+	// Show readers the shortened log before changing the files, so that new reads do not see the data
+	// being removed. A read in progress gets an error, or bytes that fail the client's checksum.
 	l.writer.touched = true
 	i := st.segmentIndexOf(to)
 	seg, doomed := st.segments[i], st.segments[i+1:]
@@ -88,7 +87,8 @@ func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 	return l.syncDirectories() // Snapshots of the truncated batches must not reappear after a crash.
 }
 
-// invalidateCachesAbove removes what is cached about batches that end above offset.
+// invalidateCachesAbove drops the cached batch positions and leader epochs that become invalid when
+// the log is truncated to the given offset.
 func (l *Log) invalidateCachesAbove(offset int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

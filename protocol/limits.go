@@ -24,9 +24,9 @@ const DecodeFactor = 90
 type FrameSizeLimits struct {
 	// Produce bounds Produce requests. Default 100 MiB. Kafka's socket.request.max.bytes.
 	Produce int
-	// Other bounds all other requests. Default 8 MiB, far more than clients send. Kafka
-	// allows up to socket.request.max.bytes. The limit is lower here because a decoded
-	// request may take DecodeFactor times its size; servers lower it further to fit
+	// Other is the maximum size of any request except Produce. The default of 8 MiB is far more than
+	// clients send. It is lower than Kafka's limit (socket.request.max.bytes), because a request can
+	// use much more memory after decoding. The server may lower it further to fit
 	// queued.max.request.bytes.
 	Other int
 	// Unauthenticated bounds requests before authentication. Default 512 KiB. Kafka's

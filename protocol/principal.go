@@ -12,9 +12,9 @@ import (
 // AnonymousPrincipal is the principal of a client that has not authenticated.
 const AnonymousPrincipal = "User:ANONYMOUS"
 
-// AppendPrincipal appends a principal, such as User:alice, as brokers forward it to the
-// controller in an Envelope request (KIP-590). Kafka's DefaultPrincipalData, version 0.
-// byToken says that the client authenticated with a delegation token.
+// AppendPrincipal encodes a principal, such as User:alice, and appends it to dst. The format is
+// version 0 of Kafka's DefaultPrincipalData, which brokers use in Envelope requests to the
+// controller (KIP-590). byToken is true if the client authenticated with a delegation token.
 func AppendPrincipal(dst []byte, principal string, byToken bool) []byte {
 	kind, name, _ := strings.Cut(principal, ":")
 	dst = binary.BigEndian.AppendUint16(dst, 0) // The version.

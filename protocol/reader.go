@@ -98,8 +98,9 @@ func (f *FrameReader) NextFrame(l FrameSizeLimits, authenticated bool) (key int1
 	return key, nil
 }
 
-// ReadRawFrame reads a whole frame of at most maxBytes that is not a request. The previous frame must
-// be consumed. The result is valid until the next call of a method.
+// ReadRawFrame reads a size-prefixed frame of at most maxBytes, without expecting a request header.
+// The previous frame must have been read completely. The result is valid until the next call on the
+// FrameReader.
 func (f *FrameReader) ReadRawFrame(maxBytes int) ([]byte, error) {
 	if err := f.awaitBytes(sizeBytes); err != nil {
 		return nil, err
@@ -189,8 +190,8 @@ func (f *FrameReader) Close() {
 	}
 }
 
-// bytesToReserve returns the size of b in excess of freeBytes. Only this part is accounted for by
-// the ReserveMemoryFunc callback.
+// bytesToReserve returns how many bytes of the buffer count against the memory budget. The first 64
+// KiB (freeBytes) do not count.
 func bytesToReserve(b *Buffer) int { return max(0, len(b.B)-freeBytes) }
 
 // PushBackByte pushes back a byte that the caller read directly from the stream. The FrameReader's buffer
@@ -222,7 +223,7 @@ func (f *FrameReader) awaitBytes(n int) error {
 	return nil
 }
 
-// fill reads at least one of the n bytes that the caller needs.
+// fill reads more input into the buffer. The caller needs n bytes, but one call may read fewer.
 func (f *FrameReader) fill(n int) error {
 	if f.err != nil {
 		return f.err
@@ -297,8 +298,9 @@ func (f *FrameReader) grow(n int) error {
 	return nil
 }
 
-// ReadFrame reads one frame of at most limit bytes into newly allocated memory, which
-// grows only as bytes arrive. It is for clients, brokers that send requests, and tests.
+// ReadFrame reads one size-prefixed message, and fails if the size exceeds the limit. It allocates
+// a new buffer that grows only as bytes arrive. It is meant for the client side of a connection and
+// for tests.
 func ReadFrame(r io.Reader, limit int) ([]byte, error) {
 	var head [sizeBytes]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

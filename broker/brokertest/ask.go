@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// errDown is the error of Do while the broker is down.
+// errDown is the error for a request that is made while the broker is down.
 var errDown = errors.New("the broker is down: call Restart first")
 
 // Do sends any request directly to a running node, without a client or connection, and returns the

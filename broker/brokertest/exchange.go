@@ -96,7 +96,8 @@ func (x *interceptedCall) runNextHookOrBroker(ctx context.Context, from int) (ap
 	return x.next.Serve(ctx, x.call)
 }
 
-// callHookHandler passes the request to the Handler of a hook and returns the encoded response.
+// callHookHandler passes the request to a Handler that a test installed to intercept requests. It
+// returns the encoded response.
 func (x *interceptedCall) callHookHandler(ctx context.Context, h Handler, rest int) (api.EncodedResponse, error) {
 	hctx, cancel := cancelOnShutdown(ctx, x.call.Conn.Draining)
 	defer cancel()

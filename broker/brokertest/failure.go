@@ -18,8 +18,8 @@ func errorResponse(req kmsg.Request, code int16) kmsg.Response {
 	return resp
 }
 
-// sources maps the name of a list field in a response to the names of the corresponding list
-// fields in requests, where the names differ.
+// sources tells from which request lists a response list is built, if their field names can differ.
+// The key is the response field; the values are the possible request fields.
 var sources = map[string][]string{
 	"Coordinators":      {"CoordinatorKeys"},
 	"Topics":            {"Topics", "TopicNames"},
@@ -28,14 +28,15 @@ var sources = map[string][]string{
 	"Results":           {"Results", "Creations", "Filters", "Users", "Deletions", "Upsertions", "FeatureUpdates"},
 }
 
-// identities has the fields that identify an element of a response.
+// identities holds the names of fields that identify a topic, partition, group or similar item.
+// These fields are copied from the request into the error response.
 var identities = map[string]bool{
 	"Topic": true, "TopicID": true, "Partition": true, "Group": true, "Key": true, "Entity": true,
 	"MemberID": true, "InstanceID": true, "TransactionalID": true, "ProducerID": true,
 	"ResourceType": true, "ResourceName": true, "User": true, "Feature": true, "Type": true, "Name": true,
 }
 
-// unknowns has the numeric fields that are -1 in an error response.
+// unknowns lists the numeric fields that an error response sets to -1, meaning "unknown".
 var unknowns = map[string]bool{
 	"BaseOffset": true, "LogAppendTime": true, "LogStartOffset": true, "Offset": true, "Timestamp": true,
 	"HighWatermark": true, "LastStableOffset": true, "LowWatermark": true, "LeaderEpoch": true, "EndOffset": true,
@@ -87,8 +88,8 @@ func fillErrorResponseList(src, dst reflect.Value, name string, code int16) {
 	}
 }
 
-// copyNameOrIDField copies src into the first field of dst that is listed in identities and has a
-// matching type.
+// copyNameOrIDField copies the value src into the first name or id field of the struct dst that has
+// a matching type.
 func copyNameOrIDField(src, dst reflect.Value) {
 	for i := range dst.NumField() {
 		if identities[dst.Type().Field(i).Name] && copyReflectValue(dst.Field(i), src) {

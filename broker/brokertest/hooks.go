@@ -39,16 +39,18 @@ func (r *Request) Serve(ctx context.Context) (kmsg.Response, error) {
 	return r.x.forwardAndDecodeResponse(ctx, r)
 }
 
-// Handler answers requests in place of the broker. It runs on the goroutine of the connection,
-// so the connection's next request waits for it; other connections do not. It must return when
-// ctx is done, because then the client is gone or the broker stops.
+// Handler answers requests in place of the broker. While it runs, later requests on the same
+// connection wait. It must return when ctx is done, which means that the client has disconnected or
+// the broker is stopping.
 //
-// If it returns a response, the client gets it. If it returns an error, the connection is
-// closed without a response. If it returns neither, the client gets the result of Serve; if
-// the Handler has not called Serve, the request goes to the next hook or the broker.
+// If it returns a response, the client gets that response. If it returns an error, the connection
+// is closed without a response. If it returns nil, nil after calling Request.Serve, the client gets
+// the result of that call. If it returns nil, nil without that call, the request goes to the next
+// hook or to the broker.
 type Handler func(ctx context.Context, r *Request) (kmsg.Response, error)
 
-// Rule selects requests for a hook. Its methods return a new, narrower Rule.
+// Rule is a filter that selects the requests that a hook intercepts. Its filter methods return a
+// copy with an additional condition.
 type Rule struct {
 	c      *Cluster
 	keys   []kmsg.Key
@@ -128,8 +130,8 @@ func (r Rule) Drop() *Hook {
 	})
 }
 
-// LoseAnswer lets the broker process the request and closes the connection in place of the
-// response, so the client does not know the result.
+// LoseAnswer lets the broker process the request, then closes the connection instead of sending the
+// response. The client therefore does not know the result.
 func (r Rule) LoseAnswer() *Hook {
 	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
 		a, err := x.runNextHookOrBroker(ctx, rest)

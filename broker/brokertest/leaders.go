@@ -17,8 +17,8 @@ import (
 // 45 s.
 const patience = 2 * time.Minute
 
-// retryUntilSuccess calls try until it succeeds. If the timeout (patience) expires first, it returns the
-// last error.
+// retryUntilSuccess repeats the callback until it succeeds. After a fixed timeout, it gives up and
+// returns the last error.
 func retryUntilSuccess(ctx context.Context, try func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

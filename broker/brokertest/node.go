@@ -55,7 +55,8 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	}
 	maps.Copy(cfg.Settings, c.opts.settings)
 	maps.Copy(cfg.Settings, c.opts.nodeSettings[n.id])
-	// The nodes reach each other in memory, so only the listener for clients needs security.
+	// Only the client listener needs TLS or SASL, because the nodes talk to each other over an
+	// in-memory network.
 	const protocolMap = "listener.security.protocol.map"
 	if cfg.Settings[protocolMap] == "" || len(c.nodes) > 1 || c.opts.clientProtocol != "PLAINTEXT" {
 		cfg.Settings[protocolMap] = fmt.Sprintf("%s:%s,%s:PLAINTEXT,CONTROLLER:PLAINTEXT", clientListener, c.opts.clientProtocol, brokerListener)
@@ -99,8 +100,9 @@ func (h listenerRouter) Serve(ctx context.Context, call *api.Call) (api.EncodedR
 	return h.clients.Serve(ctx, call)
 }
 
-// start starts nodes with their stored data. It waits for every node that is certain to reach
-// the active controller. Every caller except Start must hold the lock c.turn.
+// start starts the given nodes with their stored data. It then waits until the running nodes are
+// ready, but skips nodes that may be unable to reach the active controller. Every caller except
+// Start must hold the lock c.turn.
 func (c *Cluster) start(nodes []*node) error {
 	for _, n := range nodes {
 		if err := c.startNodeWithoutWaiting(n); err != nil {

@@ -80,11 +80,12 @@ func defaultTestSettings(nodes int) map[string]string {
 	settings := map[string]string{
 		// Kafka's default of 3 s would delay the first member of each group.
 		"group.initial.rebalance.delay.ms": "0",
-		// Each partition costs a log and a coordinator shard.
+		// Give each internal topic only one partition, because every partition needs its own log and
+		// coordinator state.
 		"offsets.topic.num.partitions":                 "1",
 		"transaction.state.log.num.partitions":         "1",
 		"share.coordinator.state.topic.num.partitions": "1",
-		// There may be fewer than three brokers.
+		// Kafka's defaults for these settings assume three brokers, but a test cluster may have fewer.
 		"offsets.topic.replication.factor":                 factor,
 		"transaction.state.log.replication.factor":         factor,
 		"transaction.state.log.min.isr":                    minISR,

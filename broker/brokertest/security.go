@@ -45,8 +45,8 @@ func TLS() Option { return func(o *options) { o.clientProtocol = o.clientProtoco
 // Cluster.Do. This option requires the option Users.
 func ACLs(superUsers ...string) Option {
 	return func(o *options) {
-		// The nodes and Cluster.Do use the anonymous principal. It can safely be a super user,
-		// because all other clients must log in.
+		// Make the anonymous principal a super user, because the brokers and the test helper Cluster.Do
+		// use it. This is safe, because all other clients must log in.
 		o.superUsers = append(o.superUsers, protocol.AnonymousPrincipal)
 		for _, name := range superUsers {
 			o.superUsers = append(o.superUsers, "User:"+strings.TrimPrefix(name, "User:"))

@@ -74,7 +74,8 @@ var known = []KnownDifference{
 				count = countTargetPartitions
 			}
 			here, there := count(d.answers[0]), count(d.answers[1])
-			// If there are fewer partitions than members, some members get none.
+			// Both brokers must have assigned partitions. For a heartbeat in a group with several members,
+			// one broker is enough, because there may be fewer partitions than members.
 			given := here > 0 && there > 0 || here+there > 0 && d.API == kmsg.ConsumerGroupHeartbeat && len(d.joinedMembers()) > 1
 			// In a KIP-848 consumer group, a member that uses the classic protocol receives its assignment
 			// in the SyncGroup response.

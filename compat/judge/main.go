@@ -94,8 +94,9 @@ func readTestResults(stream io.Reader) (map[string]testResult, error) {
 // resultChecker is a function that checks test results and returns a message for each violation.
 type resultChecker func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
 
-// checkExcludedTests checks a run against Apache Kafka. The exclusion reason "control" claims that
-// a test fails on Kafka too, so such a test must not pass in this run.
+// checkExcludedTests checks the results of a run against Apache Kafka. Some tests are excluded
+// because they also fail on Kafka (reason "control"). It reports each such test that passed or did
+// not run.
 func checkExcludedTests(results map[string]testResult, _, excluded map[string]string, _ bool) []string {
 	var wrong []string
 	for name, reason := range excluded {
@@ -112,8 +113,9 @@ func checkExcludedTests(results map[string]testResult, _, excluded map[string]st
 	return wrong
 }
 
-// checkResults reports each test on the allow list that did not pass, and each skipped test that is
-// not excluded. If the argument all is true, excluded tests must pass too.
+// checkResults returns a message for each test that failed, was skipped without being in
+// tests.excluded, or is in tests.allow but did not run. The parameter "all" means that the broker
+// has every feature, so skipping an excluded test can be an error too.
 func checkResults(results map[string]testResult, allow, excluded map[string]string, all bool) []string {
 	var wrong []string
 	for name, r := range results {
@@ -145,18 +147,24 @@ func checkResults(results map[string]testResult, allow, excluded map[string]stri
 	return wrong
 }
 
-// isRequiredToRun reports whether an excluded test must still run against a broker that has every
-// feature. Subtests are exempt, because the suite may skip them before it knows what the
-// broker supports.
+// isRequiredToRun reports whether a test on the exclusion list must still run when the broker
+// supports every feature. It returns false for subtests, because the test suite may skip them
+// regardless of the broker's features.
 func isRequiredToRun(name string, excluded map[string]string) bool {
 	return !strings.Contains(name, "/") && !slices.Contains([]string{"sasl", "control"}, excluded[name])
 }
 
-// reasons lists the valid reasons for excluding a test. The first line names features that
-// this broker lacks. "control" means that Apache Kafka fails the test too. "suite" means that
-// the suite itself skips the test. "race" means that the result depends on timing. "answer"
-// means that the test runs separately, with the broker configured to answer Metadata requests
-// like Kafka.
+// reasons lists the valid reasons for excluding a test. Most of them name a feature that the tested
+// broker lacks. The others are:
+//
+// "control": Apache Kafka fails the test too.
+//
+// "suite": the test suite itself skips the test.
+//
+// "race": the result depends on timing.
+//
+// "answer": the test runs separately, with the broker configured to answer Metadata requests like
+// Kafka.
 var reasons = []string{
 	"share-groups", "sasl", "acls", "scram", "quotas", "several-brokers",
 	"control", "suite", "race", "answer",

@@ -281,7 +281,7 @@ func readBatch(in []byte) (DecodedBatch, error) {
 	return b, nil
 }
 
-// recordDecoder decodes records. It sets its field short if the input ends too early.
+// recordDecoder decodes records, and remembers whether the input was truncated.
 type recordDecoder struct {
 	in    []byte
 	short bool

@@ -59,9 +59,8 @@ func (t *T) DefaultReplicas() []int32 {
 	return nodes
 }
 
-// UseBroker directs the scenario's later requests to the given broker. Connections already returned
-// by Dial are not affected. Cleanup functions start with their requests directed to the broker
-// under test.
+// UseBroker sends the scenario's later requests to the given broker. It does not affect connections
+// already returned by Dial, or the scenario's cleanup functions.
 func (t *T) UseBroker(node int32) { t.node = node }
 
 // RunOnBroker runs f with requests going to another broker.
@@ -80,7 +79,8 @@ func (t *T) RunOnEachBroker(f func()) {
 	}
 }
 
-// Addr returns the broker's address for clients that dial with DialContext.
+// Addr returns the address of the broker that the scenario currently uses. Connect to it with
+// DialContext.
 func (t *T) Addr() string {
 	if t.node == t.target.node {
 		return t.target.addr

@@ -74,8 +74,8 @@ func (t *T) WaitForCoordinator(keyType int8, key string) int32 {
 	return resp.NodeID
 }
 
-// MoveCoordinatorsToBroker makes the broker the coordinator of all groups and transactions, and waits
-// until it has loaded them.
+// MoveCoordinatorsToBroker makes the broker under test the coordinator of all groups and
+// transactions, and waits until it has loaded their state.
 func (t *T) MoveCoordinatorsToBroker() {
 	t.MoveLeaders(OffsetsTopic, t.node)
 	t.MoveLeaders(TransactionsTopic, t.node)

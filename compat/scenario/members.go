@@ -58,8 +58,8 @@ func (t *T) NewClassicMember(group string, protocols ...string) *ClassicMember {
 	}
 	session := int32(10000)
 	if t.restarts != nil {
-		// Use a long session timeout, because in a cluster another coordinator takes over and
-		// could expire the session while the broker restarts.
+		// Use a long session timeout. While the broker restarts, another broker may become the group's
+		// coordinator and would expire a short session.
 		session = int32(RestartLimit.Milliseconds())
 	}
 	return &ClassicMember{

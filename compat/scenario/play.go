@@ -15,7 +15,8 @@ type Result struct {
 	NotApplicable bool   // The broker does not offer what the scenario needs.
 	Deviates      bool   // The broker differs from Kafka in a way listed in docs/deviations.md.
 	Why           string // Why the scenario did not pass.
-	// Exchanges holds the last request and response of each connection, if Failed or Deviates is set.
+	// Exchanges holds the last request and response of each connection. It is set only if the scenario
+	// failed or found a known deviation from Kafka.
 	Exchanges []RequestResponsePair
 	Left      []string // Cleanups that failed, each with its error.
 	Took      time.Duration

@@ -7,11 +7,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// NoTopic is a topic id that does not exist.
+// NoTopic is a topic id that belongs to no topic.
 var NoTopic = [16]byte{5, 5, 5}
 
-// ExpectedProduceResponse builds an expected Produce response from the given partitions of each
-// topic. The last argument names a topic that does not exist. That topic gets the id NoTopic.
+// ExpectedProduceResponse builds an expected Produce response from the partition results of each
+// topic. If one topic does not exist, pass its name as the last argument; it then gets the
+// placeholder topic id NoTopic.
 func (t *T) ExpectedProduceResponse(topics map[string][]kmsg.ProduceResponseTopicPartition, missing string) *kmsg.ProduceResponse {
 	resp := kmsg.NewPtrProduceResponse()
 	for name, partitions := range topics {

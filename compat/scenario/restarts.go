@@ -87,8 +87,8 @@ func (r *restartBarrier) restartIfAllWait(ctx context.Context) {
 	if r.waiting == 0 || r.waiting < r.playing {
 		return
 	}
-	// Ignore the cancellation of ctx: it belongs to a single scenario and may expire soon,
-	// while the other waiting scenarios may still have time.
+	// Ignore the cancellation of ctx, because ctx belongs to one scenario. Its timeout must not abort
+	// a restart that other scenarios are also waiting for.
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), restartLimit)
 	defer cancel()
 	r.next.err = r.restart(limited)

@@ -66,7 +66,8 @@ func checkNewACL(c kmsg.CreateACLsRequestCreation) *APIError {
 	return checkStringLengths(c.ResourceName, c.Principal, c.Host)
 }
 
-// checkStringLengths rejects strings that Apache Kafka could not read from a metadata record.
+// checkStringLengths rejects strings longer than 32767 bytes, because Apache Kafka cannot read them
+// from a metadata record.
 func checkStringLengths(texts ...string) *APIError {
 	for _, text := range texts {
 		if len(text) > math.MaxInt16 {

@@ -122,8 +122,8 @@ func (s *Shard) registerBroker(st *inputContext, req *kmsg.BrokerRegistrationReq
 		st.setTimer(sessionTimerKey{req.BrokerID}, time.Time{})
 	}
 	resp.BrokerEpoch = b.Epoch
-	// Write the registration record last, so that the previous incarnation has left all ISRs
-	// by the time a broker sees this record.
+	// Write the registration record after the ISR changes. Then the restarted broker's old process is
+	// already out of all ISRs when any broker sees the new registration.
 	return append(recs, b.registrationRecord(s.level)), resp
 }
 
@@ -299,7 +299,8 @@ func (s *Shard) nextBrokerState(current brokerControlState, b *Broker, ses *brok
 }
 
 // changeBrokerState returns the records for a broker's state transition, and the broker's resulting
-// state. If the transition needs more batches of records, the broker stays in its current state.
+// state. If the records do not all fit in one batch, it returns only the first batch and the
+// unchanged state.
 func (s *Shard) changeBrokerState(st *inputContext, current, next brokerControlState, b *Broker) ([]metadata.Record, brokerControlState) {
 	switch {
 	case next == controlShutdown:
@@ -341,17 +342,18 @@ func (s *Shard) handleOfflineDirs(b *Broker, offline [][16]byte) []metadata.Reco
 		return assigned && slices.Contains(offline, dir) && slices.Contains(b.Dirs, dir)
 	})
 	if len(online) == 0 || !done {
-		// Keep the broker's directory list unchanged in two cases. If all directories are offline, the
-		// record cannot store the empty list, and the broker shuts down anyway. If some partitions are
-		// not updated yet, the next heartbeat must continue the work.
+		// Do not remove the offline directories from the broker's registration in two cases. If all
+		// directories are offline, the record cannot store an empty list, and the broker shuts down
+		// anyway. If some partitions still need a leader or ISR change, the next heartbeat needs the old
+		// list to find them.
 		return recs
 	}
 	return append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
 }
 
-// lateTimer is the longest normal delay of a session timer. A longer delay means that the
-// controller itself was stalled, and heartbeats may still be waiting in its queue. The
-// controller then waits for another lateTimer before it fences a broker.
+// lateTimer is the threshold for detecting a stalled controller. If a broker's session timer fires
+// later than this, heartbeats may still be in the controller's queue. The controller then waits
+// this long again before it fences the broker.
 const lateTimer = time.Second
 
 // fenceIfSessionExpired fences a broker whose session has expired. Each call fences only one broker, so

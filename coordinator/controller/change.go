@@ -71,8 +71,8 @@ func (c *partitionChange) toRecord() *metadata.PartitionChangeRecord {
 	c.updateEligibleLeaders()
 	c.electLeader(r)
 	if r.Leader == metadata.LeaderAsBefore && !containsAll(c.replicas, c.p.Replicas) {
-		// A removed replica must not fetch or count as in sync any more. A new leader
-		// epoch fences it.
+		// Setting the leader again bumps the leader epoch. This fences the removed replicas, which must
+		// no longer fetch or count as in sync.
 		r.Leader = c.p.Leader
 	}
 	c.writeISRToRecord(r)
@@ -138,8 +138,8 @@ func (c *partitionChange) electLeader(r *metadata.PartitionChangeRecord) {
 		c.eligible = sliceDifference(c.eligible, c.isr)
 	}
 	if unclean {
-		// The other replicas must truncate to the new leader's log, so they leave the
-		// ISR.
+		// After an unclean election, only the new leader is in sync. The other replicas must first
+		// truncate their logs to match it.
 		r.ISR = []int32{leader}
 		if !c.p.Recovering {
 			r.LeaderRecoveryState = metadata.Recovering

@@ -59,8 +59,8 @@ func CheckConfigAlterations(ops []ConfigAlteration) *APIError {
 	return nil
 }
 
-// newTopicConfigs validates a new topic's settings. It returns their records and the
-// settings that the topic will have.
+// newTopicConfigs validates a new topic's settings. It returns the metadata records to write, and
+// the resulting settings by name.
 func (s *Shard) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (recs []metadata.Record, set map[string]string, refusal *APIError) {
 	var ops []ConfigAlteration
 	var null []string
@@ -366,8 +366,8 @@ func (c *resourceConfigChange) checkWellFormed() *APIError {
 	}
 	for _, op := range c.ops {
 		if op.Op < kmsg.IncrementalAlterConfigOpSet || op.Op > kmsg.IncrementalAlterConfigOpSubtract {
-			// Kafka's controller fails with a NullPointerException here, which gives this
-			// error.
+			// Return UNKNOWN_SERVER_ERROR to match Kafka, whose controller throws a NullPointerException for
+			// an unknown operation.
 			return apiErrorWithoutMessage(kerr.UnknownServerError)
 		}
 	}

@@ -347,9 +347,9 @@ func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []top
 	return out
 }
 
-// isTopicAlsoRequestedByName reports whether the topic with this id is also listed by name, exactly once, in
-// the request. In that case the topic is not deleted, and the response has a single error, for
-// the name.
+// isTopicAlsoRequestedByName reports whether a DeleteTopics request that lists a topic by id also
+// lists it exactly once by name. Such a topic is not deleted. The response has one error entry for
+// it, under its name.
 func (s *Shard) isTopicAlsoRequestedByName(id [16]byte, topics []kmsg.DeleteTopicsRequestTopic) bool {
 	t, ok := s.topicByID(id)
 	n := 0

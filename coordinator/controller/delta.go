@@ -9,19 +9,18 @@ import (
 // MetadataDelta lists the differences between an image and the image published before it, so that
 // readers need not compare images. Lists are sorted by name or id.
 type MetadataDelta struct {
-	// Since is the offset of the previous image. If a reader's last image has a different
-	// offset, the reader has missed some images and must process the whole new image instead
-	// of this delta.
+	// Since is the offset of the metadata image to which this delta applies. A reader that is at a
+	// different offset has missed updates, and must process the whole new image instead.
 	Since int64
-	// Full is true if there was no earlier image, so the reader must process the whole image. The
-	// delta's lists are then empty.
+	// Full is true for the first metadata image. The lists of changes are then empty, and the caller
+	// must process the whole image.
 	Full bool
 	// Created, Changed and Deleted list the affected topics. A topic that was deleted and
 	// recreated with the same name is in both Deleted and Created. Deleted holds the last
 	// state of each deleted topic.
 	Created, Changed, Deleted []*Topic
-	// Configs are the resources whose own settings changed, including the settings of
-	// deleted topics.
+	// Configs lists the resources, such as topics and brokers, whose dynamic settings changed. It
+	// includes deleted topics whose settings were removed.
 	Configs []ConfigResource
 	// Brokers are the ids of brokers whose registration changed or was removed.
 	Brokers []int32
@@ -31,7 +30,7 @@ type MetadataDelta struct {
 }
 
 // deltaBuilder collects metadata changes for a MetadataDelta. A nil *deltaBuilder ignores all
-// changes; it is used when there is no earlier image to compare with.
+// changes. It is used when there is no earlier version of the metadata to compare with.
 type deltaBuilder struct {
 	topics   map[[16]byte]topicChangeKind
 	gone     map[[16]byte]*Topic
@@ -75,8 +74,8 @@ func (c *deltaBuilder) markTopicDeleted(t *Topic) {
 	if c == nil {
 		return
 	}
-	// If the topic was created after the last image, readers never saw it, so do not report
-	// its deletion.
+	// Do not report the deletion of a topic that was created after the last metadata image was built,
+	// because no image ever contained the topic.
 	if c.topics[t.ID] != topicCreated {
 		c.gone[t.ID] = t
 	}
@@ -132,8 +131,8 @@ func (c *deltaBuilder) merge(later *deltaBuilder) {
 	c.quota = c.quota || later.quota
 }
 
-// build converts the collected changes to a MetadataDelta. since is the offset of the previous image,
-// and s is the new state.
+// build converts the collected changes to a MetadataDelta. It takes the metadata log offset of the
+// previously published state, and the new cluster state.
 func (c *deltaBuilder) build(since int64, s *clusterState) *MetadataDelta {
 	if c == nil {
 		return &MetadataDelta{Since: since, Full: true}

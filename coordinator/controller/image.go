@@ -17,8 +17,8 @@ import (
 // Creating an image takes constant time regardless of the cluster size, because the image
 // shares all unchanged data with earlier images.
 type Image struct {
-	// Offset is the first offset that the image does not contain. Kafka's protocol uses
-	// the last offset that an image contains, which is one less.
+	// Offset is the first metadata log offset that is not yet applied to this Image. Kafka's protocol
+	// uses the last applied offset instead, which is Offset-1.
 	Offset int64
 	// Epoch is the quorum's leader epoch.
 	Epoch int32
@@ -33,7 +33,7 @@ type Image struct {
 // ControllerID returns the active controller's id, or -1 if it is unknown.
 func (im *Image) ControllerID() int32 { return im.controller }
 
-// Delta returns the changes since the previously published image.
+// Delta returns the changes to the cluster metadata since the previously published Image.
 func (im *Image) Delta() *MetadataDelta { return im.delta }
 
 // Topic finds a topic by name.
@@ -123,7 +123,8 @@ func (im *Image) ACLs() iter.Seq[*metadata.AccessControlEntryRecord] {
 	return btreeValues(im.state.acls)
 }
 
-// ACLIndex returns the ACLs for decisions and searches. The caller must not change the index.
+// ACLIndex returns the index used to authorize requests and to search for ACLs. The caller must not
+// change the index.
 func (im *Image) ACLIndex() *acl.Index { return &im.state.aclIndex }
 
 // SCRAMCredential finds a user's SCRAM credential.

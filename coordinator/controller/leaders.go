@@ -76,7 +76,7 @@ func (s *Shard) updateLeadersAndISRs(u brokerStateChange, pick func(*Partition) 
 	return recs, true
 }
 
-// These functions select partitions for updateLeadersAndISRs.
+// brokerInISRFilter returns a filter that matches partitions whose ISR contains the given broker.
 func brokerInISRFilter(id int32) func(*Partition) bool {
 	return func(p *Partition) bool { return slices.Contains(p.ISR, id) }
 }
@@ -128,8 +128,8 @@ func (s *Shard) unfenceBroker(st *inputContext, b *Broker) []metadata.Record {
 // batch.
 type electionTimerKey struct{}
 
-// electRemainingLeaders continues the leader elections that started when a broker was unfenced. It
-// is needed if their records did not all fit into one batch.
+// electRemainingLeaders elects leaders for partitions that still have none. It is needed when
+// unfencing a broker causes more leader changes than fit into one record batch.
 func (s *Shard) electRemainingLeaders(st *inputContext) []metadata.Record {
 	recs, done := s.updateLeadersAndISRs(emptyBrokerStateChange(), isLeaderless)
 	if !done {
@@ -178,8 +178,8 @@ func (s *Shard) electUncleanLeaders() []metadata.Record {
 	return s.electLeadersForPartitions(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
 }
 
-// electLeadersForPartitions elects leaders for the partitions that pass two filters: "pick" selects
-// partitions, and "allow" selects topics. A nil topic filter selects all topics.
+// electLeadersForPartitions elects leaders for the partitions that match both the partition filter
+// and the topic filter. A nil topic filter matches all topics.
 func (s *Shard) electLeadersForPartitions(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
 	var recs []metadata.Record
 	for t := range btreeValues(s.topics) {

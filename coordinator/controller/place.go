@@ -44,8 +44,9 @@ func (r *brokerRing) nextBroker() (int32, bool) {
 	return id, true
 }
 
-// advanceToNextPartition prepares the ring for the next partition. If the previous partition used a
-// broker of this ring, the start position advances by one.
+// advanceToNextPartition prepares this circular list of brokers for placing the next partition's
+// replicas. If the previous partition got a broker from the list, the next partition starts one
+// broker later.
 func (r *brokerRing) advanceToNextPartition() {
 	if r.taken > 0 {
 		r.start = (r.start + 1) % len(r.ids)

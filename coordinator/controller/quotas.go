@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// errMutationQuota rejects a change of a topic because of controller_mutation_rate (KIP-599).
+// errMutationQuota is the error for a topic change that exceeds the client's
+// controller_mutation_rate quota (KIP-599).
 var errMutationQuota = newAPIError(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 
 // chargeMutations counts created or deleted partitions against the client's quota.

@@ -96,8 +96,8 @@ func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int
 	}
 	removing := slices.Sorted(slices.Values(sliceDifference(p.Replicas, target)))
 	adding := slices.Sorted(slices.Values(sliceDifference(target, p.Replicas)))
-	// Keep the replicas that the previous reassignment was adding in the adding list if they
-	// are in the new target, because they may not be in sync yet.
+	// The previous reassignment may still be adding replicas. If the new target includes them, keep
+	// them marked as "adding", because they may not be in sync yet.
 	for _, id := range p.Adding {
 		if slices.Contains(target, id) {
 			adding = append(adding, id)

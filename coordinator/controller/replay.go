@@ -309,7 +309,7 @@ func (j *metadataReplayer) applyClearELR(r *metadata.ClearELRRecord) error {
 
 func (j *metadataReplayer) applyConfig(r *metadata.ConfigRecord) {
 	resource := ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}
-	// An image may share the old map, so copy it.
+	// Copy the map, because a published metadata image may still use it.
 	next := maps.Clone(j.config(resource))
 	switch {
 	case r.Value == nil:
@@ -366,7 +366,8 @@ func (j *metadataReplayer) applyTransaction(r metadata.Record) error {
 		}
 		j.before, j.beforeChanges = nil, nil
 	case *metadata.AbortTransactionRecord:
-		// Restore a copy of j.before, because images may share that state.
+		// Restore the state from before the transaction. Use a copy, because published metadata images
+		// may share that state.
 		generation, end := j.generation, j.end
 		j.clusterState, j.changes = j.before.readOnlyCopy(), j.beforeChanges
 		j.generation, j.end = generation+1, end

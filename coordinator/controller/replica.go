@@ -32,9 +32,9 @@ func (r *ImageBuilder) ReplayMarker(int64, int16, bool) {}
 // set metadata.version.
 func (r *ImageBuilder) IsEmpty() bool { return r.journal.level == 0 }
 
-// Image returns the image at offset, which must be the end of the records replayed so far. It
-// returns false while a metadata transaction is open, because an image must not contain a
-// partial transaction. The image's delta is relative to the previously returned image.
+// Image returns a read-only view of the cluster metadata, with the changes since the last view that
+// it returned. The offset must be the end of the records replayed so far. Image returns false while
+// a metadata transaction is open, so that readers never see part of a transaction.
 func (r *ImageBuilder) Image(offset int64, controllerID, epoch int32) (*Image, bool) {
 	j := r.journal
 	if j.before != nil {
@@ -69,8 +69,8 @@ func (s *clusterState) writableCopy() *clusterState {
 	return &c
 }
 
-// NewFromSnapshot returns a controller that starts from a snapshot of an ImageBuilder's state. It
-// must not be called concurrently with the same snapshot.
+// NewFromSnapshot returns a controller whose initial state is a copy of the given metadata
+// snapshot. It must not be called concurrently with the same snapshot.
 func NewFromSnapshot(cfg Config, seed *StateSnapshot) *Shard {
 	s := New(cfg)
 	s.clusterState = *seed.state.writableCopy()

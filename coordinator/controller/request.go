@@ -16,14 +16,15 @@ type Request struct {
 	// Describable reports whether the client may describe a topic, and so see its
 	// settings in a CreateTopics response. Nil allows all topics.
 	Describable func(topic string) bool
-	// AllowMutations is called with the number of partitions that the change of one topic creates
-	// or deletes. If it returns false, the change fails with THROTTLING_QUOTA_EXCEEDED. Nil allows all.
+	// AllowMutations checks the client's quota. The controller calls it once per topic, with the
+	// number of partitions to create or delete. If it returns false, that topic fails with
+	// THROTTLING_QUOTA_EXCEEDED. If AllowMutations is nil, there is no limit.
 	AllowMutations func(partitions int) bool
 	// Principal is the client's principal. Only requests about delegation tokens need it.
 	Principal string
-	// Local is true if the request comes from the broker in the controller's own process. That
-	// broker may register before the session of its previous incarnation has expired, because
-	// the previous incarnation certainly ended when the process restarted.
+	// Local is true if the request comes from the broker in the controller's own process. After a
+	// restart, this broker may register without waiting for its old session to expire, because the old
+	// process has certainly ended.
 	Local bool
 }
 

@@ -38,7 +38,8 @@ var (
 	_ coordinator.CommitListener = (*Shard)(nil)
 )
 
-// pendingImage is an image that waits until its offset is committed.
+// pendingImage is a version of the cluster metadata that is not published yet, because its records
+// are not committed.
 type pendingImage struct {
 	end     int64
 	state   clusterState
@@ -164,8 +165,8 @@ func asResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Rec
 	return recs, resp
 }
 
-// buildEffects returns the coordinator.Effects that append recs to the log and set the timers
-// collected in st.
+// buildEffects returns instructions for the coordinator runtime: append the given records to the
+// metadata log, and set the timers in st.timers.
 func (s *Shard) buildEffects(st *inputContext, recs []metadata.Record) coordinator.Effects {
 	eff := coordinator.Effects{Timers: st.timers}
 	for _, r := range recs {
@@ -261,9 +262,9 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	return s.buildEffects(st, s.activationRecords())
 }
 
-// queueImageForPublishing queues an image of the current state for publishing, unless nothing changed or
-// a metadata transaction is open. It runs before each request or timer is handled, so that
-// each batch in the log gets its own image.
+// queueImageForPublishing takes a read-only copy of the cluster metadata and queues it for
+// publishing. It does nothing if the metadata is unchanged or a metadata transaction is open. It
+// runs before each request or timer, so there is one copy for each batch in the log.
 func (s *Shard) queueImageForPublishing() {
 	if s.cfg.Publish == nil || s.end == s.imageEnd || s.before != nil {
 		return
@@ -283,8 +284,8 @@ func (s *Shard) OnCommitted(committed int64) {
 	if n == 0 {
 		return
 	}
-	// Publish only the newest committed image. Its delta includes the changes of the skipped
-	// images.
+	// Publish only the newest committed metadata image. Merge the changes of the older, skipped images
+	// into its list of changes.
 	newest := s.waiting[n-1]
 	all := s.waiting[0].changes
 	for _, p := range s.waiting[1:n] {
@@ -309,9 +310,9 @@ func (s *Shard) newImage(offset int64, st clusterState) *Image {
 	return &Image{Offset: offset, Epoch: epoch, ClusterID: s.cfg.ClusterID, controller: id, state: st}
 }
 
-// Image returns the current state, including uncommitted changes, as an image at the given
-// offset. It takes constant time regardless of the cluster size. The image's MetadataDelta.Full is
-// true.
+// Image returns a read-only snapshot of the cluster metadata, including uncommitted changes,
+// labeled with the given offset and epoch. It takes constant time regardless of the cluster size.
+// The snapshot is marked as a full update (MetadataDelta.Full).
 func (s *Shard) Image(offset int64, epoch int32) *Image {
 	im := s.newImage(offset, s.metadataReplayer.readOnlyCopy())
 	im.Epoch = epoch

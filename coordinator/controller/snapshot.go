@@ -9,10 +9,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// SnapshotRecords lists the records that rebuild the image from an empty state, in Kafka's
-// order: metadata.version, other features, nodes, topics with their partitions, settings,
-// quotas, producer ids, security. Each part is sorted by name or id, so that all nodes
-// write the same bytes.
+// SnapshotRecords lists the records that rebuild the given cluster metadata from an empty state, in
+// Kafka's order: metadata.version, other features, nodes, topics with their partitions, settings,
+// quotas, producer ids, security. Each part is sorted by name or id, so that all nodes write the
+// same bytes.
 func SnapshotRecords(im *Image) iter.Seq[coordinator.Record] {
 	return func(yield func(coordinator.Record) bool) {
 		for r := range im.state.snapshotRecords() {

@@ -9,7 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Topic holds the metadata of one topic. It is immutable once it is part of an image.
+// Topic holds the metadata of one topic. It must not be modified once it is part of a metadata
+// snapshot (Image).
 type Topic struct {
 	ID         [16]byte
 	Name       string
@@ -57,8 +58,8 @@ type Broker struct {
 	Dirs         [][16]byte // Online log directories.
 	Cordoned     [][16]byte // Directories that take no new replicas; nil until the broker reports them.
 
-	// registered is the offset of the broker's registration record, which may be greater than
-	// Epoch. The broker is not unfenced until it has applied this record.
+	// registered is the offset of the broker's registration record in the metadata log. This offset
+	// may be greater than the broker epoch. The broker stays fenced until it has applied the record.
 	registered int64
 }
 
@@ -97,8 +98,9 @@ type clusterState struct {
 	credentials *btree.Map[string, *metadata.UserScramCredentialRecord]
 	tokens      *btree.Map[string, *metadata.DelegationTokenRecord]
 
-	// generation increases each time the state is copied. If Topic.owner differs from
-	// generation, the topic is shared with a copy and must not be modified in place.
+	// generation implements copy-on-write for topics. It increases each time the state is copied. A
+	// topic from another generation (see Topic.owner) is shared, so it must be copied before it is
+	// modified.
 	generation uint64
 }
 
@@ -146,8 +148,9 @@ func (s *clusterState) setTopic(t *Topic) {
 	s.topicIDs.Set(string(t.ID[:]), t)
 }
 
-// mutableTopic returns a version of t that may be modified in place. It copies t only if an image
-// shares it, so many changes to one topic copy the partition list only once.
+// mutableTopic returns a version of t that may be modified in place. It copies t only if t is part
+// of an immutable metadata snapshot (Image). So a series of changes to one topic needs only one
+// copy.
 func (s *clusterState) mutableTopic(t *Topic) *Topic {
 	if t.owner == s.generation {
 		return t

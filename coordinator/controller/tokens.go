@@ -37,7 +37,8 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) string
 	return *req.OwnerPrincipalType + ":" + *req.OwnerPrincipalName
 }
 
-// NewTokenResponse returns a response that has the principals and an error code, but no token.
+// NewTokenResponse returns a CreateDelegationToken response in which only the error code, the token
+// owner and the requester are set.
 func NewTokenResponse(req *kmsg.CreateDelegationTokenRequest, requester string, code int16) *kmsg.CreateDelegationTokenResponse {
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
 	resp.ErrorCode = code
@@ -99,7 +100,8 @@ func (s *Shard) renewToken(st *inputContext, req *kmsg.RenewDelegationTokenReque
 	return nil, resp
 }
 
-// expireToken sets the time at which a token expires. A negative period removes the token.
+// expireToken handles ExpireDelegationToken. It sets the token's expiry time, or removes the token
+// if ExpiryPeriodMillis is negative.
 func (s *Shard) expireToken(st *inputContext, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	t, code := s.findToken(req.HMAC)

@@ -33,8 +33,8 @@ type ShardSimulator struct {
 	published int64 // The last offset given to OnCommitted.
 }
 
-// ShardEvent is one event in a simulation: a timer fired, or the shard wrote a record, replied or
-// sent a message.
+// ShardEvent is one event in a coordinator simulation: a fired timer, a written record, a reply or
+// an outgoing message.
 type ShardEvent struct {
 	Due    any // The key of a timer that fired.
 	Record *coordinator.Record
@@ -141,8 +141,8 @@ func (m *ShardSimulator) Failover() {
 	m.loadShard()
 }
 
-// ReplayIntoNewShard returns a new shard into which the log has been replayed. It does not call the
-// shard's OnLoaded method.
+// ReplayIntoNewShard creates a new coordinator state machine (shard) and replays the log into it.
+// It does not call the shard's OnLoaded method.
 func (m *ShardSimulator) ReplayIntoNewShard() coordinator.Shard {
 	shard := m.newShard()
 	if err := ReplayLogIntoShard(shard, m.Log); err != nil {
@@ -212,7 +212,8 @@ func (m *ShardSimulator) appendRecords(eff coordinator.Effects) (int64, error) {
 	return m.Log.Append(m.now, eff.Records)
 }
 
-// appendMarker appends a transaction's marker and replays it.
+// appendMarker appends a transaction marker to the log and applies it to the state machine under
+// test.
 func (m *ShardSimulator) appendMarker(t coordinator.RequestID, marker coordinator.TxnMarker) {
 	reply := coordinator.Reply{To: t}
 	err := m.Log.AppendTxnMarker(m.now, marker)

@@ -17,7 +17,8 @@ type consumerInMemoryState struct {
 	// for changes. It is 0 if there was no check since the shard was loaded.
 	hashedAt int64
 	regexes  regexResolutionState
-	// toldToJoin holds the classic members that were told to join again.
+	// toldToJoin holds the ids of the classic-protocol members that the coordinator has asked to
+	// rejoin the group.
 	toldToJoin map[string]struct{}
 }
 
@@ -32,13 +33,13 @@ type consumerGroupUpdate struct {
 	replies []coordinator.Reply
 	timers  []coordinator.Timer
 	sends   []any
-	// hashedAt is the ClusterMetadata.Version at which the subscribed topics were last checked for
-	// changes. The apply method copies it to the group.
+	// hashedAt is the version of the cluster metadata at which the subscribed topics were last checked
+	// for changes. It is copied to the group when the update is applied.
 	hashedAt int64
 	// newSubscription means that the member has changed its subscription.
 	newSubscription bool
-	// oldPattern is the subscription regex of a member whose member id a static member has taken over.
-	// The regex is deleted if no other member uses it.
+	// oldPattern is set when a static member takes over another member's id. It holds the subscription
+	// regex of the replaced member. The regex is deleted if no other member uses it.
 	oldPattern string
 	// noAssign skips computing a new target assignment. It is set when the group is being
 	// downgraded to a classic group.
@@ -99,8 +100,8 @@ func (ch *consumerGroupUpdate) mutableState() *consumerGroup {
 	return ch.now
 }
 
-// apply hands the update's records, replies and timers to the shard, which returns them to
-// coordinator.Runtime for execution.
+// apply queues the records, replies and timers that this group update has collected.
+// coordinator.Runtime later writes the records, sends the replies and sets the timers.
 func (ch *consumerGroupUpdate) apply() {
 	s := ch.s
 	s.queueRecords(ch.records...)

@@ -51,8 +51,8 @@ type group struct {
 	// pending in an open transaction. It is derived from the log.
 	open map[string]map[int32]map[int64]struct{}
 
-	// shownFrom delays the visibility of a new group. Read-only requests see the group only after the
-	// shard has replayed this many records (Shard.replayed). See keepNewGroupInMemory.
+	// shownFrom hides a new group from read-only requests until the counter of applied records
+	// (Shard.replayed) reaches this value. See keepNewGroupInMemory.
 	shownFrom int64
 
 	classicGroup

@@ -237,7 +237,8 @@ func (s *Shard) classicHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatReq
 	return 0
 }
 
-// hasUnreleasedPartitions reports whether another member still has a partition of m's target assignment.
+// hasUnreleasedPartitions reports whether any partition in m's target assignment is still owned by
+// another member.
 func (c *consumerGroup) hasUnreleasedPartitions(m *consumerMember) bool {
 	for topic, list := range c.target[m.id] {
 		for _, n := range list {

@@ -9,7 +9,7 @@ import (
 // ClusterMetadata is an immutable snapshot of the cluster metadata that the group coordinator needs.
 // Each request carries a snapshot, and the shard keeps the newest one.
 type ClusterMetadata interface {
-	// Version increases with each change of the cluster.
+	// Version returns a number that increases whenever the cluster metadata changes.
 	Version() int64
 	// Topic finds a topic by its name.
 	Topic(name string) (Topic, bool)

@@ -66,9 +66,9 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 }
 
 // keepNewGroupInMemory keeps a new group in memory after an offset commit that wrote no records, as
-// Kafka does. Requests that modify groups see the group immediately. Read-only requests see it
-// only after the shard has written another record. The group stays until the next cleanup or
-// failover.
+// Kafka does. Requests that modify groups see the group immediately. Read-only requests see it only
+// after the next record is written to this __consumer_offsets partition. The group stays until the
+// next cleanup or failover.
 func (s *Shard) keepNewGroupInMemory(id string) {
 	if len(s.eff.Records) > 0 {
 		return // Replaying the records creates the group.
@@ -103,9 +103,9 @@ func (g *classicGroup) validateCommit(id string, instance *string, generation in
 	case generation != g.generation:
 		return kerr.IllegalGeneration.Code
 	case g.state == completing:
-		// Reject the commit, because the member has joined the new generation, in which its
-		// partitions may belong to another member. Earlier in the rebalance, while members are
-		// still joining, commits are allowed.
+		// Reject the commit while the group waits for its new assignment, because the member's partitions
+		// may move to another member. Commits are still allowed in the earlier JoinGroup phase of the
+		// rebalance.
 		return kerr.RebalanceInProgress.Code
 	}
 	return 0

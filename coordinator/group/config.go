@@ -29,9 +29,9 @@ type Config struct {
 	// OffsetMetadataMaxBytes bounds the metadata of a committed offset. Like Kafka it
 	// counts UTF-16 units, not bytes. Default 4096. Kafka's offset.metadata.max.bytes.
 	OffsetMetadataMaxBytes int
-	// OffsetsRetention is how long offsets are kept after their group became empty. If
-	// the group does not use a membership protocol, the time starts with the commit.
-	// Default 7 days. Kafka's offsets.retention.minutes.
+	// OffsetsRetention is how long offsets are kept after their group became empty. If clients commit
+	// offsets without ever joining the group, the time counts from the commit. Default 7 days. Kafka's
+	// offsets.retention.minutes.
 	OffsetsRetention time.Duration
 	// RetentionCheckInterval is how often expired offsets are deleted. Default 10 min.
 	// Kafka's offsets.retention.check.interval.ms.

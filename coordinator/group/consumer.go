@@ -27,8 +27,8 @@ type consumerGroup struct {
 	// epoch is the group epoch, which increases when the group needs a new assignment. assignmentEpoch
 	// is the group epoch for which the target assignment was computed.
 	epoch, assignmentEpoch int32
-	// hash is the metadata hash of the subscribed topics at the current group epoch; see
-	// topicsHash.
+	// hash is a hash of the subscribed topics' metadata at the current group epoch. It is used to
+	// detect changes to those topics; see topicsHash.
 	hash    int64
 	members map[string]*consumerMember
 	target  map[string]assign.PartitionSet // The target assignment, by member id.
@@ -88,8 +88,8 @@ type classicMember struct {
 	protocols []kmsg.JoinGroupRequestProtocol
 }
 
-// Member epochs with a special meaning in a heartbeat. epochLeavesFor means that a static
-// member leaves but will come back.
+// Special values in a ConsumerGroupHeartbeat request. A static member sends the epoch -2 when it
+// leaves the group temporarily.
 const (
 	epochJoins       = 0
 	epochLeaves      = -1

@@ -240,7 +240,8 @@ func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, res
 	}
 	resp.MemberID, resp.MemberEpoch = &m.id, req.MemberEpoch
 	if req.MemberEpoch == epochLeavesFor {
-		// The member keeps its partitions until it comes back or its session expires.
+		// A static member is leaving temporarily. It keeps its partitions until it rejoins or its session
+		// expires.
 		away := *m
 		away.epoch, away.revoking = epochLeavesFor, nil
 		s.queueRecords(currentAssignmentRecord(g.id, &away))

@@ -42,8 +42,8 @@ func (c *consumerGroup) validateTxnCommit(id string, instance *string, epoch int
 	return 0
 }
 
-// validateOffsetFetch returns an error code if a request names a member that does not exist or
-// has another epoch.
+// validateOffsetFetch returns an error code if the member in an OffsetFetch request is unknown, or
+// if the request has the wrong member epoch.
 func (s *Shard) validateOffsetFetch(rg kmsg.OffsetFetchRequestGroup) int16 {
 	g := s.groups[rg.Group]
 	if g == nil || g.consumers == nil || rg.MemberID == nil && rg.MemberEpoch < 0 {

@@ -298,8 +298,8 @@ func (s *Shard) replayConsumerTombstone(g *group, typ int16, about string) {
 	switch typ {
 	case keyEpoch:
 		g.consumers, g.memory = nil, consumerInMemoryState{}
-		// Delete the group only if nothing is left in it. If a classic JoinGroup caused this
-		// tombstone, the joining member has already been added, so the group stays.
+		// Delete the group only if it has no offsets, members or other state. It may still have a member,
+		// because a classic JoinGroup request can replace a consumer group with a classic group.
 		if len(g.offsets) == 0 && len(g.open) == 0 && g.stored == nil && len(g.members)+len(g.pendingJoin) == 0 {
 			delete(s.groups, g.id)
 		}

@@ -151,10 +151,10 @@ func (ch *consumerGroupUpdate) cancelClassicTimers() {
 	}
 }
 
-// shouldDowngradeToClassic reports whether the group should become a classic group after a membership
-// change. "gone" lists the leaving members, and "come" is the number of joining classic
-// members. A downgrade requires that at least one member remains, and that all remaining
-// members use the classic protocol.
+// shouldDowngradeToClassic reports whether the group should become a classic group after a
+// membership change. This requires that the group is not empty and that all its members use the
+// classic protocol. The arguments are the number of joining classic members and the members that
+// leave.
 func (ch *consumerGroupUpdate) shouldDowngradeToClassic(come int, gone ...*consumerMember) bool {
 	left := come
 	for _, m := range ch.now.members {
@@ -178,14 +178,12 @@ func isMemberInList(m *consumerMember, list []*consumerMember) bool {
 	return false
 }
 
-// downgradeToClassic converts the group to a classic group, leaving out the members listed in gone, and
-// applies the change. A non-empty rebalance argument is the reason for starting a rebalance;
-// each member then keeps its current partitions until it rejoins. If rebalance is "", each
-// member gets its target assignment.
+// downgradeToClassic converts the group to a classic group without the given leaving members, and
+// applies the change. If a rebalance reason is given, a rebalance starts and each member keeps its
+// current partitions until it rejoins. Otherwise each member gets its target assignment.
 //
-// Unlike this function, Kafka always writes the target assignment on a downgrade. If the group
-// is upgraded again before a member has rejoined, Kafka therefore assumes that the member has
-// already revoked the partitions outside its target.
+// Kafka stores the target assignment in both cases. If the group is upgraded again before a member
+// rejoins, Kafka can wrongly assume that the member has revoked its old partitions.
 func (ch *consumerGroupUpdate) downgradeToClassic(rebalance string, gone ...*consumerMember) {
 	s, g := ch.s, ch.g
 	made := classicGroup{

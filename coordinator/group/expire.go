@@ -79,9 +79,9 @@ func (s *Shard) cleanUpExpiredOffsets() {
 	s.undo = func(int16, error) { pause(s.cfg.RetentionCheckInterval) }
 }
 
-// forEachGroupAfterID calls visit, in id order, for each group whose id is greater than *after, and reports
-// whether it finished the last group. visit returns false if the current batch is full; the
-// next call then resumes at the same group.
+// forEachGroupAfterID visits the groups in id order, starting after the id in the cursor *after,
+// and advances the cursor. If the callback returns false, the iteration stops, and the next call
+// resumes at the same group. The result is true if all groups are done.
 func (s *Shard) forEachGroupAfterID(after *string, visit func(*group) (done bool)) (done bool) {
 	ids := sortedKeys(s.groups)
 	first, found := slices.BinarySearch(ids, *after)
@@ -97,8 +97,8 @@ func (s *Shard) forEachGroupAfterID(after *string, visit func(*group) (done bool
 	return true
 }
 
-// tryWriteTombstones adds tombstones to the current batch. If the batch has already reached cleanupBytes,
-// it adds nothing and returns false.
+// tryWriteTombstones queues tombstones for the next append to the log. If the queued records have
+// already reached the size limit cleanupBytes, it queues nothing and returns false.
 func (s *Shard) tryWriteTombstones(tombstones ...coordinator.Record) (wrote bool) {
 	if s.written >= cleanupBytes {
 		return false

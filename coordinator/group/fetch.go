@@ -12,7 +12,8 @@ import (
 )
 
 // fetchBatchVersion is the first OffsetFetch version in which a request can list several groups.
-// The broker splits such a request, because the groups may be on different shards.
+// The broker splits such a request, because the groups may belong to different partitions of
+// __consumer_offsets.
 const fetchBatchVersion = 8
 
 // handleOffsetFetch handles OffsetFetch (9), versions 0 to 10, for one group. From version 2 on, a

@@ -250,8 +250,8 @@ func (s *Shard) persistNewStaticMemberID(t coordinator.RequestID, req *kmsg.Join
 	if leads := g.leader == m.id; req.Version >= joinSkipsAssignment {
 		resp.SkipAssignment = leads
 	} else {
-		// The member must not see itself as the leader, because it would then send a new
-		// assignment.
+		// Report the leader's id from before the member id changed. If the member saw its own new id as
+		// the leader, it would compute and send a new assignment.
 		resp.LeaderID, resp.Members = oldLeader, nil
 	}
 	s.queueRecords(g.metadataRecord())

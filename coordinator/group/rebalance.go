@@ -91,8 +91,8 @@ func (s *Shard) completeJoin(g *group) {
 	}
 	g.startNextGeneration(s.nowMs())
 	if g.state == empty {
-		// It is harmless if appending this record fails: a failover then restores the previous
-		// generation, and the sessions of its members expire again.
+		// It is harmless if the group metadata record below cannot be appended. After a failover, the new
+		// coordinator would load the previous generation, and its members would time out again.
 		s.cfg.Logger.Info("group is empty", slog.String("group", g.id), slog.Int("generation", int(g.generation)))
 		s.queueRecords(g.metadataRecord())
 		return

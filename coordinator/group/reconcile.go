@@ -85,8 +85,8 @@ func (c assignmentReconciler) moveTowardsTargetAssignment(m *consumerMember) *co
 			if keep.Has(topic, n) {
 				continue
 			}
-			// Wait if the partition still has an owner. A partition that this member itself is
-			// revoking can be given back to it immediately.
+			// The member must wait while another member still owns the partition. If the member is itself
+			// still revoking the partition, it gets the partition back immediately.
 			if owner := c.owner(topic, n); owner != "" && !m.revoking.Has(topic, n) {
 				waits = true
 			} else {

@@ -120,9 +120,9 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 	}
 }
 
-// replayGroup applies a GroupMetadata record. While the shard is loading, it also restores the
-// classic state machine from the record. After loading this is unnecessary, because the code
-// that wrote the record has already updated the state machine.
+// replayGroup applies a GroupMetadata record. While the coordinator is loading its partition, it
+// also restores the classic group's members and state from the record. After loading this is
+// unnecessary, because the code that wrote the record has already updated the group.
 func (s *Shard) replayGroup(at coordinator.RecordMetadata, id string, value []byte) error {
 	if value == nil {
 		if g := s.groups[id]; g != nil {

@@ -17,23 +17,23 @@ import (
 // subscription regexes.
 const regexPause = 10 * time.Second
 
-// ResolveRegexRequest asks the broker for the topics that match a group's regular expressions. The shard
-// sends it through coordinator.Effects.Sends, because matching all topics itself would block
-// the shard for too long. The broker passes the result to the same shard as a ResolveRegexResult input.
-// If no result arrives, the shard asks again.
+// ResolveRegexRequest is a message from the group coordinator that asks the broker for the topics
+// that match a group's regular expressions. Matching all topics inside the coordinator would block
+// it for too long. The broker answers with a ResolveRegexResult. If no answer arrives, the
+// coordinator asks again.
 type ResolveRegexRequest struct {
 	Group string
 	// Regexes lists the subscription regexes of all group members, sorted.
 	Regexes []string
 	// Cluster is the metadata snapshot whose topics are searched.
 	Cluster ClusterMetadata
-	// Visible reports whether the member that caused the lookup may see a topic. Nil
-	// allows all topics.
+	// Visible reports whether a topic may be included in the result. It checks the permissions of the
+	// group member whose request started the regex matching. Nil allows all topics.
 	Visible func(topic string) bool
 }
 
-// ResolveRegexResult carries the result of a ResolveRegexRequest back to the shard. The shard
-// acknowledges it with a nil reply.
+// ResolveRegexResult tells the group coordinator which topics match the regular expressions of a
+// ResolveRegexRequest. The coordinator acknowledges it with a nil reply.
 type ResolveRegexResult struct {
 	Group string
 	// Version is the version of the ClusterMetadata that was searched.
@@ -85,17 +85,18 @@ func validateRegex(expr string) *apiError {
 	return newAPIError(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", expr, why)
 }
 
-// regexResolutionState is the in-memory state of resolving a group's regular expressions to topics.
-// The log may hold newer results, written by another coordinator.
+// regexResolutionState tracks this coordinator's latest search for the topics that match a group's
+// subscription regexes. It is kept only in memory. The log may hold newer matches that another
+// coordinator wrote.
 type regexResolutionState struct {
 	since   time.Time // When the lookup started; zero if none is in progress.
 	version int64     // The ClusterMetadata.Version of the last result, even if that result changed nothing.
 	atMs    int64
 }
 
-// changeSubscribedRegex is called before a member changes its subscription regex. The result "matched"
-// reports whether the member's subscribed topics have changed. It is false for a regex that is
-// new to the group, because the matching topics are not known yet.
+// changeSubscribedRegex prepares the group for a change of a member's subscription regex. It
+// returns true if the change takes effect immediately. It returns false if the regex is unchanged,
+// or if the topics that match the new regex are not known yet.
 func (ch *consumerGroupUpdate) changeSubscribedRegex(was, is string) (matched bool, err *apiError) {
 	if was == is {
 		return false, nil

@@ -24,8 +24,8 @@ type Request struct {
 	// ClientHost is the client's address for DescribeGroups. Kafka writes it as
 	// /10.0.0.1.
 	ClientHost string
-	// Guard is the transaction verification guard of a TxnOffsetCommit request; see
-	// coordinator.TxnIdentity.
+	// Guard is set for a TxnOffsetCommit request. It is a token that proves that the partition was
+	// added to the transaction (KIP-890).
 	Guard uint64
 	// Cluster is the cluster metadata for this request. If it is nil, the shard uses the
 	// metadata that it received last.
@@ -39,8 +39,8 @@ type Request struct {
 	Body kmsg.Request
 }
 
-// TopicsDeletedEvent tells the shard to delete the committed offsets of deleted topics. The reply
-// is nil.
+// TopicsDeletedEvent tells the group coordinator to delete the committed offsets of deleted topics.
+// The coordinator acknowledges the event with a nil reply.
 type TopicsDeletedEvent struct {
 	Names []string
 	// IDs, if not nil, holds the id of each topic in Names. Offsets that were committed
@@ -81,7 +81,7 @@ type Shard struct {
 	kept    coordinator.Effects // The effects of the previous input, kept for OnAppendRejected.
 }
 
-// offsetKey identifies a committed offset within a shard.
+// offsetKey identifies a committed offset by group, topic and partition.
 type offsetKey struct {
 	group, topic string
 	partition    int32
@@ -151,8 +151,9 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq Request) {
 	}
 }
 
-// OnAppendRejected implements coordinator.Shard. It handles a failed append: the sender of the request
-// gets an error. Changes to in-memory state are reverted only if the handler has set s.undo.
+// OnAppendRejected implements coordinator.Shard. It replies with an error to the request whose
+// records could not be written. In-memory changes are reverted only if the request handler
+// registered an undo function.
 func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	undo, kept := s.undo, s.kept
 	s.beginInputHandling(m)

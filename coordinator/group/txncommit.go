@@ -14,8 +14,8 @@ const (
 )
 
 // handleTxnOffsetCommit handles TxnOffsetCommit (28), versions 0 to 5. The offsets take effect when
-// the transaction commits. The caller has checked the topics, and the log checks the
-// producer.
+// the transaction commits. The caller must have validated the topics. The producer's id and epoch
+// are validated later, when the records are appended to the log.
 func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req *kmsg.TxnOffsetCommitRequest) {
 	g := s.groups[req.Group]
 	code := kerr.IllegalGeneration.Code

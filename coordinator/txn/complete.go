@@ -43,8 +43,9 @@ func (s *Shard) completeTxn(e *txnIDState) *txnIDState {
 	return done
 }
 
-// completedState returns the state of e after all markers are written. A producer id that ran out
-// of epochs is replaced only at this point, because the markers must carry the old id.
+// completedState returns the transaction's state after all markers are written. If the producer
+// epoch has reached its maximum, the new state has a new producer id. The id cannot change earlier,
+// because the markers need the old id.
 func (e *txnIDState) completedState(nowMs int64) *txnIDState {
 	done := *e
 	done.status = completeAbort

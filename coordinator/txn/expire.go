@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// maxStepBytes limits the size of the records that the shard writes when a timer fires. The limit
-// keeps the batch smaller than max.message.bytes (1 MiB by default). It also limits how long
-// producers wait for the shard.
+// maxStepBytes limits the size of the records that the coordinator writes when a timer fires. The
+// limit keeps the batch below max.message.bytes (1 MiB by default), and avoids long delays for
+// producer requests.
 const maxStepBytes = 256 << 10
 
 // scheduleTimeoutScan sets the timer that aborts timed-out transactions, unless that timer is

@@ -2,9 +2,10 @@ package txn
 
 import "github.com/twmb/franz-go/pkg/kerr"
 
-// idBatch is the minimum number of producer ids that a shard requests at a time. It is small
-// because unused ids are lost when the shard moves to another broker. A shard needs few ids: one
-// for each new transactional id, and another after about 32,000 of its transactions.
+// idBatch is the minimum number of producer ids that the coordinator of one __transaction_state
+// partition requests at a time. It is small because unused ids are lost when that partition moves
+// to another broker. Few ids are needed: a transactional id uses one at the start, and a new one
+// about every 32,000 transactions.
 const idBatch = 10
 
 // allocateProducerID allocates an unused producer id. The id is never reused, even if the log refuses the

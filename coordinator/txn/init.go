@@ -60,8 +60,9 @@ func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerI
 			last:        noEpoch,
 		}, 0, ok
 	case e.isPreparing():
-		// Handle this case before calling acceptsProducer. A client whose producer id ran out of epochs
-		// already uses its new producer id, and acceptsProducer would wrongly reject that id.
+		// This case must come before the acceptsProducer check. If the producer epoch overflowed when the
+		// transaction ended, the client already uses a new producer id. acceptsProducer would wrongly
+		// reject that id until the transaction is complete.
 		return nil, kerr.ConcurrentTransactions.Code, true
 	case !e.acceptsProducer(was):
 		return nil, kerr.ProducerFenced.Code, true
@@ -69,8 +70,8 @@ func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerI
 		if !s.abortAndFenceProducer(e) {
 			return nil, 0, false
 		}
-		// The epoch used for the abort is never given to a client. The client retries until
-		// the abort is complete, and then gets the next epoch.
+		// The open transaction is now being aborted. The client retries until the abort is complete, and
+		// then gets a higher epoch than the abort used.
 		return nil, kerr.ConcurrentTransactions.Code, true
 	case e.isEpochExhausted() && (was.id == noID || was.epoch == e.epoch):
 		next, ok = s.withNewProducerID(e, was)
@@ -87,8 +88,8 @@ func (e *txnIDState) acceptsProducer(was producerIDAndEpoch) bool {
 	return was.id == noID || was.id == e.producerID || was.id == e.prevProducerID && was.epoch >= lastEpoch
 }
 
-// withNewProducerID returns the state e with a new producer id. It is used when the old id has run
-// out of epochs.
+// withNewProducerID returns a copy of a transactional id's state with a new producer id and epoch
+// 0. It is used when the old producer id has run out of epochs.
 func (s *Shard) withNewProducerID(e *txnIDState, was producerIDAndEpoch) (*txnIDState, bool) {
 	pid, ok := s.allocateProducerID()
 	if !ok {
@@ -103,8 +104,8 @@ func (s *Shard) withNewProducerID(e *txnIDState, was producerIDAndEpoch) (*txnID
 	return &next, true
 }
 
-// withNextEpoch returns the state e with the producer epoch incremented. If the request is a retry,
-// the epoch stays the same.
+// withNextEpoch returns a copy of the state with the producer epoch incremented. If the producer is
+// retrying an increment that already happened, the epoch stays the same.
 func (e *txnIDState) withNextEpoch(was producerIDAndEpoch) (*txnIDState, int16) {
 	next := *e
 	switch {

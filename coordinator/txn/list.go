@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/pattern"
 )
 
-// describeTransactions handles DescribeTransactions (65), version 0, for ids of this shard.
+// describeTransactions handles DescribeTransactions (65), version 0, for the transactional ids that
+// belong to this __transaction_state partition.
 func (s *Shard) describeTransactions(t coordinator.RequestID, req *kmsg.DescribeTransactionsRequest) {
 	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 	for _, id := range req.TransactionalIDs {

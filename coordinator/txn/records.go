@@ -29,8 +29,8 @@ func (t *transaction) toRecord(level int16) coordinator.Record {
 	v.ProducerID, v.ProducerEpoch = t.producerID, t.epoch
 	v.TimeoutMillis, v.State = t.timeoutMs, t.status
 	v.LastUpdateTimestamp, v.StartTimestamp = t.updateMs, t.startMs
-	// Write the tagged fields whenever they are set, even if the finalized transaction.version
-	// does not use tagged fields, because a producer may already have received their values.
+	// If any tagged field is set, use record version 1, whatever transaction.version is. The values
+	// must not be lost, because a producer may already have received them.
 	if level >= flexibleRecords || t.prevProducerID != noID || t.nextProducerID != noID || t.clientVersion != 0 {
 		v.Version = 1
 		v.PreviousProducerID, v.NextProducerID = t.prevProducerID, t.nextProducerID

@@ -12,12 +12,12 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// Request is a client's request to a shard. The reply is the response to Body, in the
-// same version.
+// Request is a client's request to the transaction coordinator. The reply is the Kafka response to
+// Body, with the same API version.
 type Request struct {
-	// Body is an InitProducerID request with a transactional id, an EndTxn or a
-	// DescribeTransactions request. All of its transactional ids must belong to this
-	// shard. The shard owns it from now on.
+	// Body is an InitProducerID request with a transactional id, an EndTxn request or a
+	// DescribeTransactions request. All its transactional ids must map to this partition of
+	// __transaction_state. The caller must not use Body afterwards.
 	Body kmsg.Request
 }
 
@@ -33,16 +33,18 @@ type AddPartitionsRequest struct {
 	ClientVersion int16
 }
 
-// MarkersWrittenEvent tells the shard that all markers of a transaction are written or no longer
-// needed. The reply is nil. The event may arrive late, twice, or from an earlier coordinator epoch.
+// MarkersWrittenEvent tells the transaction coordinator that all markers of a transaction are
+// written or no longer needed. The coordinator replies with nil. The event may arrive late, twice,
+// or from an earlier coordinator epoch.
 type MarkersWrittenEvent struct {
 	TransactionalID string
 	ProducerID      int64
 	Epoch           int16
 }
 
-// ProducerIDBlock answers ProducerIDBlockRequest with the ids First to First+Count-1. Count is 0 if
-// no ids could be allocated. The reply is nil.
+// ProducerIDBlock gives the transaction coordinator the producer ids that it requested: First to
+// First+Count-1. Count is 0 if the allocation failed. The coordinator replies to this input with
+// nil.
 type ProducerIDBlock struct {
 	First int64
 	Count int32
@@ -89,9 +91,9 @@ type Shard struct {
 	waiting       []pendingRequest
 	flags         revertibleShardState
 
-	// These fields are reset for each input that the shard handles. staged holds the new
-	// states of transactional ids until their records are in the log; a nil entry deletes the
-	// id. asked holds the requests that are being answered.
+	// These fields are reset for each input that the Shard handles. The map "staged" holds the new
+	// states of transactional ids until their records are in the log; a nil entry deletes the id. The
+	// list "asked" holds the requests that are being answered.
 	now    time.Time
 	eff    coordinator.Effects
 	staged map[string]*txnIDState
@@ -106,13 +108,13 @@ type revertibleShardState struct {
 	timeoutNeedsID bool // Aborting a timed-out transaction needs a new producer id.
 }
 
-// pendingRequest is an input whose sender waits for a reply.
+// pendingRequest is a request that the transaction coordinator has not answered yet.
 type pendingRequest struct {
 	ticket coordinator.RequestID
 	in     any
 }
 
-// New returns a shard without transactional ids.
+// New returns an empty transaction coordinator for one partition of __transaction_state.
 func New(cfg Config) *Shard {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -215,8 +217,8 @@ const (
 	completeTimer                  // Retry writing a transaction's completion record.
 )
 
-// timerKey identifies one of the shard's timers. The transactional id is set only for
-// completeTimer, which retries the write of a transaction's completion record.
+// timerKey identifies a timer of the transaction coordinator. The field id is a transactional id.
+// It is set only for the timer that retries writing a CompleteCommit or CompleteAbort record.
 type timerKey struct {
 	kind timerKind
 	id   string
@@ -283,8 +285,8 @@ func (s *Shard) lookupTxnState(id string) *txnIDState {
 	return s.ids[id]
 }
 
-// appendStateRecord queues a record that stores e as the new state of its transactional id. The
-// state takes effect once the record is in the log.
+// appendStateRecord queues a log record with the new state of a transactional id. The state takes
+// effect once the record is in the log.
 func (s *Shard) appendStateRecord(e *txnIDState) {
 	assertValidTransition(s.lookupTxnState(e.id), e.transaction)
 	s.staged[e.id] = e

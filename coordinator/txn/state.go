@@ -38,8 +38,9 @@ const (
 type transaction struct {
 	id         string
 	producerID int64
-	// prevProducerID is the old producer id if this record replaced it, and noID otherwise. It
-	// is used to recognize a retry of the request that used up the old id's last epoch.
+	// prevProducerID is the old producer id if this record assigned a new id, and noID otherwise. A
+	// producer gets a new id when its epochs are exhausted. The coordinator needs the old id to
+	// recognize a retry of the request that caused the change.
 	prevProducerID int64
 	// nextProducerID replaces producerID when the transaction is complete; noID means that the id
 	// stays the same. It is set only in the states PrepareCommit and PrepareAbort.
@@ -66,8 +67,8 @@ type txnIDState struct {
 	// otherwise. The coordinator uses it to recognize a retry of that request. A failover loses the
 	// value; the retrying producer is then fenced, which is safe.
 	last int16
-	// written is true if all markers are written, but the log refused the completion record,
-	// so that record has to be written again.
+	// written is true if all transaction markers are written, but appending the CompleteCommit or
+	// CompleteAbort record failed and must be retried.
 	written bool
 }
 

@@ -20,7 +20,8 @@ type startupSequence struct {
 	// body returns the text of the startup script, given the container's mapped HOST:PORT,
 	// host name and IP address.
 	body func(mapped, hostname, ip string) string
-	// byUser means that a shell in the container writes the script as the container's user.
+	// byUser is true if the startup script is created by a shell inside the container, so that the
+	// container's user owns the file.
 	byUser bool
 	waits  string // A regular expression for the log line to wait for.
 	prints string // Expected output of the tools that the script calls, or empty.
@@ -175,8 +176,8 @@ func dotnetStartupSequences() map[string]startupSequence {
 	}
 }
 
-// rustStartupSequences returns the startup sequence of testcontainers-rs for Apache's image. The container's
-// user writes the script into Kafka's directory.
+// rustStartupSequences returns the steps that testcontainers-rs uses to start the apache/kafka
+// image. The start script is written to /opt/kafka with the permissions of the container's user.
 func rustStartupSequences() map[string]startupSequence {
 	const script = "/opt/kafka/testcontainers_start.sh"
 	return map[string]startupSequence{"rust apache/kafka": {

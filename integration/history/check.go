@@ -194,11 +194,11 @@ func (c *anomalyChecker) checkLostWrites() {
 }
 
 // forEachConsecutivePair calls f for each pair of consecutive records with the same client and
-// partition. The function "of" selects an operation's records, such as its polls or sends.
+// partition. The first callback selects the records of an operation, such as the polled or the sent
+// records.
 //
-// The argument "before" is the previous record. It is nil for the first record, and after the
-// consumer's positions were reset. The argument "within" is true if both records belong to the same
-// operation.
+// f receives the previous record, the current record, and whether both belong to the same
+// operation. The previous record is nil at the start and after a reset of the consumer's position.
 func (c *anomalyChecker) forEachConsecutivePair(of func(*Op) []Record, f func(before *Record, r *Record, within bool)) {
 	type step struct {
 		record *Record
@@ -223,8 +223,8 @@ func (c *anomalyChecker) forEachConsecutivePair(of func(*Op) []Record, f func(be
 	}
 }
 
-// anomalyName returns the name of an anomaly. Anomalies within one operation have the prefix
-// "int-".
+// anomalyName adds the prefix "int-" (internal) to the name if the anomaly occurred within a single
+// client operation.
 func anomalyName(name string, one bool) string {
 	if one {
 		return "int-" + name

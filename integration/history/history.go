@@ -81,8 +81,8 @@ type History struct {
 	// Final has all records of each partition after all clients have stopped, read with
 	// read_committed.
 	Final map[Partition][]Record
-	// Logs is like Final, but read with read_uncommitted. A transaction marker is a record
-	// without a value.
+	// Logs holds all records of each partition at the end of the test, read with read_uncommitted. A
+	// transaction marker appears as a record without a value.
 	Logs map[Partition][]Record
 
 	mu sync.Mutex

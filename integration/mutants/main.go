@@ -50,7 +50,8 @@ func main() {
 }
 
 // run injects faults into the source code, one at a time, and prints whether the tests detect each
-// fault. It tests the faults with the numbers after+1 to count.
+// fault. The faults are shuffled and numbered from 1. The parameter "after" is the number of faults
+// to skip, and "count" is the last fault to test.
 func run(ctx context.Context, root string, folders []string, after, count int, seed uint64, limit time.Duration, command []string) error {
 	commands, err := splitCommands(command)
 	if err != nil {
@@ -227,8 +228,8 @@ func (p mutationTester) buildWithOverlay(ctx context.Context, replace map[string
 	return binary, nil
 }
 
-// runTestCommands runs the commands against a binary until one finds the fault. It returns the end of
-// the last command's output.
+// runTestCommands runs the test commands against a mutated binary until a command detects the
+// injected fault. It returns the verdict and the end of the last command's output.
 func (p mutationTester) runTestCommands(ctx context.Context, binary string) (verdict, output string) {
 	for n, command := range p.commands {
 		if verdict, output = p.runTestCommand(ctx, command, binary); verdict != missed {

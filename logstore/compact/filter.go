@@ -34,9 +34,9 @@ type BatchResult struct {
 	Aborted *producer.AbortedTxn // New entry of the transaction index, if the marker needs one.
 }
 
-// NewFilter returns the filter for one compaction round. producers lists the current producers
-// of the log; the filter keeps the batches that determine their next sequence numbers. It also
-// keeps the batch that ends at the high watermark; see mustKeepEmptyBatch.
+// NewFilter returns a filter that decides which records one compaction round keeps. The filter
+// keeps the batches needed to restore the sequence numbers of the given producers. It also keeps
+// the batch that ends at the high watermark, even if that batch becomes empty.
 func NewFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, producers []producer.StateEntry, highWatermark int64) *Filter {
 	f := &Filter{
 		keys: keys, nowMs: now.UnixMilli(), retainMs: deleteRetention.Milliseconds(), hw: highWatermark,
@@ -108,8 +108,8 @@ func (f *Filter) filterBatch(b batch.Batch) (BatchResult, error) {
 }
 
 // mustKeepEmptyBatch reports whether a batch must be kept even though compaction removed all its
-// records. Few such batches are kept, because librdkafka reports that the next message is too
-// large if it receives only empty batches.
+// records. Empty batches are kept only when necessary, because librdkafka reports a "message too
+// large" error if a fetch returns only empty batches.
 func (f *Filter) mustKeepEmptyBatch(b batch.Batch) bool {
 	// Keep the batch that ends at the high watermark. Consumers and followers fetch from the
 	// end of the last batch that they received, so without this batch they would never reach
@@ -117,7 +117,9 @@ func (f *Filter) mustKeepEmptyBatch(b batch.Batch) bool {
 	return b.NextOffset() == f.hw || f.neededForProducerSequence(b)
 }
 
-// neededForProducerSequence reports whether a producer's next sequence number depends on this batch.
+// neededForProducerSequence reports whether this batch is needed to restore a producer's sequence
+// number or epoch. That is the producer's last data batch or, if it has none, a control batch of
+// its current epoch.
 func (f *Filter) neededForProducerSequence(b batch.Batch) bool {
 	e, ok := f.producers[b.ProducerID()]
 	switch {

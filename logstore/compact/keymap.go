@@ -41,7 +41,7 @@ type OffsetMap struct {
 // keyHash identifies a key.
 type keyHash [2]uint64
 
-// minSlots is the smallest size of a table.
+// minSlots is the minimum number of slots in the hash table of an OffsetMap.
 const minSlots = 1 << 10
 
 // NewOffsetMap returns an empty map for the records at or above the offset "start". sizeBytes is
@@ -60,7 +60,7 @@ func NewOffsetMap(start, sizeBytes int64, load float64, secret [16]byte, memory 
 	return m
 }
 
-// slotCount returns the number of slots.
+// slotCount returns the number of slots in the hash table.
 func (m *OffsetMap) slotCount() int {
 	return (m.most + 1<<m.halved - 1) >> m.halved
 }
@@ -71,25 +71,26 @@ func (m *OffsetMap) Close() {
 	m.table, m.free = nil, func() {}
 }
 
-// End returns the offset below which the map knows the last record of every key.
+// End returns the offset of the first record that has not been scanned into the map yet.
 func (m *OffsetMap) End() int64 { return m.end }
 
 // Len returns the number of keys.
 func (m *OffsetMap) Len() int { return m.used }
 
-// IsFull reports whether a key did not fit into the map. If so, the compaction round stops at
-// the offset that End returns.
+// IsFull reports whether the map has run out of space for new keys. If so, this compaction round
+// stops at the offset m.End().
 func (m *OffsetMap) IsFull() bool { return m.full }
 
 // Utilization returns the used share of the table, from 0 to 1.
 func (m *OffsetMap) Utilization() float64 { return float64(m.used) / float64(m.most) }
 
-// SkipToOffset advances End to offset without adding keys. Call it when the records in between need
-// not be in the map.
+// SkipToOffset marks all records below the given offset as processed, without adding their keys to
+// the map.
 func (m *OffsetMap) SkipToOffset(offset int64) { m.end = max(m.end, offset) }
 
-// AddBatch adds the keys of the batch's records at or above End, and reports whether they all fit.
-// If not, End returns the offset of the first record that did not fit.
+// AddBatch adds the keys of the batch's records to the map, skipping offsets below m.End(). It
+// returns false if the map runs out of space. m.End() is then the offset of the first record that
+// did not fit.
 func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
 	s := b.Scan()
 	defer s.Close()

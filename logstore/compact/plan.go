@@ -32,10 +32,10 @@ type Plan struct {
 	// From is the first offset that is not compacted yet. The compaction round ends at or
 	// before UpTo, which is the base offset of a segment.
 	From, UpTo int64
-	// TotalBytes is the size of the segments below UpTo; DirtyBytes is the size of those that
-	// end above From.
+	// TotalBytes is the size of all segments in this compaction round. DirtyBytes counts only the
+	// segments that contain uncompacted records.
 	DirtyBytes, TotalBytes int64
-	// Overdue means that a record is older than MaxLag.
+	// Overdue means that a record has waited for compaction longer than max.compaction.lag.ms.
 	Overdue bool
 }
 

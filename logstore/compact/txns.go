@@ -23,8 +23,8 @@ type abortedTxn struct {
 	seen bool // A batch of this transaction was seen, even an empty one.
 }
 
-// AddAbortedTxns registers the aborted transactions that end in the upcoming batches. Registering a
-// transaction twice does no harm.
+// AddAbortedTxns registers the aborted transactions whose abort markers are in the batches that
+// compaction reads next. Registering a transaction twice does no harm.
 func (t *TxnTracker) AddAbortedTxns(list []producer.AbortedTxn) {
 	t.ahead = append(t.ahead, list...)
 	slices.SortFunc(t.ahead, func(a, b producer.AbortedTxn) int {
@@ -33,8 +33,8 @@ func (t *TxnTracker) AddAbortedTxns(list []producer.AbortedTxn) {
 	t.ahead = slices.Compact(t.ahead)
 }
 
-// trackAbortedUpTo starts tracking each transaction from AddAbortedTxns that begins at or below
-// offset.
+// trackAbortedUpTo moves the aborted transactions that begin at or below offset from the queue of
+// upcoming transactions to the map of tracked transactions.
 func (t *TxnTracker) trackAbortedUpTo(offset int64) {
 	for len(t.ahead) > 0 && t.ahead[0].First <= offset {
 		a := t.ahead[0]
@@ -65,9 +65,9 @@ func (t *TxnTracker) OnDataBatch(b batch.Batch) (aborted bool) {
 	return false
 }
 
-// OnControlBatch handles a transaction marker or another control batch. The result "needless" is
-// true if the marker's transaction has no remaining records. If the returned entry is not nil, the
-// marker needs this entry in the transaction index.
+// OnControlBatch handles a transaction marker or another control batch. The first result is true if
+// compaction has left no records of the marker's transaction. The second result, if not nil, is an
+// aborted transaction that must be added to the transaction index.
 func (t *TxnTracker) OnControlBatch(b batch.Batch) (needless bool, entry *producer.AbortedTxn, err error) {
 	t.trackAbortedUpTo(b.LastOffset())
 	kind, ok, err := controlBatchType(b)

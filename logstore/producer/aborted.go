@@ -8,9 +8,9 @@ import (
 // AbortedLen is the size of a transaction index entry in bytes.
 const AbortedLen = 34
 
-// AbortedTxn is an aborted transaction in one partition, as a .txnindex file stores it. A fetch
-// of [from, upTo) needs the entries with Last >= from and First < upTo. It can stop at the
-// first entry with LastStable >= upTo.
+// AbortedTxn is an entry of a .txnindex file: one aborted transaction in one partition. A fetch
+// needs all entries that overlap the fetched offset range. The search can stop at the first entry
+// whose LastStable is at or after the end of that range.
 type AbortedTxn struct {
 	ProducerID int64
 	First      int64 // Offset of the transaction's first batch; may be in an earlier segment.

@@ -169,12 +169,13 @@ func (e *producerEntry) nextSeq(epoch int16) (want int32, any bool) {
 	return batch.IncrementSequence(last.lastSeq, 1), false
 }
 
-// CheckMarker decides whether a transaction marker may be appended. txnVersion comes from
-// WriteTxnMarkers. Since version 2 (KIP-890) the coordinator bumps the producer epoch for
-// every marker, so a marker with the same epoch as the open transaction is stale. If no
-// transaction is open, a marker with the same epoch is a retry and is appended again. For
-// origin Replica, txnVersion is unknown, because the log does not store it. Errors are
-// *StaleEpochError and *CoordinatorFencedError.
+// CheckMarker returns a *StaleEpochError or a *CoordinatorFencedError if a transaction marker must
+// not be appended. Markers replicated from the leader are always accepted.
+//
+// txnVersion is the transaction version in the WriteTxnMarkers request. From version 2 on
+// (KIP-890), the coordinator bumps the producer epoch for every marker. So a marker with an
+// unchanged epoch is stale if a transaction is open. If no transaction is open, such a marker is a
+// retry and is accepted.
 func (s *State) CheckMarker(h batch.Batch, m TxnMarker, o AppendOrigin, txnVersion int16) error {
 	e, ok := s.producers[h.ProducerID()]
 	if !ok || o == Replica {

@@ -7,15 +7,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// VerificationGuard is a token that proves that the coordinator has added this partition to the
-// producer's transaction (KIP-890). StartTxnVerification creates the guard before the coordinator
-// is asked. The guard becomes invalid when the transaction begins or ends in this partition, so
-// that a delayed coordinator response cannot begin a transaction. Guards are never reused.
+// VerificationGuard is a unique token for verifying that a partition belongs to a producer's
+// transaction (KIP-890). The broker gets the token from StartTxnVerification, asks the coordinator,
+// and then passes the token with the append. The token becomes invalid when the transaction begins
+// or ends in this partition. This prevents a late coordinator response from reopening a finished
+// transaction.
 type VerificationGuard uint64
 
 const (
-	// NoGuard is used for batches of a transaction that is already open, which need no
-	// verification.
+	// NoGuard means that the batch was not verified with the transaction coordinator. It is used if
+	// the batch's transaction is already open in this partition.
 	NoGuard VerificationGuard = 0
 	// Trusted makes a batch skip transaction verification. It is used if verification is
 	// disabled (Kafka's transaction.partition.verification.enable) or was already done.
@@ -28,7 +29,8 @@ type TxnVerificationRequest struct {
 	Epoch      int16
 	// FirstSequence is the first sequence of the batch, or -1.
 	FirstSequence int32
-	// EpochBump means that each transaction has a new epoch, and so begins at sequence 0.
+	// EpochBump is true if the producer gets a new epoch for each transaction. The sequence numbers of
+	// each transaction then start at 0.
 	EpochBump bool
 }
 
@@ -42,10 +44,10 @@ type pendingTxnVerification struct {
 	timestampMs int64
 }
 
-// StartTxnVerification returns the verification guard for the producer's next batch. NoGuard means
-// that the transaction is already open. Otherwise the caller must ask the coordinator whether this
-// partition is part of the transaction, and if so, append the batch with the guard. The error is a
-// *StaleEpochError.
+// StartTxnVerification returns a token that the producer's first batch of a transaction needs. The
+// caller asks the coordinator whether this partition is in the transaction. If so, the caller
+// passes the token when it appends the batch. The result is NoGuard if the transaction is already
+// open here. The only possible error is *StaleEpochError.
 func (s *State) StartTxnVerification(v TxnVerificationRequest, nowMs int64) (VerificationGuard, error) {
 	if e, ok := s.producers[v.ProducerID]; ok {
 		switch {
@@ -76,13 +78,14 @@ func (s *State) nextVerificationGuard() VerificationGuard {
 	return s.lastGuard
 }
 
-// InheritGuardCounter copies the verification guard counter from the previous State, so that no
-// guard value is reused when a log replaces its producer state.
+// InheritGuardCounter copies the counter that generates transaction verification tokens
+// (VerificationGuard) from the old State. This keeps the tokens unique when a log replaces its
+// producer state.
 func (s *State) InheritGuardCounter(old *State) { s.lastGuard = max(s.lastGuard, old.lastGuard) }
 
-// endVerification invalidates the producer's verification guard, because its transaction has
-// ended. A guard for the producer's next epoch is kept, because the next transaction may be
-// verified before the marker of the previous one arrives.
+// endVerification forgets that the producer's transaction was verified (KIP-890), because the
+// marker ends that transaction. It keeps a verification for the producer's next transaction, which
+// may begin before this marker arrives.
 func (s *State) endVerification(marker batch.Batch) {
 	id := marker.ProducerID()
 	if v := s.verifying[id]; v != nil && !(v.epochBump && v.epoch == marker.ProducerEpoch()) {

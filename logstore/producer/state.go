@@ -78,8 +78,8 @@ type appendedBatch struct {
 func (a appendedBatch) firstSeq() int32    { return (a.lastSeq - a.offsetDelta) & math.MaxInt32 }
 func (a appendedBatch) firstOffset() int64 { return a.lastOffset - int64(a.offsetDelta) }
 
-// txnOffsetRange is the offset range of one transaction. After the transaction has ended, the field
-// last holds the offset of its marker.
+// txnOffsetRange is the offset range of one transaction. Once the transaction has ended, the range
+// ends at its commit or abort marker.
 type txnOffsetRange struct {
 	first, last int64
 	producerID  int64
@@ -232,7 +232,8 @@ func (s *State) beginTxn(t txnOffsetRange) {
 	s.ongoing = slices.Insert(s.ongoing, i, t)
 }
 
-// completeTxn moves a transaction from s.ongoing to s.unreplicated.
+// completeTxn moves an ended transaction from the list of open transactions to the list of
+// transactions whose marker is not replicated yet.
 func (s *State) completeTxn(done *CompletedTxn) {
 	mine := func(t txnOffsetRange) bool { return t.producerID == done.ProducerID }
 	i := slices.IndexFunc(s.ongoing, mine)
@@ -343,7 +344,8 @@ func (e *producerEntry) toStateEntry(producerID int64) StateEntry {
 // Reset removes all producers and sets AppliedEndOffset to the given offset. After a truncation,
 // the caller should load a snapshot at or below the new log end offset and apply the later batches.
 func (s *State) Reset(end int64) {
-	// Keep lastGuard, so that no verification guard is issued twice.
+	// Keep the counter lastGuard, so that the tokens for transaction verification (KIP-890) stay
+	// unique.
 	*s = State{expiry: s.expiry, mapEnd: end, lastGuard: s.lastGuard}
 }
 

@@ -47,9 +47,9 @@ func (c CrashMode) String() string {
 	return names[c]
 }
 
-// SimulateCrash returns the file system that a power cut at this moment would leave. Everything in it
-// is durable. m does not change, so a test can look at many crashes of the same moment. The
-// same seed gives the same result.
+// SimulateCrash returns a copy of the file system as it could look after a power failure now. All
+// data in the copy counts as synced. The original does not change, so a test can try many outcomes
+// of the same crash. The same random seed gives the same result.
 func (m *Mem) SimulateCrash(rng *rand.Rand, mode CrashMode) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -162,8 +162,8 @@ func unsyncedEditSeqs(n *inode) []uint64 {
 	return seqs
 }
 
-// randomCrashPoint picks a random cutoff for the sequence numbers in seqs. Changes below the cutoff
-// survive the crash.
+// randomCrashPoint takes the sorted sequence numbers of the unsynced changes and picks a random
+// cutoff. Changes below the cutoff survive the simulated crash.
 func randomCrashPoint(rng *rand.Rand, seqs []uint64) uint64 {
 	i := rng.IntN(len(seqs) + 1)
 	if i == len(seqs) {
@@ -193,8 +193,8 @@ func applyRandomBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byte {
 	if len(n.pending) == 0 {
 		return slices.Clone(n.durable)
 	}
-	// Usually keep almost no blocks or almost all of them, because these cases reveal the most
-	// bugs.
+	// Choose the chance that an unsynced block survives the crash, in eighths. Prefer very low and
+	// very high chances, because they reveal the most bugs.
 	outOf8 := []int{0, 1, 4, 7, 8}[rng.IntN(5)]
 	survives := func() bool { return rng.IntN(8) < outOf8 }
 	buf := slices.Clone(n.durable)
@@ -220,7 +220,8 @@ func applyRandomBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byte {
 	return buf
 }
 
-// chooseTornWriteLocked chooses a write of at least two bytes for CrashTorn.
+// chooseTornWriteLocked picks a random unsynced write that the simulated crash will apply only in
+// part. The write has at least two bytes.
 func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (unsyncedEdit, bool) {
 	var writes []unsyncedEdit
 	for _, n := range m.mu.dirty {

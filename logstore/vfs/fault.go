@@ -87,8 +87,9 @@ type FaultRule struct {
 	Err error
 	// PartialBytes is how many bytes a failing write still writes.
 	PartialBytes int
-	// Discard makes a failing sync lose the unsynced bytes, as on Linux: reads still return
-	// them, and the next sync succeeds. The wrapped file system must be a Mem.
+	// Discard simulates a failed sync on Linux: the unsynced bytes never reach the disk, although
+	// reads still return them and the next sync succeeds. It works only with the in-memory file
+	// system, Mem.
 	Discard bool
 }
 
@@ -157,8 +158,9 @@ func (f *FaultFS) ClearRules() {
 	f.mu.rules = nil
 }
 
-// SetBeforeCallHook sets a function that is called before every call, on the caller's goroutine and without
-// a lock. It may call Mem.SimulateCrash, or block to simulate a slow disk. Nil removes it.
+// SetBeforeCallHook sets a hook that runs before every file system operation, on the operation's
+// goroutine and with no lock held. The hook may call Mem.SimulateCrash, or block to simulate a slow
+// disk. Passing nil removes the hook.
 func (f *FaultFS) SetBeforeCallHook(fn func(Call)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -174,8 +176,9 @@ func (f *FaultFS) SetBeforeSyncHook(fn func(Call)) {
 	})
 }
 
-// StartTrace begins to record the given kinds of calls. If none is given, it records the calls that
-// change files or directories. Paths below root are recorded relative to it.
+// StartTrace starts recording file system calls of the given kinds. By default it records all calls
+// that change files or directories. Paths inside the given root directory are recorded as relative
+// paths.
 func (f *FaultFS) StartTrace(root string, kinds ...Op) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -225,7 +228,8 @@ func (f *FaultFS) beforeCall(e Call) *FaultRule {
 	return failing
 }
 
-// recordCall records the call and returns its error.
+// recordCall adds a file system call to the trace, if tracing is enabled for that call. It returns
+// err unchanged.
 func (f *FaultFS) recordCall(e Call, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

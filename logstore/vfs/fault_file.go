@@ -62,7 +62,7 @@ func (ff *faultFile) Stat() (fs.FileInfo, error) {
 	return callWithResult(ff.f, Call{Op: OpStat, Path: ff.path}, ff.File.Stat)
 }
 
-// Close always closes the wrapped file.
+// Close closes the underlying file, even if it returns an injected error.
 func (ff *faultFile) Close() error {
 	e := Call{Op: OpClose, Path: ff.path}
 	if r := ff.f.beforeCall(e); r != nil {

@@ -227,8 +227,8 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll implements FS. It removes the children first and records each removal as a
-// separate change.
+// RemoveAll implements FS. It removes a directory's contents first. Each removal is a separate
+// change, so a simulated crash may keep only some of them.
 func (m *Mem) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

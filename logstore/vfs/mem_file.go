@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// memFile is an open file of a Mem.
+// memFile is an open file of the in-memory file system Mem.
 type memFile struct {
 	m      *Mem
 	n      *inode

@@ -4,10 +4,10 @@ package vfs
 // value returned by FS.Lock implements VolumeSyncer only on systems where such a sync is as safe as
 // File.Sync and FS.SyncDir.
 type VolumeSyncer interface {
-	// ContainsDir reports whether dir is on this volume, which is the file system of the file passed
-	// to FS.Lock.
+	// ContainsDir reports whether dir is on the file system that this VolumeSyncer syncs.
 	ContainsDir(dir string) bool
-	// SyncAll makes all file contents and directory entries durable. It fails if any write to
-	// the file system, even by another program, has failed since Lock or the previous SyncAll.
+	// SyncAll makes all file contents and directory entries durable. It returns an error if any write
+	// to the file system has failed since the call to FS.Lock or the previous SyncAll. This includes
+	// writes by other programs.
 	SyncAll() error
 }

@@ -13,7 +13,8 @@ import (
 type ValidationRules struct {
 	// NowMs is the time of the append, in ms.
 	NowMs int64
-	// LogAppendTime replaces the records' timestamps by NowMs: message.timestamp.type.
+	// LogAppendTime is true if message.timestamp.type is LogAppendTime. All records then get NowMs as
+	// their timestamp.
 	LogAppendTime bool
 	// BeforeMaxMs and AfterMaxMs bound the difference between a record's timestamp and NowMs:
 	// message.timestamp.before.max.ms and message.timestamp.after.max.ms. Both must be set
@@ -153,9 +154,9 @@ func checkHeader(b Batch, r *ValidationRules) error {
 	return nil
 }
 
-// headerTimestampsInRange reports whether the batch header alone shows that all record timestamps are
-// in the allowed range. The header has the largest timestamp but not the smallest, so the
-// records must be read if the lower bound is after the Unix epoch.
+// headerTimestampsInRange reports whether the batch header alone shows that all record timestamps
+// are in the allowed range. The header does not have the smallest timestamp. So if the oldest
+// allowed timestamp is above 0, the caller must check each record.
 func headerTimestampsInRange(b Batch, r *ValidationRules) bool {
 	if b.LogAppendTime() {
 		return false

@@ -14,8 +14,9 @@ type recordValidator struct {
 	rules ValidationRules
 	batch Batch
 
-	// [lo, hi] is the range of valid timestamps. The range is empty if the producer wrongly set the
-	// LogAppendTime flag. This forces a call of checkKeyAndTimestamp for every record.
+	// lo and hi are the lowest and the highest valid timestamp. If the producer wrongly set the
+	// LogAppendTime flag, the range is made empty, so that every record gets the full check in
+	// checkKeyAndTimestamp.
 	lo, hi int64
 
 	newest      int64 // The largest timestamp so far.
@@ -137,10 +138,10 @@ func (c *recordValidator) checkCompressed() error {
 	return nil
 }
 
-// checkKeyAndTimestamp adds an error for a record whose key is missing or whose timestamp is
-// invalid. It adds at most one error per record, and a missing key takes precedence. Timestamp -1
-// means "none" and is valid, except in a batch with the LogAppendTime flag. Kafka accepts a batch
-// with that flag if its timestamp is in range and the topic uses CreateTime.
+// checkKeyAndTimestamp records at most one error for a record. It first checks that a record of a
+// compacted topic has a key. Then, if the topic uses CreateTime and the record has a timestamp (not
+// -1), the timestamp must be in the allowed range. Otherwise, the batch must not have the
+// LogAppendTime flag. Kafka has the same rules.
 func (c *recordValidator) checkKeyAndTimestamp(index int32, ts int64, hasKey bool) {
 	r := &c.rules
 	lo, hi := r.timestampBounds()

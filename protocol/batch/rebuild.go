@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// errFull stops the compression of a batch that is too large already.
+// errFull stops the compression of a batch as soon as the output exceeds the size limit.
 var errFull = errors.New("batch is full")
 
 // rebuildWithCodec returns a new batch with the records of b, compressed with the target codec, with
@@ -115,8 +115,9 @@ func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(ind
 	return errors.Join(err, zw.Close())
 }
 
-// copyRecord consumes one record and writes it to dst, unless edit returns false. It returns
-// the scratch buffer for reuse by the next call.
+// copyRecord reads one record and writes it to dst. The callback may change the record's timestamp
+// and offset deltas, or return false to drop the record. copyRecord returns the scratch buffer for
+// reuse.
 func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*recordDeltas) bool) ([]byte, error) {
 	size, ok := w.varint32()
 	end := w.consumed + int64(size)

@@ -116,7 +116,7 @@ func (r *Record) parse(body []byte) error {
 	return nil
 }
 
-// appendTo appends the record and its length.
+// appendTo appends the encoded record, with its length prefix, to dst.
 func (r *Record) appendTo(dst []byte) []byte {
 	size := 1 + varintLen(r.TimestampDelta) + varintLen(int64(r.OffsetDelta)) +
 		encodedBytesLen(r.Key) + encodedBytesLen(r.Value) + varintLen(int64(len(r.Headers)))

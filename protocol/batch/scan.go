@@ -40,8 +40,8 @@ func skipField(i int, n int32) int {
 	return i
 }
 
-// readShortVarint reads a varint of one or two bytes at p[i]. Two bytes must be readable. For a
-// longer varint the result is at least tooLong.
+// readShortVarint reads a varint of one or two bytes at p[i]. p must have at least i+2 bytes. If
+// the varint is longer, the result is >= the constant tooLong and must not be used.
 func readShortVarint(p []byte, i int) (u uint32, next int) {
 	u = uint32(p[i])
 	if u < 0x80 {

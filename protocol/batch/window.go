@@ -113,8 +113,8 @@ func (w *recordStream) varint64() (int64, bool) {
 // negative.
 func (w *recordStream) skip(n int64) bool { return w.copyTo(nil, n) }
 
-// copyTo consumes n bytes and writes them to dst, unless dst is nil. If a write fails, streamErrorOrFallback
-// returns the error afterwards.
+// copyTo consumes n bytes and writes them to dst, or discards them if dst is nil. If a write fails,
+// it stores the error in w.err and returns false.
 func (w *recordStream) copyTo(dst io.Writer, n int64) bool {
 	for n > 0 {
 		if !w.fill(1) {

@@ -12,8 +12,8 @@ type decoder interface {
 	io.Reader
 	// reset starts a new input. It may read the header, but must not read the content.
 	reset(src []byte) error
-	// release drops the input. It reports whether the decoder is small enough for the
-	// pool.
+	// release drops the decoder's reference to the compressed input. It reports whether the decoder
+	// uses little enough memory to be pooled for reuse.
 	release() bool
 }
 
@@ -116,9 +116,9 @@ func (s *decompressingReader) Close() error {
 	return nil
 }
 
-// uncompressedDecoder reads bytes unchanged. It is the decoder for the codec None, and the
-// input reader of the other decoders. They cannot use bytes.Reader, because the zstd library
-// would take its buffer and decompress everything at once.
+// uncompressedDecoder is the decoder for uncompressed data. The other decoders also use it to read
+// their input. It replaces bytes.Reader, whose whole content the zstd library would decompress at
+// once.
 type uncompressedDecoder struct{ rest []byte }
 
 func (p *uncompressedDecoder) Read(b []byte) (int, error) {

@@ -20,7 +20,8 @@ const (
 	// library allocates the window before it decodes any data, so this limit bounds the memory
 	// that a malicious frame can claim.
 	zstdWindowBytes = 8 << 20
-	// zstdWindowByte encodes zstdWindowBytes in a frame header: 2^(10+13).
+	// zstdWindowByte is the window descriptor byte of a zstd frame header for an 8 MiB window, which
+	// is 2^(10+13) bytes.
 	zstdWindowByte = 13 << 3
 	// zstdLongestWindowBytes is the largest window that a frame may request. libzstd, and
 	// so every Java consumer, rejects larger ones.
@@ -96,9 +97,9 @@ func (d *zstdDecoder) limitWindow(src []byte, h zstd.Header) error {
 	if window > zstdLongestWindowBytes {
 		return fmt.Errorf("%w: window of %d bytes, at most %d are supported", ErrCorrupt, window, zstdLongestWindowBytes)
 	}
-	// Clear the single-segment flag, so that the header can hold a window descriptor byte. The content
-	// size field keeps its length: the flag affects it only in frames under 256 bytes, which never
-	// reach this code.
+	// Clear the zstd single-segment flag, because only a header without it can specify a window size.
+	// This does not change the length of the content size field, because the content here always has
+	// at least 256 bytes.
 	binary.LittleEndian.PutUint32(d.head[:], zstdMagic)
 	d.head[4] = src[4] &^ zstdSingleSegment
 	d.head[5] = zstdWindowByte

@@ -160,8 +160,8 @@ func newSettingsTable(defs []*Definition) settingsTable {
 
 func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
 
-// documentTopicDefaults fills in the missing Doc of each broker setting that provides a topic
-// setting's default. It takes the text from the topic setting.
+// documentTopicDefaults copies the documentation of each topic setting to the broker settings that
+// provide its default. It skips broker settings that are already documented.
 func documentTopicDefaults(brokers, topics settingsTable) settingsTable {
 	for _, t := range topics.byName {
 		for _, syn := range t.Synonyms {

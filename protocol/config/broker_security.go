@@ -3,7 +3,8 @@ package config
 // securitySettings lists the broker's security settings, such as those for TLS and SASL.
 func securitySettings() []*Definition {
 	return []*Definition{
-		// Kafka's authorizer reads the next two itself, so they are not in Kafka's list of settings.
+		// The next two settings are not in Kafka's list of broker settings, because Kafka's authorizer
+		// parses them itself.
 		{
 			Name: "allow.everyone.if.no.acl.found", Type: Boolean, Default: "false", Class: Works, Internal: true,
 			Doc: "Whether every client may use a resource that has no ACL.",

@@ -50,7 +50,8 @@ const (
 	Rejected
 )
 
-// String returns the word that `moldau config` prints.
+// String returns the support level as `moldau config` prints it, for example "ignored with a
+// warning".
 func (c SupportLevel) String() string {
 	return [...]string{"accepted without effect", "works", "ignored with a warning", "rejected"}[c]
 }
@@ -75,8 +76,8 @@ type Definition struct {
 	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
 	Class     SupportLevel
-	// Instead describes, for a setting with the support level Ignored, what the broker does instead of
-	// applying it.
+	// Instead is set for a setting that the broker ignores. It describes how the broker behaves
+	// instead.
 	Instead string
 	Update  UpdateMode
 	// Doc describes the setting in one sentence.

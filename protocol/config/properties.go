@@ -21,7 +21,8 @@ func ParseProperties(name string, text []byte) (map[string]string, error) {
 		return nil, fmt.Errorf("%s is not a properties file: %w", name, err)
 	}
 	for _, key := range p.Keys() {
-		// The other lines of a private key would become the names of settings, and appear in warnings.
+		// Reject a PEM value that ends early. Its remaining lines would be parsed as setting names, and
+		// warnings about unknown settings would then print the private key.
 		if value, _ := p.Get(key); strings.Count(value, "-----BEGIN") > strings.Count(value, "-----END") {
 			return nil, fmt.Errorf("%s: the PEM text of %s has no end; end each of its lines but the last with a backslash", name, key)
 		}

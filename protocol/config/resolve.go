@@ -30,16 +30,17 @@ type LayeredSettings struct {
 	Static         map[string]string // Settings from the broker's configuration file.
 }
 
-// ValueWithSource is the value of a setting in one source.
+// ValueWithSource holds a setting's value and where that value was configured.
 type ValueWithSource struct {
 	Name   string // Name of the setting or of one of its synonyms.
 	Value  string
 	Source Source
 }
 
-// BrokerSynonyms returns the synonym list of a broker setting for DescribeConfigs, highest
-// precedence first. The list includes equivalent settings, such as log.retention.hours for
-// log.retention.ms. It omits all entries before the first one with exactly the given name.
+// BrokerSynonyms returns the synonyms of a broker setting for DescribeConfigs, highest precedence
+// first. They include equivalent settings, such as log.retention.hours for log.retention.ms. The
+// list starts at the requested setting itself, so it omits equivalent settings with a higher
+// precedence.
 func (l LayeredSettings) BrokerSynonyms(name string) []ValueWithSource {
 	all := l.entries(brokerSynonyms(name))
 	for i, e := range all {

@@ -171,7 +171,8 @@ func (s store) decodePKCS12(withKey bool) (key any, certs []*x509.Certificate, e
 			return nil, certs, nil
 		}
 	}
-	// A keystore can be used as a truststore.
+	// Decode the file as a keystore. This is also the fallback for a truststore, because users may
+	// configure a keystore file as their truststore.
 	key, first, others, chainErr := pkcs12.DecodeChain([]byte(s.content), s.password)
 	if chainErr != nil {
 		return nil, nil, cmp.Or(err, chainErr)

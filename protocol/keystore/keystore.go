@@ -36,7 +36,7 @@ type Stores struct {
 	Trusted     *x509.CertPool
 }
 
-// Read reads the stores that the settings name.
+// Read loads the keystore and the truststore that the ssl.* settings specify, without parsing them.
 func Read(get Settings) (s Source, err error) {
 	inline := get("ssl.keystore.key") + get("ssl.keystore.certificate.chain")
 	if s.keys, err = readStore(get, "ssl.keystore", "ssl.keystore.key", inline); err != nil {

@@ -51,9 +51,10 @@ func ClientSettings(values map[string]string) Settings {
 }
 
 // ClientConfig returns the TLS configuration for a connection to host. Without a truststore, the
-// certificate authorities of the operating system are trusted. The host name is checked only if
-// ssl.endpoint.identification.algorithm is not empty. If that setting is not set, the Settings
-// callback must therefore return Kafka's default, "https".
+// certificate authorities of the operating system are trusted.
+//
+// An empty ssl.endpoint.identification.algorithm disables the host name check. So if the user did
+// not configure that setting, the Settings callback must return Kafka's default, "https".
 func (s Stores) ClientConfig(get Settings, host string) (*tls.Config, error) {
 	c, err := s.commonConfig(get)
 	if err != nil {

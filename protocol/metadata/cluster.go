@@ -74,7 +74,8 @@ const (
 	QuotaConnections    = "connection_creation_rate" // Connections per second; only for EntityIP.
 )
 
-// QuotaEntity is one part of the entity that a quota applies to.
+// QuotaEntity names a user, a client id or an IP address that a quota applies to. One quota may
+// combine a user and a client id.
 type QuotaEntity struct {
 	Type string  // user, client-id or ip.
 	Name *string // nil is the default entity.
@@ -103,7 +104,8 @@ func (r *ClientQuotaRecord) fields(c *codec) {
 	c.taggedFields()
 }
 
-// NoOpRecord changes nothing. It advances the log's offset and timestamp for observers.
+// NoOpRecord changes no metadata. It is written so that the offset and timestamp of the metadata
+// log keep advancing in an idle cluster.
 type NoOpRecord struct{}
 
 // RecordType implements Record.

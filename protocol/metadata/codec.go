@@ -125,9 +125,9 @@ func (c *codec) uuid(v *[16]byte) {
 	}
 }
 
-// compactLength reads or writes the compact length of a string, byte string or array, encoded as the
-// length plus one, or 0 for null. It returns -1 for null. size is the minimum size of an
-// element, used to reject a length that cannot fit into the remaining input.
+// compactLength reads or writes the length of a string, byte string or array in Kafka's compact
+// encoding. It returns the length, or -1 for null. When reading, it rejects a length that cannot
+// fit into the remaining input; the size argument gives the minimum bytes per element.
 func (c *codec) compactLength(n int, null bool, size int, what string) int {
 	v := uint64(n) + 1
 	if null {
@@ -230,8 +230,9 @@ func (c *codec) nullableUUIDs(v *[][16]byte) {
 	readOrWriteNullableArray(c, v, 16, c.uuid)
 }
 
-// fieldSinceVersion reads or writes a field that exists only in record versions >= from. When an
-// older version is written, the field must have its default value.
+// fieldSinceVersion reads or writes a field that was added in the given record version. In older
+// versions it skips the field. Writing an older version panics unless the field has its default
+// value.
 func (c *codec) fieldSinceVersion(from int16, set bool, walk func()) {
 	switch {
 	case c.version >= from:

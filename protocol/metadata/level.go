@@ -20,8 +20,8 @@ const (
 // cluster may write.
 type VersionLevel int16
 
-// The metadata.version levels that affect this broker's behaviour. The variable levels has the
-// complete list.
+// These are the metadata.version levels that affect this broker's behaviour. For the complete list,
+// see the variable "levels".
 const (
 	Level33IV3 VersionLevel = 7  // The oldest level that Kafka 4 supports.
 	Level34IV0 VersionLevel = 8  // RegisterBrokerRecord version 2.
@@ -151,7 +151,7 @@ func (l VersionLevel) SupportsSCRAM() bool { return l >= Level35IV2 }
 // SupportsDelegationTokens reports whether the metadata log may have delegation tokens.
 func (l VersionLevel) SupportsDelegationTokens() bool { return l >= Level36IV2 }
 
-// RecordVersion returns the version in which r is written at this level.
+// RecordVersion returns the record version with which r is encoded at this metadata.version.
 func (l VersionLevel) RecordVersion(r Record) int16 {
 	switch r := r.(type) {
 	case *RegisterBrokerRecord:

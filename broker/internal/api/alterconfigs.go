@@ -77,8 +77,9 @@ func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kms
 	return resp, ctx.Err()
 }
 
-// alterResources checks each resource of a request, sends the valid ones to the controller,
-// and returns the answers in the order of the request. Kafka's controller answers in any order.
+// alterResources validates the config changes for each resource of a request and sends the valid
+// ones to the controller. It returns the results in request order, even if the controller uses
+// another order.
 func alterResources[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) resourceConfigChanges,
 	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) (map[configResource]R, error),
 ) []R {

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// UnknownServerErrorFields lists the fields of a response that contain UNKNOWN_SERVER_ERROR where Kafka never
-// sends that error. Such a field means that an internal error has no mapping to a Kafka error
-// code. Tests call UnknownServerErrorFields from Env.Audit.
+// UnknownServerErrorFields lists the response fields that contain UNKNOWN_SERVER_ERROR. Tests use
+// it to find internal errors that are not mapped to a Kafka error code. It ignores APIs for which
+// Kafka itself can return that error.
 func UnknownServerErrorFields(resp kmsg.Response) []string {
 	if _, ok := mayBeUnknown[kmsg.Key(resp.Key())]; ok {
 		return nil

@@ -99,7 +99,7 @@ type RequestBodyStream interface {
 	// the next Peek. protocol.ErrFrameEnd means that the request has fewer than n bytes left;
 	// any other error comes from the connection.
 	Peek(n int) ([]byte, error)
-	// Skip drops the next n bytes, which Peek must have returned.
+	// Skip discards the next n bytes. The caller must first have read these bytes with Peek.
 	Skip(n int)
 	// RemainingFrameBytes returns how many bytes of the request have not been consumed with Skip yet.
 	RemainingFrameBytes() int
@@ -154,12 +154,13 @@ func (p ResponsePart) Len() int {
 // stays readable until EncodedResponse.Release.
 type Span interface {
 	Len() int
-	// AppendMappedBuffers appends the mapped memory of the span. Only writev may use it; Go code must
-	// not read it. It returns false and appends nothing if the file is not mapped.
+	// AppendMappedBuffers appends the memory-mapped bytes of this file range to dst. The buffers may
+	// only be passed to writev; Go code must not read them. If the file is not mapped, the method
+	// appends nothing and returns false.
 	AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool)
 	// ReadAt copies len(p) bytes, beginning at off, into p.
 	ReadAt(p []byte, off int64) (int, error)
-	// File returns the open file and the position of the span in it, for sendfile. It
-	// returns false if the span is not in a single file.
+	// File returns the file descriptor and the start position of this range of log data, for sendfile.
+	// It returns false if the data is not in a single file.
 	File() (fd uintptr, off int64, ok bool)
 }

@@ -43,7 +43,8 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 		own = endpointControllers
 	}
 	resp.EndpointType, resp.ControllerID, resp.ClusterAuthorizedOperations = int8(own), -1, unasked
-	// A controller of Kafka requires ALTER. Moldau's nodes also send this request, to find their cluster.
+	// On a controller listener, Kafka requires the ALTER permission on the cluster. Moldau also allows
+	// brokers and controllers, because they use DescribeCluster to discover their cluster.
 	if call.Conn.Controller && !env.isClusterNode(call.Conn) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil

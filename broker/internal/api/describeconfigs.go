@@ -249,8 +249,8 @@ func (d *configDescriber) describeClientMetrics(name string) ([]kmsg.DescribeCon
 }
 
 // describeWithoutInheritance describes the settings of a resource that inherits no values from
-// other resources. If a setting is set on the resource, its synonym list holds that value.
-// Otherwise the list holds the default value, but only if tellsDefault is true.
+// other resources. Each setting has at most one config synonym: the explicitly configured value or,
+// if there is none and tellsDefault is true, the default value.
 func (d *configDescriber) describeWithoutInheritance(defs []*config.Definition, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range defs {

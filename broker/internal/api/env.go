@@ -40,8 +40,8 @@ type Env struct {
 	// CheckDynamicSettings returns an error if this node cannot use the given dynamic settings
 	// instead of its current ones. It may be nil.
 	CheckDynamicSettings func(map[string]string) error
-	// Features returns the features of the cluster. Nil means that there are none, and
-	// that their epoch is unknown.
+	// Features returns the cluster's feature levels. If this function is nil, the broker reports no
+	// features and an unknown feature epoch.
 	Features func() Features
 
 	// Image returns the newest metadata that this broker knows. A handler calls it once
@@ -64,8 +64,8 @@ type Env struct {
 	// Ask sends a request to the controller in this process and waits until the resulting changes are
 	// committed. It fails with NOT_CONTROLLER if the active controller is not in this process.
 	Ask func(ctx context.Context, req controller.Request) (kmsg.Response, error)
-	// Active reports whether the active controller is in this process. Nil means a
-	// cluster of one node.
+	// Active reports whether the active controller is in this process. The function is nil in a
+	// single-node cluster.
 	Active func() bool
 	// Forward sends a client's request to the active controller in another process.
 	Forward func(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error)

@@ -150,8 +150,8 @@ func (f *fetchCall) run(ctx context.Context) error {
 		return nil
 	}
 	if f.isSessionless() {
-		// Most fetches do not need to wait, so the first read did not watch the partitions for
-		// changes. Start watching them now, and read again.
+		// Most fetches do not need to wait, so the first read did not register for notifications of new
+		// records. Register now, and read again in case records have arrived in between.
 		f.releaseRecords()
 		if f.readPartitions(true, true) {
 			return nil
@@ -230,7 +230,7 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 	return enough || readable == 0 || bytes >= min(f.minBytes, allowed)
 }
 
-// topicName returns the name of a topic id, or an empty string.
+// topicName returns the name of the topic with the given id, or "" if the topic is unknown.
 func (f *fetchCall) topicName(id [16]byte) string {
 	if t, ok := f.image.TopicByID(id); ok {
 		return t.Name
@@ -280,8 +280,8 @@ func (f *fetchCall) resolvePartition(a session.PartitionToRead) partitionFetchSt
 	return r
 }
 
-// readPartitionRecords reads records from one partition, up to the byte limit in the parameter left. If minOne
-// is true, it reads the first batch even if that batch exceeds the limit.
+// readPartitionRecords reads records from one partition, up to the number of bytes that still fit
+// in the response. If minOne is true, it reads the first batch even if that batch is larger.
 func (f *fetchCall) readPartitionRecords(r *partitionFetchState, left int, minOne, again bool) {
 	q := replica.ReadRequest{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,

@@ -101,10 +101,11 @@ func unwatchPartition(e *session.CachedPartition) {
 	}
 }
 
-// partitionsToRead returns the partitions to read, including those that have changed since the last
-// call. It also returns the number of partitions in the fetch session. The name callback resolves
-// topic ids. If another connection runs a newer fetch in the same session, partitionsToRead wakes
-// that fetch and ok is false.
+// partitionsToRead returns the partitions that this fetch must read, including those that have
+// changed since the last call. It also returns the total number of partitions in the fetch session.
+// The callback converts topic ids to names.
+//
+// ok is false if a newer Fetch request has taken over the session. That request is then woken up.
 func (f *FetchSessions) partitionsToRead(poll fetchSessionHandle, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -170,8 +171,8 @@ func (f *FetchSessions) cancelFetch(poll fetchSessionHandle) {
 	f.unwatchIfSessionlessLocked(poll.FetchContext)
 }
 
-// unwatchIfSessionlessLocked stops watching the partitions of a fetch, unless the fetch has a session that
-// stays in the cache.
+// unwatchIfSessionlessLocked stops the change notifications for the partitions of a fetch. It does
+// nothing if the fetch has a cached session, because later fetches still need the notifications.
 func (f *FetchSessions) unwatchIfSessionlessLocked(poll *session.FetchContext) {
 	if poll.IsSessionCached() {
 		return

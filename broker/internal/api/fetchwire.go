@@ -22,7 +22,7 @@ type topicNameOrID struct {
 	id   [16]byte // From version 13 on.
 }
 
-// fetchedPartition is one partition of the response.
+// fetchedPartition holds the result for one partition in a Fetch response.
 type fetchedPartition struct {
 	topic         topicNameOrID
 	index         int32
@@ -42,7 +42,8 @@ type epochEndOffset struct {
 	end   int64
 }
 
-// fetchErrorResult returns a partition with an error code and without records.
+// fetchErrorResult returns a partition entry for a Fetch response, with the given error code and no
+// records.
 func fetchErrorResult(t topicNameOrID, index int32, code int16) fetchedPartition {
 	return fetchedPartition{
 		topic: t, index: index, code: code,
@@ -64,8 +65,8 @@ type fileRangeInResponse struct {
 	span Span
 }
 
-// appendTo appends the encoded response, without the records, to dst. It appends the positions
-// where the records belong to the slice cuts.
+// appendTo appends the encoded response to dst, but leaves out the record data. The second result
+// lists the record data and the positions where the caller must insert it.
 func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInResponse) ([]byte, []fileRangeInResponse) {
 	w := wireWriter{b: dst, flex: f.version >= 12}
 	w.writeInt32(f.throttleMs)
@@ -101,7 +102,8 @@ func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInResponse) ([]byte
 	return w.b, cuts
 }
 
-// topicCount returns the number of topic headers.
+// topicCount returns the number of topic entries in the response. Consecutive partitions of the
+// same topic share one entry.
 func (f *fetchResponse) topicCount() (n int) {
 	for rest := f.parts; len(rest) > 0; n++ {
 		rest = rest[countPartitionsOfFirstTopic(rest):]

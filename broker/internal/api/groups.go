@@ -18,7 +18,8 @@ type GroupCoordinator interface {
 	// CallShard sends a request to the coordinator shard that owns a group, and waits for the reply.
 	// It can fail with coordinator.ErrLoading, ErrNotCoordinator, ErrUnavailable or ctx.Err().
 	CallShard(ctx context.Context, groupID string, in any) (any, error)
-	// CallAllShards sends a request to every group coordinator shard on this broker.
+	// CallAllShards sends a request to the coordinator of each __consumer_offsets partition that this
+	// broker leads.
 	CallAllShards(ctx context.Context, newInput func() any) ([]any, error)
 	// OffsetsPartition returns the partition of __consumer_offsets for a group.
 	OffsetsPartition(groupID string) int32
@@ -49,8 +50,9 @@ func coordinatorErrorCode(err error) int16 {
 	return kerr.CoordinatorNotAvailable.Code
 }
 
-// callGroupCoordinator sends a request to the coordinator shard that owns the group. If the shard
-// does not reply, the callback parameter named failed sets the error code in the response.
+// callGroupCoordinator sends a request to the group's coordinator and returns the response. If the
+// client is not authorized or the call fails, it uses the callback to set the error code in an
+// empty response.
 func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *Call, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
 	resp := body.ResponseKind().(R)
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, groupID) {

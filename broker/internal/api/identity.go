@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/formation"
 )
 
-// ControllerIdentity describes a controller that has not read any metadata yet. It holds the cluster id
-// or, if the data directory is still empty, the node's own ids and address. It is sent in a
-// DescribeCluster response.
+// ControllerIdentity is what a controller reports about itself in DescribeCluster before it has
+// read any metadata. It holds the cluster id. If the data directory is still empty, it holds the
+// node id, directory id and address instead.
 type ControllerIdentity formation.ProbeResponse
 
 // directoryTag is the number of the tagged field that carries a node's directory id in a
@@ -18,7 +18,8 @@ type ControllerIdentity formation.ProbeResponse
 // storage is formatted.
 const directoryTag = 10_000
 
-// hasLogTag is the tagged field that a node sets if it has metadata records but lists no controllers.
+// hasLogTag is the number of a Moldau-specific tagged field in DescribeCluster responses. A node
+// whose response lists no controllers sets this field to signal that its metadata log is not empty.
 const hasLogTag = 10_001
 
 // Serve answers ApiVersions, SASL requests and DescribeCluster, and closes the connection after other requests.
@@ -46,8 +47,8 @@ func (id ControllerIdentity) Serve(ctx context.Context, call *Call) (EncodedResp
 }
 
 // ParseControllerIdentity extracts the ControllerIdentity from the DescribeCluster response of a
-// Moldau or Apache Kafka controller. ok is false if the response describes neither a cluster nor a
-// node with an empty data directory.
+// Moldau or Apache Kafka controller. ok is true if the response has a cluster id, or has the
+// directory id of a node that is not formatted yet.
 func ParseControllerIdentity(resp *kmsg.DescribeClusterResponse) (id ControllerIdentity, ok bool) {
 	if resp.ClusterID != "" || len(resp.Brokers) != 1 {
 		id = ControllerIdentity{ClusterID: resp.ClusterID, HasLog: len(resp.Brokers) > 0} // A node that lists controllers has read them from its log.

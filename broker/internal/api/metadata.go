@@ -204,7 +204,8 @@ func (m *topicMetadataBuilder) describeExistingTopic(t *controller.Topic) kmsg.M
 	return rt
 }
 
-// authorizedOperations returns what the client may do with a topic, if the request asks for it.
+// authorizedOperations returns the bit set of ACL operations that the client may perform on a
+// topic. The set is computed only if the request has IncludeTopicAuthorizedOperations set.
 func (m *topicMetadataBuilder) authorizedOperations(name string) int32 {
 	if !m.req.IncludeTopicAuthorizedOperations {
 		return unasked

@@ -138,10 +138,11 @@ func (p *produceCall) checkRequest(body memoryStream) error {
 	return err
 }
 
-// authorizeTransactionalBatch authorizes the first transactional batch of the request: the request must have a
-// transactional id that the client may use. If authorization fails, or if records before that
-// batch are malformed, the remaining partitions are rejected. Malformed records after that
-// batch affect only their own partition, as in Kafka.
+// authorizeTransactionalBatch checks that the client may use the request's transactional id. The
+// check runs once, at the first transactional batch. If it fails, all remaining partitions are
+// rejected.
+//
+// As in Kafka, malformed records found before this check also reject all remaining partitions.
 func (p *produceCall) authorizeTransactionalBatch(records []byte) {
 	if p.mayTxn || p.refusal != 0 {
 		return
@@ -184,8 +185,8 @@ func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batc
 	return b.Size() <= len(records) && b.IsTransactional(), nil
 }
 
-// minBatchBytes is the size of the smallest batch in any message format. In the current
-// format, the attributes field lies within this many bytes.
+// minBatchBytes is the size of the smallest batch in any message format. This many bytes are enough
+// to read the attributes field of a batch with magic 2.
 const minBatchBytes = 26
 
 // appendNextTopicBatches reads the next topic from the request and appends its batches to their partitions.
@@ -220,8 +221,8 @@ func (p *produceCall) appendNextTopicBatches(r *produceReader) {
 // memory reservation. It is enough for a few hundred partitions.
 const freeProduceMemory = 64 << 10
 
-// reserveResultMemory records that the results need n more bytes. It reserves the memory once the
-// unreserved total exceeds freeProduceMemory.
+// reserveResultMemory accounts for n more bytes of per-partition results. Small amounts are added
+// up, and are reserved from the memory budget only when their sum exceeds freeProduceMemory.
 func (p *produceCall) reserveResultMemory(n int) error {
 	if p.memory += n; p.memory <= freeProduceMemory || p.call.Reserve == nil {
 		return nil
@@ -301,9 +302,8 @@ func (p *produceCall) appendToPartition(topic *controller.Topic, part *producePa
 // internal topics.
 const adminClient = "__admin_client"
 
-// rejectedBatchResult returns the result for a batch that was not appended. As in Kafka, the result
-// includes the log start offset for log and producer state errors, and a message for
-// per-record errors.
+// rejectedBatchResult builds the Produce result for a rejected batch. As in Kafka, only some errors
+// include the log start offset, and only errors about individual records include a message.
 func rejectedBatchResult(err error, r *replica.Partition) produceResult {
 	res := produceErrorResult(errorCodeOf(err))
 	switch res.code {

@@ -47,8 +47,8 @@ func (ids *ProducerIDManager) Next(ctx context.Context) (int64, error) {
 	return id, err
 }
 
-// takeBlock takes exclusive ownership of a block that has unused ids. The caller must send the
-// block back to ids.block.
+// takeBlock returns the current block of producer ids, or a new block if the current one is used
+// up. Other callers wait until this caller sends the block back to the channel ids.block.
 func (ids *ProducerIDManager) takeBlock(ctx context.Context) (producerIDBlock, error) {
 	var b producerIDBlock
 	select {

@@ -20,10 +20,11 @@ const (
 	produceAdd       = 12
 )
 
-// ensurePartitionsInTxn makes the partitions of a transactional request part of its transaction,
-// with one request to the coordinator. The coordinator is often still completing the previous
-// transaction. In that case the broker retries for a while, because a retry by the client
-// would take longer and send the records again. The only possible error is ctx.Err().
+// ensurePartitionsInTxn asks the transaction coordinator to add the partitions of a Produce request
+// to the transaction, or to verify that they are in it. The only error it returns is ctx.Err().
+//
+// Adding fails while the coordinator is still completing the previous transaction. The broker then
+// retries for a while, which is faster than making the client send the records again.
 func (p *produceCall) ensurePartitionsInTxn(ctx context.Context, body memoryStream) error {
 	verify, parts := p.findTransactionalBatches(body)
 	if len(parts) == 0 {
@@ -69,8 +70,8 @@ func hasConcurrentTransactionsError(parts []txnPartition) bool {
 	return false
 }
 
-// findTransactionalBatches returns the producer of the request's valid transactional batches, and the
-// local partitions that these batches go to. It rejects the request if the batches have different
+// findTransactionalBatches scans the request for valid transactional batches. It returns their
+// producer and their local partitions. It rejects the request if the batches have different
 // producer ids or epochs.
 func (p *produceCall) findTransactionalBatches(body memoryStream) (verify producer.TxnVerificationRequest, parts []txnPartition) {
 	r := newProduceReader(&body, p.call.Version)
@@ -148,9 +149,9 @@ const (
 	addPartitions
 )
 
-// addToTxnModeForVersion returns the addToTxnMode for a request version. The parameter abortable is the first
-// version that supports TRANSACTION_ABORTABLE, and add is the first version in which the
-// leaders add partitions to the transaction.
+// addToTxnModeForVersion decides from the request version whether the broker adds partitions to a
+// transaction or only verifies them. The second argument is the first version that supports
+// TRANSACTION_ABORTABLE. The third is the first version in which the broker adds the partitions.
 func addToTxnModeForVersion(version, abortable, add int16) addToTxnMode {
 	switch {
 	case version >= add:
@@ -168,8 +169,8 @@ type txnPartition struct {
 	replica *replica.Partition
 	seq     int32 // The sequence of the first batch, or -1.
 
-	// The result of ensurePartitionsInTxn: either the verification guard to pass to the append, or
-	// an error code.
+	// The result of checking this partition with the transaction coordinator: either a token that
+	// permits the append (KIP-890), or an error code.
 	guard producer.VerificationGuard
 	code  int16
 }

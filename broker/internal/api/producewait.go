@@ -20,9 +20,9 @@ func (p *produceCall) allCommitted() bool {
 	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }
 
-// needsNoMemoryReservation reports whether the results are small enough to keep without reserving
-// memory. This requires that all batches were accepted, because the results of rejected
-// batches may contain long error messages or topic names.
+// needsNoMemoryReservation reports whether the per-partition results of a Produce request are so
+// small that they need not count towards the server's memory limit. It returns false if a batch was
+// rejected, because that result may contain a long error message or topic name.
 func (p *produceCall) needsNoMemoryReservation() bool {
 	bytes := len(p.q.parts) * producePartMemory
 	for _, t := range p.q.topics {
@@ -31,7 +31,8 @@ func (p *produceCall) needsNoMemoryReservation() bool {
 	return len(p.waiting) == len(p.q.parts) && bytes <= freeProduceMemory
 }
 
-// copyForDelayedResponse returns a copy of p that stays valid when the connection reuses its Call.
+// copyForDelayedResponse copies the state that is needed to answer the Produce request later. The
+// copy is needed because the connection reuses p.call for its next request.
 func (p *produceCall) copyForDelayedResponse() *produceCall {
 	call := &Call{Key: p.call.Key, Version: p.call.Version, Correlation: p.call.Correlation, Conn: p.call.Conn}
 	return &produceCall{partitionLookup: p.env.newPartitionLookup(call), q: p.q, waiting: p.waiting}

@@ -94,8 +94,9 @@ func (r *produceReader) readPartition(use func(index int32, records []byte)) {
 	r.skipTaggedFields()
 }
 
-// validateProduceEncoding validates a request that is completely in memory. It returns the number
-// of topics and partitions, or an error if the request is malformed. The callback may be nil.
+// validateProduceEncoding checks that a fully buffered Produce request is well-formed, and returns
+// the number of topics and partitions. The optional callback receives the records of each
+// partition.
 func validateProduceEncoding(body []byte, version int16, use func(index int32, records []byte)) (topics, parts int, err error) {
 	if use == nil {
 		use = func(int32, []byte) {}

@@ -11,7 +11,8 @@ func deepSizeBytes(v any) int64 {
 	return int64(reflect.TypeOf(v).Elem().Size()) + referencedBytes(reflect.ValueOf(v).Elem())
 }
 
-// referencedBytes returns how many bytes v points to, without v itself.
+// referencedBytes returns the size of the memory that v references, for example through pointers,
+// slices and strings. The size of v itself is not included.
 func referencedBytes(v reflect.Value) (n int64) {
 	switch v.Kind() {
 	case reflect.String:

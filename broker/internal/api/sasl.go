@@ -75,8 +75,9 @@ func saslAuthenticate(ctx context.Context, env *Env, call *Call) (EncodedRespons
 	return env.serializeResponse(call, call.Version, resp), nil
 }
 
-// ServeRawSASLMessage answers a message that follows version 0 of SaslHandshake. This format has no
-// error code, so a failure only closes the connection.
+// ServeRawSASLMessage answers a SASL message without a Kafka request header, as clients send it
+// after SaslHandshake version 0. The reply has no error code, so a failure only closes the
+// connection.
 func ServeRawSASLMessage(ctx context.Context, conn *Conn, message []byte) EncodedResponse {
 	reply, failure := conn.authenticate(ctx, message)
 	if failure != nil {

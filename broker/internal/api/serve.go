@@ -143,8 +143,9 @@ func beginResponseFrame(dst []byte, call *Call, version int16) []byte {
 	return protocol.AppendResponseHeader(dst, call.Key, version, call.Correlation)
 }
 
-// endResponseFrame fills in the size prefix at the start of a response frame. The parameter elsewhere
-// counts the response bytes that are sent from outside the frame slice.
+// endResponseFrame fills in the size prefix at the start of a response frame. The second argument
+// is the number of additional response bytes that are sent separately, such as records from log
+// files.
 func endResponseFrame(frame []byte, elsewhere int) {
 	size := len(frame) - 4 + elsewhere
 	if size > math.MaxInt32 {

@@ -87,9 +87,9 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.DescribeDelegationToken: routeWithDecoding(0, 3, nothing, describeTokens).servedOnAllListeners(),
 })
 
-// requiredPermission is the ACL permission that a client needs to get any result from an API: an
-// operation on a resource type. The handler checks it by calling Env.IsAuthorized for each
-// resource. Some handlers check additional permissions.
+// requiredPermission is the minimum ACL permission for using an API: an operation on a resource
+// type. The API's handler checks it for each resource in the request, and may check further
+// permissions.
 type requiredPermission struct {
 	operation kmsg.ACLOperation
 	resource  kmsg.ACLResourceType
@@ -153,9 +153,9 @@ func (r route) forwardedToController() route {
 	return r
 }
 
-// validatedBeforeForwarding makes the handler run on the broker that received the request, before any
-// forwarding. The handler validates the request and forwards the valid part with
-// sendToControllerAsClient.
+// validatedBeforeForwarding marks an API whose requests are not forwarded to the controller
+// automatically. Instead, the handler runs on the receiving broker, validates the request, and
+// forwards only the valid part.
 func (r route) validatedBeforeForwarding() route {
 	r.checksFirst = true
 	return r

@@ -31,8 +31,8 @@ type requestMeter struct {
 	mutationThrottle atomic.Int64 // A time.Duration.
 }
 
-// startMeter sets call.meter, and returns the context for the handler. Requests between nodes are
-// never throttled.
+// startQuotaMeter starts measuring a request's usage of the client's quotas, and returns the
+// context for the handler. It skips requests between cluster nodes, which are never throttled.
 func (e *Env) startMeter(ctx context.Context, call *Call, r route) context.Context {
 	betweenBrokers := r.need == clusterAction || call.Conn.Controller && !call.forwarded ||
 		call.Key == int16(kmsg.OffsetForLeaderEpoch) || call.Key == int16(kmsg.AddPartitionsToTxn) && call.Version >= 4
@@ -49,8 +49,8 @@ func (e *Env) startMeter(ctx context.Context, call *Call, r route) context.Conte
 	return meteredContext{ctx, call.meter}
 }
 
-// meteredContext records the time of the first call to its Done method. The meter assumes that the
-// handler starts to wait at that time.
+// meteredContext detects when a request handler stops working and starts to wait. It treats the
+// first call to Done as the start of the wait, and records that time.
 type meteredContext struct {
 	context.Context
 	meter *requestMeter
@@ -108,8 +108,8 @@ func (m *requestMeter) finishFetch(bytes int) time.Duration {
 	return m.finishWithBytes(records.QuotaConsumerBytes, bytes)
 }
 
-// finishWithBytes counts the bytes against the named quota, and the processing time against
-// request_percentage. It returns the longest throttle time.
+// finishWithBytes charges a finished request to two quotas: its bytes to the given quota, and its
+// processing time to request_percentage. It returns the longer throttle time.
 func (m *requestMeter) finishWithBytes(quotaName string, bytes int) time.Duration {
 	if m == nil {
 		return 0

@@ -91,8 +91,9 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 	return resp, nil
 }
 
-// topicDeletionAuthorizer checks which topics of a DeleteTopics request the client may delete. It skips
-// those that the controller rejects for every client.
+// topicDeletionAuthorizer checks which topics of a DeleteTopics request the client may delete. It
+// skips invalid entries, such as duplicates, because the controller rejects them regardless of
+// permissions.
 type topicDeletionAuthorizer struct {
 	env   *Env
 	conn  *Conn
@@ -154,10 +155,12 @@ func (d *topicDeletionAuthorizer) authorizeByName(name string) *kmsg.DeleteTopic
 	return deleteTopicErrorWithMessage(&name, [16]byte{}, err)
 }
 
-// authorizeByID returns the error entry for a topic requested by id, or nil. The entry includes the
-// topic name only if the client may describe the topic. The controller may know an id that
-// this broker does not know yet. Such an id goes to the controller only if the client may
-// delete every topic, because the broker cannot check permissions for an unknown topic.
+// authorizeByID checks whether the client may delete the topic with this id. It returns nil if the
+// deletion can go to the controller, or else an error result. The result names the topic only if
+// the client may describe it.
+//
+// The broker cannot check the ACLs for an id that it does not know. It rejects such an id, unless
+// the client may delete all topics.
 func (d *topicDeletionAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsResponseTopic {
 	if d.ids[id] > 1 || d.every {
 		return nil

@@ -17,7 +17,8 @@ type TxnCoordinator interface {
 	// the reply. It can fail with coordinator.ErrLoading, ErrNotCoordinator, ErrUnavailable or
 	// ctx.Err().
 	CallShard(ctx context.Context, transactionalID string, in any) (any, error)
-	// CallAllShards sends a request to every transaction coordinator shard on this broker.
+	// CallAllShards sends a request to the coordinator of each __transaction_state partition that this
+	// broker leads.
 	CallAllShards(ctx context.Context, newInput func() any) ([]any, error)
 	// FindCoordinator returns the broker that coordinates a transactional id. It creates
 	// __transaction_state if necessary.
@@ -66,7 +67,8 @@ func initProducerID(ctx context.Context, env *Env, call *Call, req *kmsg.InitPro
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		// The controller did not assign new ids. The client will ask again.
+		// The broker could not get new producer ids from the controller. This error code makes the client
+		// retry.
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return resp, nil
 	}

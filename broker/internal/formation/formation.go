@@ -40,8 +40,8 @@ type BootstrapPlan struct {
 	Join string
 	// Found lists the voters of the new cluster to create, including this node, sorted by id.
 	Found []UnformattedController
-	// Wait lists the addresses that have not responded yet. It is empty if the plan is to join
-	// or create a cluster.
+	// Wait lists the controller addresses that have not responded yet. It is empty once the node has
+	// decided to join or create a cluster.
 	Wait []string
 }
 

@@ -22,7 +22,8 @@ type RequestGenerator struct {
 	known map[string][]reflect.Value // Values from responses, by field name.
 }
 
-// NewRequestGenerator returns a RequestGenerator that knows these topics and groups.
+// NewRequestGenerator returns a RequestGenerator that uses the given topic and group names in its
+// requests.
 func NewRequestGenerator(rng *rand.Rand, topics, groups []string) *RequestGenerator {
 	f := &RequestGenerator{rng: rng, known: map[string][]reflect.Value{}}
 	for _, t := range topics {
@@ -34,7 +35,8 @@ func NewRequestGenerator(rng *rand.Rand, topics, groups []string) *RequestGenera
 	return f
 }
 
-// perName is how many values are remembered for a field name.
+// perName is how many values the request generator remembers for each field name, for reuse in
+// later requests.
 const perName = 12
 
 // learned holds the names of the response fields whose values the generator reuses in later
@@ -44,7 +46,8 @@ var learned = map[string]bool{
 	"Generation": true, "LeaderID": true, "ClusterID": true, "LeaderEpoch": true, "LogDir": true,
 }
 
-// synonyms maps field names to others with the same meaning.
+// synonyms maps request field names with the same meaning to one common name, for example "GroupID"
+// to "Group".
 var synonyms = map[string]string{
 	"Name": "Topic", "ResourceName": "Topic", "Topics": "Topic", "TopicNames": "Topic",
 	"GroupID": "Group", "Groups": "Group", "CoordinatorKey": "Group", "CoordinatorKeys": "Group",
@@ -164,8 +167,8 @@ func (f *RequestGenerator) fillSlice(name string, v reflect.Value, depth int) {
 	}
 }
 
-// tryUseRememberedValue sets v to a remembered value with a probability of 80%. It returns false if
-// it has not set v.
+// tryUseRememberedValue tries, in 80% of the calls, to fill a request field with a known value,
+// such as an id from an earlier response. It reports whether it set the field.
 func (f *RequestGenerator) tryUseRememberedValue(name string, v reflect.Value) bool {
 	list := f.known[name]
 	if list == nil {

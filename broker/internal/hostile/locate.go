@@ -51,8 +51,9 @@ type fieldLocator struct {
 	scratch []byte
 }
 
-// stretch is added to a length field so that the changed bytes show the field's position in the
-// encoding. Adding 257 changes both bytes of a 16-bit length, and the first byte of a varint.
+// stretch is used to locate a length field in an encoded request: the locator increases the length
+// by this amount and sees which bytes change. Adding 257 changes both bytes of a 16-bit length, and
+// the first byte of a varint.
 const stretch = 257
 
 func (l *fieldLocator) walk(path string, v reflect.Value) {
@@ -120,7 +121,7 @@ func (l *fieldLocator) walkSlice(path string, v reflect.Value) {
 	}
 }
 
-// lengthField returns a FieldPosition that describes the length prefix of n bytes or n array
+// lengthField describes the length prefix of an encoded field that holds n bytes or n array
 // elements.
 func (l *fieldLocator) lengthField(kind FieldKind, n int, path string) FieldPosition {
 	f := FieldPosition{Kind: kind, Width: 4, Path: path}
@@ -150,8 +151,9 @@ func (l *fieldLocator) locateByChangingValue(v, to reflect.Value, f FieldPositio
 		return // This version does not have the field, or it is an absent tagged field.
 	}
 	if f.Width == 4 && !f.Compact && f.Kind != Number && at >= 2 {
-		// The first changed byte is in the lower half of the 32-bit count, so the field starts
-		// two bytes earlier. The exception is a null count (-1), whose upper half changes too.
+		// The count is a big-endian int32, and the change affected only its last two bytes. So move back
+		// two bytes to the start of the field. If the count was -1 (null), all four bytes changed, and
+		// the position is already correct.
 		if int32(binary.BigEndian.Uint32(padToFourBytes(body[at:]))) != -1 {
 			at -= 2
 		}

@@ -29,8 +29,8 @@ const (
 	// Leaving means that the broker still serves clients while the controller moves its
 	// partition leaderships to other brokers. It is Kafka's PENDING_CONTROLLED_SHUTDOWN.
 	Leaving
-	// Left means that the broker sends no more requests to the controller and may stop serving
-	// clients.
+	// Left is the state of a broker that has left the cluster. It sends no more requests to the
+	// controller and may stop serving clients.
 	Left
 )
 
@@ -65,16 +65,17 @@ type (
 	// harmless.
 	Tick struct{}
 	// MetadataApplied reports that this broker has applied the metadata log up to and including
-	// Offset. Awaited is true if another broker is shutting down: the controller lets that
-	// broker stop only after all brokers have reported that they know the new leaders.
+	// Offset. Awaited is true if another broker is in controlled shutdown. That broker cannot stop
+	// until all brokers have reported that they know the new partition leaders.
 	MetadataApplied struct {
 		Offset  int64
 		Awaited bool
 	}
 	// ResponseReceived has the response to the last request.
 	ResponseReceived struct{ Response kmsg.Response }
-	// RequestFailed reports that the last request got no response. Err is used only in messages.
-	// Hopeless means that a retry would fail too, so a starting broker gives up.
+	// RequestFailed reports that the last request to the controller got no response. Err is used only
+	// in error and log messages. If Hopeless is true, a retry would fail too, so a broker that is
+	// starting aborts its startup.
 	RequestFailed struct {
 		Err      error
 		Hopeless bool

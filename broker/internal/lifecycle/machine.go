@@ -241,7 +241,8 @@ func (m *StateMachine) beginControlledShutdown(now time.Time, alone bool) {
 	}
 }
 
-// checkDeadline gives up the registration or the controlled shutdown after its deadline.
+// checkDeadline stops waiting for the controller if the broker's registration or controlled
+// shutdown has timed out.
 func (m *StateMachine) checkDeadline(now time.Time, out *Effects) {
 	if m.deadline.IsZero() || now.Before(m.deadline) || out.Failure != nil {
 		return

@@ -104,8 +104,8 @@ type Client struct {
 	end  context.CancelCauseFunc
 	turn chan struct{} // Holds a token while a request is under way.
 
-	// The turn channel acts as a lock for these fields. A goroutine takes the lock by sending to the
-	// channel.
+	// The following fields are protected by the channel Client.turn, which acts as a lock: sending to
+	// it takes the lock.
 	conn    *conn // Nil while there is no connection.
 	backoff Backoff
 	retryAt time.Time

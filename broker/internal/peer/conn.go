@@ -26,12 +26,13 @@ type conn struct {
 	versions    supportedVersions
 	reuse       bool   // Options.ReuseMemory.
 	kept        []byte // The last response's buffer, kept if reuse is true.
-	// replaceAt is shortly before the SASL session expires, or zero. A new connection then logs in again.
+	// replaceAt is the time to replace this connection with a newly authenticated one, shortly before
+	// its SASL session expires. Zero means never.
 	replaceAt time.Time
 }
 
-// roundTrip sends a request with the given API version and reads the response. The result sent is
-// true if the whole request was written.
+// roundTrip sends a request with the given API version and reads the response. It also reports
+// whether the whole request was written.
 func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (resp kmsg.Response, sent bool, err error) {
 	lift := interruptOnCancel(ctx, c.stream)
 	defer func() {

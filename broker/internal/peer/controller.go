@@ -100,8 +100,8 @@ func (c *ControllerClient) currentClient() (*Client, error) {
 	return client, err
 }
 
-// replaceClient makes the cached client match the given controller endpoint. It returns the
-// current client, and the old client if one was replaced.
+// replaceClient returns a client for the given controller endpoint. It reuses the cached client if
+// the endpoint has not changed. Otherwise it also returns the old client, for the caller to close.
 func (c *ControllerClient) replaceClient(at Endpoint, known bool) (client, old *Client, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

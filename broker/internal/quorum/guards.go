@@ -18,9 +18,9 @@ import (
 // This file has the checks that prevent a node from starting or voting if that could destroy committed
 // metadata.
 
-// conflictFile is a marker file, written when the node stops because the leader lacks
-// committed records. The file blocks restarts: a restarted node would not know which records
-// were committed, and could delete their last copy.
+// conflictFile is the name of a file that prevents the node from starting. The node writes it and
+// stops if the leader is missing committed records. A restart is unsafe, because the node would
+// forget which records were committed and could delete their last copy.
 const conflictFile = "quorum-conflict"
 
 // writeConflictMarker writes the text of the given error to conflictFile. It returns that error,
@@ -29,7 +29,8 @@ func writeConflictMarker(fsys vfs.FS, dir string, reason error) error {
 	return errors.Join(reason, vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
 }
 
-// checkNoConflictMarker returns an error while conflictFile exists.
+// checkNoConflictMarker returns an error if the file quorum-conflict exists. A node writes this
+// file when it stops because the leader lacks committed records.
 func checkNoConflictMarker(fsys vfs.FS, dir string) error {
 	path := filepath.Join(dir, conflictFile)
 	reason, err := vfs.ReadFile(fsys, path)
@@ -84,8 +85,11 @@ func (n *Node) writeLogEndFile() error {
 	return vfs.WriteFileAtomic(n.opts.FS, filepath.Join(n.log.Dir(), logEndFile), strconv.AppendInt(nil, end, 10))
 }
 
-// suspendVotingIfLogShortened sets and stores election.CatchingUp if the log now ends before the offset
-// in logEndFile. It then deletes that file, because a leader may rightly truncate the log later.
+// suspendVotingIfLogShortened checks whether the log lost records while the node was stopped. If
+// so, it persists election.CatchingUp, so that the node does not vote until it has caught up.
+//
+// The check uses the end offset that was saved in logEndFile at shutdown. The file is then deleted,
+// so that a later, normal truncation is not mistaken for data loss.
 func suspendVotingIfLogShortened(opts Options, log kraft.LogSummary, election *kraft.ElectionState) error {
 	dir := opts.Log.Dir()
 	path := filepath.Join(dir, logEndFile)

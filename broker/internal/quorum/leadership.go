@@ -23,7 +23,8 @@ const (
 // errNotLeader means that this node is not the leader of the metadata quorum.
 var errNotLeader = fmt.Errorf("%w: this node does not lead the metadata quorum", coordinator.ErrNotCoordinator)
 
-// Leadership lets the leader of one epoch append to the metadata log.
+// Leadership is the handle through which this node appends to the metadata log while it is the
+// leader. It is valid for one epoch.
 type Leadership struct {
 	node  *Node
 	epoch int32
@@ -36,7 +37,7 @@ type Leadership struct {
 	committed atomic.Int64
 }
 
-// Epoch is the epoch of this leadership.
+// Epoch returns the Raft epoch in which this node was elected leader.
 func (l *Leadership) Epoch() int32 { return l.epoch }
 
 // ControllerLogFrom returns the metadata log as a coordinator.Log for the controller. Its Replay
@@ -52,8 +53,8 @@ func (l *Leadership) Resign(ctx context.Context) error {
 	return l.node.runOnLoop(ctx, func() { l.node.step(kraft.ResignRequested{Epoch: l.epoch}, eventPayload{}) })
 }
 
-// write appends the batch that the callback builds for the next log offset, and returns that
-// offset. It does not wait until the batch is synced or committed.
+// write appends a batch to the metadata log and returns its base offset. The callback receives that
+// offset and builds the batch. write does not wait until the batch is synced or committed.
 func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, err error) {
 	n := l.node
 	derr := n.runOnLoop(context.Background(), func() {
@@ -77,8 +78,8 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 // appendAsLeader appends a batch that this node created as the leader. voters is the voter set in
 // the batch, or nil. It runs on the event loop.
 func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.VotersRecord) error {
-	// ReserveDiskSpace detects a full disk before anything is written, so only this append fails. Any
-	// other failure stops the node.
+	// Reserve disk space first, so that a full disk only rejects this append. An error during the
+	// write itself stops the node.
 	if err := n.log.ReserveDiskSpace(len(b)); err != nil {
 		return &coordinator.AppendRejectedError{Err: err}
 	}

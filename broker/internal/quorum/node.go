@@ -344,7 +344,8 @@ func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), eventPayload{})
 }
 
-// applyWriteEffects appends to the log, or to the snapshot that is being fetched.
+// applyWriteEffects performs the writes that the KRaft state machine has requested. It appends
+// records to the log, or a chunk to the snapshot that is being downloaded.
 func (n *Node) applyWriteEffects(eff kraft.Effects, in eventPayload) error {
 	if eff.AppendControl != nil {
 		base, epoch := n.log.End().Offset, n.state.Epoch()

@@ -74,8 +74,9 @@ func (r *CommittedLogReader) read(ctx context.Context, to int64, reset func(), a
 	return nil
 }
 
-// readSnapshot reads the newest snapshot. The records of the bootstrap snapshot (see WriteBootstrapSnapshot)
-// are not needed, because the first leader also writes them to the log.
+// readSnapshot passes the batches of the newest metadata snapshot to the apply callback. It skips
+// the bootstrap snapshot of a new cluster, because the first leader also writes those records to
+// the log.
 func (r *CommittedLogReader) readSnapshot(ctx context.Context, reset func(), apply func(batch.Batch) error) error {
 	n := r.node
 	ids, err := listSnapshots(n.opts.FS, n.log.Dir())

@@ -37,8 +37,9 @@ func (l *peerConnection) close() {
 	l.client.Close()
 }
 
-// connectionTo returns the connection to a node. It uses a new connection if the node's address has
-// changed, or if an obsolete request is still in flight. It runs on the event loop.
+// connectionTo returns the connection to a node and a context for the next request. It cancels the
+// previous request to that node, and replaces the connection if the node's address has changed. It
+// runs on the event loop.
 func (n *Node) connectionTo(p kraft.Peer) (*peerConnection, context.Context) {
 	l := n.links[p.ID]
 	if l != nil && l.to != p.Endpoint {

@@ -21,9 +21,10 @@ const stateFile = "quorum-state"
 // got the vote.
 const maxStateVersion = 1
 
-// electionStateJSON is the JSON format of the quorum-state file. Files from older Moldau releases have an
-// extra commitOffset field and no leader. A node reads such a file as "voted, leader unknown".
-// Because it is the only voter, it then continues in the next epoch.
+// electionStateJSON is the JSON format of the quorum-state file.
+//
+// Older Moldau releases wrote an extra commitOffset field and no leader id. A node with such an old
+// file is the only voter, so it treats the leader as unknown and elects itself in the next epoch.
 type electionStateJSON struct {
 	ClusterID        *string     `json:"clusterId,omitempty"` // Version 0 only.
 	LeaderID         int32       `json:"leaderId"`

@@ -18,8 +18,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// maxAccounts limits the memory for usage accounts, because clients can invent any number of client
-// ids. When the limit is reached, all new client ids of a user share one account.
+// maxAccounts limits the number of clients whose quota usage is tracked separately. This bounds
+// memory, because clients can invent any number of client ids. Above the limit, all new client ids
+// of a user are counted together.
 const maxAccounts = 100_000
 
 // Manager holds the quotas and the usage of all clients. It is safe for concurrent use.
@@ -43,7 +44,9 @@ type account struct {
 	expires time.Time   // From then on the account equals a new one.
 }
 
-// NewManager returns a Manager without quotas. mutationWindow is from Kafka's controller.quota.window.*.
+// NewManager returns a Manager with no quotas set. The arguments are the time windows over which
+// usage is measured. mutationWindow applies to the controller mutation quota (Kafka's
+// controller.quota.window.*).
 func NewManager(window, mutationWindow Window) *Manager {
 	m := &Manager{window: window, mutationWindow: mutationWindow, seed: maphash.MakeSeed()}
 	m.mu.accounts = map[uint64]*account{}
@@ -62,8 +65,8 @@ func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
 // HasQuotas reports whether any quota is set. It costs one atomic load, and m may be nil.
 func (m *Manager) HasQuotas() bool { return m != nil && m.limits.Load() != nil }
 
-// withAccount runs the callback with the client's account and limit, while it holds m.mu. It does
-// nothing if the named quota does not apply to the client.
+// withAccount calls the callback with the client's recorded usage and its limit for the given
+// quota. It holds m.mu during the call. It does nothing if the quota does not apply to the client.
 func (m *Manager) withAccount(now time.Time, quota string, c Client, use func(a *account, limit float64)) {
 	l := m.limits.Load()
 	if l == nil {
@@ -102,15 +105,16 @@ func (m *Manager) Charge(now time.Time, quota string, c Client, amount float64) 
 	return throttle
 }
 
-// ChargeRequestTime adds to the usage of request_percentage. As in Kafka, the throttle time is at
-// most one period of the window, because a pause of the broker can inflate the usage.
+// ChargeRequestTime charges a request's processing time to the client's request_percentage quota
+// and returns the throttle time. As in Kafka, that is at most quota.window.size.seconds, because a
+// pause of the broker can inflate the measured time.
 func (m *Manager) ChargeRequestTime(now time.Time, c Client, busy time.Duration) time.Duration {
 	return min(m.Charge(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds()), m.window.Period)
 }
 
-// FetchableBytes returns how many bytes a consumer may fetch now, at most math.MaxInt32. The result
-// is at least 1 unless the consumer is throttled. Otherwise the consumer would get an empty response
-// and fetch again immediately.
+// FetchableBytes returns how many bytes a consumer's quota allows it to fetch now, at most
+// math.MaxInt32. It returns 0 only for a throttled consumer, because an unthrottled consumer would
+// retry an empty fetch in a busy loop.
 func (m *Manager) FetchableBytes(now time.Time, c Client) int {
 	bytes := float64(math.MaxInt32)
 	m.withAccount(now, metadata.QuotaConsumerBytes, c, func(a *account, limit float64) {

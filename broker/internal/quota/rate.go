@@ -18,7 +18,7 @@ func (w Window) length() time.Duration { return time.Duration(w.Samples) * w.Per
 // sampledRate measures usage in a sliding window, like Kafka's class Rate. It never reads the clock.
 type sampledRate struct{ samples []sample }
 
-// sample is the usage during one period.
+// sample holds the quota usage measured during one time interval.
 type sample struct {
 	start, last time.Time
 	amount      float64
@@ -40,8 +40,8 @@ func (r *sampledRate) balance(w Window, now time.Time, perSecond float64) float6
 	for _, s := range r.samples {
 		elapsed, used = max(elapsed, now.Sub(s.start)), used+s.amount
 	}
-	// Treat a new client as if it had been idle in the earlier periods of the window. Otherwise its
-	// first request would look like a very high rate.
+	// Average the usage over nearly the whole quota window, even if the client is new. Otherwise a
+	// client's first request would look like a very high rate.
 	elapsed = max(elapsed, w.length()-w.Period+elapsed%w.Period, w.Period)
 	return perSecond*elapsed.Seconds() - used
 }
@@ -62,8 +62,8 @@ func (b *tokenBucket) balance(w Window, now time.Time, perSecond float64) float6
 	return perSecond*w.length().Seconds() - b.used
 }
 
-// throttleTime returns how long a client must wait until a negative balance is zero again. The
-// result fits the field throttle_time_ms.
+// throttleTime returns how long a client must wait after exceeding its quota. A negative balance is
+// the excess usage. The result is capped so that it fits into throttle_time_ms.
 func throttleTime(balance, perSecond float64) time.Duration {
 	if balance >= 0 {
 		return 0

@@ -30,7 +30,8 @@ type Logger struct {
 // New returns a Logger that writes to log.
 func New(log *slog.Logger) *Logger { return &Logger{log: log} }
 
-// Warn logs a warning, unless there were too many. The next warning then counts the suppressed ones.
+// Warn logs a warning, or drops it if the rate limit is exceeded. The next logged warning reports
+// how many were dropped.
 func (w *Logger) Warn(ctx context.Context, msg string, attrs ...slog.Attr) {
 	suppressed, ok := w.mayLog(time.Now())
 	if !ok {

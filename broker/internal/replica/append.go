@@ -81,11 +81,13 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (AppendR
 	return p.Append(now, b, AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard})
 }
 
-// TxnVerificationGuard returns the verification guard (KIP-890) for the producer's next
-// transactional batch, if this broker leads the partition. It returns producer.NoGuard if the
-// producer already has an open transaction in this partition. Otherwise the caller asks the
-// transaction coordinator whether the partition is part of the transaction and, if so, appends with
-// the guard. The error is one of this package's errors or *producer.StaleEpochError.
+// TxnVerificationGuard returns a token that the producer's first batch of a transaction needs
+// (KIP-890). The caller asks the coordinator whether this partition is in the transaction. If so,
+// the caller passes the token when it appends the batch.
+//
+// The result is producer.NoGuard if the transaction is already open in this partition. The call
+// fails if this broker is not the leader, or with *producer.StaleEpochError if the producer epoch
+// is old.
 func (p *Partition) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
 	if err := p.checkAppendAllowed(AcksLeader); err != nil {
 		return producer.NoGuard, err
@@ -192,8 +194,8 @@ func (p *Partition) WaitCommitted(ctx context.Context, b AppendResult) error {
 	return a.Err
 }
 
-// submitEventAndWait passes an event to the replication state machine and waits for the result. ev
-// builds the event from a new WaiterID, which identifies the result. The caller must hold the
+// submitEventAndWait passes an event to the replication state machine and waits for the result. The
+// callback creates the event; it receives the id of this waiting call. The caller must hold the
 // p.owner lock, and this method releases it.
 func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.WaiterID) state.Event) (state.WaitResult, error) {
 	p.owner.tickets++

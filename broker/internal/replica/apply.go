@@ -39,7 +39,8 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	return errors.Join(a.errs...)
 }
 
-// imageApplier is the state of one call of ApplyMetadataImage.
+// imageApplier holds the temporary state for applying one cluster metadata update to this broker's
+// replicas.
 type imageApplier struct {
 	m   *Manager
 	im  *controller.Image
@@ -47,13 +48,13 @@ type imageApplier struct {
 	now time.Time
 	// configs caches the configurations by topic.
 	configs map[string]*TopicConfig
-	// unflushed lists the partitions that got a new role and whose newest records cannot be
-	// committed until the log is synced.
+	// unflushed lists the partitions that need a log sync after becoming leader or follower. Their
+	// newest records cannot be committed before that sync.
 	unflushed []*Partition
 	errs      []error
-	// unseen is set while removing topics that are missing from the metadata image although
-	// this broker never saw their deletion record. Their log directories get the suffix
-	// "-stray" instead of being deleted.
+	// unseen is true while the applier removes topics that have disappeared from the metadata without
+	// a deletion record that this broker saw. Their log directories are renamed with the suffix
+	// "-stray", not deleted.
 	unseen bool
 }
 
@@ -123,7 +124,7 @@ func (a *imageApplier) applyFullImage() {
 	}
 }
 
-// applyDelta applies the changes since the previous image.
+// applyDelta applies changes in the cluster metadata to this broker's replicas.
 func (a *imageApplier) applyDelta(d *controller.MetadataDelta) {
 	if len(d.Brokers) > 0 {
 		a.applyBrokerLiveness()

@@ -30,17 +30,18 @@ type Options struct {
 	// Partition.OnAlterPartitionResponse. Propose is called under the partition's lock, so it must not block
 	// or call the partition's methods. Default: nothing is proposed.
 	Propose func(*Partition, state.ISRProposal)
-	// Fetch is called when the result of a follower's NextFetchRequest may have changed. It is called
-	// under the partition's lock, so it must not block or call any method of the partition
+	// Fetch is a callback that signals that a follower partition may have a new fetch request to send.
+	// It runs under the partition's lock, so it must not block or call any method of the partition
 	// except LeaderAndISR. Default: no partition is fetched.
 	Fetch func(*Partition)
 	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
 	// happen. The callback is optional and must not block.
 	Leadership func(LeadershipChange)
-	// CannotLead is called when this broker cannot write to a partition that it leads, while another
-	// replica is in sync. The controller elects that replica only if this broker shuts down or is
-	// fenced. The callback is optional. It runs under the partition's lock and must not block.
+	// CannotLead is an optional callback. It is called when this broker cannot write to a partition
+	// that it leads, and another in-sync replica could take over. The controller moves the leadership
+	// only after this broker shuts down or is fenced. The callback runs under the partition's lock and
+	// must not block.
 	CannotLead func(error)
 
 	background *sync.WaitGroup // Tracks the partitions' background goroutines.
@@ -88,8 +89,8 @@ type Manager struct {
 		offset  int64 // Offset of the last applied image; -1 before the first.
 		brokers state.RegisteredBrokers
 		flushes chan struct{} // Semaphore that limits concurrent log syncs after role changes.
-		// flushed holds a channel that is closed when all log syncs that ApplyMetadataImage has started so
-		// far have finished; nil if ApplyMetadataImage has started none.
+		// flushed lets callers wait for the background log syncs that ApplyMetadataImage started. The
+		// channel is closed when all of them have finished. The pointer is nil before the first sync.
 		flushed atomic.Pointer[chan struct{}]
 	}
 }
@@ -221,8 +222,8 @@ func (m *Manager) LogDir() LogDir {
 	return d
 }
 
-// refreshEvery is how often Run checks whether retention has advanced a log start offset. Only
-// responses within fetch sessions depend on this check.
+// refreshEvery is how often Run checks whether retention has advanced a log start offset. The check
+// is needed only so that fetch sessions report the new offset.
 const refreshEvery = 5 * time.Second
 
 // Run performs the Manager's periodic tasks until ctx ends. It runs log store maintenance every
@@ -285,8 +286,8 @@ func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
 	m.opt.Metrics.Offline.Set(float64(offline))
 }
 
-// CheckLaggingFollowers proposes to drop followers that lag too long from the in-sync replicas. Run calls
-// it.
+// CheckLaggingFollowers asks the controller to remove followers from the ISR if they have lagged
+// for too long. Manager.Run calls it periodically.
 func (m *Manager) CheckLaggingFollowers(now time.Time) {
 	for p := range m.Partitions() {
 		if v := p.LeaderAndISR(); v.Role == state.Leader && len(v.Replicas) > 1 {
@@ -318,8 +319,9 @@ func (m *Manager) stopAllReplicas() {
 	m.opt.background.Wait()
 }
 
-// stopReplica stops serving a partition. gone is true if the replica is being removed from this
-// broker. It calls Options.Leadership if gone is true or this broker was the leader.
+// stopReplica stops serving a partition. The parameter "gone" is true if the replica is being
+// removed from this broker. If the replica is removed or was the leader, stopReplica notifies the
+// Options.Leadership callback.
 func (m *Manager) stopReplica(now time.Time, p *Partition, gone bool) {
 	v := p.LeaderAndISR()
 	p.close(now)

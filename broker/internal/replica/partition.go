@@ -114,7 +114,8 @@ func (p *Partition) SizeBytes() int64 { return p.log.Size() }
 // Producers lists the known producers of the partition, ordered by producer id.
 func (p *Partition) Producers() []producer.StateEntry { return p.log.Producers() }
 
-// Followers returns the progress of the followers; none if this broker does not lead.
+// Followers returns the replication progress of each follower. The list is empty if this broker is
+// not the leader.
 func (p *Partition) Followers() []state.FollowerProgress {
 	p.owner.Lock()
 	defer p.owner.Unlock()
@@ -133,8 +134,8 @@ func (p *Partition) logAttrs(more ...slog.Attr) []slog.Attr {
 	return append([]slog.Attr{slog.String("topic", p.topic), slog.Int("partition", int(p.number))}, more...)
 }
 
-// step passes an event to the replication state machine and carries out the resulting effects.
-// If flush is true, the caller must sync the log after this call.
+// step passes an event to the replication state machine and performs the actions that the state
+// machine returns. If the result is true, the caller must then sync the log to disk.
 func (p *Partition) step(now time.Time, ev state.Event) (flush bool) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
@@ -144,9 +145,9 @@ func (p *Partition) step(now time.Time, ev state.Event) (flush bool) {
 	return p.stepLocked(now, ev).Flush
 }
 
-// stepLocked passes an event to the replication state machine and carries out the effects,
-// except for log syncs and requests to other brokers, which are left to the caller. The caller
-// must hold the p.owner lock.
+// stepLocked passes an event to the replication state machine and performs the resulting actions.
+// The caller must perform any log syncs and network requests that the result lists. The caller must
+// hold the p.owner lock.
 func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 	eff := p.owner.state.Step(now, ev)
 	var what partitionChangeFlags
@@ -292,8 +293,8 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 	return p.offline.Load()
 }
 
-// reportWriteFailure calls Options.CannotLead if this broker is the leader and another in-sync
-// replica could take over.
+// reportWriteFailure tells the broker, through Options.CannotLead, that it cannot write to a
+// partition that it leads. It does so only if another in-sync replica could become the leader.
 func (p *Partition) reportWriteFailure(err error) {
 	if v := p.view.Load(); v.Role == state.Leader && len(v.ISR) > 1 && p.opt.CannotLead != nil {
 		p.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot write: %w", p.topic, p.number, err))
@@ -315,7 +316,8 @@ func (p *Partition) completeWaiterLocked(a state.WaitResult) {
 	}
 }
 
-// close stops serving the replica. Waiting callers get an error, and watches are notified.
+// close stops serving the replica. Waiting callers get an error, and fetches that wait for new
+// records are woken.
 func (p *Partition) close(now time.Time) {
 	p.owner.Lock()
 	v := p.view.Load()

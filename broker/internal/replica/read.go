@@ -36,7 +36,8 @@ type FollowerFetchInfo struct {
 	Again bool
 }
 
-// ReadResult holds the records. The caller must release Span.
+// ReadResult is the result of reading a partition. Span refers to the records in the log file, and
+// the caller must release it.
 type ReadResult struct {
 	Span logstore.Span
 	// The partition's offsets, captured just before the read.
@@ -121,7 +122,7 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 }
 
 // abortedTxns returns the aborted transactions that a read_committed consumer must skip in the
-// fetched log range. It also handles a range that is empty because of the fetch size limits.
+// fetched records. It also works if no records were fetched because of the fetch size limits.
 func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.LogPosition) (found []producer.AbortedTxn, err error) {
 	if span.Len() == 0 && from < upTo.Offset {
 		found, err = p.log.AbortedTxnsForEmptyFetch(from, upTo)

@@ -19,7 +19,8 @@ type coordinatorLog struct {
 	p        *Partition
 	epoch    int32
 	onCommit func() // Set by the coordinator runtime, never concurrently.
-	// committed is the last high watermark that CommittedOffset saw during the epoch.
+	// committed caches the last high watermark that CommittedOffset read while this broker was the
+	// leader in this epoch.
 	committed atomic.Int64
 }
 
@@ -74,15 +75,16 @@ func (l *coordinatorLog) append(now time.Time, b batch.Batch, o AppendOptions) (
 		return 0, toCoordinatorError(err)
 	}
 	if a.FlushDue {
-		// The coordinator shard need not wait for the sync. Its replies are sent only when the
+		// The coordinator need not wait for the disk sync here. Its replies are sent only when the
 		// records are committed, which happens after the sync.
 		l.p.flushInBackground()
 	}
 	return a.Base, nil
 }
 
-// toCoordinatorError translates an error for the coordinator's runtime: ErrNotCoordinator if this
-// broker can no longer write here, else *coordinator.AppendRejectedError.
+// toCoordinatorError converts a replica's error for package coordinator. The result wraps
+// ErrNotCoordinator if this broker can no longer write to the partition. Otherwise it is a
+// *coordinator.AppendRejectedError.
 func toCoordinatorError(err error) error {
 	switch {
 	case isErrorOfType[*NotLeaderError](err), isErrorOfType[*OfflineError](err), isErrorOfType[*logstore.LogFailedError](err):

@@ -13,7 +13,8 @@ const (
 	Uncommitted IsolationLevel = iota
 	// Committed readers see records below the last stable offset. Kafka's read_committed.
 	Committed
-	// LogEnd readers see all records. Followers use it.
+	// LogEnd lets a reader see all records up to the log end offset. Followers use this isolation
+	// level.
 	LogEnd
 )
 
@@ -30,16 +31,18 @@ type FetchWaiter struct {
 	}
 }
 
-// NewFetchWaiter returns a FetchWaiter without watches.
+// NewFetchWaiter returns a FetchWaiter that does not watch any partition yet.
 func NewFetchWaiter() *FetchWaiter { return &FetchWaiter{wake: make(chan struct{}, 1)} }
 
 // WakeupChan returns a channel that is signaled when a watched partition has new readable records or a
 // new leader. Spurious wakeups are possible.
 func (w *FetchWaiter) WakeupChan() <-chan struct{} { return w.wake }
 
-// TakeChangedWatches appends to dst the watches whose partitions changed since the last call, and clears the
-// list. Not every such change signals FetchWaiter.WakeupChan: a new high watermark or log start offset must
-// be in the next fetch response, but does not by itself trigger a response.
+// TakeChangedWatches appends to dst the watches whose partitions changed since the last call, and
+// resets them to unchanged.
+//
+// The result may include changes that did not signal WakeupChan. For example, a new log start
+// offset belongs in the next fetch response, but does not wake a waiting fetch.
 func (w *FetchWaiter) TakeChangedWatches(dst []*PartitionWatch) []*PartitionWatch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -52,9 +55,9 @@ func (w *FetchWaiter) TakeChangedWatches(dst []*PartitionWatch) []*PartitionWatc
 	return dst
 }
 
-// markChanged adds c to the list of changed watches, and signals FetchWaiter.WakeupChan if wake is set. It
-// has a fast path for a watch that is already in the list, because there may be many abandoned
-// fetch sessions that never clear their list.
+// markChanged adds c to the list of changed watches, and signals WakeupChan if wake is true.
+// Repeating the same call takes no lock while c stays in the list. This keeps abandoned fetch
+// sessions cheap, because they never empty their lists.
 func (w *FetchWaiter) markChanged(c *PartitionWatch, wake bool) {
 	want := marked
 	if wake {
@@ -77,7 +80,7 @@ func (w *FetchWaiter) markChanged(c *PartitionWatch, wake bool) {
 	}
 }
 
-// PartitionWatch connects a FetchWaiter to one partition.
+// PartitionWatch is the subscription of a waiting fetch (FetchWaiter) to changes of one partition.
 type PartitionWatch struct {
 	// Tag is the value passed to Partition.Watch.
 	Tag any
@@ -156,8 +159,8 @@ var wakingChanges = [...]partitionChangeFlags{
 	LogEnd:      changedEnd | changedRole,
 }
 
-// responseChanges are the changes that every reader must be told about in its next fetch
-// response.
+// responseChanges lists the partition changes that the next Fetch response must always report: a
+// new high watermark, log start offset or leader.
 const responseChanges = changedWatermark | changedStart | changedRole
 
 func (ws *watchList) markChanged(what partitionChangeFlags) {
@@ -173,7 +176,7 @@ func (ws *watchList) markChanged(what partitionChangeFlags) {
 	}
 }
 
-// notifyRemoved notifies all watches that this broker no longer has the partition.
+// notifyRemoved tells all fetches that watch the partition that it was removed from this broker.
 func (ws *watchList) notifyRemoved() {
 	ws.markChanged(changedRole)
 	ws.Lock()

@@ -21,9 +21,9 @@ import (
 // producers, would have to wait until that fetch returns.
 var errNews = errors.New("more partitions are fetched, or the leader has moved")
 
-// gather is how long a fetcher waits before it cancels the in-flight fetch for a newly added
-// partition. The delay collects further partitions, because one metadata update often adds
-// thousands.
+// gather is the delay between adding a partition to a fetcher and restarting the current fetch to
+// include it. One metadata update often adds thousands of partitions, and the delay lets them share
+// one restart.
 const gather = 5 * time.Millisecond
 
 // firstBackoff is the initial retry delay after a failed request to the leader.
@@ -174,8 +174,8 @@ func (f *fetcher) updateSession(now time.Time) (next time.Time) {
 	return next
 }
 
-// updatePartition adds p to the fetch session, updates it or removes it, depending on the result of
-// p.NextFetchRequest.
+// updatePartition adds the partition to the fetch session or updates its fetch parameters. If the
+// partition should not be fetched from this leader now, it removes the partition from the session.
 func (f *fetcher) updatePartition(now time.Time, p *replica.Partition) {
 	key := session.PartitionKey{TopicID: p.TopicID(), Partition: p.Number()}
 	want, retry, ok := p.NextFetchRequest(now)

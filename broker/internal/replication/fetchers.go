@@ -50,7 +50,7 @@ type Fetchers struct {
 		closed    bool
 		endpoints map[int32]peer.Endpoint
 		leaders   map[int32]*fetcher
-		// at maps each partition to the fetcher for its leader.
+		// at maps each partition to the fetcher that replicates it from its leader.
 		at map[*replica.Partition]*fetcher
 	}
 }

@@ -37,8 +37,8 @@ type ISRChangeSender struct {
 	}
 }
 
-// NewISRChangeSender returns the sender of a broker's ISR changes. ask sends a request to the active
-// controller; epoch returns the current broker epoch.
+// NewISRChangeSender returns an ISRChangeSender for a broker. The first callback returns the
+// current broker epoch. The second callback sends a request to the active controller.
 func NewISRChangeSender(node int32, epoch func() int64, logger *slog.Logger,
 	ask func(context.Context, *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error),
 ) *ISRChangeSender {

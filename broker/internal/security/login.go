@@ -105,9 +105,9 @@ func (n *Node) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err error)
 	return c, err
 }
 
-// credentialStore returns the credentials of the cluster's users. Controllers must authenticate each
-// other before they can read the metadata. Until then, the store contains only the user with which
-// this controller logs in to the other controllers.
+// credentialStore returns the user credentials from the cluster metadata. If the metadata is not
+// loaded yet, it returns only this controller's own credentials, so that the controllers can
+// authenticate each other at startup.
 func (n *Node) credentialStore() sasl.CredentialStore {
 	if im := n.cfg.Image(); im != nil {
 		return im

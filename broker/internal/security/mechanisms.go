@@ -47,7 +47,8 @@ func (n *Node) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 	return c, nil
 }
 
-// exchangeFactory returns the function that begins an authentication with the mechanism of s.
+// exchangeFactory returns a function that starts a new SASL authentication with the mechanism
+// s.mechanism.
 func (n *Node) exchangeFactory(s listenerSettings) (func() sasl.Exchange, error) {
 	if err := s.rejectCustomClasses("sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"); err != nil {
 		return nil, err

@@ -30,7 +30,8 @@ func (s listenerSettings) mechanismPrefix() string {
 	return s.listenerPrefix() + strings.ToLower(s.mechanism) + "."
 }
 
-// lookup returns the most specific value of a setting. ok is false if the setting is not set.
+// lookup returns the value of a setting for this listener. A value for the SASL mechanism or the
+// listener takes precedence over the broker-wide value. ok is false if the setting is not set.
 func (s listenerSettings) lookup(name string) (value string, ok bool) {
 	if value, ok := s.dynamic[s.listenerPrefix()+name]; ok && isReloadable(name) {
 		return strings.TrimSpace(value), true
@@ -75,7 +76,8 @@ var builtInClasses = []string{
 	"oauthbearer.BrokerJwtValidator",
 }
 
-// rejectCustomClasses returns an error if one of the settings names a Java class that Moldau does not replace.
+// rejectCustomClasses returns an error if one of the settings names a Java class for which Moldau
+// has no built-in implementation.
 func (s listenerSettings) rejectCustomClasses(names ...string) error {
 	for _, name := range names {
 		class := s.get(name)

@@ -26,7 +26,7 @@ type tlsListener struct {
 	lastFailure string          // The last error that was logged.
 }
 
-// loadedStores is a keystore and truststore in use. It is immutable.
+// loadedStores holds the parsed keystore and truststore of a listener. It is immutable.
 type loadedStores struct {
 	stores keystore.Stores
 	server *tls.Config // Nil if this node only connects to the listener.

@@ -127,7 +127,7 @@ func (c *conn) handleRequest(size int) (api.EncodedResponse, error) {
 	answer, err := c.reserveMemoryAndCallHandler(size)
 	watchErr := c.watch.disable()
 	if err == nil && c.in.RemainingFrameBytes() > 0 {
-		// The handler has answered before it read the whole request.
+		// Discard the part of the request that the handler did not read.
 		err = c.in.SkipFrame()
 	}
 	if err = cmp.Or(err, watchErr); err == nil {
@@ -152,7 +152,9 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error
 	if err := c.awaitEarlierResponses(); err != nil {
 		return api.EncodedResponse{}, err
 	}
-	// The requests before authentication have no arrays, and must not take memory from other clients.
+	// Reserve decoding memory only for authenticated clients, so that unauthenticated clients cannot
+	// use it up. Requests sent before authentication need little memory, because they contain no
+	// arrays.
 	if c.info.Authenticated && c.call.Key != int16(kmsg.Produce) && size > freeDecodeBytes {
 		if err := c.reserveDecodingMemory(size); err != nil {
 			return api.EncodedResponse{}, err
@@ -222,8 +224,8 @@ func (c *conn) muteForThrottle(d time.Duration) error {
 	return err
 }
 
-// unreadPeekedByte pushes the byte that the disconnect watcher has read, if any, back into the
-// request reader.
+// unreadPeekedByte returns one byte to the request reader, if needed. The goroutine that detects
+// disconnects reads from the socket, so it may have consumed the first byte of the next request.
 func (c *conn) unreadPeekedByte() {
 	if c.watch.gotAhead {
 		c.in.PushBackByte(c.watch.ahead)
@@ -275,7 +277,8 @@ func (c *conn) recoverPanic() {
 	c.watch.disable() //nolint:errcheck // The connection is lost anyway.
 }
 
-// reportPanic logs a recovered panic, or panics again if the process must stop.
+// reportPanic logs a recovered panic. If the panic started in a package listed in fatalPackages, it
+// panics again to stop the process.
 func (c *conn) reportPanic(r any, attrs []slog.Attr) {
 	if isFatalPanic() {
 		panic(r)

@@ -32,7 +32,8 @@ func isFatalPanic() bool {
 	}
 }
 
-// isInFatalPackage reports whether a function belongs to one of fatalPackages.
+// isInFatalPackage reports whether the named function belongs to a package in which a panic must
+// stop the broker (see fatalPackages).
 func isInFatalPackage(function string) bool {
 	for _, name := range fatalPackages {
 		if rest, ok := strings.CutPrefix(function, name); ok && (rest[0] == '.' || rest[0] == '/') {

@@ -15,8 +15,8 @@ import (
 // idempotent producer has at most five requests in flight.
 const maxPending = 5
 
-// errDefect is the reason for closing a connection after a panic in the goroutine that
-// completes a pending response.
+// errDefect is the error with which a connection is closed if building an asynchronous response
+// panics.
 var errDefect = errors.New("a pending response panicked")
 
 // respondAsync starts a goroutine that completes a response and writes it after all earlier

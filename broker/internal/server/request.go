@@ -59,8 +59,9 @@ func (c *conn) readRequest() (size int, err error) {
 	return size, nil
 }
 
-// requestStream implements api.Call.Stream for a request that is still being received. It
-// notifies the disconnect watcher when the whole request has been read.
+// requestStream lets a handler read a request that is still being received (api.Call.Stream). When
+// the whole request has been read, it notifies the disconnectWatcher, which may then read from the
+// connection.
 type requestStream struct{ c *conn }
 
 func (a requestStream) Peek(n int) ([]byte, error) { return a.c.in.Peek(n) }
@@ -101,8 +102,9 @@ func (r idleTimeoutReader) Read(p []byte) (int, error) {
 		if err := c.nc.SetReadDeadline(deadline); err != nil {
 			return 0, err
 		}
-		// Shutdown first closes the draining channel and then expires the read deadline. So
-		// either this check sees the shutdown, or the Read below is interrupted.
+		// Check for a shutdown after setting the deadline. Server.Shutdown first marks the server as
+		// draining and then interrupts all reads. So either this check sees the shutdown, or the Read
+		// below is interrupted.
 		if c.server.isDraining() {
 			return 0, errShutdown
 		}
@@ -147,12 +149,12 @@ func (c *conn) readDeadline(began time.Time) time.Time {
 // budget. Such a request needs no more memory than the connection itself.
 const freeDecodeBytes = 64 << 10 / protocol.DecodeFactor
 
-// smallDecodeBytes is how much memory one request may reserve from the budget for small
-// requests. It is enough to decode a request of 11 KiB; nearly all requests except Produce are
-// smaller than that.
+// smallDecodeBytes is the most memory that one request may take from the pool reserved for decoding
+// small requests. It is enough to decode a request of 11 KiB. Nearly all requests except Produce
+// are smaller than that.
 const smallDecodeBytes = 1 << 20
 
-// reservedMemory is the memory that a request has taken from a budget.
+// reservedMemory records how many bytes a request has reserved, and from which memoryBudget.
 type reservedMemory struct {
 	of    *memoryBudget
 	bytes int64
@@ -166,9 +168,9 @@ func (h *reservedMemory) release() {
 	}
 }
 
-// chooseMemoryBudget chooses which budget provides n more bytes for the current request: the
-// small-request budget or the general decoding budget. It returns the request's reservation in
-// that budget.
+// chooseMemoryBudget chooses the budget from which the current request reserves n more bytes. Small
+// requests have their own budget; all others share the decoding budget. The result tracks how much
+// the request has reserved there.
 func (c *conn) chooseMemoryBudget(n int64) *reservedMemory {
 	if c.made.bytes == 0 && c.small.bytes+n <= smallDecodeBytes {
 		c.small.of = c.server.small
@@ -230,7 +232,8 @@ func (c *conn) reserveResponseMemory(bytes int64) error {
 	return nil
 }
 
-// wrapBudgetError turns errNoBudget into an error that ends the connection with a warning.
+// wrapBudgetError wraps the error of a failed memory reservation (errNoBudget), so that the server
+// closes the connection and logs a warning. It returns other errors unchanged.
 func (c *conn) wrapBudgetError(err error) error {
 	if errors.Is(err, errNoBudget) {
 		return &clientCausedError{"budget", err}

@@ -106,7 +106,8 @@ func (s *Server) Bind(name string) (net.Addr, error) {
 	return bound.Addr(), nil
 }
 
-// Start serves the clients of a listener. It calls Bind if the caller has not.
+// Start begins serving clients on the named listener. It first binds the listener's address, unless
+// Bind was already called.
 func (s *Server) Start(name string) error {
 	if _, err := s.Bind(name); err != nil {
 		return err

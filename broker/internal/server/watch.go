@@ -26,8 +26,8 @@ type disconnectWatcher struct {
 		done     chan struct{} // Closed when the watcher goroutine exits; nil if none was started.
 	}
 
-	// The following fields are owned by the watcher goroutine while it runs, and otherwise by
-	// the connection's goroutine.
+	// While the watcher goroutine runs, only it may access the following fields. At other times, only
+	// the connection's goroutine may access them.
 	ahead    byte
 	gotAhead bool
 	err      error
@@ -85,9 +85,8 @@ func (w *disconnectWatcher) startLocked() {
 	}()
 }
 
-// flushAndWatch first writes the buffered earlier responses, because the current request may
-// take a long time. Then it blocks until the client sends a byte or disconnects. It skips that
-// read if further requests are already buffered.
+// flushAndWatch sends the buffered responses, so that a slow request does not delay them. It then
+// reads from the socket to detect a disconnect, unless the client has already sent more data.
 func (w *disconnectWatcher) flushAndWatch() {
 	if err := w.c.flush(); err != nil {
 		w.cancelConn(err)
@@ -109,8 +108,8 @@ func (w *disconnectWatcher) flushAndWatch() {
 	}
 }
 
-// clearDeadline removes the read deadline, because a handler's wait has no time limit. It returns
-// false if the handler has already returned.
+// clearDeadline removes the connection's read deadline, because the watcher must keep reading for
+// as long as the request handler runs. It returns false if the handler has already returned.
 func (w *disconnectWatcher) clearDeadline() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -28,15 +28,17 @@ const stagingBytes = 64 << 10
 // maxIOV is the largest capacity of a writev buffer list that a connection keeps for reuse.
 const maxIOV = 64
 
-// responseBuffer buffers small responses until they are written. It is owned by the connection's
-// goroutine, or by the disconnect watcher while a handler is waiting.
+// responseBuffer holds small responses until they are written to the connection. Normally only the
+// connection's goroutine may use it. While a request handler waits, the goroutine that watches for
+// a client disconnect uses it instead.
 type responseBuffer struct {
 	held *protocol.Buffer // Responses that are not written yet; nil if there are none.
 	n    int              // Number of bytes used in the buffer.
 }
 
-// sendResponse writes any buffered responses, followed by the parts of this response. If more is true,
-// another request has already arrived, and a small response is only buffered.
+// sendResponse writes any buffered responses and then this response. The parameter "more" says that
+// the next request has already arrived. In that case a small response is buffered, to be written
+// together with the next response.
 func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
 	total, spans := 0, false
 	for _, p := range parts {

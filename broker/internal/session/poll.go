@@ -38,8 +38,8 @@ type PartitionToRead struct {
 	Name string
 }
 
-// PartitionsToRead returns the partitions to read, in order. If the fetch has waited, call it again
-// to include partitions that were reported by Session.MarkPartitionReady meanwhile.
+// PartitionsToRead returns the partitions that this fetch must read, in order. Call it again after
+// waiting for data, because more partitions may have become ready.
 func (p *FetchContext) PartitionsToRead() []PartitionToRead {
 	entries := p.Session.readyPartitionsInOrder()
 	asks := make([]PartitionToRead, len(entries))

@@ -11,7 +11,8 @@ import (
 type FetchRequest struct {
 	SessionID int32 // NoSession before version 7.
 	Epoch     int32 // FinalEpoch before version 7.
-	// UsesIDs is set if the request has topic ids (version 13 and later), not names.
+	// UsesIDs is true if the request identifies topics by id (version 13 and later) instead of by
+	// name.
 	UsesIDs bool
 	// Follower is set if the request comes from a follower replica, not from a consumer.
 	Follower  bool
@@ -60,8 +61,8 @@ type CachedPartition struct {
 
 // Session is the set of partitions that one client fetches.
 type Session struct {
-	// Tag is a field for the caller's own data. The caller uses it to wait for changes in the
-	// session's partitions.
+	// Tag holds data for the Fetch handler, which stores here the object that notifies it of changes
+	// in the session's partitions.
 	Tag any
 
 	id         int32

@@ -73,7 +73,8 @@ func readRecord(in *bufio.Reader) (topic string, r script.Record, err error) {
 	if _, err := fmt.Sscan(line, &topic, &r.Partition, &r.Offset, &r.Timestamp, &key, &value); err != nil {
 		return "", r, fmt.Errorf("%q: %w", line, err)
 	}
-	// A header value may contain a comma or a newline, as in the script "headers".
+	// Parse the comma-separated headers. This does not support header values that contain a comma or a
+	// newline.
 	if fields := strings.SplitN(strings.TrimSuffix(line, "\n"), " ", 7); fields[6] != "" {
 		for _, h := range strings.Split(fields[6], ",") {
 			name, text, _ := strings.Cut(h, "=")

@@ -83,7 +83,8 @@ func (c *disconnectingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Read waits for a response before it breaks the connection, because then the broker has
+// Read reads from the connection. If the connection is marked to be broken, Read discards the
+// response and closes the connection. It waits for the response first, so that the broker has
 // certainly appended the records.
 func (c *disconnectingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)

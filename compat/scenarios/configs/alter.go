@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// alterScenarios test AlterConfigs and configs that cannot be set.
+// alterScenarios test AlterConfigs, including its rejection of invalid configs.
 var alterScenarios = []scenario.Scenario{
 	{ID: "configs.alter.replaces", Says: "AlterConfigs replaces all configs of a topic.", Run: testAlterReplacesAllConfigs},
 	{ID: "configs.alter.errors", Says: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Run: testAlterErrors},

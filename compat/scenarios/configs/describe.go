@@ -311,8 +311,8 @@ func testDescribeConfigsErrorResponses(t *scenario.T) {
 	})
 }
 
-// alterGroupAndMetricsConfigs sets or deletes one config on each of two resources: the group and the client
-// metrics subscription with the given name.
+// alterGroupAndMetricsConfigs sets or deletes one group config and one client metrics config. The
+// group and the metrics subscription both have the given name.
 func alterGroupAndMetricsConfigs(t *scenario.T, name string, op kmsg.IncrementalAlterConfigOp) {
 	set := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	add := func(kind kmsg.ConfigResourceType, key, value string) {

@@ -36,8 +36,8 @@ func testFetchDivergingEpoch(t *scenario.T) {
 	t.ForEachVersion(kmsg.Fetch, 12, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1, LastEpoch: 3})
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
-		// The leader has epoch 0, so it does not know the end of a later epoch
-		// (Partition.readRecords in Kafka).
+		// The request names epoch 3, but the leader is at epoch 0 and has no end offset for epoch 3 (see
+		// Partition.readRecords in Kafka).
 		t.RequireErrorCode("an epoch that does not exist", p.ErrorCode, kerr.OffsetOutOfRange)
 		req = t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1})
 		req.Topics[0].Partitions[0].LastFetchedEpoch = 0

@@ -135,8 +135,8 @@ func testSessionRotatesPartitions(t *scenario.T) {
 		one := func(r *kmsg.FetchRequest) { r.MaxBytes = size }
 		s := &scenario.FetchSession{T: t, Topic: topic, Version: v}
 		served := map[int32]bool{}
-		// Reading all three partitions takes four fetches, because the first fetch of a
-		// session does not rotate the partition order.
+		// Each fetch has room for one partition's batch. Three partitions take four fetches, because the
+		// first two fetches of a session both start with the same partition.
 		for i := range 4 {
 			var resp *kmsg.FetchResponse
 			if i == 0 {

@@ -56,9 +56,9 @@ func checkProduceResponsesEqual(t *scenario.T, what string, got, want *kmsg.Prod
 	scenario.RequireEqualFields(t, what, got, want)
 }
 
-// acceptAnyErrorMessage lets a later comparison accept any wording of an error message. It returns
-// the received message if that is non-empty and a message is expected. Otherwise it returns the
-// expected message.
+// acceptAnyErrorMessage returns the error message to put in an expected response, so that the
+// wording is not compared. If a message is expected and a non-empty one was received, it returns
+// the received message. Otherwise it returns the expected one.
 func acceptAnyErrorMessage(got, want *string) *string {
 	if got != nil && *got != "" && want != nil {
 		return got

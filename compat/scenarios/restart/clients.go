@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario/client"
 )
 
-// clientsScenarios test clients that work while the broker restarts.
+// clientsScenarios test that clients keep producing and consuming across a broker restart.
 var clientsScenarios = []scenario.Scenario{
 	{ID: "restart.franz-go", Says: "While the broker restarts, an idempotent producer of franz-go writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testFranzGoSurvivesBrokerRestart},
 	{ID: "restart.sarama", Says: "While the broker restarts, an idempotent producer of sarama writes each record once and in order, and a group reads all of them.", Restarts: true, Run: testSaramaSurvivesBrokerRestart},

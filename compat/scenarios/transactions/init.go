@@ -7,7 +7,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// initScenarios test transactional ids and their producers.
+// initScenarios test InitProducerId and the use of uninitialized transactional ids.
 var initScenarios = []scenario.Scenario{
 	{ID: "transactions.timeout", Says: "InitProducerId returns INVALID_TRANSACTION_TIMEOUT for a timeout of 0 or less, or above transaction.max.timeout.ms.", Refs: []string{"redpanda PR 21504", "case T03"}, Run: testInvalidTransactionTimeout},
 	{ID: "transactions.unknown-id", Says: "Requests with a transactional id that was never initialized return INVALID_PRODUCER_ID_MAPPING.", Refs: []string{"redpanda PR 22912", "case T05"}, Run: testUnknownTransactionalID},

@@ -211,9 +211,9 @@ func testTxnOffsetCommitErrors(t *scenario.T) {
 			t.RequireNoErrorCode("AddOffsetsToTxn", sendAddOffsetsToTxn(p, t.NewestVersion(kmsg.AddOffsetsToTxn, 3), group).ErrorCode)
 		}
 		commit("a group without a name", "", kerr.InvalidGroupID.Code, nil)
-		// Use a producer id far from the real one. The next id (ID+1) may belong to another
-		// scenario that writes to the same partition of __consumer_offsets, and Kafka would
-		// not verify that id with the transaction coordinator again.
+		// Use a wrong producer id that is far from the real one. A nearby id may belong to another
+		// scenario with an open transaction in the same partition of __consumer_offsets. Kafka would then
+		// skip the verification that this step tests.
 		commit("another producer", group, kerr.InvalidProducerIDMapping.Code, func(req *kmsg.TxnOffsetCommitRequest) { req.ProducerID += 1 << 40 })
 		commit("a future epoch", group, kerr.InvalidProducerEpoch.Code, func(req *kmsg.TxnOffsetCommitRequest) { req.ProducerEpoch++ })
 		if v >= 3 {

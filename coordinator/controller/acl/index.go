@@ -56,7 +56,8 @@ func (x *Index) treeFor(b *Binding) **tree[rulesByPrincipal] {
 	return &x.literal[kind]
 }
 
-// rulesLike returns the rules with the resource pattern and the principal of b.
+// rulesLike returns the ACL rules that have the same resource pattern and principal as the given
+// ACL.
 func (x *Index) rulesLike(b *Binding) []rule {
 	return (*x.treeFor(b)).get(b.ResourceName).get(b.Principal)
 }

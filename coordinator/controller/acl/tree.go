@@ -68,9 +68,8 @@ func (t *tree[V]) with(key string, value V, present bool) *tree[V] {
 	return &n
 }
 
-// replaceChild sets or removes the key in a copy of the matching child, and stores that copy in t.
-// It modifies t, so no other tree may use t. The slices of t may be shared, because they are cloned
-// first.
+// replaceChild sets or removes a key below the node t. It replaces the affected child with an
+// updated copy. It modifies t itself in place, so t must not be shared with another tree.
 func (t *tree[V]) replaceChild(key string, value V, present bool) {
 	i, found := slices.BinarySearch(t.initials, key[0])
 	t.initials, t.children = slices.Clone(t.initials), slices.Clone(t.children)

@@ -73,7 +73,7 @@ func (p PartitionSet) IsSubsetOf(q PartitionSet) bool {
 	return true
 }
 
-// Overlaps reports whether q contains some of p.
+// Overlaps reports whether p and q have a partition in common.
 func (p PartitionSet) Overlaps(q PartitionSet) bool {
 	for topic, list := range p {
 		for _, n := range list {
@@ -97,7 +97,7 @@ type Member struct {
 	Assigned PartitionSet
 }
 
-// Group is the input of an assignor, which does not change it.
+// Group describes a consumer group to an assignor. The assignor must not modify it.
 type Group struct {
 	Members []Member
 	// Counts holds the number of partitions of each subscribed topic.

@@ -83,8 +83,9 @@ func (a *sameTopicsAssignor) keepOwnedPartitions(m Member, counts map[TopicID]in
 		}
 	}
 	if room > 0 && one && left > a.larger {
-		// The partitions do not divide evenly, so some members get one extra. Leave the extra partition
-		// to a later member, which may already own it.
+		// The partitions do not divide evenly, so some members get one extra partition. This member does
+		// not own an extra one now. Prefer a later member that may own one, so that fewer partitions
+		// move.
 		room--
 		one = false
 	}

@@ -22,7 +22,7 @@ const (
 func classifyErrorCode(code int16) errorCodeAction {
 	switch code {
 	case 0,
-		// The partition does not support transactions, so it contains none.
+		// These errors mean that the partition does not support transactions, so it needs no marker.
 		kerr.UnsupportedForMessageFormat.Code, kerr.UnsupportedVersion.Code:
 		return markerDone
 	case kerr.InvalidProducerEpoch.Code, kerr.TransactionCoordinatorFenced.Code:
@@ -67,7 +67,8 @@ func (s *Sender) handleErrorCodes(now time.Time, broker int32, it queuedMarkers,
 		case classifyErrorCode(code) == markerDone:
 			delete(it.job.left, p)
 		default:
-			// Only a newer coordinator can complete this transaction.
+			// The error is not retriable, so give up. The next coordinator of this transaction will send the
+			// markers again.
 			s.cfg.Logger.Warn("transaction marker was rejected; the transaction stays open until its coordinator moves",
 				slog.String("topic", p.topic), slog.Int("partition", int(p.n)), slog.Int("broker", int(broker)),
 				slog.String("transactional_id", m.TransactionalID), slog.Int64("producer_id", m.ProducerID),

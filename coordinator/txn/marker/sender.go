@@ -122,9 +122,8 @@ type topicPartition struct {
 	n     int32
 }
 
-// queuedMarkers is a queue entry with some of the partitions that need a transaction's marker. If
-// the pending transaction is replaced or dropped, the entry stays in the queue and is skipped
-// later.
+// queuedMarkers is an entry in a send queue. It lists partitions that still need the marker of one
+// transaction. If that marker is no longer needed, the entry stays in the queue but is not sent.
 type queuedMarkers struct {
 	job        *pendingTxn
 	partitions []topicPartition
@@ -145,7 +144,7 @@ type delayedMarkers struct {
 	queuedMarkers
 }
 
-// New returns a Sender without markers.
+// New returns a Sender with an empty queue.
 func New(cfg Config) *Sender {
 	if cfg.Retry <= 0 {
 		cfg.Retry = 100 * time.Millisecond
@@ -297,8 +296,8 @@ func (s *Sender) resendToNewLeaders(now time.Time) {
 	}
 }
 
-// retryDelayedMarkers moves the delayed markers for which ready returns true back to the queues of their
-// partition leaders.
+// retryDelayedMarkers queues markers that wait for a retry to be sent to their partition leaders
+// again. It goes through them in order and stops when the callback returns false.
 func (s *Sender) retryDelayedMarkers(now time.Time, ready func(delayedMarkers) bool) {
 	n := 0
 	for n < len(s.retries) && ready(s.retries[n]) {

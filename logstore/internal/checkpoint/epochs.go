@@ -22,13 +22,12 @@ type EpochEntry struct {
 // goroutine that writes the log may modify the list; readers use a copy from Clone.
 type LeaderEpochList []EpochEntry
 
-// Assign sets the leader epoch of the record at offset start. It removes newer epochs and
-// epochs that begin above start, because they conflict with the new entry. It reports whether
-// anything changed.
+// Assign records that the given offset belongs to the given leader epoch. It removes conflicting
+// entries: those with a newer epoch or a higher start offset. It reports whether the list changed.
 //
-// If the epoch is already in the list, Assign keeps its start offset. Kafka instead moves the
-// start offset if it has to remove a newer epoch, so that the earlier epochs seem to end at
-// the moved offset.
+// If the epoch is already in the list, its start offset stays the same. Kafka differs: when it
+// removes a newer epoch, it also moves this start offset, and with it the end of the previous
+// epoch.
 func (e *LeaderEpochList) Assign(epoch int32, start int64) (changed bool) {
 	keep := len(*e)
 	for keep > 0 && ((*e)[keep-1].Epoch > epoch || (*e)[keep-1].Start > start) {

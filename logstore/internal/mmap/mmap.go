@@ -78,8 +78,8 @@ func (m *Mapping) Unpin() {
 	}
 }
 
-// Close unmaps the file. If the mapping is still pinned, the last Unpin unmaps it instead. Further
-// calls do nothing.
+// Close unmaps the file. If readers still use the mapping, it is unmapped when the last reader
+// calls Unpin. Further calls do nothing.
 func (m *Mapping) Close() {
 	for {
 		s := m.state.Load()
@@ -104,8 +104,8 @@ func (m *Mapping) unmap() {
 }
 
 // ReleasePages removes the pages of the byte range [off, off+n) from the process's page tables, so
-// that they do not count as resident memory. They stay in the page cache. The caller must hold a
-// pin.
+// that they do not count as resident memory. They stay in the page cache. The caller must have
+// called Pin, which keeps the memory mapped.
 func (m *Mapping) ReleasePages(off, n int64) error {
 	if off < 0 || n < 0 || off > m.Len()-n {
 		panic(fmt.Sprintf("BUG: mmap: range %d+%d outside mapping of %d bytes", off, n, m.Len()))

@@ -145,8 +145,9 @@ func (s *Segment) FinalizeIndexes() error {
 	return errors.Join(s.offsets.flush(), s.times.flush())
 }
 
-// Sync syncs the data file. If sealed is true, it also syncs the index files. That is needed
-// only for segments that crash recovery does not scan, because the scan rebuilds the indexes.
+// Sync syncs the data file and, if the argument is true, the index files. The indexes need a sync
+// only if crash recovery will skip this segment, because recovery rebuilds the indexes of the
+// segments that it scans.
 func (s *Segment) Sync(sealed bool) error {
 	f, err := s.data.Pin(false)
 	if err != nil {

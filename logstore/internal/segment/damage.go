@@ -64,7 +64,8 @@ func (s *Segment) NextDamagePosition(pos, limit int64) int64 {
 const searchWindowBytes = 64 << 10
 
 // findNextValidBatch returns the position of the first valid batch after the damaged batch at pos.
-// The batch must have an end position <= size and a base offset >= from.
+// The parameter "size" is the file position where the search ends, and "from" is the lowest
+// acceptable base offset.
 func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at int64, ok bool, err error) {
 	const atMagic = 16
 	if h, err := r.bytesAt(pos, batch.HeaderLen); err == nil && s.checkHeader(h, pos, size) == nil {
@@ -104,9 +105,8 @@ func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at 
 }
 
 // skipDamage returns the position of the next valid batch after a read at pos has failed. If there
-// is no valid batch before the limit, it returns the error of the failed read (why). The reader
-// then continues with the next segment. Unless quiet is true, skipDamage reports the damage to
-// FilePool.OnDamage.
+// is no valid batch before the limit, it returns the original read error. Unless quiet is true, it
+// reports the damage to FilePool.OnDamage.
 func (s *Segment) skipDamage(f *FileHandle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
 	corrupt, ok := errors.AsType[*CorruptError](why)
 	if !ok {

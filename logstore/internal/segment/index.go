@@ -28,7 +28,7 @@ type index struct {
 
 	mu sync.Mutex // Never held during a system call.
 
-	// Guarded by mu, and changed only by the writer.
+	// The fields below are guarded by mu. Only the goroutine that adds index entries changes them.
 	stored int64  // Bytes of entries in the file.
 	tail   []byte // Newest entries, not yet written to the file.
 	exists bool   // The file exists.
@@ -40,14 +40,15 @@ func (x *index) count() int64 {
 	return (x.stored + int64(len(x.tail))) / x.entrySize
 }
 
-// add adds an entry. Only the writer may call it.
+// add appends an entry to the index. Only the goroutine that is writing to the log may call it.
 func (x *index) add(entry []byte) {
 	x.mu.Lock()
 	x.tail = append(x.tail, entry...)
 	x.mu.Unlock()
 }
 
-// needsFlush reports whether there are enough entries in memory for a write.
+// needsFlush reports whether enough index entries are buffered that they should be written to the
+// file.
 func (x *index) needsFlush() bool { return len(x.tail) >= tailBytes } // No lock needed: only the writer changes tail.
 
 // flush writes the buffered entries to the file. It creates the file even if there are no
@@ -84,7 +85,8 @@ func (x *index) sync() error {
 	return f.Sync()
 }
 
-// truncate keeps the first n entries. Only the writer may call it.
+// truncate keeps only the first n index entries. Only the goroutine that writes to the segment may
+// call it.
 func (x *index) truncate(n int64) error {
 	size := n * x.entrySize
 	if size < x.stored {

@@ -105,8 +105,9 @@ func (s *Segment) OffsetUpperBoundAt(position int64) (int64, bool, error) {
 	return s.base + int64(parseOffsetEntry(b[:]).rel), true, nil
 }
 
-// LastBatchBoundary returns the last file position in [from, limit] where a batch starts or ends.
-// The range must start at such a position and must not be empty.
+// LastBatchBoundary returns the last batch boundary in the file range [from, limit]. A boundary is
+// a position where a batch starts or ends. The range must start at a boundary and must not be
+// empty.
 func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).pos) > limit })
 	if err != nil {
@@ -195,8 +196,8 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 	return nil
 }
 
-// headerReader reads batch headers in ascending order. It reads several small batches at once, but
-// only the header of a large one.
+// headerReader reads the batch headers of a segment in file order. If batches are small, one disk
+// read covers several of them. If a batch is large, only its header is read.
 type headerReader struct {
 	s     *Segment
 	f     *FileHandle

@@ -22,7 +22,7 @@ const (
 	SwapSuffix    = ".swap"    // Complete, and about to replace older segments.
 )
 
-// digits is the number of digits in a file name.
+// digits is the length of the zero-padded base offset in a segment's file names.
 const digits = 20
 
 // FileName returns the name of a segment's file: the base offset with 20 digits, and the

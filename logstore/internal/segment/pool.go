@@ -122,9 +122,9 @@ func (p *FilePool) evictLocked(enough func() bool) (closing []*FileHandle) {
 	return closing
 }
 
-// tryEvictLocked removes the i-th file from the pool, unless the file is in use or was used
-// since the last eviction attempt. Waiting for the PooledFile's lock could deadlock, because other
-// code takes that lock before the pool's lock.
+// tryEvictLocked removes the i-th file from the pool, unless the file is in use or was used since
+// the last eviction attempt. It uses TryLock on the file to avoid a deadlock, because other code
+// locks the file first and the pool second.
 func (p *FilePool) tryEvictLocked(i int) *FileHandle {
 	f := p.mu.open[i]
 	if f.used.Swap(false) || !f.mu.TryLock() {
@@ -137,8 +137,8 @@ func (p *FilePool) tryEvictLocked(i int) *FileHandle {
 	return p.detachLocked(f)
 }
 
-// detachLocked removes f from the pool. The caller holds both locks. A handle in use stays open
-// until it is unpinned.
+// detachLocked removes f from the pool's list of open files and returns its handle. The handle
+// stays open until its last user releases it. The caller holds p.mu and f.mu.
 func (p *FilePool) detachLocked(f *PooledFile) *FileHandle {
 	last := len(p.mu.open) - 1
 	moved := p.mu.open[last]
@@ -214,7 +214,8 @@ func (f *PooledFile) Pin(create bool) (*FileHandle, error) {
 
 func (f *PooledFile) path() string { return f.seg.path(f.kind) }
 
-// Unpin ends one use of the handle.
+// Unpin releases a handle that Pin returned. The file can be closed once all users have released
+// it.
 func (h *FileHandle) Unpin() {
 	h.owner.mu.Lock()
 	h.pins--
@@ -238,9 +239,10 @@ func (h *FileHandle) close() {
 // mapping.
 const minMapBytes = 1 << 20
 
-// PinMapping maps at least the byte range [0, end) of the file into memory, and returns the pinned
-// mapping and its bytes. It returns false if the file cannot be mapped or if there are too many
-// mappings. The caller must have pinned the handle.
+// PinMapping maps at least the byte range [0, end) of the file into memory. The returned bytes stay
+// valid until the caller calls Unpin on the mapping. PinMapping returns false if the file cannot be
+// mapped or if there are too many mappings. The caller must hold a reference to h (see
+// PooledFile.Pin).
 func (h *FileHandle) PinMapping(end int64) (*mmap.Mapping, []byte, bool) {
 	if !mmap.Supported {
 		return nil, nil, false
@@ -277,8 +279,9 @@ func (h *FileHandle) mapLocked(end int64) bool {
 	return true
 }
 
-// Close closes the file and its mapping. If the file is still pinned, the last Unpin closes
-// them instead. The next Pin reopens the file by its current name.
+// Close closes the file and its memory mapping. If the file is still in use (between Pin and
+// Unpin), both stay open until the last user calls Unpin. The next Pin reopens the file by its
+// current name.
 func (f *PooledFile) Close() {
 	f.mu.Lock()
 	h := f.h

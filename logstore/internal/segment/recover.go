@@ -19,14 +19,13 @@ type RecoveryResult struct {
 	End       int64          // Offset after the last valid batch.
 }
 
-// Recover scans the data file and rebuilds the indexes. It calls visit for each valid batch in
-// order; visit may call AddAbortedTxn. If the parameter past is true, the scan skips damaged bytes;
-// otherwise it stops at them. Recover does not change the data file; see TruncateInvalidTail.
+// Recover scans the data file and rebuilds the indexes. It passes each valid batch to the callback,
+// which may call AddAbortedTxn. The scan stops at damaged bytes, or skips them if the boolean
+// argument is true. Recover does not change the data file; see TruncateInvalidTail.
 //
-// A batch is valid if it is complete, has format 2 and a correct checksum, and its offset and
-// leader epoch are not lower than those of earlier batches. Kafka does not check the epoch. Recover
-// checks it because a power failure can bring back batches that a truncation had removed. These old
-// batches then follow newer batches in the file.
+// A valid batch is complete and has format 2 and a correct checksum. Offsets and leader epochs must
+// not decrease from one batch to the next. Kafka does not check the epoch. Recover does, because
+// after a power failure, truncated batches can reappear behind newer batches.
 func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found RecoveryResult, err error) {
 	if err := s.deleteIndexes(); err != nil {
 		return found, err
@@ -61,7 +60,8 @@ func (s *Segment) TruncateInvalidTail(bytes int64) error { return s.truncateData
 
 // deleteIndexes deletes the index files.
 func (s *Segment) deleteIndexes() error {
-	// Delete the files instead of truncating them, because their sizes may be invalid.
+	// Delete the index files instead of truncating them, because a damaged index file may have an
+	// invalid size.
 	for _, x := range []*index{&s.offsets, &s.times} {
 		if err := x.file.remove(); err != nil {
 			return err
@@ -158,9 +158,10 @@ func (c *recoveryScan) checkOrder(h batch.Batch, pos int64) error {
 	return nil
 }
 
-// checkAgainstNextBatch returns an error if the offset or the leader epoch of the batch at pos is
-// damaged. The checksum does not cover these fields. They are considered damaged if the next
-// batch is in order relative to the earlier batches, but out of order relative to this batch.
+// checkAgainstNextBatch returns an error if the batch at pos has a damaged offset or leader epoch.
+// The checksum does not cover these fields, so the function compares neighboring batches. If the
+// next batch correctly follows the earlier batches but cannot follow this one, then this batch is
+// damaged.
 func (c *recoveryScan) checkAgainstNextBatch(pos int64) error {
 	h, err := c.r.bytesAt(pos, batch.HeaderLen)
 	if err != nil || c.s.checkHeader(h, pos, c.size) != nil {

@@ -61,7 +61,8 @@ func (s *Segment) BaseOffset() int64 { return s.base }
 // Size returns the size of all batches in bytes.
 func (s *Segment) Size() int64 { return s.size.Load() }
 
-// PinDataFile keeps the data file open until the handle is unpinned.
+// PinDataFile returns a handle to the segment's data file. The file stays open until the caller
+// calls Unpin.
 func (s *Segment) PinDataFile() (*FileHandle, error) { return s.data.Pin(false) }
 
 // Path returns the path of the data file.

@@ -15,7 +15,7 @@ import (
 // txnEntryBytes is the size of a transaction index entry.
 const txnEntryBytes = producer.AbortedLen
 
-// parseAbortedTxn decodes an entry without checking it.
+// parseAbortedTxn decodes an entry of the transaction index without validating it.
 func parseAbortedTxn(b []byte) producer.AbortedTxn {
 	at := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[i:])) }
 	return producer.AbortedTxn{ProducerID: at(2), First: at(10), Last: at(18), LastStable: at(26)}
@@ -153,7 +153,8 @@ func (x *txnIndex) validate(base int64, thorough bool) error {
 	return errors.Join(err, bad)
 }
 
-// AddAbortedTxn adds an aborted transaction. Only the writer may call it.
+// AddAbortedTxn adds an entry to the segment's index of aborted transactions. Only the goroutine
+// that writes the log may call it.
 func (s *Segment) AddAbortedTxn(a producer.AbortedTxn) error {
 	s.dirty.Store(true)
 	return s.txns.add(a)

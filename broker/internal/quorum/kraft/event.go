@@ -11,8 +11,9 @@ type Event interface{ isEvent() }
 // it.
 type Tick struct{}
 
-// RequestReceived reports a request from another node. Step returns exactly one OutboundResponse
-// for it, possibly in a later call. Both have the same request id in their Ticket field.
+// RequestReceived reports a request from another node. The state machine answers it exactly once,
+// now or in a later call of Step. The answer is an OutboundResponse with the same request id
+// (Ticket).
 type RequestReceived struct {
 	Ticket  RequestID
 	Request Request
@@ -21,8 +22,9 @@ type RequestReceived struct {
 // RequestID is an id, chosen by the caller, that matches an incoming request with its OutboundResponse.
 type RequestID uint64
 
-// RequestCompleted reports the outcome of a request from Effects.Send. The caller must deliver exactly
-// one RequestCompleted event for each request, within controller.quorum.request.timeout.ms.
+// RequestCompleted tells the Raft state machine that one of its outgoing requests got a response or
+// failed. The caller must deliver exactly one such event per request, within
+// controller.quorum.request.timeout.ms.
 type RequestCompleted struct {
 	ID uint64 // The OutboundRequest.ID of the request.
 	// Response is nil if the connection broke, the request timed out or the response was
@@ -49,8 +51,8 @@ type SnapshotTaken struct {
 	Oldest SnapshotID
 }
 
-// SnapshotInstalled reports that the caller has installed the snapshot given in
-// Effects.InstallSnapshot. It must be the first event after that effect.
+// SnapshotInstalled reports that the caller has installed a snapshot. When Effects.InstallSnapshot
+// asks for an installation, this must be the next event that the caller delivers.
 type SnapshotInstalled struct {
 	// KRaftVersion and Voters come from the snapshot's control records. Voters is nil if kraft.version
 	// is 0.

@@ -19,7 +19,8 @@ type followerState struct {
 	// so far.
 	snapshot *SnapshotID
 	position int64
-	// installing is the fully downloaded snapshot that the caller is installing, or nil.
+	// installing identifies the snapshot that has been fully downloaded and is now being installed. It
+	// is nil at other times.
 	installing *SnapshotID
 }
 
@@ -67,8 +68,9 @@ func (st *eventHandler) onFetchResponse(r *FetchResponse) bool {
 	return true
 }
 
-// allowVotingIfCaughtUp lets the node vote again once its log is synced up to the first high watermark
-// that it received from the leader.
+// allowVotingIfCaughtUp lets a node that may have lost records vote again once it has caught up.
+// The node has caught up when its log is synced up to the first high watermark that the leader
+// sent.
 func (st *eventHandler) allowVotingIfCaughtUp() {
 	if to := st.follower.catchUpTo; to > 0 && st.log.Flushed >= to {
 		st.election.CatchingUp = false

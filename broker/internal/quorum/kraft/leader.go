@@ -191,7 +191,8 @@ func (st *eventHandler) recordFetch(r *FetchRequest) {
 	st.updateHighWatermark()
 }
 
-// markReplicaAlive records that a replica is alive, and returns its progress.
+// markReplicaAlive records that the leader has just heard from a replica, and returns the replica's
+// replication progress.
 func (st *eventHandler) markReplicaAlive(r ReplicaKey) *ReplicaProgress {
 	l := &st.leader
 	l.progress = slices.DeleteFunc(slices.Clone(l.progress), func(p ReplicaProgress) bool {

@@ -68,8 +68,8 @@ type BatchSummary struct {
 // maxControlBytes is the maximum size of the records in one control batch.
 const maxControlBytes = 1 << 20
 
-// SummarizeBatches extracts the offsets, epochs and control records that a State needs from record
-// batches. The batches must be valid.
+// SummarizeBatches returns the offsets, leader epoch and control records of each batch, for use by
+// the Raft state machine. The batches must be valid.
 func SummarizeBatches(batches []batch.Batch) ([]BatchSummary, error) {
 	out := make([]BatchSummary, 0, len(batches))
 	for _, b := range batches {

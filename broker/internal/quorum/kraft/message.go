@@ -50,7 +50,7 @@ type VoteRequest struct {
 	End       int64
 }
 
-// BeginQuorumEpochRequest tells a voter that Leader leads in Epoch.
+// BeginQuorumEpochRequest announces the leader of a new epoch to a voter.
 type BeginQuorumEpochRequest struct {
 	Leader         int32
 	Epoch          int32
@@ -62,8 +62,8 @@ type BeginQuorumEpochRequest struct {
 type EndQuorumEpochRequest struct {
 	Leader int32
 	Epoch  int32
-	// Successors are the other voters, those with the longest log first. The first
-	// starts an election at once.
+	// Successors lists the other voters by descending log end offset. The first voter in the list
+	// starts an election immediately.
 	Successors []ReplicaKey
 	// LeaderEndpoint is the leader's address. Neither this package nor Apache Kafka 4.2 sets it when
 	// sending the request.

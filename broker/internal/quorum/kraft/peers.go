@@ -18,7 +18,8 @@ type peerRequestState struct {
 	retryAt time.Time // Earliest time for the next request; zero means now.
 }
 
-// maySendTo says whether a request may be sent to a node.
+// maySendTo reports whether the given node is ready for a new request: no request to it is in
+// flight, and no retry backoff is running.
 func (s *State) maySendTo(id int32) bool {
 	return !slices.ContainsFunc(s.peers, func(p peerRequestState) bool {
 		return p.id == id && (p.request != 0 || !p.retryAt.IsZero())

@@ -60,7 +60,8 @@ func (s *State) checkVoterChangeAllowed() error {
 	return nil
 }
 
-// isLeaderRemovedFromVoters reports whether the leader has committed a voter set without itself.
+// isLeaderRemovedFromVoters reports whether this leader was removed from the voter set and the
+// removal is committed.
 func (s *State) isLeaderRemovedFromVoters() bool {
 	return !s.isVoter() && s.Voters().Offset < s.leader.committed
 }

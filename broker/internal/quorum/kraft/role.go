@@ -103,8 +103,7 @@ type resignedState struct {
 	told       []int32 // Voters that know of the resignation.
 }
 
-// resign steps down as leader. The node stays in the same epoch, so that no other voter
-// mistakes it for a follower.
+// resign gives up the leadership and enters the Resigned role. The node's epoch does not change.
 func (st *eventHandler) resign() {
 	successors := st.preferredSuccessors()
 	st.enterRole(Resigned)

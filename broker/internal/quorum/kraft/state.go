@@ -62,10 +62,10 @@ type ElectionState struct {
 	Epoch    int32
 	LeaderID int32      // -1: unknown.
 	Voted    ReplicaKey // ID -1: no vote.
-	// CatchingUp is true if the node may have lost records that it had acknowledged, so its
-	// vote could elect a leader that lacks those records. Until the node has copied the
-	// committed records from a leader, it takes part in no election except the first election
-	// of an empty quorum.
+	// CatchingUp is true if the node may have lost records that it had acknowledged. Its vote could
+	// then elect a leader that lacks those records. The node therefore stays out of elections until it
+	// has copied the committed records from a leader. The only exception is the first election of a
+	// new quorum.
 	CatchingUp bool
 }
 
@@ -76,7 +76,7 @@ var NoElection = ElectionState{LeaderID: -1, Voted: noReplica}
 type Role int8
 
 const (
-	// Unattached: knows no leader that it could follow, and looks for one.
+	// Unattached is the role of a node that knows no leader to follow and is looking for one.
 	Unattached Role = iota
 	// Prospective: asks whether it would win an election (pre-vote, KIP-996).
 	Prospective
@@ -159,8 +159,8 @@ type eventHandler struct {
 	eff  Effects
 }
 
-// New returns the State of a starting node and the initial effects that the caller must carry
-// out. A node that is the only voter becomes leader immediately.
+// New returns the State of a starting node and the first actions that the caller must perform. A
+// node that is the only voter becomes leader immediately.
 func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*State, Effects) {
 	s := &State{cfg: cfg, election: stored.Election, log: stored.Log, syncing: -1, hw: -1}
 	st := &eventHandler{State: s, now: now, rand: rnd}
@@ -190,9 +190,9 @@ func (st *eventHandler) chooseInitialRole() {
 		st.leaderEndpoint = st.endpointOf(st.election.LeaderID)
 		st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 	default:
-		// A former candidate also restarts as Unattached. It keeps its vote for itself but
-		// must not win this epoch, because its log may have lost records since the other nodes
-		// voted for it.
+		// A node that was a candidate before the restart does not resume its election. Its log may have
+		// lost records in the restart, so the votes that it received are no longer valid. It still
+		// remembers that it voted for itself.
 		st.role = Unattached
 		st.setTimer(electionTimer, st.electionTimeout())
 	}
@@ -239,7 +239,8 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 }
 
 // runPostEventActions runs after each event. It handles expired timers and sends the requests that
-// are due. It then sets the effects that tell the caller what the event has changed.
+// are due. It then records in the Effects result whether the election state, the high watermark or
+// the leader has changed.
 func (st *eventHandler) runPostEventActions(before *State) {
 	if st.follower.installing == nil && st.eff.Fatal == nil {
 		for st.handleTimeouts() {
@@ -270,8 +271,8 @@ func (st *eventHandler) handleTimeouts() bool {
 		return true
 	}
 	if !st.mayRunForLeader() && (st.role == Unattached || st.role == Follower) {
-		// Keep the timers running, because the node may become eligible for election at any
-		// time.
+		// This node may not start an election now. Restart its expired timers anyway, because it may be
+		// allowed to start one later.
 		for _, t := range []timerKind{electionTimer, fetchTimer} {
 			if st.isTimerExpired(t) {
 				st.setTimer(t, st.cfg.FetchTimeout)
@@ -309,9 +310,9 @@ func (st *eventHandler) handleTimeouts() bool {
 		if st.isTimerExpired(electionTimer) {
 			// Move to the next epoch, in which no voter regards this node as the leader.
 			st.becomeUnattached(st.election.Epoch+1, -1)
-			// Wait, so that other voters can start an election first. Otherwise this node
-			// would be re-elected, even if the others receive its requests but cannot connect
-			// to it.
+			// Wait, so that another voter can start an election first. This node may have resigned because
+			// the others cannot connect to it. Its own vote requests could still reach them, and it would be
+			// elected again.
 			st.setTimer(electionTimer, st.electionTimeout())
 			return true
 		}
@@ -371,9 +372,9 @@ func (st *eventHandler) isTimerExpired(t timerKind) bool {
 func (st *eventHandler) electionTimeout() time.Duration {
 	t := st.cfg.ElectionTimeout
 	if first := st.cfg.FirstElectionTimeout; first > 0 && st.log.End == 0 && st.election.Epoch <= 1 {
-		// FirstElectionTimeout is short, but it cannot disturb a quorum that has a leader, because the
-		// voters then reject the pre-vote. Epochs 2 and later use the normal timeout, in case the network
-		// is too slow for the short one.
+		// A new cluster uses a short timeout to elect its first leader quickly. This cannot disturb an
+		// existing leader, because the voters would reject the pre-vote. From epoch 2 on the normal
+		// timeout applies, in case the network is slow.
 		t = first
 	}
 	t = max(t, time.Millisecond)

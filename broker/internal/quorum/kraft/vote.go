@@ -95,13 +95,15 @@ func (s *State) canGrantVote(r *VoteRequest) bool {
 	return upToDate && s.election.LeaderID < 0
 }
 
-// mayRunForLeader reports whether this node may run for leader. A node with an empty log can get
-// votes only from other nodes with empty logs.
+// mayRunForLeader reports whether this node may start an election. It must be a voter. A voter that
+// is still catching up may do so only if its log is empty and no other controller is known to have
+// records. This is safe, because only nodes with empty logs would vote for it.
 func (s *State) mayRunForLeader() bool {
 	return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
 }
 
-// restartPreVote restarts the pre-vote, as Kafka does after voting for another node.
+// restartPreVote discards the pre-votes collected so far, except this node's own. Kafka does the
+// same after voting for another node.
 func (st *eventHandler) restartPreVote() {
 	st.votes = voteCounter{}
 	st.votes.record(st.cfg.Replica.ID, true)

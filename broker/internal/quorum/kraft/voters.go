@@ -34,7 +34,7 @@ func sameReplica(v *metadata.VoterNode, r ReplicaKey) bool {
 
 func replicaKeyOf(v *metadata.VoterNode) ReplicaKey { return ReplicaKey{v.ID, v.DirectoryID} }
 
-// find returns the voter that is the given replica; nil if there is none.
+// find returns the voter that matches the replica key, or nil if there is none.
 func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
 	for i := range v.Voters {
 		if sameReplica(&v.Voters[i], r) {
@@ -80,9 +80,9 @@ func (s *State) controllerEndpoint(endpoints []metadata.VoterEndpoint) Endpoint 
 // maxKRaftVersion is the newest kraft.version that this release supports.
 const maxKRaftVersion = 1
 
-// voterRecordsForNewLeader returns the control records with which a new leader writes the voter set
-// into the log. They are needed if the voter set exists only in the snapshot written when the
-// storage was formatted, or if this node's own listeners have changed.
+// voterRecordsForNewLeader returns the control records that store the voter set in the log. A new
+// leader writes them if the voter set is so far only in the bootstrap snapshot, or if the leader's
+// own entry is out of date.
 func (s *State) voterRecordsForNewLeader() []metadata.ControlRecord {
 	set := s.Voters()
 	if set.KRaftVersion < 1 {

@@ -35,8 +35,8 @@ func (e *LeaderEpochMismatchError) Error() string {
 type UnknownReplicaError struct {
 	Replica int32
 	Epoch   int32 // This broker's leader epoch.
-	// HasEpoch is set if the request included the leader epoch. Kafka then returns
-	// UNKNOWN_LEADER_EPOCH, and otherwise NOT_LEADER_OR_FOLLOWER.
+	// HasEpoch is true if the fetch request included a leader epoch. The error code is
+	// UNKNOWN_LEADER_EPOCH if true, and NOT_LEADER_OR_FOLLOWER if false.
 	HasEpoch bool
 }
 

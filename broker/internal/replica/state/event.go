@@ -12,10 +12,9 @@ type Event interface{ isEvent() }
 // chooses the value.
 type WaiterID uint64
 
-// AssignmentReceived carries the partition's assignment as published by the controller. An assignment
-// older than the current one is ignored. An assignment with the same partition epoch is
-// applied, because the State may have learned that epoch from an AlterPartition response,
-// which lacks the replica list.
+// AssignmentReceived carries the partition's leader, replicas and ISR from the cluster metadata.
+// The State ignores the event if its partition epoch is old. It accepts an equal epoch, because an
+// AlterPartition response may have delivered that epoch earlier, but without the replica list.
 type AssignmentReceived struct {
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
@@ -193,7 +192,8 @@ func (LogTruncated) isEvent()          {}
 type Effects struct {
 	// Err is set if the event was rejected. The state is then unchanged.
 	Err error
-	// View tells the caller to publish the new result of State.LeaderAndISR.
+	// View is true if the caller must publish the partition's updated leader and ISR (see
+	// State.LeaderAndISR).
 	View bool
 	// AssignEpoch is a new leader epoch that the caller must record as starting at the log end
 	// offset.
@@ -208,8 +208,8 @@ type Effects struct {
 	// AdvanceStart is the follower's new log start offset. The State has already recorded it,
 	// so the caller need not send a LogStartAdvanced event.
 	AdvanceStart int64
-	// Answers must be delivered to the requests that are waiting after a WaitForCommit or WaitForLowWatermark
-	// event.
+	// Answers holds the results for requests that were waiting for a commit or for the low watermark.
+	// The caller must deliver them.
 	Answers []WaitResult
 	// Propose is an ISR change that the caller must send to the controller.
 	Propose *ISRProposal
@@ -217,14 +217,15 @@ type Effects struct {
 	// them back in a LeaderOffsetRange event.
 	AskBounds bool
 	// Flush tells the caller to sync the log and then send a LogFlushed event. Until then no more
-	// records are committed or fetched. Flush is not set after a LeaderAppended event, because the
-	// caller shares one sync among several producers.
+	// records are committed or fetched. Appends on the leader do not set Flush, because the caller
+	// syncs them itself, with one sync for several producers.
 	Flush bool
-	// Fetch means that the result of NextFetchRequest may have changed.
+	// Fetch tells the caller to call NextFetchRequest again, because the follower's next fetch may
+	// have changed.
 	Fetch bool
 }
 
-// noEffects returns the effects of an event that changes nothing.
+// noEffects returns an Effects value that requires no action from the caller.
 func noEffects() Effects {
 	return Effects{AssignEpoch: -1, HighWatermark: -1, AdvanceStart: -1}
 }
@@ -285,7 +286,8 @@ type FetchRequest struct {
 	HighWatermark int64
 }
 
-// EpochEnd is the end of a leader epoch in a log: the first offset after it.
+// EpochEnd tells where a leader epoch ends in a log. The end offset is the first offset after that
+// epoch.
 type EpochEnd struct {
 	Epoch int32
 	End   int64

@@ -63,8 +63,8 @@ func (s *State) becomeFollower(a AssignmentReceived) Effects {
 		return eff
 	}
 	if s.epochs.LastEpoch() < 0 && s.end > s.hw {
-		// A log without epochs cannot be compared with the leader's, so only committed
-		// records are kept.
+		// Without leader epochs, the follower cannot find where its log diverges from the leader's. So it
+		// truncates to the high watermark.
 		s.requestTruncation(To, s.hw, &eff)
 	}
 	return eff
@@ -85,8 +85,8 @@ func (s *State) NextFetchRequest(now time.Time) (FetchRequest, bool) {
 	}, true
 }
 
-// FetchBackoffDeadline returns the time at which the follower's fetch backoff ends. It returns the zero
-// time if only a new event can make NextFetchRequest return a request.
+// FetchBackoffDeadline returns the time at which the follower may fetch again. It returns the zero
+// time if this replica is not a follower or has stopped fetching.
 func (s *State) FetchBackoffDeadline() time.Time {
 	if s.role != Follower || s.fetch.status != fetching {
 		return time.Time{}
@@ -121,8 +121,8 @@ func (s *State) onFetchResponse(now time.Time, ev FetchResponseReceived) Effects
 		return eff
 	}
 	if ev.Diverging != nil {
-		// The high watermark and log start of this response are not used, because the logs
-		// still differ.
+		// The follower's log diverges from the leader's and must be truncated first. So ignore the high
+		// watermark and the log start offset in this response.
 		s.requestTruncation(To, s.truncationOffset(*ev.Diverging), &eff)
 		return eff
 	}
@@ -162,8 +162,9 @@ func (s *State) truncationOffset(d EpochEnd) int64 {
 	return min(end, d.End, s.end)
 }
 
-// requestTruncation adds a log truncation to eff. A truncation is needed even if it removes no
-// records, because it also removes leader epochs that start at the log end offset.
+// requestTruncation sets eff.Truncate, which tells the caller to truncate the log. A truncation is
+// needed even if it removes no records, because it also removes leader epochs that start at the log
+// end offset.
 func (s *State) requestTruncation(kind TruncationKind, offset int64, eff *Effects) {
 	s.fetch.status = cutting
 	s.fetch.cutEnd, s.fetch.cutEpoch = s.end, s.epochs.LastEpoch()

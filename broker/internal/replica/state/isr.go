@@ -47,10 +47,9 @@ func (s *State) expandISR(p *FollowerProgress, eff *Effects) {
 	s.proposeISR(append(slices.Clone(s.isr), p.ID), p.ID, eff)
 }
 
-// retryISRExpansion proposes adding a caught-up follower that could not join the ISR at its last
-// fetch, because it was still fenced or another ISR change was pending. Its next fetch cannot
-// trigger the retry, because fetch sessions skip idle partitions. Followers that lack records
-// are checked at their next fetch.
+// retryISRExpansion proposes adding fully caught-up followers to the ISR. An earlier attempt may
+// have failed because the follower was fenced or another ISR change was pending. The leader cannot
+// wait for the follower's next fetch to retry, because fetch sessions skip idle partitions.
 func (s *State) retryISRExpansion(eff *Effects) {
 	if s.role != Leader {
 		return
@@ -62,15 +61,15 @@ func (s *State) retryISRExpansion(eff *Effects) {
 	}
 }
 
-// onISRCheckTick proposes removing followers that have lagged for too long from the ISR. If no follower
-// lags, it retries adding a caught-up follower of an idle partition, because the controller
-// may have rejected an earlier attempt.
+// onISRCheckTick proposes an ISR without the followers that have lagged for too long. If no
+// follower lags and the partition is idle, it proposes adding a caught-up follower instead. This
+// retries an addition that the controller may have rejected earlier.
 func (s *State) onISRCheckTick(now time.Time) Effects {
 	if s.role != Leader {
 		return noEffects()
 	}
-	// The high watermark may advance now, because a follower outside the ISR stops holding it
-	// back once that follower has lagged for too long.
+	// Recompute the high watermark. A follower that was about to join the ISR may have held it back,
+	// and is ignored once it has lagged for too long.
 	eff := s.updateWatermarks(now)
 	if s.pending != nil {
 		return eff

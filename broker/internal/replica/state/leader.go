@@ -72,14 +72,14 @@ func (s *State) becomeLeader(now time.Time, a AssignmentReceived) Effects {
 	s.fetch = fetchState{}
 	s.isr = slices.Clone(a.ISR)
 	if !same {
-		// The controller accepted the pending proposal, or it will refuse it because the
-		// partition epoch has changed.
+		// The partition epoch has changed, so forget the pending ISR change. The controller has either
+		// applied it already or will reject it as stale.
 		s.pending = nil
 	}
 	s.setFollowers(a.Replicas)
 	if newEpoch || anew {
-		// Record the new leader epoch even if no record is ever written in it, so that the
-		// leader can tell a follower with records of later epochs where to truncate.
+		// Record the start of the new leader epoch now, before any record is written. The leader needs it
+		// to tell a follower with a diverging log where to truncate.
 		s.epochStart = s.end
 		eff.AssignEpoch = a.LeaderEpoch
 		s.resetFollowers(now, anew)
@@ -159,8 +159,8 @@ func (s *State) onLeaderAppended(now time.Time, ev LeaderAppended) Effects {
 		panic(fmt.Sprintf("BUG: %s appended to %d, log ended at %d", s.role, ev.End, s.end))
 	}
 	if ev.End > s.end {
-		// Followers at the old log end were caught up until now. Record that here, because
-		// fetch sessions skip idle partitions, so no fetch has updated LastCaughtUp.
+		// A follower that had all records before this append was caught up until now. Update its
+		// LastCaughtUp here. Its fetches did not do so, because fetch sessions skip idle partitions.
 		for i := range s.followers {
 			if p := &s.followers[i]; p.End == s.end {
 				p.LastCaughtUp = laterTime(p.LastCaughtUp, now)

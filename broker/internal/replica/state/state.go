@@ -41,11 +41,11 @@ type InitialLogOffsets struct {
 type Role int8
 
 const (
-	// Idle is the role before the first assignment.
+	// Idle is the role of a replica that the controller has not yet made leader or follower.
 	Idle Role = iota
 	// Leader appends records and serves followers.
 	Leader
-	// Follower copies the leader's log, or waits for a leader.
+	// Follower is the role of a replica that copies the leader's log or waits for a leader.
 	Follower
 )
 
@@ -93,7 +93,8 @@ func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets
 	}
 }
 
-// Step handles one event and returns its effects.
+// Step applies one event to the replication state and returns the actions that the caller must
+// perform.
 func (s *State) Step(now time.Time, ev Event) Effects {
 	eff := s.step(now, ev)
 	s.checkInvariants()

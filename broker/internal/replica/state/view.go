@@ -17,8 +17,8 @@ type LeaderAndISR struct {
 	EpochStart int64
 }
 
-// LeaderAndISR returns a snapshot of the partition's leader, epochs and ISR. The caller must
-// publish a new snapshot whenever Effects.View is set.
+// LeaderAndISR returns a snapshot of the partition's leader, epochs and ISR. When Step returns with
+// Effects.View set, the caller must replace the snapshot that it shares with other goroutines.
 func (s *State) LeaderAndISR() *LeaderAndISR {
 	return &LeaderAndISR{
 		Role: s.role, Leader: s.known.Leader,
@@ -54,13 +54,11 @@ func (v *LeaderAndISR) CheckFollowerMayFetch(id int32, hasEpoch bool) error {
 	return nil
 }
 
-// CheckLogDivergence checks whether a reader's log has diverged from the local log. start is the
-// local log start offset. lastEpoch is the leader epoch of the reader's last record, at offset-1.
-// If the logs have diverged, the result is the largest local epoch that is at most lastEpoch, with
-// its end offset.
+// CheckLogDivergence checks whether a fetcher's log has diverged from the local log. It takes the
+// request's last fetched epoch and fetch offset, and the local log start offset. If the logs have
+// diverged, it returns the newest local epoch <= lastEpoch and its end offset.
 //
-// ok is false if the offset is out of range: the local log does not know the epoch, or starts after
-// the offset.
+// It returns false if the epoch is unknown or the fetch offset is below the log start offset.
 func CheckLogDivergence(epochs LeaderEpochReader, lastEpoch int32, offset, start int64) (diverging *EpochEnd, ok bool) {
 	epoch, epochEnd := epochs.EndOffsetForEpoch(lastEpoch)
 	if epoch < 0 || epochEnd < 0 || offset < start {

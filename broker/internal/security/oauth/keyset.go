@@ -40,7 +40,8 @@ type KeySet struct {
 	cached  atomic.Pointer[fetchedKeys]
 }
 
-// fetchedKeys is the state after a fetch. It is immutable.
+// fetchedKeys holds the signing keys loaded from the JWKS endpoint, and the time at which they
+// become stale. It is immutable.
 type fetchedKeys struct {
 	keys               []jose.JSONWebKey
 	fetchedAt, staleAt time.Time

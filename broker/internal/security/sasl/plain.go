@@ -14,7 +14,8 @@ import (
 // known and unknown users.
 type PasswordCheck func(ctx context.Context, user, password string) error
 
-// errUnknownUser does not name the user, because people sometimes send their password as the name.
+// errUnknownUser does not include the user name, because people sometimes enter their password as
+// the user name by mistake.
 var errUnknownUser = errors.New("the user does not exist")
 
 func wrongPasswordError(user string) error { return fmt.Errorf("the password of %q is wrong", user) }

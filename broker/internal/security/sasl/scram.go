@@ -28,7 +28,7 @@ const saslName = `(?:[^=,\x00\x01]|=2C|=3D)+`
 
 var errMalformedSCRAM = errors.New("the SCRAM message is malformed")
 
-// scramExchange is the state between the two messages of a client.
+// scramExchange holds the broker's state during one SCRAM authentication.
 type scramExchange struct {
 	mechanism          scram.Mechanism
 	account            account
@@ -83,8 +83,8 @@ func (x *scramExchange) verifyClientFinal(message string) (string, *Identity, er
 	case err != nil || len(proof) != len(signature):
 		return "", nil, errMalformedSCRAM
 	case header != "biws" && header != base64.StdEncoding.EncodeToString([]byte(x.header)):
-		// The header "biws" (base64 for "n,,") is always accepted, because some clients send it even
-		// if their first message had an authorization id.
+		// The client must repeat the GS2 header of its first message. "biws" (base64 for "n,,") is
+		// accepted too, because some clients send it even if their first header had an authorization id.
 		return "", nil, errMalformedSCRAM
 	case nonce != x.nonce && nonce != x.clientNonce+x.nonce: // librdkafka before 2.6.1 repeats its own nonce.
 		return "", nil, errors.New("the client did not repeat the nonce")

@@ -157,7 +157,8 @@ func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byt
 	return []byte(reply), nil
 }
 
-// fail ends the exchange. Unless err is a *Failure, the client gets Kafka's general message.
+// fail ends the SASL exchange and returns the failure to report to the client. A *Failure is
+// returned unchanged. Any other error gets Kafka's generic "invalid credentials" message.
 func (s *Session) fail(err error) *Failure {
 	s.exchange = nil
 	if f, ok := errors.AsType[*Failure](err); ok {

@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// CredentialStore has the users and delegation tokens of the cluster. A metadata image implements it.
+// CredentialStore looks up the cluster's SCRAM credentials and delegation tokens. controller.Image,
+// a snapshot of the cluster metadata, implements it.
 type CredentialStore interface {
 	SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool)
 	SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord]
@@ -82,7 +83,8 @@ func (u *Users) inventAccount(m scram.Mechanism, name string, reason error) acco
 	}
 	salt := scram.SHA512.HMAC(u.saltKey, "salt "+m.String()+name)
 	salt = salt[:min(len(salt), len(model.Salt))]
-	// Kafka's own tools write salts in base 36.
+	// Make the fake salt look like a real salt. If the real salt has only base-36 digits, as Kafka's
+	// tools generate, use only those digits too.
 	if digits := "0123456789abcdefghijklmnopqrstuvwxyz"; strings.Trim(string(model.Salt), digits) == "" {
 		for i, b := range salt {
 			salt[i] = digits[int(b)%len(digits)]
@@ -97,7 +99,8 @@ func (u *Users) inventAccount(m scram.Mechanism, name string, reason error) acco
 func (u *Users) tokenAccount(ctx context.Context, now time.Time, m scram.Mechanism, id string) account {
 	t, ok := u.store().DelegationToken(id)
 	if !ok || u.tokenSecret == "" || t.ExpirationTimestamp < now.UnixMilli() {
-		// The prefix keeps this salt different from that of an unknown user with the same name.
+		// Use a fake account for the invalid token. Its salt is derived from its name, so the prefix
+		// makes the salt differ from that of an unknown user with the same name.
 		return u.inventAccount(m, "\x00"+id, errors.New("the delegation token does not exist or has expired"))
 	}
 	password := base64.StdEncoding.EncodeToString(scram.TokenHMAC(u.tokenSecret, id))

@@ -11,10 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// probeRemainingRecords checks whether idle partitions still have records before their end offset.
-// Compaction or deletion may have removed the last records, and the reader must not wait for them.
-// It returns true if a partition still has records, or if the reader could skip ahead in a
-// partition.
+// probeRemainingRecords fetches once from each given partition to check whether records remain to
+// be read. Compaction or deletion may have removed the last records, and the reader must not wait
+// for them. It returns true if records remain, or if it moved a read position past removed records.
 func (r *topicReader) probeRemainingRecords(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -38,9 +37,9 @@ func (r *topicReader) probeRemainingRecords(ctx context.Context, cl *kgo.Client,
 	return hasRecords
 }
 
-// fetchOnce sends one fetch request with no wait time. The result "waiting" is true if there
-// are records at or after offset. Otherwise the result "at" is the offset to which the reader
-// can skip.
+// fetchOnce checks, with one fetch that does not wait, whether a partition has records at or after
+// the given offset. It returns true if so. Otherwise it returns the offset to which the reader can
+// skip.
 func (r *topicReader) fetchOnce(ctx context.Context, leader *kgo.Broker, id [16]byte, partition int32, offset int64) (at int64, waiting bool, err error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = 0, 1, 1<<20, -1

@@ -33,7 +33,8 @@ type topicReader struct {
 
 		// assigned is true while the assigned partitions and their start offsets are known.
 		assigned bool
-		// next is the next offset to read in each assigned partition that is not at its end.
+		// next maps each assigned partition to the next offset to read. Partitions that were read to the
+		// end are left out.
 		next map[int32]int64
 	}
 }

@@ -26,9 +26,9 @@ func isBitnamiSecurityVariable(name string) bool {
 		strings.HasPrefix(name, "KAFKA_TLS_") && (strings.HasSuffix(name, "_CLIENT_AUTH") || strings.HasSuffix(name, "_FILE"))
 }
 
-// convertBitnamiVariables converts Bitnami's variables for users and certificates to broker
-// settings. It returns an error if a variable has no effect, because the user probably believes that
-// the variable protects the broker.
+// convertBitnamiVariables converts the Bitnami Docker image's environment variables for users and
+// certificates to broker settings. It returns an error if such a variable would be ignored, so that
+// the user does not wrongly believe that the broker is secured.
 func (c securityConverter) convertBitnamiVariables() error {
 	names := slices.Sorted(maps.Keys(c.env))
 	hasVariables := slices.ContainsFunc(names, func(name string) bool {
@@ -112,7 +112,8 @@ func (c securityConverter) convertBitnamiTLS() error {
 
 type user struct{ name, password string }
 
-// convertBitnamiUsers gives each SASL listener its login modules, and sets the first users for SCRAM.
+// convertBitnamiUsers converts the user variables of Bitnami's container image into JAAS login
+// modules for each SASL listener and into the initial SCRAM users.
 func (c securityConverter) convertBitnamiUsers() error {
 	listeners, controllerNames := saslListeners(c.settings), controllerListenerNames(c.settings)
 	isController := func(l string) bool { return slices.Contains(controllerNames, l) }
@@ -140,8 +141,8 @@ func (c securityConverter) convertBitnamiUsers() error {
 			c.setLoginModules(l, nil, clients)
 		}
 	}
-	// A SCRAM user can log in on all listeners. So do not create SCRAM credentials for brokers or
-	// controllers that log in with PLAIN.
+	// If brokers or controllers log in with PLAIN, do not create SCRAM credentials for their accounts.
+	// Such credentials would make these accounts valid on the other listeners too.
 	if c.settings["sasl.mechanism.inter.broker.protocol"] == "PLAIN" {
 		brokers = nil
 	}
@@ -151,9 +152,9 @@ func (c securityConverter) convertBitnamiUsers() error {
 	return c.setFirstUsers(slices.Concat(clients, brokers, controllers))
 }
 
-// readUsers returns the users that an environment variable lists, with their passwords. If needed is
-// false, it returns nil and does not mark the variables as used. Unlike in Bitnami's image, there is
-// no default user or password.
+// readUsers returns the users that an environment variable lists, with their passwords. If the last
+// argument is false, it reads no variable and returns nil. Unlike in Bitnami's container image,
+// there is no default user or password.
 func (c securityConverter) readUsers(variable string, needed bool) ([]user, error) {
 	if !needed {
 		return nil, nil
@@ -172,9 +173,9 @@ func (c securityConverter) readUsers(variable string, needed bool) ([]user, erro
 	return users, nil
 }
 
-// setLoginModules sets the JAAS login modules of a listener, unless a JAAS file is mounted. This
-// node logs in to other nodes as own[0], if present. The PLAIN module accepts the users of both
-// lists.
+// setLoginModules sets the JAAS login modules of a listener, unless a JAAS file is mounted. The
+// PLAIN module accepts the users of both given lists. If the first list is not empty, this node
+// uses its first user to log in to other nodes.
 func (c securityConverter) setLoginModules(listener string, own, others []user) {
 	if len(own)+len(others) == 0 || c.findBitnamiFile("kafka_jaas.conf") != "" {
 		return

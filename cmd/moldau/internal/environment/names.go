@@ -35,12 +35,14 @@ func bitnamiSettingName(variable string) string {
 var (
 	nameSeparators  = regexp.MustCompile(`[._-]+`)
 	mechanismPrefix = regexp.MustCompile(`^(plain|oauthbearer|scram\.sha\.\d+)\.`)
-	// mechanismSetting matches the settings that a listener has only with the prefix of a mechanism.
+	// mechanismSetting matches the listener settings whose full name must include a SASL mechanism, as
+	// in listener.name.LISTENER.MECHANISM.sasl.jaas.config.
 	mechanismSetting = regexp.MustCompile(`^sasl\.(jaas|login|server\.callback)\.`)
 )
 
-// correctListenerSettingNames renames the settings of named, in both maps, whose listener or mechanism
-// has lost its underscores or dashes. Kafka ignores such a setting, although it may ask for a protection.
+// correctListenerSettingNames repairs the keys of per-listener settings in both maps. A key derived
+// from an environment variable may have lost the underscores or dashes in its listener name or SASL
+// mechanism name. Kafka ignores such a key, even if it is a security setting.
 func correctListenerSettingNames(named, settings map[string]string) {
 	listeners := listenerNames(settings)
 	for _, name := range slices.Sorted(maps.Keys(named)) {
@@ -53,8 +55,9 @@ func correctListenerSettingNames(named, settings map[string]string) {
 	}
 }
 
-// listenerSettingName returns the setting of a listener that differs from name only in its separators.
-// If there is none, it returns name. listeners must be sorted.
+// listenerSettingName corrects the separators in the name of a per-listener setting, for example
+// "scram.sha.256" to "scram-sha-256". It returns other names unchanged. The list of listeners must
+// be sorted.
 func listenerSettingName(name string, listeners []string) string {
 	dotted := nameSeparators.ReplaceAllString(name, ".")
 	for _, l := range slices.Backward(listeners) { // Try OUT_SSL before OUT.

@@ -15,12 +15,14 @@ import (
 const (
 	// secretsDir is where the Apache and Confluent images expect keystores and their passwords.
 	secretsDir = "/etc/kafka/secrets/"
-	// defaultAdminListener serves /ca.pem if the broker generates its certificate.
+	// defaultAdminListener is the default address of the HTTP admin server. If the broker generates
+	// its own TLS certificate, clients can download the CA certificate there as /ca.pem.
 	defaultAdminListener = ":9464"
 )
 
-// secretFileVariables name files in secretsDir. The setting of a _FILENAME variable gets the path of
-// the file, and the setting of a _CREDENTIALS variable gets its content.
+// secretFileVariables maps environment variables to broker settings. Each variable names a file in
+// secretsDir. For a _FILENAME variable, the setting gets the file's path. For a _CREDENTIALS
+// variable, it gets the file's content.
 var secretFileVariables = map[string]string{
 	"KAFKA_SSL_KEYSTORE_FILENAME":      "ssl.keystore.location",
 	"KAFKA_SSL_KEYSTORE_CREDENTIALS":   "ssl.keystore.password",
@@ -32,7 +34,8 @@ var secretFileVariables = map[string]string{
 // jaasOption matches the JVM option that names the JAAS file. Java also accepts "==" and a file URL.
 var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?["']?(?:file:(?://)?)?([^\s"']+)`)
 
-// securityConverter converts the security variables whose names are not those of settings.
+// securityConverter converts special environment variables for TLS and SASL, such as MOLDAU_USERS,
+// to broker settings.
 type securityConverter struct {
 	src      ConfigSources
 	env      map[string]string
@@ -42,7 +45,8 @@ type securityConverter struct {
 }
 
 // addSecuritySettings adds the settings for users, keystores and the JAAS file. They override the
-// mounted file, but not the settings in named.
+// mounted server.properties. They do not override a setting that the user has set directly with its
+// own environment variable.
 func (src ConfigSources) addSecuritySettings(env, named, settings map[string]string) (warnings []string, err error) {
 	c := securityConverter{src: src, env: env, named: named, settings: settings, used: map[string]bool{}}
 	c.set(config.FirstUsers, env["MOLDAU_USERS"])
@@ -61,7 +65,8 @@ func (src ConfigSources) addSecuritySettings(env, named, settings map[string]str
 	return warnings, nil
 }
 
-// set changes a setting, unless value is empty or the setting has its own variable.
+// set changes a broker setting. It does nothing if the value is empty, or if an environment
+// variable already configures this setting directly.
 func (c securityConverter) set(name, value string) {
 	if value != "" && c.named[name] == "" {
 		c.settings[name] = value
@@ -99,7 +104,8 @@ func (c securityConverter) convertSecretFiles() (err error) {
 
 // loadFileVariables replaces each security variable NAME_FILE by NAME, with the file's content as its value.
 func (src ConfigSources) loadFileVariables(env map[string]string) (err error) {
-	// Compose turns an unset variable of the host into an empty one, which would leave the broker open.
+	// Reject empty values, because they would silently disable security. Docker Compose passes an
+	// empty value if a variable is not set on the host.
 	for _, name := range []string{"MOLDAU_USERS", "MOLDAU_USERS_FILE", "MOLDAU_TLS"} {
 		if value, set := env[name]; set && value == "" {
 			return fmt.Errorf("%s is empty; give it a value or remove it", name)

@@ -150,7 +150,8 @@ func (t *aclTool) add(ctx context.Context, acls aclSet) error {
 	return nil
 }
 
-// remove deletes ACLs. For a pattern without entries, it deletes all ACLs that match the pattern.
+// remove deletes the given ACLs. If no ACLs are listed for a resource pattern, it deletes all ACLs
+// that match the pattern.
 func (t *aclTool) remove(ctx context.Context, acls aclSet) error {
 	for _, p := range keysSortedByText(acls) {
 		req := kmsg.NewPtrDeleteACLsRequest()

@@ -13,7 +13,8 @@ import (
 // format as in Kafka's Java tools.
 type aclSet map[aclPattern]aclEntries
 
-// aclPattern names the resources of an ACL, or is a filter for such patterns.
+// aclPattern is an ACL resource pattern: a resource type, a name and a pattern type. It is also
+// used as a filter to select ACLs.
 type aclPattern struct {
 	resource    kmsg.ACLResourceType
 	name        string

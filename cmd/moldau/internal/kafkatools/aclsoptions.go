@@ -172,7 +172,8 @@ func (t *aclTool) requestedOperations(resource kmsg.ACLResourceType) []string {
 	return operations
 }
 
-// requestedEntries returns an entry for each combination of principal, host and operation.
+// requestedEntries returns an ACL entry for each combination of principal, host and operation on
+// the command line.
 func (t *aclTool) requestedEntries(operations []string) aclEntries {
 	entries := aclEntries{}
 	for prefix, permission := range map[string]kmsg.ACLPermissionType{"allow": kmsg.ACLPermissionTypeAllow, "deny": kmsg.ACLPermissionTypeDeny} {

@@ -45,9 +45,9 @@ var configOptions = []optionSpec{
 	{name: "client-metrics", arity: argument, help: "Short for --entity-type client-metrics --entity-name."},
 }
 
-// entityKinds describes the entity types that have settings, keyed by Kafka's --entity-type
-// value. Each entry has the option that selects such an entity, its resource type, and the
-// ConfigSource of its dynamic settings. Types with quotas have only the option.
+// entityKinds maps each --entity-type value to its command-line flag, its resource type, and the
+// ConfigSource of its dynamic settings. The quota entities (clients, users and ips) have only a
+// flag.
 var entityKinds = map[string]struct {
 	flag     string
 	resource kmsg.ConfigResourceType

@@ -25,7 +25,8 @@ func isSCRAMMechanism(name string) bool {
 // most nine digits, so that it fits into an int32.
 var credentialPattern = regexp.MustCompile(`^(?:iterations=(-?[0-9]{1,9}),)?password=(.+)$`)
 
-// alterCredentials changes the SCRAM credentials of one user. The settings are named after the mechanisms.
+// alterCredentials sets or removes the SCRAM credentials of one user. Each config key is the name
+// of a mechanism, such as SCRAM-SHA-256.
 func (t *configTool) alterCredentials(ctx context.Context, set properties, remove []string) error {
 	var deletions []kadm.DeleteSCRAM
 	var upserts []kadm.UpsertSCRAM

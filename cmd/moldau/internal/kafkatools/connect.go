@@ -98,8 +98,8 @@ type connectConfig struct {
 	seeds    []string // Bootstrap addresses, from Env.parseBootstrapServers.
 	settings properties
 	clientID string
-	// call is the name that Kafka's admin client gives to the tool's first request. The error message
-	// includes it if no broker responds.
+	// call is the name of the tool's first request, as Kafka's Java admin client spells it. If no
+	// broker responds, this name appears in the error message.
 	call string
 	opts []kgo.Opt
 }
@@ -126,7 +126,8 @@ func (e *Env) connect(ctx context.Context, c connectConfig) (*cluster.Client, er
 	return cl, nil
 }
 
-// connectAdmin connects with the options --bootstrap-server and --command-config. See connectConfig for call.
+// connectAdmin creates an admin client from the options --bootstrap-server and --command-config.
+// The parameter "call" is the operation name to show in a timeout error.
 func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (*cluster.Client, error) {
 	settings, err := loadProperties(o.stringValue("command-config"))
 	if err != nil {

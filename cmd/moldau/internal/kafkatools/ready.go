@@ -190,8 +190,9 @@ func confluentUbToolMain(ctx context.Context, e *Env, args []string) error {
 	return exitWithMessage(e, "ub: %s is not supported by moldau's tools", args[0])
 }
 
-// checkPathAccess implements "ub path". Depending on its second argument, it checks that a path
-// exists or is readable, writable or executable.
+// checkPathAccess implements the "path" command of ub, a helper tool in Confluent's container
+// images. Depending on args[1], it checks that the path args[0] exists or is readable, writable or
+// executable.
 func checkPathAccess(e *Env, args []string) error {
 	if len(args) != 2 {
 		return exitWithMessage(e, "ub path needs a path and one of existence, readable, writable, executable")

@@ -67,8 +67,8 @@ func storageToolMain(_ context.Context, e *Env, args []string) error {
 	return formatStorageDirs(e, p, settings, dirs)
 }
 
-// exitIfUnsupportedOption prints an unsupported-option error and makes the tool exit with code 1. It
-// returns other errors unchanged.
+// exitIfUnsupportedOption checks whether err reports an unsupported option. If so, it prints the
+// error and makes the tool exit with code 1. Other errors are returned unchanged.
 func exitIfUnsupportedOption(e *Env, err error) error {
 	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
 		fmt.Fprintln(e.Err, r.Error())

@@ -27,7 +27,8 @@ var tokenOptions = []optionSpec{
 	{name: "hmac", arity: argument, help: "With --renew and --expire: the HMAC of the token."},
 }
 
-// tokenActions has the function of each action, and the options that it requires and excludes.
+// tokenActions maps each action of kafka-delegation-tokens to its handler, its required options and
+// its forbidden options.
 var tokenActions = map[string]struct {
 	run                func(*tokenTool, context.Context) error
 	required, excluded []string

@@ -195,8 +195,8 @@ func (t *topicTool) run(ctx context.Context) error {
 	return nil
 }
 
-// connect connects to the cluster. The call parameter is the name that Kafka's admin client gives
-// to the first request. The error message includes it if no broker responds.
+// connect connects to the cluster. The string argument names the first operation as Kafka's admin
+// client does. It appears in the error message if no broker responds.
 func (t *topicTool) connect(ctx context.Context, call string) (err error) {
 	t.connection.call = call
 	t.cl, err = t.e.connect(ctx, t.connection)
