@@ -39,7 +39,7 @@ type BaselineServer struct {
 		topics     map[string]*baselineTopic
 		producerID int64
 	}
-	appended appendSignal
+	appended appendNotifier
 }
 
 // NewBaselineServer listens on addr. Its files go into dir, which must exist.
@@ -150,9 +150,9 @@ func (f *BaselineServer) nextProducerID() int64 {
 	return f.mu.producerID
 }
 
-// appendSignal wakes all waiting fetches after an append to any partition. One signal for all
+// appendNotifier wakes all waiting fetches after an append to any partition. One signal for all
 // partitions is enough, because the benchmarks have few consumers.
-type appendSignal struct {
+type appendNotifier struct {
 	mu struct {
 		sync.Mutex
 
@@ -162,14 +162,14 @@ type appendSignal struct {
 }
 
 // waitChannel returns a channel that the next call of wakeWaiters closes.
-func (s *appendSignal) waitChannel() <-chan struct{} {
+func (s *appendNotifier) waitChannel() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.waiting = true
 	return s.mu.ch
 }
 
-func (s *appendSignal) wakeWaiters() {
+func (s *appendNotifier) wakeWaiters() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.waiting {

@@ -156,10 +156,10 @@ func TestBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []int64
-	for n := b.take(16); n > 0; n = b.take(16) {
+	for n := b.reserveRecords(16); n > 0; n = b.reserveRecords(16) {
 		got = append(got, n)
 	}
-	if len(got) != 2 || got[0] != 16 || got[1] != 4 || b.take(1) != 0 {
+	if len(got) != 2 || got[0] != 16 || got[1] != 4 || b.reserveRecords(1) != 0 {
 		t.Errorf("20 records are handed out as %v", got)
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -170,12 +170,12 @@ func TestBudget(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Hour - 1)
-		if b.take(16) != 16 {
+		if b.reserveRecords(16) != 16 {
 			t.Error("ends before its time")
 		}
 		time.Sleep(time.Nanosecond)
 		synctest.Wait()
-		if b.take(16) != 0 {
+		if b.reserveRecords(16) != 0 {
 			t.Error("goes on after its time")
 		}
 	})
@@ -192,7 +192,7 @@ func TestBudgetOfCPU(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for b.take(1) == 1 {
+	for b.reserveRecords(1) == 1 {
 	}
 	if end, err := readCPUTime(os.Getpid()); err != nil || end-start < spend {
 		t.Errorf("ends after %v of CPU time, want %v (%v)", end-start, spend, err)

@@ -51,7 +51,7 @@ func (b *clusterBench) measureFailover(ctx context.Context) ([]sideBySideRow, er
 // measureFailoverPause stops or kills a node while a producer is running, and returns the producer's
 // longest pause. It restarts the node afterwards.
 func (c *cluster) measureFailoverPause(ctx context.Context, o leaderStopMethod) (time.Duration, error) {
-	t := c.asLoadTarget(clusterSize)
+	t := c.asBenchmarkTarget(clusterSize)
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return 0, err

@@ -113,8 +113,8 @@ func (c *cluster) kill() {
 	}
 }
 
-// asLoadTarget returns a TargetBroker that points the benchmark clients at this cluster.
-func (c *cluster) asLoadTarget(partitions int) TargetBroker {
+// asBenchmarkTarget returns a TargetBroker that points the benchmark clients at this cluster.
+func (c *cluster) asBenchmarkTarget(partitions int) TargetBroker {
 	t := TargetBroker{Partitions: partitions, Replicas: clusterSize}
 	for _, p := range c.nodes {
 		t.Bootstrap = append(t.Bootstrap, p.addr)

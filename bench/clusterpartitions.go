@@ -16,11 +16,11 @@ import (
 func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
 	c := b.clusters[0]
 	if !b.filled {
-		topics, err := createTopicsWithPartitions(ctx, c.asLoadTarget(0), b.partitions)
+		topics, err := createTopicsWithPartitions(ctx, c.asBenchmarkTarget(0), b.partitions)
 		if err != nil {
 			return nil, err
 		}
-		if err := topics.produceToEachPartition(ctx, c.asLoadTarget(0)); err != nil {
+		if err := topics.produceToEachPartition(ctx, c.asBenchmarkTarget(0)); err != nil {
 			return nil, err
 		}
 		b.filled = true

@@ -65,13 +65,13 @@ func (b *clusterBench) measureSpeed(ctx context.Context) ([]sideBySideRow, error
 
 // singleConnectionThroughput returns the MiB per second of a producer with the Java client's batch size.
 func (b *clusterBench) singleConnectionThroughput(ctx context.Context, c *cluster) (float64, error) {
-	r, err := Produce(ctx, c.asLoadTarget(1), ProduceLoad{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
+	r, err := Produce(ctx, c.asBenchmarkTarget(1), ProduceLoad{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
 	return r.BytesPerSecond() / (1 << 20), err
 }
 
 // measureP99Latency returns the 99th percentile of the latency, in milliseconds.
 func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float64, error) {
-	r, err := MeasureEndToEndLatency(ctx, c.asLoadTarget(1), EndToEndLoad{
+	r, err := MeasureEndToEndLatency(ctx, c.asBenchmarkTarget(1), EndToEndLoad{
 		RecordBytes: 1024, RatePerSecond: 1000, Acks: -1, Duration: time.Duration(b.scale * float64(2*time.Second)),
 	})
 	return r.Latency.P99.Seconds() * 1000, err
@@ -79,7 +79,7 @@ func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float
 
 // cpuSecondsPerGiB returns the CPU seconds of all nodes per GiB.
 func (b *clusterBench) cpuSecondsPerGiB(ctx context.Context, c *cluster) (float64, error) {
-	t := c.asLoadTarget(clusterSize)
+	t := c.asBenchmarkTarget(clusterSize)
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return 0, err

@@ -80,8 +80,8 @@ type workloadResult struct {
 	spread float64 // The relative standard error of the cost.
 }
 
-// workloadRow holds a workload and its result on each broker.
-type workloadRow struct {
+// workloadReportRow holds a workload and its result on each broker.
+type workloadReportRow struct {
 	workload
 
 	cells map[string]workloadResult
@@ -104,7 +104,7 @@ type comparisonResults struct {
 	brokerComparison
 
 	peers     []string
-	rows      []workloadRow
+	rows      []workloadReportRow
 	restarted []restartReportRow
 	atRest    map[string]*idleBrokerResult
 	machine   machineInfo
@@ -410,22 +410,22 @@ const cellLimit = 5 * time.Minute
 
 // runWorkload repeats a workload on each broker in turn until there are enough runs, and
 // combines the results.
-func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*brokerProcess) (workloadRow, error) {
+func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*brokerProcess) (workloadReportRow, error) {
 	all := map[string][]workloadResult{}
 	for n := 0; c.anyBrokerNeedsRun(w, peers, all, n); n++ {
 		// Start each round with a different broker, so that no broker always runs after the
 		// same other broker.
 		first := n % len(peers)
 		for _, p := range slices.Concat(peers[first:], peers[:first]) {
-			if slices.Contains(w.except, p.name) || hasFailedTwice(all[p.name]) || !c.needsRun(w, p.name, all[p.name], n) {
+			if slices.Contains(w.except, p.name) || hasFailedTwice(all[p.name]) || !c.needsAnotherRun(w, p.name, all[p.name], n) {
 				continue
 			}
 			if err := sleepWithContext(ctx, settleFor); err != nil {
-				return workloadRow{}, err
+				return workloadReportRow{}, err
 			}
 			r, err := c.runWorkloadOnce(ctx, w, p)
 			if ctx.Err() != nil {
-				return workloadRow{}, context.Cause(ctx)
+				return workloadReportRow{}, context.Cause(ctx)
 			}
 			if err != nil {
 				c.logf("%s: %s failed: %v", w.name, p.name, err)
@@ -433,7 +433,7 @@ func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*
 			all[p.name] = append(all[p.name], workloadResult{Result: r, err: err})
 		}
 	}
-	out := workloadRow{workload: w, cells: map[string]workloadResult{}}
+	out := workloadReportRow{workload: w, cells: map[string]workloadResult{}}
 	for name, cells := range all {
 		out.cells[name] = combineRuns(cells, w.by)
 		if got := out.cells[name]; got.err == nil {

@@ -53,7 +53,7 @@ func Consume(ctx context.Context, t TargetBroker, load ConsumeLoad) (Result, err
 		return Result{}, err
 	}
 	return runWorkers(ctx, t.PID, max(load.Consumers, 1), func(ctx context.Context, _ int, sum *workerResult) error {
-		for todo.take(1) == 1 {
+		for todo.reserveRecords(1) == 1 {
 			if err := t.consumeToEnd(ctx, topic, starts, ends, sum); err != nil {
 				return err
 			}

@@ -150,9 +150,9 @@ func newRecordBudget(ctx context.Context, pid int, a loadStopCondition) (*record
 	return b, nil
 }
 
-// take reserves up to the requested number of records for a worker and returns the reserved number.
+// reserveRecords reserves up to the requested number of records for a worker and returns the reserved number.
 // Zero means that the worker must stop.
-func (b *recordBudget) take(want int64) int64 {
+func (b *recordBudget) reserveRecords(want int64) int64 {
 	if b.done.Load() {
 		return 0
 	}

@@ -58,7 +58,7 @@ type chartBar struct {
 
 // chartBarsForRow returns the bars of one workload. It skips brokers whose ratio to the baseline is
 // unknown.
-func (f comparisonResults) chartBarsForRow(r workloadRow) []chartBar {
+func (f comparisonResults) chartBarsForRow(r workloadReportRow) []chartBar {
 	var found []chartBar
 	for _, name := range f.peers {
 		if x, known := r.ratioToBaseline(name); known && name != nameBaseline {
@@ -73,7 +73,7 @@ func (f comparisonResults) chartBarsForRow(r workloadRow) []chartBar {
 func (f comparisonResults) renderSVGChart() string {
 	var all []float64
 	height := topMargin
-	f.rows = slices.DeleteFunc(slices.Clone(f.rows), func(r workloadRow) bool { return slices.Contains(r.except, nameBaseline) })
+	f.rows = slices.DeleteFunc(slices.Clone(f.rows), func(r workloadReportRow) bool { return slices.Contains(r.except, nameBaseline) })
 	for _, r := range f.rows {
 		for _, b := range f.chartBarsForRow(r) {
 			all = append(all, b.ratio)

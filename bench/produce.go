@@ -150,7 +150,7 @@ func sendAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recor
 	}
 	next := 0
 	for ctx.Err() == nil {
-		n := todo.take(everyNth)
+		n := todo.reserveRecords(everyNth)
 		if n == 0 {
 			break
 		}
@@ -175,7 +175,7 @@ func sendAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recor
 
 // sendOneByOne waits for the acknowledgement of each record before it sends the next.
 func sendOneByOne(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
-	for next := 0; todo.take(1) == 1; next++ {
+	for next := 0; todo.reserveRecords(1) == 1; next++ {
 		rec := &kgo.Record{Value: values[next%len(values)]}
 		start := time.Now()
 		if err := cl.ProduceSync(ctx, rec).FirstErr(); err != nil {

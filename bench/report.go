@@ -144,7 +144,7 @@ func (c workloadResult) formatFailureCount() string {
 }
 
 // formatCPUCost formats the CPU cost of a result and its standard error.
-func (r workloadRow) formatCPUCost(c workloadResult) string {
+func (r workloadReportRow) formatCPUCost(c workloadResult) string {
 	if r.by == latencyP99 {
 		return cpuPerRecord.formatValue(c.Result)
 	}

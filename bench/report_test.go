@@ -65,7 +65,7 @@ func TestVerdicts(t *testing.T) {
 		"nothing promised":       {workloadPerformanceGoals{}, map[string]workloadResult{nameOurs: {Result: spent(0, 1)}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := workloadRow{workload{name: name, by: cpuPerGiB, want: tc.want}, tc.cells}.checkGoals()
+			got := workloadReportRow{workload{name: name, by: cpuPerGiB, want: tc.want}, tc.cells}.checkGoals()
 			if len(got) != len(tc.met) {
 				t.Fatalf("%d verdicts %+v, want %d", len(got), got, len(tc.met))
 			}
@@ -160,7 +160,7 @@ func TestReport(t *testing.T) {
 	f := comparisonResults{
 		brokerComparison: brokerComparison{report: filepath.Join(dir, "r.md"), picture: filepath.Join(dir, "p.svg"), commit: "<abc>"},
 		peers:            []string{nameBaseline, nameOurs, nameApache},
-		rows: []workloadRow{{workload{name: "produce <x>", by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.5}}, map[string]workloadResult{
+		rows: []workloadReportRow{{workload{name: "produce <x>", by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.5}}, map[string]workloadResult{
 			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
 			nameApache: {err: errors.New("two\nlines"), failed: 2, runs: 3},
 		}}},
@@ -261,7 +261,7 @@ func TestCutShort(t *testing.T) {
 	f := comparisonResults{
 		brokerComparison: brokerComparison{report: path},
 		peers:            []string{nameBaseline, nameOurs},
-		rows: []workloadRow{{workload{name: "produce", by: cpuPerGiB}, map[string]workloadResult{
+		rows: []workloadReportRow{{workload{name: "produce", by: cpuPerGiB}, map[string]workloadResult{
 			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
 		}}},
 		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it"}, map[string]restartResult{nameOurs: {first: time.Second, done: 3 * time.Second}}}},

@@ -18,9 +18,9 @@ func (c brokerComparison) minRuns(w workload, name string) int {
 	return runs
 }
 
-// needsRun reports whether a broker needs run number n of a workload. The parameter cells holds the
+// needsAnotherRun reports whether a broker needs run number n of a workload. The parameter cells holds the
 // results of the broker's earlier runs.
-func (c brokerComparison) needsRun(w workload, name string, cells []workloadResult, n int) bool {
+func (c brokerComparison) needsAnotherRun(w workload, name string, cells []workloadResult, n int) bool {
 	least := c.minRuns(w, name)
 	return n < least || w.runs == 0 && n < mostRuns*least && needsMoreRuns(w, name, cells)
 }
@@ -28,7 +28,7 @@ func (c brokerComparison) needsRun(w workload, name string, cells []workloadResu
 // anyBrokerNeedsRun reports whether the workload must run again on any broker. n is the index of
 // the next run.
 func (c brokerComparison) anyBrokerNeedsRun(w workload, peers []*brokerProcess, all map[string][]workloadResult, n int) bool {
-	return slices.ContainsFunc(peers, func(p *brokerProcess) bool { return c.needsRun(w, p.name, all[p.name], n) })
+	return slices.ContainsFunc(peers, func(p *brokerProcess) bool { return c.needsAnotherRun(w, p.name, all[p.name], n) })
 }
 
 const (

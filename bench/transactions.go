@@ -24,9 +24,9 @@ type TransactionLoad struct {
 	CPU   time.Duration
 }
 
-// Transact commits transactions. The latency is the time from the first record of a
+// MeasureTransactions commits transactions. The latency is the time from the first record of a
 // transaction until its commit is acknowledged.
-func Transact(ctx context.Context, t TargetBroker, load TransactionLoad) (Result, error) {
+func MeasureTransactions(ctx context.Context, t TargetBroker, load TransactionLoad) (Result, error) {
 	if load.RecordBytes <= 0 || load.Records <= 0 || load.Count <= 0 && load.CPU <= 0 {
 		return Result{}, errors.New("a load needs a record size, records and a count above zero")
 	}
@@ -62,7 +62,7 @@ func Transact(ctx context.Context, t TargetBroker, load TransactionLoad) (Result
 		return Result{}, err
 	}
 	return runWorkers(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
-		for next := 0; todo.take(1) == 1; next++ {
+		for next := 0; todo.reserveRecords(1) == 1; next++ {
 			start := time.Now()
 			from := next * load.Records % len(values)
 			if err := load.runTransaction(ctx, clients[worker], values[from:], worker); err != nil {

@@ -36,13 +36,13 @@ func (m comparisonMetric) formatValue(r Result) string {
 
 // ratioToBaseline returns the named broker's measured value divided by the baseline server's. It returns
 // false if either value is unknown.
-func (r workloadRow) ratioToBaseline(name string) (float64, bool) {
+func (r workloadReportRow) ratioToBaseline(name string) (float64, bool) {
 	return r.ratioBetweenBrokers(name, nameBaseline, r.by.valueFromResult)
 }
 
 // ratioBetweenBrokers divides the first broker's measured value by the second broker's. It returns
 // false if a value is unknown or the divisor is 0.
-func (r workloadRow) ratioBetweenBrokers(name, base string, of func(Result) float64) (float64, bool) {
+func (r workloadReportRow) ratioBetweenBrokers(name, base string, of func(Result) float64) (float64, bool) {
 	a, okA := r.cells[name]
 	b, okB := r.cells[base]
 	if !okA || !okB || a.err != nil || b.err != nil || of(b.Result) == 0 {
@@ -60,7 +60,7 @@ type performanceGoalResult struct {
 }
 
 // checkGoals compares Moldau's result for a workload with its performance targets.
-func (r workloadRow) checkGoals() []performanceGoalResult {
+func (r workloadReportRow) checkGoals() []performanceGoalResult {
 	var found []performanceGoalResult
 	add := func(promise string, value float64, unit string, known, ok bool) {
 		v := performanceGoalResult{what: r.name, promise: promise, found: fmt.Sprintf("%.2f%s", value, unit), ok: known && ok}

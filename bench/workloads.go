@@ -151,7 +151,7 @@ func transactionWorkload(name string, producers int) workload {
 		// The baseline server does not support transactions.
 		except: []string{nameBaseline},
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
-			return Transact(ctx, t, TransactionLoad{
+			return MeasureTransactions(ctx, t, TransactionLoad{
 				RecordBytes: 1 << 10, Records: recordsOfTransaction, Producers: producers, CPU: s.cpuTimePerRun(),
 			})
 		},

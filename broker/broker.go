@@ -270,7 +270,7 @@ func (r *runningNode) serveControllerOnly(context.Context) error {
 		return err
 	}
 	r.setStartupWaitReason("")
-	r.logStarted()
+	r.logKafkaStartupLines()
 	close(r.ready)
 	return nil
 }
@@ -469,14 +469,14 @@ func (r *runningNode) startServingClients(ctx context.Context) error {
 	}
 	r.setStartupWaitReason("")
 	r.logListeners()
-	r.logStarted()
+	r.logKafkaStartupLines()
 	close(r.ready)
 	return nil
 }
 
-// logStarted logs the lines with which Kafka reports its start, because test harnesses wait
+// logKafkaStartupLines logs the lines with which Kafka reports its start, because test harnesses wait
 // for them.
-func (r *runningNode) logStarted() {
+func (r *runningNode) logKafkaStartupLines() {
 	id := r.meta.NodeID
 	say := func(line, logger string) {
 		r.log.Info(line, slog.String("logger", logger)) //nolint:sloglint // Kafka's own words.

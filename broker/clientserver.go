@@ -76,7 +76,7 @@ func (r *runningNode) newClientServer() (*server.Server, error) {
 		return nil, err
 	}
 	for _, l := range r.settings.listeners {
-		cfg.Listeners = append(cfg.Listeners, r.serverListener(l, false))
+		cfg.Listeners = append(cfg.Listeners, r.serverListenerConfig(l, false))
 	}
 	return server.New(cfg)
 }

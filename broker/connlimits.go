@@ -71,8 +71,8 @@ func parseConnLimits(ctx context.Context, values map[string]string, listeners []
 	}
 	for _, l := range listeners {
 		limits.PerListener[l.Name] = server.ListenerLimits{
-			MaxConnections: parse(l.settingName("max.connections"), noConnections),
-			AcceptRate:     parse(l.settingName("max.connection.creation.rate"), lowestRate),
+			MaxConnections: parse(l.prefixedSettingName("max.connections"), noConnections),
+			AcceptRate:     parse(l.prefixedSettingName("max.connection.creation.rate"), lowestRate),
 		}
 	}
 	limits.PerIPOverrides, err = parsePerIPLimits(ctx, values["max.connections.per.ip.overrides"])

@@ -36,7 +36,7 @@ func (r *runningNode) serveOnControllerListeners(h server.Handler, buffers *prot
 		IdleTimeout: r.settings.values.DurationFromMillis("connections.max.idle.ms"),
 	}
 	for _, l := range r.settings.controllers {
-		cfg.Listeners = append(cfg.Listeners, r.serverListener(l, true))
+		cfg.Listeners = append(cfg.Listeners, r.serverListenerConfig(l, true))
 	}
 	srv, err := server.New(cfg)
 	if err != nil {

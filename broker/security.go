@@ -50,7 +50,7 @@ func (s *settings) applySecurityShortcuts() (err error) {
 		if addSASL {
 			// A SASL_SSL listener ignores ssl.client.auth without the listener prefix. Copy the
 			// value to the prefixed name, so that client certificates are still checked.
-			if auth, own := s.static["ssl.client.auth"], l.settingName("ssl.client.auth"); auth != "" && s.static[own] == "" {
+			if auth, own := s.static["ssl.client.auth"], l.prefixedSettingName("ssl.client.auth"); auth != "" && s.static[own] == "" {
 				s.static[own] = auth
 			}
 			l.Protocol = l.Protocol.WithSASL()
@@ -81,7 +81,7 @@ func anyListenerUses(listeners []listener, uses func(security.Protocol) bool) bo
 // are PLAINTEXT. Kafka does not warn, but the user may believe that these settings protect the
 // broker.
 func (s *settings) warnUnusedSecuritySettings() {
-	if slices.ContainsFunc(s.listenerUses(), func(l security.Listener) bool { return l.Protocol != "PLAINTEXT" }) {
+	if slices.ContainsFunc(s.securityListeners(), func(l security.Listener) bool { return l.Protocol != "PLAINTEXT" }) {
 		return
 	}
 	var names []string
@@ -97,9 +97,9 @@ func (s *settings) warnUnusedSecuritySettings() {
 	}
 }
 
-// listenerUses returns the listeners whose security must be set up: those that accept connections,
+// securityListeners returns the listeners whose security must be set up: those that accept connections,
 // and those used to connect to other nodes.
-func (s *settings) listenerUses() []security.Listener {
+func (s *settings) securityListeners() []security.Listener {
 	var out []security.Listener
 	cluster := !s.isSingleNode()
 	for _, l := range s.listeners {
@@ -130,7 +130,7 @@ func (s *settings) checkControllerProtocols() error {
 	if _, set := s.static["listener.security.protocol.map"]; set && len(s.listeners) == 0 {
 		secured = slices.ContainsFunc(slices.Collect(maps.Values(protocols)), security.Protocol.IsSecured)
 	}
-	for _, l := range s.listenerUses() {
+	for _, l := range s.securityListeners() {
 		if secured && l.Controller && protocols[l.Name] == "" {
 			return &SettingError{"listener.security.protocol.map", text, "it has no entry for the controller listener " + l.Name + "; add one, such as " + l.Name + ":SASL_SSL"}
 		}
@@ -165,13 +165,13 @@ func (s *settings) newQuotaManager() *quota.Manager {
 func (r *runningNode) setUpSecurity() (err error) {
 	r.security, err = security.New(security.Config{
 		NodeID: r.settings.nodeID, OnlyVoter: r.settings.isSingleNode(), Settings: r.settings.static,
-		Listeners: r.settings.listenerUses(), Image: r.imageOrNil, Logger: r.log,
+		Listeners: r.settings.securityListeners(), Image: r.metadataImageOrNil, Logger: r.log,
 	})
 	return err
 }
 
-// imageOrNil returns the newest metadata image, or nil if this node has not read the metadata yet.
-func (r *runningNode) imageOrNil() *controller.Image {
+// metadataImageOrNil returns the newest metadata image, or nil if this node has not read the metadata yet.
+func (r *runningNode) metadataImageOrNil() *controller.Image {
 	if r.control == nil {
 		return nil
 	}
@@ -210,8 +210,8 @@ func (b *Broker) CACertificate() []byte {
 	return slices.Clone(b.mu.authority)
 }
 
-// serverListener returns the server's configuration for a listener.
-func (r *runningNode) serverListener(l listener, isController bool) server.Listener {
+// serverListenerConfig returns the server's configuration for a listener.
+func (r *runningNode) serverListenerConfig(l listener, isController bool) server.Listener {
 	return server.Listener{
 		Name: l.Name, Protocol: string(l.Protocol), Bind: l.BindAddress(), Controller: isController,
 		Upgrade: r.security.TLSHandshake(l.Name), SASL: r.security.SASLConfig(l.Name),

@@ -79,7 +79,7 @@ func logLevelForLoadTime(took time.Duration) slog.Level {
 // actions that the state machine requests, such as writing records.
 func (a *shardActor) notifyShardLoaded() error {
 	a.publishCommittedOffset()
-	return a.step(0, nil, a.shard.OnLoaded)
+	return a.runStateTransition(0, nil, a.shard.OnLoaded)
 }
 
 // LogReplayer applies the records of a coordinator's log to in-memory state. Both coordinators

@@ -90,7 +90,7 @@ func (a *shardActor) handleWork(w workItem) error {
 		return a.writeTxnMarker(w.job.ticket, m)
 	}
 	if w.job.ticket != 0 {
-		return a.step(w.job.ticket, w.job.in, func(m ShardCallContext) Effects {
+		return a.runStateTransition(w.job.ticket, w.job.in, func(m ShardCallContext) Effects {
 			return a.shard.Step(m, w.job.ticket, w.job.in)
 		})
 	}
@@ -111,7 +111,7 @@ func (a *shardActor) fireDueTimers() error {
 			a.failTimedOutReplies(now)
 			continue
 		}
-		err := a.step(0, key, func(m ShardCallContext) Effects { return a.shard.OnTimer(m, key) })
+		err := a.runStateTransition(0, key, func(m ShardCallContext) Effects { return a.shard.OnTimer(m, key) })
 		if err != nil {
 			return err
 		}
@@ -120,10 +120,10 @@ func (a *shardActor) fireDueTimers() error {
 	return nil
 }
 
-// step runs one transition of the coordinator's state machine. It calls the given function and
+// runStateTransition runs one transition of the coordinator's state machine. It calls the given function and
 // carries out the result: it appends records, sets timers, and handles replies and outgoing
 // messages.
-func (a *shardActor) step(t RequestID, in any, decide func(ShardCallContext) Effects) error {
+func (a *shardActor) runStateTransition(t RequestID, in any, decide func(ShardCallContext) Effects) error {
 	m := a.newCallContext()
 	eff := decide(m)
 	if len(eff.Records) > 0 {

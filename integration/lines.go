@@ -103,8 +103,8 @@ func (c *consumedLineChecker) add(line []byte) error {
 	return nil
 }
 
-// count returns how many lines have arrived.
-func (c *consumedLineChecker) count() int {
+// lineCount returns how many lines have arrived.
+func (c *consumedLineChecker) lineCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.count

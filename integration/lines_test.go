@@ -105,7 +105,7 @@ func consumeAll(t *testing.T, b Broker, c consumer, topic string, ordered, kill 
 	done := make(chan error, 1)
 	go func() { done <- run(ctx, into) }()
 	if kill {
-		if err := waitUntil(ctx, "a third of the text to come out", func() bool { return into.count() >= *lines/3 }); err != nil {
+		if err := waitUntil(ctx, "a third of the text to come out", func() bool { return into.lineCount() >= *lines/3 }); err != nil {
 			t.Fatal(err)
 		}
 		b.Kill(t)

@@ -50,7 +50,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 	}
 	l.sync.names.recordChange()
 	l.sealSegment(old)
-	l.writer.jitter = l.store.jitter(l.config.Load().SegmentJitter)
+	l.writer.jitter = l.store.randomJitter(l.config.Load().SegmentJitter)
 	l.publishState(func(s *logState) {
 		s.segments = append(s.segments, fresh)
 		s.end = LogPosition{s.end.Offset, base, 0}

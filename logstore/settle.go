@@ -24,7 +24,7 @@ func (l *Log) recoverInterruptedCompaction() error {
 	if err != nil {
 		return err
 	}
-	plan, err := planCompactionRecovery(entries, l.swapSegmentEndOffset)
+	plan, err := planCompactionRecovery(entries, l.endOffsetOfSwapFile)
 	if err != nil {
 		return err
 	}
@@ -107,8 +107,8 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 	return plan, nil
 }
 
-// swapSegmentEndOffset returns the offset after the last batch of a .swap segment.
-func (l *Log) swapSegmentEndOffset(base int64) (end int64, err error) {
+// endOffsetOfSwapFile returns the offset after the last batch of a .swap segment.
+func (l *Log) endOffsetOfSwapFile(base int64) (end int64, err error) {
 	path := l.filePath(segment.FileName(base, segment.LogSuffix+segment.SwapSuffix))
 	info, err := l.fs.Stat(path)
 	if err != nil {

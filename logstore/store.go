@@ -392,7 +392,7 @@ func (s *Store) newLog(topic string, partition int32, cfg Config) *Log {
 	cfg = cfg.withDefaults()
 	l.config.Store(&cfg)
 	l.mu.producers = producer.New(cfg.ProducerIDExpiry)
-	l.writer.jitter = s.jitter(cfg.SegmentJitter)
+	l.writer.jitter = s.randomJitter(cfg.SegmentJitter)
 	return l
 }
 
@@ -454,8 +454,8 @@ func (l *Log) closeIdleFiles() {
 // read the clock themselves.
 func (s *Store) now() time.Time { return time.Now() }
 
-// jitter returns a random duration from 0 up to, but not including, the given limit.
-func (s *Store) jitter(most time.Duration) time.Duration {
+// randomJitter returns a random duration from 0 up to, but not including, the given limit.
+func (s *Store) randomJitter(most time.Duration) time.Duration {
 	if most <= 0 {
 		return 0
 	}

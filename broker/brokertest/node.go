@@ -132,7 +132,7 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	p := &runningBroker{done: make(chan struct{})}
 	cfg := c.brokerConfig(n)
 	cfg.Wrap = func(next server.Handler) server.Handler {
-		p.handler = limitVersions(next, c.opts.versions)
+		p.handler = limitAPIVersions(next, c.opts.versions)
 		return listenerRouter{
 			clients: &hookHandler{next: p.handler, hooks: c.hooks, node: n.id},
 			brokers: &hookHandler{next: next, hooks: &hookRegistry{defect: c.hooks.defect}}, // Only to report panics.

@@ -17,9 +17,9 @@ type versionLimiter struct {
 	highest func(key int16) (int16, bool)
 }
 
-// limitVersions wraps a handler so that it supports only the API versions that the MaxVersions
+// limitAPIVersions wraps a handler so that it supports only the API versions that the MaxVersions
 // option allows.
-func limitVersions(next server.Handler, highest func(key int16) (int16, bool)) server.Handler {
+func limitAPIVersions(next server.Handler, highest func(key int16) (int16, bool)) server.Handler {
 	if highest == nil {
 		return next
 	}

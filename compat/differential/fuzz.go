@@ -166,7 +166,7 @@ func (r *fuzzRun) runTestCase(ctx context.Context, n int) error {
 	r.tally.Found[sig]++
 	if r.tally.Found[sig] > 1 { // Shrink only the first difference with this signature, although the causes may differ.
 		_, err := fmt.Fprintf(r.Out, "\nagain %s (seed %d, world %d)\n  %s\n  here:    %s\n  control: %s\n", sig, d.Seed, d.World,
-			truncateTo(d.Lines[d.line].Request, 400), truncateTo(d.HereAnswer, 400), truncateTo(d.ThereAnswer, 400))
+			truncateString(d.Lines[d.line].Request, 400), truncateString(d.HereAnswer, 400), truncateString(d.ThereAnswer, 400))
 		return err
 	}
 	return r.reportDifference(ctx, steps, d)
@@ -208,7 +208,7 @@ func (r *fuzzRun) reportDifference(ctx context.Context, steps []RequestStep, d *
 func (d *Difference) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n%s (seed %d, world %d)\n", d.groupingKey(), d.Seed, d.World)
-	fmt.Fprintf(&b, "  here:    %s\n  control: %s\n", truncateTo(d.near[0].String(), 400), truncateTo(d.near[1].String(), 400))
+	fmt.Fprintf(&b, "  here:    %s\n  control: %s\n", truncateString(d.near[0].String(), 400), truncateString(d.near[1].String(), 400))
 	for i, l := range d.Lines {
 		fmt.Fprintf(&b, "  %2d. %s\n", l.Number, truncateLongText(l.Request))
 		switch {
@@ -223,9 +223,9 @@ func (d *Difference) String() string {
 	return b.String()
 }
 
-func truncateLongText(s string) string { return truncateTo(s, 3000) }
+func truncateLongText(s string) string { return truncateString(s, 3000) }
 
-func truncateTo(s string, n int) string {
+func truncateString(s string, n int) string {
 	if len(s) <= n {
 		return s
 	}
@@ -239,10 +239,10 @@ func (r *fuzzRun) printProgress(since time.Duration) {
 	}
 	r.printed = time.Now()
 	fmt.Fprintf(r.Out, "%s: %d worlds, %d requests, %d differences, %d known\n",
-		since.Round(time.Second), r.tally.Worlds, r.tally.Requests, len(r.tally.Found), sum(r.tally.Known))
+		since.Round(time.Second), r.tally.Worlds, r.tally.Requests, len(r.tally.Found), sumMapValues(r.tally.Known))
 }
 
-func sum(m map[string]int) (n int) {
+func sumMapValues(m map[string]int) (n int) {
 	for _, v := range m {
 		n += v
 	}
@@ -256,7 +256,7 @@ func (t *FuzzStats) String() string {
 	for _, api := range slices.Sorted(maps.Keys(t.APIs)) {
 		fmt.Fprintf(&b, "  %6d  %s\n", t.APIs[api], api)
 	}
-	fmt.Fprintf(&b, "known differences: %d\n", sum(t.Known))
+	fmt.Fprintf(&b, "known differences: %d\n", sumMapValues(t.Known))
 	for _, k := range known {
 		if n := t.Known[k.Name]; n > 0 {
 			fmt.Fprintf(&b, "  %6d  %s (%s)\n", n, k.Name, k.Reference)

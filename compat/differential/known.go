@@ -103,7 +103,7 @@ var known = []KnownDifference{
 		Reference: deviations + "failed-upgrade", // Kafka's GroupMetadataManager.convertToConsumerGroup responds to waiting members even if the conversion then fails.
 		is: func(d *Difference) bool {
 			return isBlockingAPI(d.API) && d.Here == "no answer yet" && strings.Contains(d.There, "ErrorCode:REBALANCE_IN_PROGRESS") &&
-				slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
+				slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
 					l := d.Lines[i]
 					return i > d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "ErrorCode:GROUP_ID_NOT_FOUND")
 				})
@@ -114,7 +114,7 @@ var known = []KnownDifference{
 		Name:      "a JoinGroup that names a protocol twice",
 		Reference: "ClassicGroup.supportedProtocols counts the protocol twice, so no protocol is common to all members: UNKNOWN_SERVER_ERROR or no response, and INCONSISTENT_GROUP_PROTOCOL for members that join later",
 		is: func(d *Difference) bool {
-			return slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
+			return slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
 				l, failed := d.Lines[i], !d.Lines[i].Answered
 				if i == d.line {
 					failed = d.There == "no answer yet" || d.There == "UNKNOWN_SERVER_ERROR"
@@ -199,9 +199,9 @@ var divergedFetch = regexp.MustCompile(`^Fetch v1[2-9] `)
 // groupOf extracts the group ID from a formatted request.
 var groupOf = regexp.MustCompile(`\bGroup:("[^"]*")`)
 
-// linesForSameGroup returns the indexes in d.Lines of all requests for the consumer group in which the
+// requestIndexesForGroup returns the indexes in d.Lines of all requests for the consumer group in which the
 // difference occurred.
-func (d *Difference) linesForSameGroup() (lines []int) {
+func (d *Difference) requestIndexesForGroup() (lines []int) {
 	about := d.Lines[d.line].Request + d.near[0].String() + d.near[1].String()
 	for i, l := range d.Lines {
 		if m := groupOf.FindStringSubmatch(l.Request); m != nil && strings.Contains(about, m[1]) {
@@ -218,7 +218,7 @@ var memberOf = regexp.MustCompile(`\bMemberID:("[^"]*"|\S+)`)
 // converted from a classic group, the classic members are included.
 func (d *Difference) joinedMembers() map[string]bool {
 	members := map[string]bool{}
-	for _, i := range d.linesForSameGroup() {
+	for _, i := range d.requestIndexesForGroup() {
 		l := d.Lines[i]
 		m := memberOf.FindStringSubmatch(l.Answer)
 		if i == d.line {
@@ -235,7 +235,7 @@ func (d *Difference) joinedMembers() map[string]bool {
 // usesServerSideAssignment reports whether the coordinator assigns the partitions of the group, because a
 // member has joined with the consumer protocol.
 func (d *Difference) usesServerSideAssignment() bool {
-	return slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
+	return slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return i < d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "MemberEpoch:") && !strings.Contains(l.Answer, "ErrorCode:")
 	})
@@ -245,7 +245,7 @@ func (d *Difference) usesServerSideAssignment() bool {
 // responses differ.
 func memberHasLeftGroup(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
-	return who != nil && slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
+	return who != nil && slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		leaves := func(m []string) bool { return strings.TrimRight(m[1], "}]") == who[1] }
 		return i > d.line && strings.HasPrefix(l.Request, "LeaveGroup") && !strings.Contains(l.Answer, "ErrorCode:") &&
@@ -256,7 +256,7 @@ func memberHasLeftGroup(d *Difference) bool {
 // heartbeatsNamingAssignor returns the indexes in d.Lines of the group's successful heartbeats that
 // requested a server-side assignor.
 func heartbeatsNamingAssignor(d *Difference) []int {
-	return slices.DeleteFunc(d.linesForSameGroup(), func(i int) bool {
+	return slices.DeleteFunc(d.requestIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return !strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || !strings.Contains(l.Request, "ServerAssignor:") || strings.Contains(l.Answer, "ErrorCode:")
 	})
@@ -266,7 +266,7 @@ func heartbeatsNamingAssignor(d *Difference) []int {
 // the group as a dynamic member (without an instance ID).
 func wasDynamicMember(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
-	return who != nil && slices.ContainsFunc(d.linesForSameGroup(), func(i int) bool {
+	return who != nil && slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		m := memberOf.FindStringSubmatch(l.Request)
 		joins := strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || strings.HasPrefix(l.Request, "JoinGroup")

@@ -25,7 +25,7 @@ func (s *brokerClient) awaitChangesVisible(ctx context.Context, a requestResult)
 		return
 	}
 	for name, partitions := range s.changedTopics(a) {
-		s.pollUntil(ctx, func() bool { return s.hasPartitions(ctx, name, partitions) })
+		s.pollUntil(ctx, func() bool { return s.allPartitionsAvailable(ctx, name, partitions) })
 	}
 	switch resp := a.response.(type) {
 	case *kmsg.CreateTopicsResponse, *kmsg.DeleteTopicsResponse, *kmsg.CreatePartitionsResponse,
@@ -86,9 +86,9 @@ func (s *brokerClient) changedTopics(a requestResult) map[string]int32 {
 	return all
 }
 
-// hasPartitions reports whether a topic has the expected number of partitions and all are
+// allPartitionsAvailable reports whether a topic has the expected number of partitions and all are
 // available. It also records the topic id.
-func (s *brokerClient) hasPartitions(ctx context.Context, topic string, want int32) bool {
+func (s *brokerClient) allPartitionsAvailable(ctx context.Context, topic string, want int32) bool {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 12
 	rt := kmsg.NewMetadataRequestTopic()

@@ -28,9 +28,9 @@ type Shard struct {
 	registrations map[int32]pendingRegistration // By broker id.
 	tokenIDs      map[[sha256.Size]byte]string  // See tokenIDsByHMAC.
 
-	waiting   []pendingImage // Uncommitted images, by offset.
-	imageEnd  int64          // The log end offset when the newest image was created.
-	published int64          // The offset of the last published image; -1 if none.
+	waiting   []uncommittedMetadataImage // Uncommitted images, by offset.
+	imageEnd  int64                      // The log end offset when the newest image was created.
+	published int64                      // The offset of the last published image; -1 if none.
 }
 
 var (
@@ -38,9 +38,9 @@ var (
 	_ coordinator.CommitListener = (*Shard)(nil)
 )
 
-// pendingImage is a version of the cluster metadata that is not published yet, because its records
+// uncommittedMetadataImage is a version of the cluster metadata that is not published yet, because its records
 // are not committed.
-type pendingImage struct {
+type uncommittedMetadataImage struct {
 	end     int64
 	state   clusterState
 	changes *deltaBuilder
@@ -269,7 +269,7 @@ func (s *Shard) queueImageForPublishing() {
 	if s.cfg.Publish == nil || s.end == s.imageEnd || s.before != nil {
 		return
 	}
-	s.waiting = append(s.waiting, pendingImage{s.end, s.metadataReplayer.readOnlyCopy(), s.changes})
+	s.waiting = append(s.waiting, uncommittedMetadataImage{s.end, s.metadataReplayer.readOnlyCopy(), s.changes})
 	s.changes = newDeltaBuilder()
 	s.imageEnd = s.end
 }

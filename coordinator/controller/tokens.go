@@ -52,7 +52,7 @@ func (s *Shard) createToken(st *inputContext, req *kmsg.CreateDelegationTokenReq
 	now, id := st.Now.UnixMilli(), newUUID(st.Rand)
 	t := &metadata.DelegationTokenRecord{
 		TokenID: base64.RawURLEncoding.EncodeToString(id[:]), Owner: TokenOwner(req, st.principal), Requester: st.principal,
-		IssueTimestamp: now, MaxTimestamp: now + limitPeriodMs(req.MaxLifetimeMillis, s.cfg.Tokens.MaxLifetime),
+		IssueTimestamp: now, MaxTimestamp: now + clampTokenPeriodMs(req.MaxLifetimeMillis, s.cfg.Tokens.MaxLifetime),
 	}
 	t.ExpirationTimestamp = min(t.MaxTimestamp, now+s.cfg.Tokens.RenewPeriod.Milliseconds())
 	for _, r := range req.Renewers {
@@ -73,9 +73,9 @@ func (s *Shard) createToken(st *inputContext, req *kmsg.CreateDelegationTokenReq
 	return []metadata.Record{t}, resp
 }
 
-// limitPeriodMs returns the requested period in milliseconds, but at most the limit. If the
+// clampTokenPeriodMs returns the requested period in milliseconds, but at most the limit. If the
 // requested period is zero or negative, it returns the limit.
-func limitPeriodMs(requestedMs int64, limit time.Duration) int64 {
+func clampTokenPeriodMs(requestedMs int64, limit time.Duration) int64 {
 	if requestedMs <= 0 {
 		return limit.Milliseconds()
 	}
@@ -93,7 +93,7 @@ func (s *Shard) renewToken(st *inputContext, req *kmsg.RenewDelegationTokenReque
 	case !mayRenewToken(&t, st.principal):
 		resp.ErrorCode = kerr.DelegationTokenOwnerMismatch.Code
 	default:
-		t.ExpirationTimestamp = min(t.MaxTimestamp, now+limitPeriodMs(req.RenewTimeMillis, s.cfg.Tokens.RenewPeriod))
+		t.ExpirationTimestamp = min(t.MaxTimestamp, now+clampTokenPeriodMs(req.RenewTimeMillis, s.cfg.Tokens.RenewPeriod))
 		resp.ExpiryTimestamp = t.ExpirationTimestamp
 		return []metadata.Record{&t}, resp
 	}

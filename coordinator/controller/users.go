@@ -40,7 +40,7 @@ func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest
 		case len(u.SaltedPassword) == 0:
 			refusal = newAPIError(kerr.UnacceptableCredential, "Salted password must not be empty")
 		default:
-			credential = scram.Mechanism(u.Mechanism).CredentialFromSalted(u.Name, u.SaltedPassword, u.Salt, u.Iterations)
+			credential = scram.Mechanism(u.Mechanism).CredentialFromSaltedPassword(u.Name, u.SaltedPassword, u.Salt, u.Iterations)
 		}
 		add(u.Name, credential, refusal)
 	}

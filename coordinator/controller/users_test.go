@@ -14,7 +14,7 @@ import (
 )
 
 func withFirstUser(cfg *Config) {
-	cfg.FirstUsers = append(cfg.FirstUsers, scram.SHA256.CredentialFromSalted("old", []byte("password"), []byte("salt"), 4096))
+	cfg.FirstUsers = append(cfg.FirstUsers, scram.SHA256.CredentialFromSaltedPassword("old", []byte("password"), []byte("salt"), 4096))
 }
 
 // listCredentials returns NAME/MECHANISM/ITERATIONS of each credential.

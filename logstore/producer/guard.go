@@ -83,10 +83,10 @@ func (s *State) nextVerificationGuard() VerificationGuard {
 // producer state.
 func (s *State) InheritGuardCounter(old *State) { s.lastGuard = max(s.lastGuard, old.lastGuard) }
 
-// endVerification forgets that the producer's transaction was verified (KIP-890), because the
+// clearTxnVerification forgets that the producer's transaction was verified (KIP-890), because the
 // marker ends that transaction. It keeps a verification for the producer's next transaction, which
 // may begin before this marker arrives.
-func (s *State) endVerification(marker batch.Batch) {
+func (s *State) clearTxnVerification(marker batch.Batch) {
 	id := marker.ProducerID()
 	if v := s.verifying[id]; v != nil && !(v.epochBump && v.epoch == marker.ProducerEpoch()) {
 		delete(s.verifying, id)

@@ -174,7 +174,7 @@ func (s *State) applyDataBatch(h batch.Batch) {
 // applyMarker ends the producer's transaction, if one is open. It always updates the producer epoch
 // and the coordinator epoch.
 func (s *State) applyMarker(h batch.Batch, m TxnMarker) (completed *CompletedTxn) {
-	s.endVerification(h)
+	s.clearTxnVerification(h)
 	e := s.getOrCreateEntry(h.ProducerID())
 	if e.txnFirst >= 0 {
 		completed = &CompletedTxn{ProducerID: h.ProducerID(), First: e.txnFirst, Last: h.BaseOffset(), Aborted: m.Abort}

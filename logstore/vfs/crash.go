@@ -123,7 +123,7 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 	case CrashSubset:
 		blockBytes := []int64{512, 4096}[rng.IntN(2)]
 		return names(func(directoryChange) bool { return rng.IntN(2) == 0 }), func(n *inode) []byte {
-			return applyRandomBlocks(rng, n, blockBytes)
+			return applyRandomUnsyncedBlocks(rng, n, blockBytes)
 		}
 	case CrashTorn:
 		victim, ok := m.chooseTornWriteLocked(rng)
@@ -187,9 +187,9 @@ func replayEditsBefore(n *inode, cut uint64) []byte {
 	return buf
 }
 
-// applyRandomBlocks returns a file's durable content after applying randomly chosen blocks of its
+// applyRandomUnsyncedBlocks returns a file's durable content after applying randomly chosen blocks of its
 // unsynced changes.
-func applyRandomBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byte {
+func applyRandomUnsyncedBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byte {
 	if len(n.pending) == 0 {
 		return slices.Clone(n.durable)
 	}
@@ -208,7 +208,7 @@ func applyRandomBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byte {
 		for start := e.off; start < e.off+int64(len(e.data)); {
 			end := min((start/blockBytes+1)*blockBytes, e.off+int64(len(e.data)))
 			if survives() {
-				buf = writeInto(buf, start, e.data[start-e.off:end-e.off])
+				buf = growAndCopyAt(buf, start, e.data[start-e.off:end-e.off])
 			}
 			start = end
 		}
@@ -244,14 +244,14 @@ func applyTornWrite(rng *rand.Rand, buf []byte, e unsyncedEdit) []byte {
 	at := 1 + rng.Int64N(int64(len(e.data))-1)
 	switch rng.IntN(3) {
 	case 0:
-		return writeInto(buf, e.off, e.data[:at])
+		return growAndCopyAt(buf, e.off, e.data[:at])
 	case 1: // The file grows to its full size, but only the first bytes are written.
 		if end := e.off + int64(len(e.data)); end > int64(len(buf)) {
 			buf = resize(buf, end)
 		}
-		return writeInto(buf, e.off, e.data[:at])
+		return growAndCopyAt(buf, e.off, e.data[:at])
 	default:
-		return writeInto(buf, e.off+at, e.data[at:])
+		return growAndCopyAt(buf, e.off+at, e.data[at:])
 	}
 }
 

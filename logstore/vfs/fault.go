@@ -291,9 +291,9 @@ func (f *FaultFS) runOrInjectError(e Call, do func() error) error {
 	return f.recordCall(e, do())
 }
 
-// callWithResult runs a file system operation that returns a value, unless a fault rule injects an
+// resultOrInjectedError runs a file system operation that returns a value, unless a fault rule injects an
 // error instead.
-func callWithResult[T any](f *FaultFS, e Call, do func() (T, error)) (v T, err error) {
+func resultOrInjectedError[T any](f *FaultFS, e Call, do func() (T, error)) (v T, err error) {
 	err = f.runOrInjectError(e, func() error {
 		v, err = do()
 		return err
@@ -304,7 +304,7 @@ func callWithResult[T any](f *FaultFS, e Call, do func() (T, error)) (v T, err e
 // OpenFile implements FS.
 func (f *FaultFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	e := Call{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Cuts: flag&os.O_TRUNC != 0}
-	return callWithResult(f, e, func() (File, error) {
+	return resultOrInjectedError(f, e, func() (File, error) {
 		file, err := f.inner.OpenFile(name, flag, perm)
 		if err != nil {
 			return nil, err
@@ -335,12 +335,12 @@ func (f *FaultFS) MkdirAll(name string, perm fs.FileMode) error {
 
 // ReadDir implements FS.
 func (f *FaultFS) ReadDir(name string) ([]fs.DirEntry, error) {
-	return callWithResult(f, Call{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
+	return resultOrInjectedError(f, Call{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
 }
 
 // Stat implements FS.
 func (f *FaultFS) Stat(name string) (fs.FileInfo, error) {
-	return callWithResult(f, Call{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
+	return resultOrInjectedError(f, Call{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
 }
 
 // SyncDir implements FS.
@@ -350,7 +350,7 @@ func (f *FaultFS) SyncDir(name string) error {
 
 // Lock implements FS.
 func (f *FaultFS) Lock(name string) (io.Closer, error) {
-	return callWithResult(f, Call{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
+	return resultOrInjectedError(f, Call{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
 }
 
 // Usage returns the disk usage of the wrapped file system; see vfs.Usage.

@@ -10,7 +10,7 @@ type faultFile struct {
 }
 
 func (ff *faultFile) ReadAt(p []byte, off int64) (int, error) {
-	return callWithResult(ff.f, Call{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
+	return resultOrInjectedError(ff.f, Call{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
 		return ff.File.ReadAt(p, off)
 	})
 }
@@ -59,7 +59,7 @@ func (ff *faultFile) Allocate(off, n int64) error {
 }
 
 func (ff *faultFile) Stat() (fs.FileInfo, error) {
-	return callWithResult(ff.f, Call{Op: OpStat, Path: ff.path}, ff.File.Stat)
+	return resultOrInjectedError(ff.f, Call{Op: OpStat, Path: ff.path}, ff.File.Stat)
 }
 
 // Close closes the underlying file, even if it returns an injected error.

@@ -61,7 +61,7 @@ func (e unsyncedEdit) apply(buf []byte) []byte {
 	if e.truncate {
 		return resize(buf, e.off)
 	}
-	return writeInto(buf, e.off, e.data)
+	return growAndCopyAt(buf, e.off, e.data)
 }
 
 // dirEntryKey identifies a directory entry by its parent directory and its name.

@@ -165,8 +165,8 @@ func resize(buf []byte, size int64) []byte {
 	return grown
 }
 
-// writeInto copies p to buf at off, and extends buf if necessary.
-func writeInto(buf []byte, off int64, p []byte) []byte {
+// growAndCopyAt copies p to buf at off, and extends buf if necessary.
+func growAndCopyAt(buf []byte, off int64, p []byte) []byte {
 	if end := off + int64(len(p)); end > int64(len(buf)) {
 		buf = resize(buf, end)
 	}

@@ -35,7 +35,7 @@ type lz4Decoder struct {
 
 func newLZ4Decoder() *lz4Decoder {
 	d := &lz4Decoder{}
-	d.zr = lz4.NewReader(lz4Input{d})
+	d.zr = lz4.NewReader(lz4InputReader{d})
 	// Concurrency 1 is the default. Set it explicitly, because a higher value would start
 	// goroutines.
 	if err := d.zr.Apply(lz4.ConcurrencyOption(1)); err != nil {
@@ -56,7 +56,7 @@ func (d *lz4Decoder) reset(src []byte) error {
 		head[n-1] = lz4HeaderChecksum(head)
 		d.start.rest, d.in.rest = head, src[n:len(src)-4]
 	}
-	d.zr.Reset(lz4Input{d})
+	d.zr.Reset(lz4InputReader{d})
 	return nil
 }
 
@@ -64,15 +64,15 @@ func (d *lz4Decoder) Read(p []byte) (int, error) { return d.zr.Read(p) }
 
 func (d *lz4Decoder) release() bool {
 	d.start.rest, d.in.rest = nil, nil
-	d.zr.Reset(lz4Input{d})
+	d.zr.Reset(lz4InputReader{d})
 	return true
 }
 
-// lz4Input feeds the LZ4 library: first the rewritten frame header, if there is one, then the
+// lz4InputReader feeds the LZ4 library: first the rewritten frame header, if there is one, then the
 // rest of the frame.
-type lz4Input struct{ *lz4Decoder }
+type lz4InputReader struct{ *lz4Decoder }
 
-func (in lz4Input) Read(p []byte) (int, error) {
+func (in lz4InputReader) Read(p []byte) (int, error) {
 	if len(in.start.rest) > 0 {
 		return in.start.Read(p)
 	}

@@ -42,7 +42,7 @@ func ParseFile(text string) (map[string][]Module, error) {
 	for p.rest != "" {
 		name := p.readValue("a section name")
 		p.expect("{")
-		for p.err == nil && !p.accept("}") {
+		for p.err == nil && !p.consumeIfNext("}") {
 			sections[name] = append(sections[name], p.readModule())
 		}
 		p.expect(";")
@@ -84,7 +84,7 @@ func (p *parser) fail(expected string) {
 	p.rest = ""
 }
 
-func (p *parser) accept(symbol string) bool {
+func (p *parser) consumeIfNext(symbol string) bool {
 	found := strings.HasPrefix(p.rest, symbol)
 	if found {
 		p.skip(len(symbol))
@@ -93,7 +93,7 @@ func (p *parser) accept(symbol string) bool {
 }
 
 func (p *parser) expect(symbol string) {
-	if !p.accept(symbol) {
+	if !p.consumeIfNext(symbol) {
 		p.fail("'" + symbol + "'")
 	}
 }
@@ -132,7 +132,7 @@ func (p *parser) readModule() Module {
 	} else {
 		p.fail("a flag such as 'required'")
 	}
-	for p.err == nil && !p.accept(";") {
+	for p.err == nil && !p.consumeIfNext(";") {
 		name := p.readValue("an option or ';'")
 		p.expect("=")
 		m.Options[name] = p.readValue("a value")

@@ -122,8 +122,8 @@ func appendCertificate(certs []*x509.Certificate, der []byte) ([]*x509.Certifica
 	return append(certs, c), err
 }
 
-// jksPassword encodes a password as Latin-1, because the JKS library takes one byte per character.
-func jksPassword(password string) (latin1 []byte) {
+// encodeJKSPassword encodes a password as Latin-1, because the JKS library takes one byte per character.
+func encodeJKSPassword(password string) (latin1 []byte) {
 	for _, r := range password {
 		latin1 = append(latin1, byte(r))
 	}
@@ -133,7 +133,7 @@ func jksPassword(password string) (latin1 []byte) {
 func (s store) decodeJKS(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
 	ks := jks.New(jks.WithOrderedAliases(), jks.WithCaseExactAliases())
 	// Without a password, Java reads a truststore without checking its digest.
-	if err := ks.Load(strings.NewReader(s.content), jksPassword(s.password)); err != nil &&
+	if err := ks.Load(strings.NewReader(s.content), encodeJKSPassword(s.password)); err != nil &&
 		(withKey || s.password != "" || !strings.Contains(err.Error(), "invalid digest")) {
 		return nil, nil, fmt.Errorf("the password is wrong, or the JKS file is damaged: %w", err)
 	}
@@ -147,7 +147,7 @@ func (s store) decodeJKS(withKey bool, keyPassword string) (key any, certs []*x5
 				found = append(found, chain[0]) // Java trusts the certificate of a key, but not its issuers.
 			}
 		case key == nil && ks.IsPrivateKeyEntry(alias):
-			entry, err := ks.GetPrivateKeyEntry(alias, jksPassword(keyPassword))
+			entry, err := ks.GetPrivateKeyEntry(alias, encodeJKSPassword(keyPassword))
 			if err != nil {
 				return nil, nil, fmt.Errorf("ssl.key.password is wrong for the key %s: %w", alias, err)
 			}
@@ -179,16 +179,16 @@ func (s store) decodePKCS12(withKey bool) (key any, certs []*x509.Certificate, e
 	}
 	certs = append([]*x509.Certificate{first}, others...)
 	if !withKey {
-		certs = dropIssuersOfFirst(certs)
+		certs = dropIssuersOfFirstCert(certs)
 	}
 	return key, certs, nil
 }
 
-// dropIssuersOfFirst removes one copy of each certificate in the issuer chain of certs[0], the
+// dropIssuersOfFirstCert removes one copy of each certificate in the issuer chain of certs[0], the
 // certificate of the private key. When Java uses a PKCS12 keystore as a truststore, it does not
 // trust this chain. It trusts an issuer only if the file also contains that issuer as a separate
 // entry.
-func dropIssuersOfFirst(certs []*x509.Certificate) []*x509.Certificate {
+func dropIssuersOfFirstCert(certs []*x509.Certificate) []*x509.Certificate {
 	for c := certs[0]; !bytes.Equal(c.RawIssuer, c.RawSubject); {
 		i := slices.IndexFunc(certs, func(issuer *x509.Certificate) bool { return bytes.Equal(issuer.RawSubject, c.RawIssuer) })
 		if i < 0 {

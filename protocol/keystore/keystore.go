@@ -17,9 +17,9 @@ import (
 // Settings returns the value of a setting such as ssl.keystore.location, or "" if it is not set.
 type Settings func(name string) string
 
-// Source holds a keystore and a truststore before they are parsed. It is comparable, so that
+// UnparsedStores holds a keystore and a truststore before they are parsed. It is comparable, so that
 // a caller can detect changes without the cost of parsing.
-type Source struct {
+type UnparsedStores struct {
 	keys, trusted store
 	keyPassword   string
 }
@@ -37,7 +37,7 @@ type Stores struct {
 }
 
 // Read loads the keystore and the truststore that the ssl.* settings specify, without parsing them.
-func Read(get Settings) (s Source, err error) {
+func Read(get Settings) (s UnparsedStores, err error) {
 	inline := get("ssl.keystore.key") + get("ssl.keystore.certificate.chain")
 	if s.keys, err = readStore(get, "ssl.keystore", "ssl.keystore.key", inline); err != nil {
 		return s, err
@@ -87,7 +87,7 @@ func readSmallFile(path string) ([]byte, error) {
 }
 
 // Parse decrypts and parses the stores.
-func (s Source) Parse() (out Stores, err error) {
+func (s UnparsedStores) Parse() (out Stores, err error) {
 	if s.keys.origin != "" {
 		if out.Certificate, err = s.keys.parseKeystore(s.keyPassword); err != nil {
 			return Stores{}, fmt.Errorf("%s: %w", s.keys.origin, err)

@@ -95,12 +95,12 @@ func (m Mechanism) Credential(user, password string, salt []byte, iterations int
 	if err != nil {
 		return nil, err
 	}
-	return m.CredentialFromSalted(user, salted, salt, iterations), nil
+	return m.CredentialFromSaltedPassword(user, salted, salt, iterations), nil
 }
 
-// CredentialFromSalted returns the credential that a broker stores, given a password that is already
+// CredentialFromSaltedPassword returns the credential that a broker stores, given a password that is already
 // salted (see SaltPassword).
-func (m Mechanism) CredentialFromSalted(user string, salted, salt []byte, iterations int32) *metadata.UserScramCredentialRecord {
+func (m Mechanism) CredentialFromSaltedPassword(user string, salted, salt []byte, iterations int32) *metadata.UserScramCredentialRecord {
 	return &metadata.UserScramCredentialRecord{
 		Name: user, Mechanism: int8(m), Salt: salt, Iterations: iterations,
 		StoredKey: m.Hash(m.HMAC(salted, "Client Key")), ServerKey: m.HMAC(salted, "Server Key"),

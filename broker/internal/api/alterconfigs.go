@@ -15,7 +15,7 @@ import (
 // replace all old ones.
 func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	resp.Resources = alterResources(env, call, req.Resources, true,
+	resp.Resources = alterResourceConfigs(env, call, req.Resources, true,
 		func(r kmsg.AlterConfigsRequestResource) resourceConfigChanges {
 			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
 			for _, c := range r.Configs {
@@ -48,7 +48,7 @@ func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConf
 // or deletes single settings, and adds or removes items of lists.
 func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = alterResources(env, call, req.Resources, false,
+	resp.Resources = alterResourceConfigs(env, call, req.Resources, false,
 		func(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
 			a := resourceConfigChanges{configResource: configResource{r.ResourceType, r.ResourceName}}
 			for _, c := range r.Configs {
@@ -77,10 +77,10 @@ func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kms
 	return resp, ctx.Err()
 }
 
-// alterResources validates the config changes for each resource of a request and sends the valid
+// alterResourceConfigs validates the config changes for each resource of a request and sends the valid
 // ones to the controller. It returns the results in request order, even if the controller uses
 // another order.
-func alterResources[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) resourceConfigChanges,
+func alterResourceConfigs[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) resourceConfigChanges,
 	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) (map[configResource]R, error),
 ) []R {
 	resources, times := make([]resourceConfigChanges, len(asked)), make(map[configResource]int)
@@ -146,7 +146,7 @@ func (e *Env) checkConfigsAlterable(c *Conn, r resourceConfigChanges, times int,
 	}
 	logger := r.kind == kmsg.ConfigResourceTypeBrokerLogger
 	switch {
-	case !hasConfigs(r.kind) || older && logger:
+	case !resourceTypeHasConfigs(r.kind) || older && logger:
 		return newConfigError(kerr.InvalidRequest, "Unknown resource type %d", int8(r.kind))
 	case logger || r.kind == kmsg.ConfigResourceTypeBroker:
 		if !e.mayAccessCluster(c, kmsg.ACLOperationAlterConfigs) {

@@ -52,9 +52,9 @@ func (e *Env) mayProduceIdempotently(conn *Conn) bool {
 		e.mayAccessCluster(conn, kmsg.ACLOperationIdempotentWrite)
 }
 
-// topicFilter returns a function that reports whether the client may do op on a topic, or nil if
+// authorizedTopicFilter returns a function that reports whether the client may do op on a topic, or nil if
 // everything is allowed. Other goroutines may call the function, also after the request has ended.
-func (e *Env) topicFilter(conn *Conn, op kmsg.ACLOperation) func(topic string) bool {
+func (e *Env) authorizedTopicFilter(conn *Conn, op kmsg.ACLOperation) func(topic string) bool {
 	if e.Authorizer == nil {
 		return nil
 	}

@@ -23,7 +23,7 @@ import (
 func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	im := env.Image()
-	if slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return !hasConfigs(r.ResourceType) }) {
+	if slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return !resourceTypeHasConfigs(r.ResourceType) }) {
 		// As in Kafka, one unsupported resource type fails all resources of the request, with a generic
 		// message.
 		return describeConfigsErrorResponse(req, newConfigError(kerr.InvalidRequest, "%s", kerr.InvalidRequest.Description)), nil
@@ -83,8 +83,8 @@ func (d *configDescriber) describeResource(r kmsg.DescribeConfigsRequestResource
 	panic(fmt.Sprintf("BUG: api: settings of kind %d are describable and nobody describes them", r.ResourceType))
 }
 
-// hasConfigs reports whether a kind of resource has settings.
-func hasConfigs(kind kmsg.ConfigResourceType) bool {
+// resourceTypeHasConfigs reports whether a kind of resource has settings.
+func resourceTypeHasConfigs(kind kmsg.ConfigResourceType) bool {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger,
 		kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig:

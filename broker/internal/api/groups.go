@@ -233,7 +233,7 @@ func (e *Env) newGroupCoordinatorRequest(call *Call, body kmsg.Request) group.Re
 			rq.Cluster = groupMetadataAdapter{im}
 		}
 	}
-	rq.Visible = e.topicFilter(call.Conn, kmsg.ACLOperationDescribe)
+	rq.Visible = e.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribe)
 	return rq
 }
 

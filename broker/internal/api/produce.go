@@ -233,7 +233,7 @@ func (p *produceCall) reserveResultMemory(n int) error {
 
 // lookupTopic looks up a requested topic in the metadata image. A non-zero error code applies to all
 // partitions of the topic.
-func (p *produceCall) lookupTopic(t *produceTopic) (*controller.Topic, int16) {
+func (p *produceCall) lookupTopic(t *produceRequestTopic) (*controller.Topic, int16) {
 	var topic *controller.Topic
 	var ok bool
 	if p.q.version >= 13 {

@@ -11,11 +11,11 @@ type produceRequest struct {
 	txnID     *string // The transactional.id, or nil if there is none.
 	acks      int16
 	timeoutMs int32
-	topics    []produceTopic
+	topics    []produceRequestTopic
 	parts     []producePartitionResult // The partitions of all topics.
 }
 
-type produceTopic struct {
+type produceRequestTopic struct {
 	name  string   // From version 13 on, looked up by id in the metadata.
 	id    [16]byte // From version 13.
 	parts int      // Number of partitions of this topic in produceRequest.parts.
@@ -72,7 +72,7 @@ func (r *produceReader) readHeader(q *produceRequest) (topics int) {
 }
 
 // readTopic reads the fields of a topic before its partitions.
-func (r *produceReader) readTopic() (t produceTopic) {
+func (r *produceReader) readTopic() (t produceRequestTopic) {
 	if r.version >= 13 {
 		t.id = r.readUUID()
 	} else {

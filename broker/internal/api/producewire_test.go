@@ -121,7 +121,7 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 		for _, topic := range req.Topics {
 			rt := kmsg.NewProduceResponseTopic()
 			rt.Topic, rt.TopicID = topic.Topic, topic.TopicID
-			q.topics = append(q.topics, produceTopic{topic.Topic, topic.TopicID, len(topic.Partitions)})
+			q.topics = append(q.topics, produceRequestTopic{topic.Topic, topic.TopicID, len(topic.Partitions)})
 			for _, part := range topic.Partitions {
 				p := producePartitionResult{part.Partition, produceErrorResult(0)}
 				rt.Partitions = append(rt.Partitions, drawResult(t, req.Version, &p))

@@ -74,7 +74,7 @@ func (e *Env) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
 		}
 	}
 	if e.Quotas.HasQuotas() {
-		ctx = e.startMeter(ctx, call, r)
+		ctx = e.startQuotaMeter(ctx, call, r)
 	}
 	if r.forwarded && !r.checksFirst && e.mustForwardToController(call) {
 		if answer, ok := e.forwardToController(ctx, call); ok {

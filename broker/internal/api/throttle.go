@@ -33,7 +33,7 @@ type requestMeter struct {
 
 // startQuotaMeter starts measuring a request's usage of the client's quotas, and returns the
 // context for the handler. It skips requests between cluster nodes, which are never throttled.
-func (e *Env) startMeter(ctx context.Context, call *Call, r route) context.Context {
+func (e *Env) startQuotaMeter(ctx context.Context, call *Call, r route) context.Context {
 	betweenBrokers := r.need == clusterAction || call.Conn.Controller && !call.forwarded ||
 		call.Key == int16(kmsg.OffsetForLeaderEpoch) || call.Key == int16(kmsg.AddPartitionsToTxn) && call.Version >= 4
 	if r.early || betweenBrokers && e.isClusterNode(call.Conn) {
@@ -44,30 +44,30 @@ func (e *Env) startMeter(ctx context.Context, call *Call, r route) context.Conte
 		quotas: e.Quotas, client: quota.Client{User: user, ID: call.ClientIDOrEmpty()}, began: time.Now(), timeExempt: call.Conn.Controller,
 	}
 	if call.Stream != nil {
-		call.Stream = meteredStream{call.Stream, call.meter}
+		call.Stream = waitTimingStream{call.Stream, call.meter}
 	}
-	return meteredContext{ctx, call.meter}
+	return waitRecordingContext{ctx, call.meter}
 }
 
-// meteredContext detects when a request handler stops working and starts to wait. It treats the
+// waitRecordingContext detects when a request handler stops working and starts to wait. It treats the
 // first call to Done as the start of the wait, and records that time.
-type meteredContext struct {
+type waitRecordingContext struct {
 	context.Context
 	meter *requestMeter
 }
 
-func (c meteredContext) Done() <-chan struct{} {
+func (c waitRecordingContext) Done() <-chan struct{} {
 	c.meter.firstWait.CompareAndSwap(nil, new(time.Now()))
 	return c.Context.Done()
 }
 
-// meteredStream measures how long the handler waits for the bytes of its request.
-type meteredStream struct {
+// waitTimingStream measures how long the handler waits for the bytes of its request.
+type waitTimingStream struct {
 	RequestBodyStream
 	meter *requestMeter
 }
 
-func (s meteredStream) Peek(n int) ([]byte, error) {
+func (s waitTimingStream) Peek(n int) ([]byte, error) {
 	defer func(began time.Time) { s.meter.reading += time.Since(began) }(time.Now())
 	return s.RequestBodyStream.Peek(n)
 }
@@ -93,7 +93,7 @@ func (m *requestMeter) finishProduce(bytes int, acks int16) time.Duration {
 	if m != nil && acks == 0 {
 		m.timeExempt = true
 	}
-	return m.finishWithBytes(records.QuotaProducerBytes, bytes)
+	return m.chargeTimeAndBytes(records.QuotaProducerBytes, bytes)
 }
 
 // fetchableBytes returns how many bytes of the client's consumer_byte_rate are left.
@@ -105,22 +105,22 @@ func (m *requestMeter) fetchableBytes() int {
 }
 
 func (m *requestMeter) finishFetch(bytes int) time.Duration {
-	return m.finishWithBytes(records.QuotaConsumerBytes, bytes)
+	return m.chargeTimeAndBytes(records.QuotaConsumerBytes, bytes)
 }
 
-// finishWithBytes charges a finished request to two quotas: its bytes to the given quota, and its
+// chargeTimeAndBytes charges a finished request to two quotas: its bytes to the given quota, and its
 // processing time to request_percentage. It returns the longer throttle time.
-func (m *requestMeter) finishWithBytes(quotaName string, bytes int) time.Duration {
+func (m *requestMeter) chargeTimeAndBytes(quotaName string, bytes int) time.Duration {
 	if m == nil {
 		return 0
 	}
 	return max(m.finish(), m.quotas.Charge(time.Now(), quotaName, m.client, float64(bytes)))
 }
 
-// mutationCheck returns the callback with which the controller checks controller_mutation_rate. If
+// mutationQuotaChecker returns the callback with which the controller checks controller_mutation_rate. If
 // strict is false, the callback allows every change and only sets a throttle time. This mode is for
 // old clients, which do not know THROTTLING_QUOTA_EXCEEDED.
-func (m *requestMeter) mutationCheck(strict bool) func(partitions int) bool {
+func (m *requestMeter) mutationQuotaChecker(strict bool) func(partitions int) bool {
 	if m == nil {
 		return nil
 	}

@@ -33,27 +33,27 @@ func createToken(ctx context.Context, env *Env, call *Call, req *kmsg.CreateDele
 	if conn.mayManageTokens() && owner != conn.Principal && !env.IsAuthorized(conn, kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, owner) {
 		return fail(kerr.DelegationTokenAuthorizationFailed.Code), nil
 	}
-	return env.changeToken(ctx, call, req, fail)
+	return env.serveDelegationTokenChange(ctx, call, req, fail)
 }
 
 // renewToken serves RenewDelegationToken (39), versions 0 to 2.
 func renewToken(ctx context.Context, env *Env, call *Call, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
-	return env.changeToken(ctx, call, req, func(code int16) kmsg.Response {
+	return env.serveDelegationTokenChange(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.RenewDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
 }
 
 // expireToken serves ExpireDelegationToken (40), versions 0 to 2.
 func expireToken(ctx context.Context, env *Env, call *Call, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
-	return env.changeToken(ctx, call, req, func(code int16) kmsg.Response {
+	return env.serveDelegationTokenChange(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.ExpireDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
 }
 
-// changeToken forwards a delegation token request to the controller. It first checks that the client
+// serveDelegationTokenChange forwards a delegation token request to the controller. It first checks that the client
 // may manage tokens, because Apache Kafka's controller accepts forwarded requests even from
 // anonymous clients.
-func (e *Env) changeToken(ctx context.Context, call *Call, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
+func (e *Env) serveDelegationTokenChange(ctx context.Context, call *Call, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
 	if !call.Conn.mayManageTokens() {
 		return fail(kerr.DelegationTokenRequestNotAllowed.Code), nil
 	}

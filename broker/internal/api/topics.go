@@ -35,7 +35,7 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 		refused = append(refused, rt)
 	}
 	out, err := env.Control(ctx, controller.Request{
-		Body: &body, Describable: env.topicFilter(call.Conn, kmsg.ACLOperationDescribeConfigs), AllowMutations: call.meter.mutationCheck(req.Version >= 6),
+		Body: &body, Describable: env.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribeConfigs), AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 6),
 	})
 	if err != nil {
 		for _, t := range body.Topics {
@@ -77,7 +77,7 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 		}
 		body.Topics = append(body.Topics, t)
 	}
-	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationCheck(req.Version >= 5)})
+	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 5)})
 	if err != nil {
 		for _, name := range body.TopicNames {
 			resp.Topics = append(resp.Topics, deleteTopicError(&name, [16]byte{}, controllerErrorCode(err)))
@@ -219,7 +219,7 @@ func createPartitions(ctx context.Context, env *Env, call *Call, req *kmsg.Creat
 		rt.Topic, rt.ErrorCode = t.Topic, kerr.TopicAuthorizationFailed.Code
 		resp.Topics = append(resp.Topics, rt)
 	}
-	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationCheck(req.Version >= 3)})
+	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 3)})
 	if err != nil {
 		for _, t := range body.Topics {
 			refuse(t.Topic, controllerErrorCode(err))

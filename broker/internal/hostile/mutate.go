@@ -45,7 +45,7 @@ var mutations = []struct {
 	{"cut short", truncateBody},
 	{"bits flipped", flipBits},
 	{"two fields swapped", swapFields},
-	{"a piece of another request", spliceBodies},
+	{"a piece of another request", spliceRequestBodies},
 	{"tags", appendRandomTaggedFields},
 	{"a varint without end", corruptVarint},
 	{"a piece twice", duplicateByteRange},
@@ -134,7 +134,7 @@ func swapFields(rng *rand.Rand, f, other EncodedRequest) []byte {
 	return body
 }
 
-func spliceBodies(rng *rand.Rand, f, other EncodedRequest) []byte {
+func spliceRequestBodies(rng *rand.Rand, f, other EncodedRequest) []byte {
 	from, to := 0, 0
 	if len(f.Body) > 0 {
 		from = rng.IntN(len(f.Body) + 1)

@@ -17,7 +17,7 @@ const bufferBytes = 64 << 10
 // Conn is one end of an in-memory connection. It is safe for concurrent use.
 type Conn struct {
 	local, remote net.Addr
-	in, out       *stream
+	in, out       *oneWayPipe
 	forget        func() // Removes the connection from its Network; nil on the server side.
 }
 
@@ -65,7 +65,7 @@ func (c *Conn) reset() {
 	if c.forget != nil {
 		c.forget()
 	}
-	for _, s := range []*stream{c.in, c.out} {
+	for _, s := range []*oneWayPipe{c.in, c.out} {
 		s.fail(os.NewSyscallError("read", syscall.ECONNRESET))
 	}
 }
@@ -102,8 +102,8 @@ func (c *Conn) wrapError(op string, err error) error {
 	return &net.OpError{Op: op, Net: "mem", Source: c.local, Addr: c.remote, Err: err}
 }
 
-// stream is one direction of a connection.
-type stream struct {
+// oneWayPipe is one direction of a connection.
+type oneWayPipe struct {
 	mu struct {
 		sync.Mutex
 
@@ -118,14 +118,14 @@ type stream struct {
 	writeBy deadline
 }
 
-func newStream() *stream {
-	s := &stream{}
+func newStream() *oneWayPipe {
+	s := &oneWayPipe{}
 	s.changed = sync.NewCond(&s.mu)
 	s.readBy.stream, s.writeBy.stream = s, s
 	return s
 }
 
-func (s *stream) read(p []byte) (int, error) {
+func (s *oneWayPipe) read(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
@@ -152,7 +152,7 @@ func (s *stream) read(p []byte) (int, error) {
 	}
 }
 
-func (s *stream) write(p []byte) (written int, err error) {
+func (s *oneWayPipe) write(p []byte) (written int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
@@ -177,7 +177,7 @@ func (s *stream) write(p []byte) (written int, err error) {
 }
 
 // closeReader closes the reading side and reports whether there were unread bytes.
-func (s *stream) closeReader() bool {
+func (s *oneWayPipe) closeReader() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.noRead = true
@@ -186,7 +186,7 @@ func (s *stream) closeReader() bool {
 	return len(s.mu.buf) > 0
 }
 
-func (s *stream) closeWriter() {
+func (s *oneWayPipe) closeWriter() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.noWrite, s.mu.finished = true, true
@@ -194,14 +194,14 @@ func (s *stream) closeWriter() {
 	s.changed.Broadcast()
 }
 
-func (s *stream) markEOF() {
+func (s *oneWayPipe) markEOF() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.finished = true
 	s.changed.Broadcast()
 }
 
-func (s *stream) fail(err error) {
+func (s *oneWayPipe) fail(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.err = err
@@ -211,7 +211,7 @@ func (s *stream) fail(err error) {
 // deadline is the read or the write deadline of a stream. The lock of the stream guards
 // it.
 type deadline struct {
-	stream *stream
+	stream *oneWayPipe
 	timer  *time.Timer
 	passed bool
 	times  int // Incremented on each change, so that outdated timers can be ignored.

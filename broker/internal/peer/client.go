@@ -207,7 +207,7 @@ func (c *Client) dialAndFetchVersions(ctx context.Context) error {
 		return err
 	}
 	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes, reuse: c.opts.ReuseMemory}
-	if err := c.secureConn(ctx); err != nil || c.opts.FixedVersions {
+	if err := c.encryptAndAuthenticate(ctx); err != nil || c.opts.FixedVersions {
 		return err
 	}
 	c.conn.versions, err = c.conn.fetchAPIVersions(ctx)

@@ -21,8 +21,8 @@ type Credentials struct {
 	OnRejected func(error)
 }
 
-// secureConn encrypts the new connection and logs in, as the listener requires.
-func (c *Client) secureConn(ctx context.Context) error {
+// encryptAndAuthenticate encrypts the new connection and logs in, as the listener requires.
+func (c *Client) encryptAndAuthenticate(ctx context.Context) error {
 	if c.opts.Credentials == nil {
 		return nil
 	}

@@ -13,24 +13,24 @@ type Client struct {
 	ID   string // Kafka's client.id.
 }
 
-// selector says which users, client ids or addresses a quota is for.
-type selector struct {
-	kind selectorKind
+// entitySelector says which users, client ids or addresses a quota is for.
+type entitySelector struct {
+	kind entitySelectorKind
 	name string
 }
 
-type selectorKind int8
+type entitySelectorKind int8
 
 const (
-	absent   selectorKind = iota // All names share the quota.
-	eachName                     // Kafka's default entity: each name has this quota for itself.
+	absent   entitySelectorKind = iota // All names share the quota.
+	eachName                           // Kafka's default entity: each name has this quota for itself.
 	oneName
 )
 
 // limitKey identifies a configured quota. For an IP quota, the user field holds the IP address.
 type limitKey struct {
 	quota        string
-	user, client selector
+	user, client entitySelector
 }
 
 // limits holds the configured quotas. It is immutable.
@@ -41,9 +41,9 @@ func newLimits(records iter.Seq[*metadata.ClientQuotaRecord]) limits {
 	for r := range records {
 		key := limitKey{quota: r.Name}
 		for _, part := range r.Entity {
-			s := selector{kind: eachName}
+			s := entitySelector{kind: eachName}
 			if part.Name != nil {
-				s = selector{oneName, *part.Name}
+				s = entitySelector{oneName, *part.Name}
 			}
 			if ip, err := netip.ParseAddr(s.name); err == nil && part.Type == metadata.EntityIP {
 				s.name = ip.Unmap().String()
@@ -63,9 +63,9 @@ func newLimits(records iter.Seq[*metadata.ClientQuotaRecord]) limits {
 // account key. Clients with the same key share the limit. User quotas take precedence over client id
 // quotas, and quotas for a specific name take precedence over defaults (KIP-55).
 func (l limits) find(quota string, c Client) (limit float64, account limitKey) {
-	user, client := selector{oneName, c.User}, selector{oneName, c.ID}
-	for _, u := range [...]selector{user, {kind: eachName}, {}} {
-		for _, id := range [...]selector{client, {kind: eachName}, {}} {
+	user, client := entitySelector{oneName, c.User}, entitySelector{oneName, c.ID}
+	for _, u := range [...]entitySelector{user, {kind: eachName}, {}} {
+		for _, id := range [...]entitySelector{client, {kind: eachName}, {}} {
 			if limit, ok := l[limitKey{quota, u, id}]; ok {
 				account.quota = quota
 				if u.kind != absent {

@@ -32,13 +32,13 @@ type Manager struct {
 	mu struct {
 		sync.Mutex
 
-		accounts map[uint64]*account // By hash, because a client id may have 32 KiB.
+		accounts map[uint64]*quotaUsage // By hash, because a client id may have 32 KiB.
 		sweptAt  time.Time
 	}
 }
 
-// account is the usage of the clients that share a quota.
-type account struct {
+// quotaUsage is the usage of the clients that share a quota.
+type quotaUsage struct {
 	rate    sampledRate
 	bucket  tokenBucket // Only for mutations.
 	expires time.Time   // From then on the account equals a new one.
@@ -49,7 +49,7 @@ type account struct {
 // controller.quota.window.*).
 func NewManager(window, mutationWindow Window) *Manager {
 	m := &Manager{window: window, mutationWindow: mutationWindow, seed: maphash.MakeSeed()}
-	m.mu.accounts = map[uint64]*account{}
+	m.mu.accounts = map[uint64]*quotaUsage{}
 	return m
 }
 
@@ -65,9 +65,9 @@ func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
 // HasQuotas reports whether any quota is set. It costs one atomic load, and m may be nil.
 func (m *Manager) HasQuotas() bool { return m != nil && m.limits.Load() != nil }
 
-// withAccount calls the callback with the client's recorded usage and its limit for the given
+// withClientUsage calls the callback with the client's recorded usage and its limit for the given
 // quota. It holds m.mu during the call. It does nothing if the quota does not apply to the client.
-func (m *Manager) withAccount(now time.Time, quota string, c Client, use func(a *account, limit float64)) {
+func (m *Manager) withClientUsage(now time.Time, quota string, c Client, use func(a *quotaUsage, limit float64)) {
 	l := m.limits.Load()
 	if l == nil {
 		return
@@ -81,15 +81,15 @@ func (m *Manager) withAccount(now time.Time, quota string, c Client, use func(a 
 	defer m.mu.Unlock()
 	if now.Sub(m.mu.sweptAt) >= m.window.length() {
 		m.mu.sweptAt = now
-		maps.DeleteFunc(m.mu.accounts, func(_ uint64, a *account) bool { return now.After(a.expires) })
+		maps.DeleteFunc(m.mu.accounts, func(_ uint64, a *quotaUsage) bool { return now.After(a.expires) })
 	}
 	if len(m.mu.accounts) >= maxAccounts && m.mu.accounts[hash] == nil {
-		key.client = selector{kind: eachName}
+		key.client = entitySelector{kind: eachName}
 		hash = maphash.Comparable(m.seed, key)
 	}
 	a := m.mu.accounts[hash]
 	if a == nil {
-		a = new(account)
+		a = new(quotaUsage)
 		m.mu.accounts[hash] = a
 	}
 	use(a, limit)
@@ -98,9 +98,9 @@ func (m *Manager) withAccount(now time.Time, quota string, c Client, use func(a 
 
 // Charge adds to the usage of a quota such as producer_byte_rate, and returns the throttle time.
 func (m *Manager) Charge(now time.Time, quota string, c Client, amount float64) (throttle time.Duration) {
-	m.withAccount(now, quota, c, func(a *account, limit float64) {
+	m.withClientUsage(now, quota, c, func(a *quotaUsage, limit float64) {
 		a.rate.add(m.window, now, amount)
-		throttle = throttleTime(a.rate.balance(m.window, now, limit), limit)
+		throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit), limit)
 	})
 	return throttle
 }
@@ -117,8 +117,8 @@ func (m *Manager) ChargeRequestTime(now time.Time, c Client, busy time.Duration)
 // retry an empty fetch in a busy loop.
 func (m *Manager) FetchableBytes(now time.Time, c Client) int {
 	bytes := float64(math.MaxInt32)
-	m.withAccount(now, metadata.QuotaConsumerBytes, c, func(a *account, limit float64) {
-		if balance := a.rate.balance(m.window, now, limit); balance < 0 {
+	m.withClientUsage(now, metadata.QuotaConsumerBytes, c, func(a *quotaUsage, limit float64) {
+		if balance := a.rate.remainingQuota(m.window, now, limit); balance < 0 {
 			bytes = 0
 		} else {
 			bytes = max(1, min(bytes, balance))
@@ -131,8 +131,8 @@ func (m *Manager) FetchableBytes(now time.Time, c Client) int {
 // time. If strict is true and the throttle time is positive, the partitions were not counted, and
 // the caller must reject the change.
 func (m *Manager) ChargeMutations(now time.Time, c Client, partitions int, strict bool) (throttle time.Duration) {
-	m.withAccount(now, metadata.QuotaMutations, c, func(a *account, limit float64) {
-		balance := a.bucket.balance(m.mutationWindow, now, limit)
+	m.withClientUsage(now, metadata.QuotaMutations, c, func(a *quotaUsage, limit float64) {
+		balance := a.bucket.availableTokens(m.mutationWindow, now, limit)
 		if !strict || balance >= 0 {
 			a.bucket.used += float64(partitions)
 		}
@@ -147,8 +147,8 @@ func (m *Manager) ChargeMutations(now time.Time, c Client, partitions int, stric
 // ChargeConnection counts a new connection, and returns the throttle time. If that time is positive,
 // the connection was not counted. The caller must then wait for that time and close the connection.
 func (m *Manager) ChargeConnection(now time.Time, ip netip.Addr) (throttle time.Duration) {
-	m.withAccount(now, metadata.QuotaConnections, Client{User: ip.String()}, func(a *account, limit float64) {
-		if throttle = throttleTime(a.rate.balance(m.window, now, limit)-1, limit); throttle == 0 {
+	m.withClientUsage(now, metadata.QuotaConnections, Client{User: ip.String()}, func(a *quotaUsage, limit float64) {
+		if throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit)-1, limit); throttle == 0 {
 			a.rate.add(m.window, now, 1)
 		}
 	})

@@ -16,25 +16,25 @@ type Window struct {
 func (w Window) length() time.Duration { return time.Duration(w.Samples) * w.Period }
 
 // sampledRate measures usage in a sliding window, like Kafka's class Rate. It never reads the clock.
-type sampledRate struct{ samples []sample }
+type sampledRate struct{ samples []usageSample }
 
-// sample holds the quota usage measured during one time interval.
-type sample struct {
+// usageSample holds the quota usage measured during one time interval.
+type usageSample struct {
 	start, last time.Time
 	amount      float64
 }
 
 func (r *sampledRate) add(w Window, now time.Time, amount float64) {
 	if n := len(r.samples); n == 0 || now.Sub(r.samples[n-1].start) >= w.Period {
-		r.samples = append(r.samples, sample{start: now})
+		r.samples = append(r.samples, usageSample{start: now})
 	}
 	newest := &r.samples[len(r.samples)-1]
 	newest.last, newest.amount = now, newest.amount+amount
 }
 
-// balance returns how much more the client may use now. It is negative if the client has used too much.
-func (r *sampledRate) balance(w Window, now time.Time, perSecond float64) float64 {
-	r.samples = slices.DeleteFunc(r.samples, func(s sample) bool { return now.Sub(s.last) >= w.length() })
+// remainingQuota returns how much more the client may use now. It is negative if the client has used too much.
+func (r *sampledRate) remainingQuota(w Window, now time.Time, perSecond float64) float64 {
+	r.samples = slices.DeleteFunc(r.samples, func(s usageSample) bool { return now.Sub(s.last) >= w.length() })
 	var elapsed time.Duration
 	used := 0.0
 	for _, s := range r.samples {
@@ -54,8 +54,8 @@ type tokenBucket struct {
 	usedAt time.Time
 }
 
-// balance refills the bucket and returns its tokens.
-func (b *tokenBucket) balance(w Window, now time.Time, perSecond float64) float64 {
+// availableTokens refills the bucket and returns its tokens.
+func (b *tokenBucket) availableTokens(w Window, now time.Time, perSecond float64) float64 {
 	if now.After(b.usedAt) {
 		b.used, b.usedAt = max(0, b.used-perSecond*now.Sub(b.usedAt).Seconds()), now
 	}

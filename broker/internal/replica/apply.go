@@ -117,7 +117,7 @@ func (a *imageApplier) applyFullImage() {
 	})
 	a.unseen = false
 	for t := range a.im.Topics() {
-		a.applyTopic(t)
+		a.reconcileTopicReplicas(t)
 	}
 	for p := range a.m.Partitions() {
 		a.updatePartitionConfig(p)
@@ -133,10 +133,10 @@ func (a *imageApplier) applyDelta(d *controller.MetadataDelta) {
 		a.removeDeletedTopic(t.Name, [16]byte{}) // If the topic was created again, d.Created has it.
 	}
 	for _, t := range d.Created {
-		a.applyTopic(t)
+		a.reconcileTopicReplicas(t)
 	}
 	for _, t := range d.Changed {
-		a.applyTopic(t)
+		a.reconcileTopicReplicas(t)
 	}
 	a.applyConfigChanges(d.Configs)
 }
@@ -215,9 +215,9 @@ func (a *imageApplier) removeDeletedTopic(topic string, id [16]byte) {
 	a.deleteLogs(gone)
 }
 
-// applyTopic creates and removes this broker's replicas of a topic to match the metadata. It then
+// reconcileTopicReplicas creates and removes this broker's replicas of a topic to match the metadata. It then
 // makes each replica a leader or a follower.
-func (a *imageApplier) applyTopic(t *controller.Topic) {
+func (a *imageApplier) reconcileTopicReplicas(t *controller.Topic) {
 	a.removeDeletedTopic(t.Name, t.ID)
 	next := a.m.copyReplicas(t.Name)
 	var gone []*Partition

@@ -37,16 +37,16 @@ func NewTopicConfig(v config.Values) TopicConfig {
 			SegmentAge:         v.DurationFromMillis(config.SegmentMs),
 			SegmentJitter:      v.DurationFromMillis(config.SegmentJitterMs),
 			SegmentIndexBytes:  v.Int(config.SegmentIndexBytes),
-			IndexIntervalBytes: atLeastOne(v.Int(config.IndexIntervalBytes)),
-			RetentionBytes:     atLeastOne(v.Int(config.RetentionBytes)),
-			RetentionAge:       atLeastOne(v.DurationFromMillis(config.RetentionMs)),
+			IndexIntervalBytes: replaceZeroWithOne(v.Int(config.IndexIntervalBytes)),
+			RetentionBytes:     replaceZeroWithOne(v.Int(config.RetentionBytes)),
+			RetentionAge:       replaceZeroWithOne(v.DurationFromMillis(config.RetentionMs)),
 			Delete:             has("delete"),
 			Compact:            has("compact"),
-			MinCleanableRatio:  toLogstoreRatio(v.Float(config.MinCleanableDirtyRatio)),
+			MinCleanableRatio:  zeroRatioToMinusOne(v.Float(config.MinCleanableDirtyRatio)),
 			MinCompactionLag:   v.DurationFromMillis(config.MinCompactionLagMs),
-			DeleteRetention:    atLeastOne(v.DurationFromMillis(config.DeleteRetentionMs)),
+			DeleteRetention:    replaceZeroWithOne(v.DurationFromMillis(config.DeleteRetentionMs)),
 			FlushMessages:      v.Int(config.FlushMessages),
-			FileDeleteDelay:    atLeastOne(v.DurationFromMillis(config.FileDeleteDelayMs)),
+			FileDeleteDelay:    replaceZeroWithOne(v.DurationFromMillis(config.FileDeleteDelayMs)),
 			Preallocate:        v.Bool(config.Preallocate),
 		},
 		Rules: batch.ValidationRules{
@@ -56,12 +56,12 @@ func NewTopicConfig(v config.Values) TopicConfig {
 			Compacted:     has("compact"),
 			// A MaxBytes of 0 would mean unlimited, so a configured 0 becomes 1, which also
 			// rejects every batch.
-			MaxBytes:       int(atLeastOne(v.Int(config.MaxMessageBytes))),
-			MaxRecordBytes: atLeastOne(v.Int(config.MaxDecompressedBytes)),
+			MaxBytes:       int(replaceZeroWithOne(v.Int(config.MaxMessageBytes))),
+			MaxRecordBytes: replaceZeroWithOne(v.Int(config.MaxDecompressedBytes)),
 		},
 	}
 	if d := v.DurationFromMillis(config.FlushMs); d < math.MaxInt64 {
-		c.Log.FlushInterval = atLeastOne(d)
+		c.Log.FlushInterval = replaceZeroWithOne(d)
 	}
 	if d := v.DurationFromMillis(config.MaxCompactionLagMs); d < math.MaxInt64 {
 		c.Log.MaxCompactionLag = d
@@ -70,17 +70,17 @@ func NewTopicConfig(v config.Values) TopicConfig {
 	return c
 }
 
-// atLeastOne replaces 0 with 1, because logstore treats 0 as "use the default". A limit of one
+// replaceZeroWithOne replaces 0 with 1, because logstore treats 0 as "use the default". A limit of one
 // byte or one nanosecond has the same effect as a limit of 0.
-func atLeastOne[T ~int64](n T) T {
+func replaceZeroWithOne[T ~int64](n T) T {
 	if n == 0 {
 		return 1
 	}
 	return n
 }
 
-// toLogstoreRatio replaces a ratio of 0 with -1, because logstore treats 0 as "use the default".
-func toLogstoreRatio(r float64) float64 {
+// zeroRatioToMinusOne replaces a ratio of 0 with -1, because logstore treats 0 as "use the default".
+func zeroRatioToMinusOne(r float64) float64 {
 	if r == 0 {
 		return -1
 	}

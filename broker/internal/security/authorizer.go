@@ -67,7 +67,7 @@ func (a *Authorizer) Allows(action acl.Action, name string) bool {
 // AllowsAny reports whether an action is allowed on at least one resource of its type.
 func (a *Authorizer) AllowsAny(action acl.Action) bool {
 	im := a.image()
-	return a.Allows(action, acl.UnusedName) || im != nil && im.ACLIndex().AllowsAny(&action)
+	return a.Allows(action, acl.UnusedName) || im != nil && im.ACLIndex().AllowsAnyResource(&action)
 }
 
 // LogDenial writes a denied action to the audit log. The log is rate limited. After lines were

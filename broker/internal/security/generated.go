@@ -42,7 +42,7 @@ func (n *Node) OpenAuthority(fsys vfs.FS, dir string, hosts []string) ([]byte, e
 	path := filepath.Join(dir, authorityFile)
 	text, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
-		text, err = createAuthorityFile(fsys, path)
+		text, err = createCertAuthorityFile(fsys, path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("generated certificate authority: %w", err)
@@ -54,7 +54,7 @@ func (n *Node) OpenAuthority(fsys vfs.FS, dir string, hosts []string) ([]byte, e
 	return n.generated.authority.CertificatePEM(), nil
 }
 
-func createAuthorityFile(fsys vfs.FS, path string) ([]byte, error) {
+func createCertAuthorityFile(fsys vfs.FS, path string) ([]byte, error) {
 	authority, err := certs.NewAuthority(time.Now())
 	if err != nil {
 		return nil, err

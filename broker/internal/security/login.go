@@ -53,7 +53,7 @@ func newLogin(s listenerSettings) (l login, err error) {
 		l.mechanism, err = oauthlogin.NewMechanism(s.getWithoutDefault, options)
 		return l, err
 	}
-	user, err := loginUser(s, options)
+	user, err := interNodeCredentials(s, options)
 	if err != nil {
 		return l, err
 	}
@@ -71,9 +71,9 @@ func newLogin(s listenerSettings) (l login, err error) {
 	return l, err
 }
 
-// loginUser returns the user name and password that this node sends to other nodes. They come from
+// interNodeCredentials returns the user name and password that this node sends to other nodes. They come from
 // the JAAS login module. If the module names no user, the first entry of moldau.users is used.
-func loginUser(s listenerSettings, jaasOptions map[string]string) (User, error) {
+func interNodeCredentials(s listenerSettings, jaasOptions map[string]string) (User, error) {
 	if jaasOptions["username"] != "" {
 		return User{jaasOptions["username"], jaasOptions["password"]}, nil
 	}

@@ -33,7 +33,7 @@ func (n *Node) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 	c := &sasl.Config{FailureDelay: config.Values(s.get).DurationFromMillis("connection.failed.authentication.delay.ms")}
 	for _, name := range config.SplitList(names) {
 		ms := s.withMechanism(name)
-		newExchange, err := n.exchangeFactory(ms)
+		newExchange, err := n.saslExchangeFactory(ms)
 		if err != nil {
 			return nil, err
 		}
@@ -47,9 +47,9 @@ func (n *Node) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 	return c, nil
 }
 
-// exchangeFactory returns a function that starts a new SASL authentication with the mechanism
+// saslExchangeFactory returns a function that starts a new SASL authentication with the mechanism
 // s.mechanism.
-func (n *Node) exchangeFactory(s listenerSettings) (func() sasl.Exchange, error) {
+func (n *Node) saslExchangeFactory(s listenerSettings) (func() sasl.Exchange, error) {
 	if err := s.rejectCustomClasses("sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"); err != nil {
 		return nil, err
 	}
@@ -61,19 +61,19 @@ func (n *Node) exchangeFactory(s listenerSettings) (func() sasl.Exchange, error)
 	case isSCRAM:
 		return func() sasl.Exchange { return sasl.NewSCRAMExchange(m, n.users) }, nil
 	case s.mechanism == plainMechanism:
-		check := n.passwordCheck(options)
+		check := n.newPasswordCheck(options)
 		return func() sasl.Exchange { return sasl.NewPlainExchange(check) }, nil
 	case s.mechanism == oauthMechanism:
-		check, err := n.tokenCheck(s, options)
+		check, err := n.newOAuthTokenCheck(s, options)
 		return func() sasl.Exchange { return sasl.NewOAuthBearerExchange(check) }, err
 	}
 	return nil, fmt.Errorf("sasl.enabled.mechanisms has %s, which Moldau does not support; use %s or %s", s.mechanism, defaultMechanisms, oauthMechanism)
 }
 
-// passwordCheck returns the function that verifies PLAIN passwords. The passwords come from the
+// newPasswordCheck returns the function that verifies PLAIN passwords. The passwords come from the
 // user_NAME options of the JAAS login module. If there is no module, the function uses the SCRAM
 // credentials in the metadata log.
-func (n *Node) passwordCheck(jaasOptions map[string]string) sasl.PasswordCheck {
+func (n *Node) newPasswordCheck(jaasOptions map[string]string) sasl.PasswordCheck {
 	if jaasOptions == nil {
 		return n.users.CheckPassword
 	}
@@ -86,7 +86,7 @@ func (n *Node) passwordCheck(jaasOptions map[string]string) sasl.PasswordCheck {
 	return sasl.FixedPasswords(passwords)
 }
 
-func (n *Node) tokenCheck(s listenerSettings, jaasOptions map[string]string) (sasl.TokenCheck, error) {
+func (n *Node) newOAuthTokenCheck(s listenerSettings, jaasOptions map[string]string) (sasl.TokenCheck, error) {
 	v, err := n.newTokenValidator(s, jaasOptions)
 	if err != nil {
 		return nil, err

@@ -67,19 +67,19 @@ func (n *Node) dynamicSettings() map[string]string {
 	return nil
 }
 
-func (l *tlsListener) readStores(dynamic map[string]string) (keystore.Source, error) {
+func (l *tlsListener) readKeyAndTrustStores(dynamic map[string]string) (keystore.UnparsedStores, error) {
 	s := l.settings
 	s.dynamic = dynamic
 	return keystore.Read(s.get)
 }
 
 func (l *tlsListener) reload(dynamic map[string]string) (changed bool, err error) {
-	source, err := l.readStores(dynamic)
+	source, err := l.readKeyAndTrustStores(dynamic)
 	if err != nil || source == l.lastSource {
 		return false, err
 	}
 	l.lastSource = source
-	loaded, err := l.parseStores(source)
+	loaded, err := l.parseKeyAndTrustStores(source)
 	if err != nil {
 		return false, err
 	}
@@ -110,19 +110,19 @@ func (n *Node) CheckDynamicSettings(after map[string]string) error {
 		if !slices.ContainsFunc(slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after)), differs) {
 			continue
 		}
-		if err := l.checkNewStores(after); err != nil {
+		if err := l.validateNewKeystores(after); err != nil {
 			return fmt.Errorf("listener %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
-func (l *tlsListener) checkNewStores(dynamic map[string]string) error {
-	source, err := l.readStores(dynamic)
+func (l *tlsListener) validateNewKeystores(dynamic map[string]string) error {
+	source, err := l.readKeyAndTrustStores(dynamic)
 	if err != nil {
 		return err
 	}
-	loaded, err := l.parseStores(source)
+	loaded, err := l.parseKeyAndTrustStores(source)
 	if err != nil {
 		return err
 	}
@@ -133,15 +133,15 @@ func (l *tlsListener) checkNewStores(dynamic map[string]string) error {
 	if !get.Bool("ssl.allow.dn.changes") && old.Leaf.Subject.String() != next.Leaf.Subject.String() {
 		return errors.New("the new certificate has another subject; set ssl.allow.dn.changes=true to allow that")
 	}
-	for _, host := range alternativeNames(old.Leaf) {
-		if !get.Bool("ssl.allow.san.changes") && !slices.Contains(alternativeNames(next.Leaf), host) {
+	for _, host := range subjectAltNames(old.Leaf) {
+		if !get.Bool("ssl.allow.san.changes") && !slices.Contains(subjectAltNames(next.Leaf), host) {
 			return fmt.Errorf("the new certificate is not for %s; set ssl.allow.san.changes=true to allow that", host)
 		}
 	}
 	return nil
 }
 
-func alternativeNames(c *x509.Certificate) []string {
+func subjectAltNames(c *x509.Certificate) []string {
 	names := slices.Clone(c.DNSNames)
 	for _, ip := range c.IPAddresses {
 		names = append(names, ip.String())

@@ -19,15 +19,15 @@ type tlsListener struct {
 	settings  listenerSettings // Without dynamic settings.
 	rules     certs.MappingRules
 	generated *generatedCertificate
-	current   atomic.Pointer[loadedStores]
+	current   atomic.Pointer[loadedTLSStores]
 
 	// Only ReloadCertificates uses these fields.
-	lastSource  keystore.Source // The last content that was parsed, even if it was invalid.
-	lastFailure string          // The last error that was logged.
+	lastSource  keystore.UnparsedStores // The last content that was parsed, even if it was invalid.
+	lastFailure string                  // The last error that was logged.
 }
 
-// loadedStores holds the parsed keystore and truststore of a listener. It is immutable.
-type loadedStores struct {
+// loadedTLSStores holds the parsed keystore and truststore of a listener. It is immutable.
+type loadedTLSStores struct {
 	stores keystore.Stores
 	server *tls.Config // Nil if this node only connects to the listener.
 }
@@ -44,17 +44,17 @@ func (n *Node) newTLSListener(s listenerSettings) (*tlsListener, error) {
 	if l.lastSource, err = keystore.Read(s.get); err != nil {
 		return nil, err
 	}
-	loaded, err := l.parseStores(l.lastSource)
+	loaded, err := l.parseKeyAndTrustStores(l.lastSource)
 	l.current.Store(loaded)
 	return l, err
 }
 
-func (l *tlsListener) parseStores(source keystore.Source) (*loadedStores, error) {
+func (l *tlsListener) parseKeyAndTrustStores(source keystore.UnparsedStores) (*loadedTLSStores, error) {
 	stores, err := source.Parse()
 	if err != nil {
 		return nil, err
 	}
-	out, s := &loadedStores{stores: stores}, l.settings
+	out, s := &loadedTLSStores{stores: stores}, l.settings
 	if !s.Accepts {
 		_, err := stores.ClientConfig(s.get, "")
 		return out, err

@@ -112,7 +112,7 @@ func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error)
 		p.Session, p.kind = newSession(f), sessionless
 		return p, nil
 	}
-	s.touch(now)
+	s.markUsed(now)
 	s.epoch = p.epoch
 	return p, nil
 }
@@ -148,7 +148,7 @@ func (c *Cache) tryAddSession(now time.Time, rng *rand.Rand, s *Session) (evicte
 	}
 	s.epoch = nextEpoch(firstEpoch)
 	s.created = now
-	s.touch(now)
+	s.markUsed(now)
 	c.sessions[s.id] = s
 	return evicted, true
 }

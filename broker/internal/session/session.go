@@ -169,7 +169,7 @@ func (s *Session) movePartitionToEnd(e *CachedPartition) {
 	e.turn = s.turns
 }
 
-func (s *Session) touch(now time.Time) {
+func (s *Session) markUsed(now time.Time) {
 	s.used = now
 	s.size = len(s.entries)
 }

@@ -105,7 +105,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Partiti
 	slices.SortStableFunc(records, func(a, b script.Record) int { return a.Partition - b.Partition })
 	for len(records) > 0 {
 		n := 1
-		for n < len(records) && canSendTogether(records[0], records[n]) {
+		for n < len(records) && canSendInOneKcatRun(records[0], records[n]) {
 			n++
 		}
 		if err := p.sendInOneInvocation(topic, records[:n]); err != nil {
@@ -121,10 +121,10 @@ func fitsOnTextLine(r script.Record) bool {
 	return len(r.Headers) == 0 && len(r.Value) > 0 && len(r.Value) < 1000 && !bytes.ContainsAny(append(slices.Clone(r.Key), r.Value...), "\n\t\x00") && (r.Key == nil || len(r.Key) > 0)
 }
 
-// canSendTogether reports whether one kcat invocation can send both records. kcat reads records
+// canSendInOneKcatRun reports whether one kcat invocation can send both records. kcat reads records
 // either from text lines or from files, so both records must use the same input form. Records read
 // from files must also have the same key and headers.
-func canSendTogether(a, b script.Record) bool {
+func canSendInOneKcatRun(a, b script.Record) bool {
 	if a.Partition != b.Partition || (a.Key == nil) != (b.Key == nil) {
 		return false
 	}

@@ -78,9 +78,9 @@ func (r *TestRun) RequireNoError(err error) {
 	}
 }
 
-// IsPartSupported reports whether the client supports an optional part of the script. If err is
+// SupportsOptionalStep reports whether the client supports an optional part of the script. If err is
 // ErrNotApplicable, the part is listed as unsupported in the result.
-func (r *TestRun) IsPartSupported(what string, err error) bool {
+func (r *TestRun) SupportsOptionalStep(what string, err error) bool {
 	if errors.Is(err, ErrNotApplicable) {
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -131,7 +131,7 @@ func testCompressionCodecs(c Client, r *TestRun) {
 	r.RequireNoError(c.CreateTopic(topic, 1, nil))
 	var sent []Record
 	for n, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
-		if !r.IsPartSupported(codec, c.CheckFeatureSupport(codec)) {
+		if !r.SupportsOptionalStep(codec, c.CheckFeatureSupport(codec)) {
 			continue
 		}
 		var records []Record
@@ -172,19 +172,19 @@ func testRecordHeaders(c Client, r *TestRun) {
 		{Value: every, Key: every, Headers: []Header{{"ключ", b("utf-8")}}},
 		{Value: b("v"), Key: b("k"), Headers: []Header{{"empty", b("")}}},
 	}
-	if r.IsPartSupported("headers of any byte", c.CheckFeatureSupport("binary headers")) {
+	if r.SupportsOptionalStep("headers of any byte", c.CheckFeatureSupport("binary headers")) {
 		records = append(records, Record{Value: b("v"), Headers: []Header{{"bytes", every}}})
 	}
-	if r.IsPartSupported("headers whose value is null", c.CheckFeatureSupport("null headers")) {
+	if r.SupportsOptionalStep("headers whose value is null", c.CheckFeatureSupport("null headers")) {
 		records = append(records, Record{Value: b("v"), Key: b("k"), Headers: []Header{{"null", nil}}})
 	}
-	stamps := r.IsPartSupported("timestamps", c.CheckFeatureSupport("timestamps"))
+	stamps := r.SupportsOptionalStep("timestamps", c.CheckFeatureSupport("timestamps"))
 	for i := range records {
 		if stamps {
 			records[i].Timestamp = 1_700_000_000_000 + int64(i)
 		}
 	}
-	nulls := r.IsPartSupported("null apart from empty", c.CheckFeatureSupport("nulls"))
+	nulls := r.SupportsOptionalStep("null apart from empty", c.CheckFeatureSupport("nulls"))
 	r.SetWaitReason("the acknowledgements")
 	produce(r, c, topic, records, ProducerOptions{})
 	got := readTopic(r, c, topic, len(records), 1, false)
@@ -392,7 +392,7 @@ func testOffsetLookup(c Client, r *TestRun) {
 	r.RequireNoError(c.CreateTopic(topic, 1, nil))
 	const start = 1_700_000_000_000
 	records := numberedRecords(20, "o", 1)
-	times := r.IsPartSupported("timestamps", c.CheckFeatureSupport("timestamps"))
+	times := r.SupportsOptionalStep("timestamps", c.CheckFeatureSupport("timestamps"))
 	for i := range records {
 		if times {
 			records[i].Timestamp = start + int64(i)*1000
@@ -470,7 +470,7 @@ func testAdminOperations(c Client, r *TestRun) {
 
 	produce(r, c, topic, numberedRecords(10, "a", 1), ProducerOptions{})
 	left := offsetRange(0, 10)
-	if r.IsPartSupported("delete records", c.DeleteRecords(topic, 0, 4)) {
+	if r.SupportsOptionalStep("delete records", c.DeleteRecords(topic, 0, 4)) {
 		left = left[4:]
 		begin, end, err := c.StartAndEndOffsets(topic, 0)
 		r.RequireNoError(err)
@@ -482,7 +482,7 @@ func testAdminOperations(c Client, r *TestRun) {
 	r.RequireEqual("records that are left", offsetsOf(m.recordsRead(r)), left)
 	listed := func() bool { list, err := c.Groups(); r.RequireNoError(err); return slices.Contains(list, name) }
 	r.RequireEqual("the group in the list", listed(), true)
-	if r.IsPartSupported("delete groups", c.CheckFeatureSupport("delete groups")) {
+	if r.SupportsOptionalStep("delete groups", c.CheckFeatureSupport("delete groups")) {
 		r.RequireNoError(c.DeleteGroup(name))
 		r.RequireEqual("the group in the list after its deletion", listed(), false)
 	}

@@ -33,25 +33,27 @@ func (f *Filter) Matches(b *Binding) bool {
 	return (f.ResourceType == kmsg.ACLResourceTypeAny || int8(f.ResourceType) == b.ResourceType) &&
 		(f.Operation == kmsg.ACLOperationAny || int8(f.Operation) == b.Operation) &&
 		(f.PermissionType == kmsg.ACLPermissionTypeAny || int8(f.PermissionType) == b.PermissionType) &&
-		isNilOr(f.Principal, b.Principal) && isNilOr(f.Host, b.Host) && f.matchesName(b)
+		isNilOrEqual(f.Principal, b.Principal) && isNilOrEqual(f.Host, b.Host) && f.matchesName(b)
 }
 
 func (f *Filter) matchesName(b *Binding) bool {
 	switch {
 	case f.ResourcePatternType != kmsg.ACLResourcePatternTypeMatch:
-		return isNilOr(f.ResourceName, b.ResourceName) &&
+		return isNilOrEqual(f.ResourceName, b.ResourceName) &&
 			(f.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || int8(f.ResourcePatternType) == b.PatternType)
 	case f.ResourceName == nil:
 		return true
-	case isPrefixed(b):
+	case hasPrefixedPattern(b):
 		return strings.HasPrefix(*f.ResourceName, b.ResourceName)
 	}
 	return b.ResourceName == *f.ResourceName || b.ResourceName == wildcard
 }
 
-func isNilOr(filter *string, value string) bool { return filter == nil || *filter == value }
+func isNilOrEqual(filter *string, value string) bool { return filter == nil || *filter == value }
 
-func isPrefixed(b *Binding) bool { return b.PatternType == int8(kmsg.ACLResourcePatternTypePrefixed) }
+func hasPrefixedPattern(b *Binding) bool {
+	return b.PatternType == int8(kmsg.ACLResourcePatternTypePrefixed)
+}
 
 func isAllow(b *Binding) bool { return b.PermissionType == int8(kmsg.ACLPermissionTypeAllow) }
 

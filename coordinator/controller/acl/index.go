@@ -17,10 +17,10 @@ type Index struct {
 }
 
 // rulesByPrincipal holds the ACLs of one resource pattern.
-type rulesByPrincipal = *tree[[]rule]
+type rulesByPrincipal = *tree[[]parsedBinding]
 
-// rule is an ACL with its host parsed. host is invalid if the ACL's host is not an IP address.
-type rule struct {
+// parsedBinding is an ACL with its host parsed. host is invalid if the ACL's host is not an IP address.
+type parsedBinding struct {
 	*Binding
 	host netip.Addr
 }
@@ -28,45 +28,45 @@ type rule struct {
 // Add adds an ACL, which must not change afterwards.
 func (x *Index) Add(b *Binding) {
 	host, _ := netip.ParseAddr(b.Host) // As in Kafka, a host name matches no client.
-	x.setRules(b, append(slices.Clip(x.rulesLike(b)), rule{b, host.Unmap().WithZone("")}))
+	x.setRules(b, append(slices.Clip(x.rulesForPatternAndPrincipal(b)), parsedBinding{b, host.Unmap().WithZone("")}))
 }
 
 // Remove removes an ACL that was added before.
 func (x *Index) Remove(b *Binding) {
-	x.setRules(b, slices.DeleteFunc(slices.Clone(x.rulesLike(b)), func(r rule) bool { return r.ID == b.ID }))
+	x.setRules(b, slices.DeleteFunc(slices.Clone(x.rulesForPatternAndPrincipal(b)), func(r parsedBinding) bool { return r.ID == b.ID }))
 }
 
 // Contains reports whether the index has an ACL that equals b in all fields except the id.
 func (x *Index) Contains(b *Binding) bool {
-	return slices.ContainsFunc(x.rulesLike(b), func(r rule) bool {
+	return slices.ContainsFunc(x.rulesForPatternAndPrincipal(b), func(r parsedBinding) bool {
 		return r.Host == b.Host && r.Operation == b.Operation && r.PermissionType == b.PermissionType
 	})
 }
 
-// treeFor returns the tree for the resource type and pattern type of b. ACLs with an unknown
+// treeForBinding returns the tree for the resource type and pattern type of b. ACLs with an unknown
 // resource type go into a separate tree, and do not affect authorization.
-func (x *Index) treeFor(b *Binding) **tree[rulesByPrincipal] {
+func (x *Index) treeForBinding(b *Binding) **tree[rulesByPrincipal] {
 	kind := int(b.ResourceType)
 	if kind < 0 || kind >= len(x.literal) {
 		kind = int(kmsg.ACLResourceTypeUnknown)
 	}
-	if isPrefixed(b) {
+	if hasPrefixedPattern(b) {
 		return &x.prefixed[kind]
 	}
 	return &x.literal[kind]
 }
 
-// rulesLike returns the ACL rules that have the same resource pattern and principal as the given
+// rulesForPatternAndPrincipal returns the ACL rules that have the same resource pattern and principal as the given
 // ACL.
-func (x *Index) rulesLike(b *Binding) []rule {
-	return (*x.treeFor(b)).get(b.ResourceName).get(b.Principal)
+func (x *Index) rulesForPatternAndPrincipal(b *Binding) []parsedBinding {
+	return (*x.treeForBinding(b)).get(b.ResourceName).get(b.Principal)
 }
 
 // setRules replaces the rules that have the same resource pattern and principal as b.
-func (x *Index) setRules(b *Binding, rules []rule) {
-	resources := x.treeFor(b)
-	principals := (*resources).get(b.ResourceName).with(b.Principal, rules, len(rules) > 0)
-	*resources = (*resources).with(b.ResourceName, principals, principals != nil)
+func (x *Index) setRules(b *Binding, rules []parsedBinding) {
+	resources := x.treeForBinding(b)
+	principals := (*resources).get(b.ResourceName).copyWithKeyUpdated(b.Principal, rules, len(rules) > 0)
+	*resources = (*resources).copyWithKeyUpdated(b.ResourceName, principals, principals != nil)
 }
 
 // Action is what a client wants to do with a resource.
@@ -93,14 +93,14 @@ const (
 // time depends on the lengths of the names, not on the number of resources or principals.
 func (x *Index) Decide(a *Action, name string) Decision {
 	literal := x.literal[a.ResourceType]
-	d := max(a.decideBy(literal.get(name)), a.decideBy(literal.get(wildcard)))
+	d := max(a.evaluateACLs(literal.get(name)), a.evaluateACLs(literal.get(wildcard)))
 	for t, rest := x.prefixed[a.ResourceType], name; t != nil; t, rest = t.descend(rest) {
-		d = max(d, a.decideBy(t.value))
+		d = max(d, a.evaluateACLs(t.value))
 	}
 	return d
 }
 
-func (a *Action) decideBy(rules rulesByPrincipal) Decision {
+func (a *Action) evaluateACLs(rules rulesByPrincipal) Decision {
 	if rules == nil {
 		return NoACLs
 	}
@@ -122,12 +122,12 @@ func (a *Action) decideBy(rules rulesByPrincipal) Decision {
 // UnusedName is a name that no topic can have.
 const UnusedName = "\x00"
 
-// AllowsAny reports whether an ACL allows the action on at least one resource (KIP-679).
+// AllowsAnyResource reports whether an ACL allows the action on at least one resource (KIP-679).
 // It may visit every resource pattern of the action's type.
-func (x *Index) AllowsAny(a *Action) bool {
+func (x *Index) AllowsAnyResource(a *Action) bool {
 	allows := func(resources *tree[rulesByPrincipal], suffix string) bool {
 		for rules := range resources.values {
-			if a.decideBy(rules) == Allowed && x.Decide(a, rules.first()[0].ResourceName+suffix) == Allowed {
+			if a.evaluateACLs(rules) == Allowed && x.Decide(a, rules.valueOfSmallestKey()[0].ResourceName+suffix) == Allowed {
 				return true
 			}
 		}

@@ -137,7 +137,7 @@ func compareDecisions(t *rapid.T, x *Index, list naiveList) {
 		}
 	}
 	// Like Kafka, the authorizer first asks for a name that only the wildcard covers.
-	if got := x.Decide(a, UnusedName) == Allowed || x.AllowsAny(a); got != wantAny {
+	if got := x.Decide(a, UnusedName) == Allowed || x.AllowsAnyResource(a); got != wantAny {
 		t.Fatalf("AllowsAny(%+v) is %v", a, got)
 	}
 }

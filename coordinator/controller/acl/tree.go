@@ -42,9 +42,9 @@ func (t *tree[V]) get(key string) (value V) {
 	return value
 }
 
-// with returns a copy of the tree in which the key has the given value. If present is false, the key
+// copyWithKeyUpdated returns a copy of the tree in which the key has the given value. If present is false, the key
 // is removed from the copy instead.
-func (t *tree[V]) with(key string, value V, present bool) *tree[V] {
+func (t *tree[V]) copyWithKeyUpdated(key string, value V, present bool) *tree[V] {
 	var n tree[V]
 	if t != nil {
 		n = *t
@@ -83,7 +83,7 @@ func (t *tree[V]) replaceChild(key string, value V, present bool) {
 	if rest := child.label[common:]; rest != "" {
 		child = &tree[V]{label: key[:common], initials: []byte{rest[0]}, children: []*tree[V]{child.withLabel(rest)}}
 	}
-	if t.children[i] = child.with(key[common:], value, present); t.children[i] == nil {
+	if t.children[i] = child.copyWithKeyUpdated(key[common:], value, present); t.children[i] == nil {
 		t.initials, t.children = slices.Delete(t.initials, i, i+1), slices.Delete(t.children, i, i+1)
 	}
 }
@@ -94,8 +94,8 @@ func (t *tree[V]) withLabel(label string) *tree[V] {
 	return &n
 }
 
-// first returns the value of the smallest key. The tree must not be empty.
-func (t *tree[V]) first() V {
+// valueOfSmallestKey returns the value of the smallest key. The tree must not be empty.
+func (t *tree[V]) valueOfSmallestKey() V {
 	for !t.hasValue {
 		t = t.children[0]
 	}

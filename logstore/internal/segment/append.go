@@ -60,7 +60,7 @@ func (s *Segment) loadTimestamps() error {
 	if _, _, err := s.MaxTimestampAndOffset(); err != nil {
 		return err
 	}
-	ts, _, err := s.lastTimeEntry()
+	ts, _, err := s.lastTimeIndexEntry()
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (s *Segment) indexBatch(h batch.Batch, pos int64) {
 	if s.sinceEntry > s.interval {
 		var buf [offsetEntryBytes]byte
 		s.offsets.add(appendOffsetEntry(buf[:0], offsetEntry{int32(last - s.base), int32(pos)}))
-		s.maybeAddTimeEntry(newest, newestOff)
+		s.maybeAddTimeIndexEntry(newest, newestOff)
 		s.sinceEntry = 0
 	}
 	s.sinceEntry += int64(h.Size())
@@ -99,13 +99,13 @@ func maxRecordTimestamp(h batch.Batch) int64 {
 	return h.MaxTimestamp()
 }
 
-// maybeAddTimeEntry adds an entry to the time index if ts is newer than the last entry.
-func (s *Segment) maybeAddTimeEntry(ts, offset int64) {
+// maybeAddTimeIndexEntry adds an entry to the time index if ts is newer than the last entry.
+func (s *Segment) maybeAddTimeIndexEntry(ts, offset int64) {
 	if ts <= s.lastTime.value {
 		return
 	}
 	var buf [timeEntryBytes]byte
-	s.times.add(appendTimeEntry(buf[:0], timeEntry{ts, int32(offset - s.base)}))
+	s.times.add(appendTimeIndexEntry(buf[:0], timeEntry{ts, int32(offset - s.base)}))
 	s.lastTime.value = ts
 }
 
@@ -132,7 +132,7 @@ func (s *Segment) FinalizeIndexes() error {
 	if err != nil {
 		return err
 	}
-	s.maybeAddTimeEntry(newest, off)
+	s.maybeAddTimeIndexEntry(newest, off)
 	if s.reserved {
 		if err := s.truncateData(s.Size()); err != nil { // Free the reserved space that was not used.
 			return err
@@ -244,7 +244,7 @@ func (s *Segment) MaxTimestampAndOffset() (ts, offset int64, err error) {
 	if known {
 		return ts, offset, nil
 	}
-	ts, offset, err = s.lastTimeEntry()
+	ts, offset, err = s.lastTimeIndexEntry()
 	if err != nil {
 		return 0, 0, err
 	}
@@ -256,9 +256,9 @@ func (s *Segment) MaxTimestampAndOffset() (ts, offset int64, err error) {
 	return s.mu.maxTS, s.mu.maxOff, nil
 }
 
-// lastTimeEntry returns the last entry of the time index. If the index is empty, it returns
+// lastTimeIndexEntry returns the last entry of the time index. If the index is empty, it returns
 // NoTimestamp and the base offset.
-func (s *Segment) lastTimeEntry() (ts, offset int64, err error) {
+func (s *Segment) lastTimeIndexEntry() (ts, offset int64, err error) {
 	n := s.times.count()
 	if n == 0 {
 		return NoTimestamp, s.base, nil

@@ -28,7 +28,7 @@ func TestFormatPage(t *testing.T) {
 				e := parseTimeEntry(in)
 				n.Add("timestamp", e.ts)
 				n.Add("relativeOffset", e.rel)
-				again = appendTimeEntry(again, e)
+				again = appendTimeIndexEntry(again, e)
 			}
 			return again
 		},

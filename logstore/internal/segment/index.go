@@ -117,7 +117,7 @@ const maxRetries = 8
 // be false for a prefix of the entries and true for the rest.
 func (x *index) search(above func(entry []byte) bool) (i, n int64, err error) {
 	for range maxRetries {
-		i, n, err = x.searchOnce(above)
+		i, n, err = x.searchWithoutRetry(above)
 		if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			break
 		}
@@ -125,7 +125,7 @@ func (x *index) search(above func(entry []byte) bool) (i, n int64, err error) {
 	return i, n, err
 }
 
-func (x *index) searchOnce(above func(entry []byte) bool) (i, n int64, err error) {
+func (x *index) searchWithoutRetry(above func(entry []byte) bool) (i, n int64, err error) {
 	x.mu.Lock()
 	stored, tail := x.stored/x.entrySize, x.tail // Safe after unlock: existing bytes in tail never change.
 	x.mu.Unlock()
@@ -225,7 +225,7 @@ func parseTimeEntry(b []byte) timeEntry {
 	return timeEntry{int64(binary.BigEndian.Uint64(b)), int32(binary.BigEndian.Uint32(b[8:]))}
 }
 
-func appendTimeEntry(dst []byte, e timeEntry) []byte {
+func appendTimeIndexEntry(dst []byte, e timeEntry) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(e.ts))
 	return binary.BigEndian.AppendUint32(dst, uint32(e.rel))
 }

@@ -134,12 +134,12 @@ func (p *FilePool) tryEvictLocked(i int) *FileHandle {
 	if f.h.pins > 0 {
 		return nil
 	}
-	return p.detachLocked(f)
+	return p.removeOpenFileLocked(f)
 }
 
-// detachLocked removes f from the pool's list of open files and returns its handle. The handle
+// removeOpenFileLocked removes f from the pool's list of open files and returns its handle. The handle
 // stays open until its last user releases it. The caller holds p.mu and f.mu.
-func (p *FilePool) detachLocked(f *PooledFile) *FileHandle {
+func (p *FilePool) removeOpenFileLocked(f *PooledFile) *FileHandle {
 	last := len(p.mu.open) - 1
 	moved := p.mu.open[last]
 	p.mu.open[f.slot], moved.slot = moved, f.slot
@@ -250,14 +250,14 @@ func (h *FileHandle) PinMapping(end int64) (*mmap.Mapping, []byte, bool) {
 	h.owner.mu.Lock()
 	defer h.owner.mu.Unlock()
 	if h.m == nil || h.mapped < end {
-		if h.detached || !h.mapLocked(end) {
+		if h.detached || !h.mmapFileLocked(end) {
 			return nil, nil, false
 		}
 	}
 	return h.m, h.m.Pin(), true
 }
 
-func (h *FileHandle) mapLocked(end int64) bool {
+func (h *FileHandle) mmapFileLocked(end int64) bool {
 	if _, ok := h.Fd(); !ok || h.m == nil && !h.owner.seg.pool.reserveMapping() {
 		return false
 	}
@@ -290,7 +290,7 @@ func (f *PooledFile) Close() {
 		return
 	}
 	f.seg.pool.mu.Lock()
-	f.seg.pool.detachLocked(f)
+	f.seg.pool.removeOpenFileLocked(f)
 	f.seg.pool.mu.Unlock()
 	idle := h.pins == 0
 	f.mu.Unlock()

@@ -156,7 +156,7 @@ func (s *Segment) SanityCheckIndexes(thorough bool) error {
 	if !thorough {
 		return nil
 	}
-	return errors.Join(s.checkLastOffsetEntry(), s.checkLastTimeEntry())
+	return errors.Join(s.checkLastOffsetEntry(), s.checkLastTimeIndexEntry())
 }
 
 func (s *Segment) checkLastOffsetEntry() error {
@@ -174,7 +174,7 @@ func (s *Segment) checkLastOffsetEntry() error {
 	return nil
 }
 
-func (s *Segment) checkLastTimeEntry() error {
+func (s *Segment) checkLastTimeIndexEntry() error {
 	n := s.times.count()
 	if n == 0 {
 		return nil

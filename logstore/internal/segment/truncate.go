@@ -60,7 +60,7 @@ func (s *Segment) truncateIndexes(to int64) error {
 // reloadMaxTimestamp recomputes the segment's newest timestamp after a truncation, from the last
 // time index entry and the batches after that entry.
 func (s *Segment) reloadMaxTimestamp() error {
-	ts, offset, err := s.lastTimeEntry()
+	ts, offset, err := s.lastTimeIndexEntry()
 	if err != nil {
 		return err
 	}

@@ -57,8 +57,8 @@ func (x *txnIndex) sync() error {
 	return f.Sync()
 }
 
-// read calls visit for each entry, starting at index i. It stops when visit returns false.
-func (x *txnIndex) read(i int64, visit func(producer.AbortedTxn) bool) error {
+// forEachAbortedTxn calls visit for each entry, starting at index i. It stops when visit returns false.
+func (x *txnIndex) forEachAbortedTxn(i int64, visit func(producer.AbortedTxn) bool) error {
 	n := x.count()
 	if i >= n {
 		return nil
@@ -142,7 +142,7 @@ func (x *txnIndex) validate(base int64, thorough bool) error {
 	}
 	var bad error
 	last := base - 1
-	err := x.read(0, func(a producer.AbortedTxn) bool {
+	err := x.forEachAbortedTxn(0, func(a producer.AbortedTxn) bool {
 		if a.Last <= last || a.First > a.Last {
 			bad = fmt.Errorf("transaction index has marker %d after %d", a.Last, last)
 			return false
@@ -171,7 +171,7 @@ func (s *Segment) ForEachAbortedTxn(from, upTo int64, visit func(producer.Aborte
 	if err != nil {
 		return false, err
 	}
-	err = s.txns.read(i, func(a producer.AbortedTxn) bool {
+	err = s.txns.forEachAbortedTxn(i, func(a producer.AbortedTxn) bool {
 		if a.First < upTo {
 			visit(a)
 		}

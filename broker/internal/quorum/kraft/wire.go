@@ -269,7 +269,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 	switch resp := resp.(type) {
 	case *kmsg.VoteResponse:
 		if resp.ErrorCode != 0 {
-			return &VoteResponse{ResponseHeader: errorHeader(resp.ErrorCode)}, nil
+			return &VoteResponse{ResponseHeader: errorResponseHeader(resp.ErrorCode)}, nil
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, errNoPartition
@@ -282,7 +282,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 		return &VoteResponse{h, p.VoteGranted}, nil
 	case *kmsg.BeginQuorumEpochResponse:
 		if resp.ErrorCode != 0 {
-			return &BeginQuorumEpochResponse{errorHeader(resp.ErrorCode)}, nil
+			return &BeginQuorumEpochResponse{errorResponseHeader(resp.ErrorCode)}, nil
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, errNoPartition
@@ -295,7 +295,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 		return &BeginQuorumEpochResponse{h}, nil
 	case *kmsg.EndQuorumEpochResponse:
 		if resp.ErrorCode != 0 {
-			return &EndQuorumEpochResponse{errorHeader(resp.ErrorCode)}, nil
+			return &EndQuorumEpochResponse{errorResponseHeader(resp.ErrorCode)}, nil
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, errNoPartition
@@ -310,7 +310,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 		return decodeFetchResponse(resp)
 	case *kmsg.FetchSnapshotResponse:
 		if resp.ErrorCode != 0 {
-			return &FetchSnapshotResponse{ResponseHeader: errorHeader(resp.ErrorCode)}, nil
+			return &FetchSnapshotResponse{ResponseHeader: errorResponseHeader(resp.ErrorCode)}, nil
 		}
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 			return nil, errNoPartition
@@ -330,7 +330,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 
 func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 	if resp.ErrorCode != 0 {
-		return &FetchResponse{ResponseHeader: errorHeader(resp.ErrorCode), HighWatermark: -1}, nil
+		return &FetchResponse{ResponseHeader: errorResponseHeader(resp.ErrorCode), HighWatermark: -1}, nil
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return nil, errNoPartition
@@ -356,9 +356,9 @@ func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 	return out, nil
 }
 
-// errorHeader returns the header for a response that has only an error code, without leader or
+// errorResponseHeader returns the header for a response that has only an error code, without leader or
 // epoch.
-func errorHeader(code int16) ResponseHeader { return newResponseHeader(code, -1, -1) }
+func errorResponseHeader(code int16) ResponseHeader { return newResponseHeader(code, -1, -1) }
 
 func newResponseHeader(code int16, leaderID, epoch int32) ResponseHeader {
 	return ResponseHeader{Err: kerr.TypedErrorForCode(code), LeaderID: leaderID, Epoch: epoch}

@@ -55,18 +55,18 @@ func NewKeySet(at *url.URL, client *http.Client, maxAge time.Duration, log *slog
 	return s
 }
 
-// withID returns the keys with the given id, or all keys if the id is empty.
-func (f *fetchedKeys) withID(id string) []jose.JSONWebKey {
+// findByKeyID returns the keys with the given id, or all keys if the id is empty.
+func (f *fetchedKeys) findByKeyID(id string) []jose.JSONWebKey {
 	if id == "" {
 		return f.keys
 	}
 	return (&jose.JSONWebKeySet{Keys: f.keys}).Key(id)
 }
 
-// find returns the keys that may have signed a token with the given key id.
-func (s *KeySet) find(ctx context.Context, id string) []jose.JSONWebKey {
+// keysForID returns the keys that may have signed a token with the given key id.
+func (s *KeySet) keysForID(ctx context.Context, id string) []jose.JSONWebKey {
 	started, cached := s.started.Load(), s.cached.Load()
-	if keys := cached.withID(id); len(keys) > 0 && time.Now().Before(cached.staleAt) {
+	if keys := cached.findByKeyID(id); len(keys) > 0 && time.Now().Before(cached.staleAt) {
 		return keys
 	}
 	select {
@@ -77,8 +77,8 @@ func (s *KeySet) find(ctx context.Context, id string) []jose.JSONWebKey {
 	}
 	// Another goroutine may have fetched the keys while this call waited. Use that result if the
 	// fetch started after this call began, or if the fetch found the wanted key.
-	if newest := s.cached.Load(); s.started.Load() > started || newest != cached && len(newest.withID(id)) > 0 {
-		return newest.withID(id)
+	if newest := s.cached.Load(); s.started.Load() > started || newest != cached && len(newest.findByKeyID(id)) > 0 {
+		return newest.findByKeyID(id)
 	}
 	select {
 	case <-time.After(time.Until(s.cached.Load().fetchedAt.Add(minFetchInterval))):
@@ -86,7 +86,7 @@ func (s *KeySet) find(ctx context.Context, id string) []jose.JSONWebKey {
 		return nil
 	}
 	s.refresh(context.WithoutCancel(ctx)) // Other clients need the result even if this one disconnects.
-	return s.cached.Load().withID(id)
+	return s.cached.Load().findByKeyID(id)
 }
 
 func (s *KeySet) refresh(ctx context.Context) {
@@ -105,7 +105,7 @@ func (s *KeySet) refresh(ctx context.Context) {
 func (s *KeySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	body, err := s.open(ctx)
+	body, err := s.openURL(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func (s *KeySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
 	return keys, nil
 }
 
-func (s *KeySet) open(ctx context.Context) (io.ReadCloser, error) {
+func (s *KeySet) openURL(ctx context.Context) (io.ReadCloser, error) {
 	if s.url.Scheme == "file" {
 		return os.Open(cmp.Or(s.url.Path, s.url.Opaque))
 	}

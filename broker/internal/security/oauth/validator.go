@@ -72,7 +72,7 @@ func (v *Validator) verifiedClaims(ctx context.Context, token string, claims ...
 		return errors.New("the token is not a JWT that is signed with RSA, ECDSA or EdDSA")
 	}
 	header := parsed.Headers[0]
-	keys := v.Keys.find(ctx, header.KeyID)
+	keys := v.Keys.keysForID(ctx, header.KeyID)
 	if len(keys) == 0 {
 		return errors.New("the broker has no key with the token's key id (sasl.oauthbearer.jwks.endpoint.url)")
 	}

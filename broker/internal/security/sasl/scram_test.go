@@ -48,8 +48,8 @@ var (
 	testSalt        = []byte("0123456789abcdefghijklmno")
 	saltedAlice     = must(scram.SHA256.SaltPassword("hunter2", testSalt, 4096))
 	testCredentials = testStore{
-		scram.SHA256.CredentialFromSalted("alice", saltedAlice, testSalt, 4096),
-		scram.SHA256.CredentialFromSalted("a,=2C", saltedAlice, testSalt, 4096),
+		scram.SHA256.CredentialFromSaltedPassword("alice", saltedAlice, testSalt, 4096),
+		scram.SHA256.CredentialFromSaltedPassword("a,=2C", saltedAlice, testSalt, 4096),
 		must(scram.SHA256.Credential("weak", "hunter2", testSalt, 1)),
 		must(scram.SHA512.Credential("bob", "hunter2b", testSalt, 4096)),
 	}
@@ -158,7 +158,7 @@ func TestInventedSalt(t *testing.T) {
 	if again, other, known := saltOf("nobody"), saltOf("other"), saltOf("alice"); invented != again || invented == other || len(invented) != len(known) {
 		t.Errorf("an unknown user is recognizable: %s, then %s; another one has %s, and a real one %s", invented, again, other, known)
 	}
-	store = testStore{scram.SHA256.CredentialFromSalted("alice", []byte("another password"), testSalt, 4096)}
+	store = testStore{scram.SHA256.CredentialFromSaltedPassword("alice", []byte("another password"), testSalt, 4096)}
 	if saltOf("nobody") != invented {
 		t.Error("the invented salt depends on alice's password, so a client without credentials can test guesses offline")
 	}

@@ -66,16 +66,16 @@ func (a account) verifyStoredKey(key []byte) error {
 }
 
 func (u *Users) userAccount(m scram.Mechanism, name string) account {
-	invented := u.inventAccount(m, name, errUnknownUser) // For known users too, so that both take the same time.
+	invented := u.fakeAccount(m, name, errUnknownUser) // For known users too, so that both take the same time.
 	if c, ok := u.store().SCRAMCredential(int8(m), name); ok && c.Iterations >= scram.MinIterations {
 		return account{UserScramCredentialRecord: c, identity: Identity{User: c.Name}}
 	}
 	return invented
 }
 
-// inventAccount returns a fake account that no password matches. The fake salt looks like a real
+// fakeAccount returns a fake account that no password matches. The fake salt looks like a real
 // user's salt, and stays the same while this process runs.
-func (u *Users) inventAccount(m scram.Mechanism, name string, reason error) account {
+func (u *Users) fakeAccount(m scram.Mechanism, name string, reason error) account {
 	model := &metadata.UserScramCredentialRecord{Salt: make([]byte, 32), Iterations: scram.MinIterations}
 	for c := range u.store().SCRAMCredentials() {
 		model = c
@@ -101,12 +101,12 @@ func (u *Users) tokenAccount(ctx context.Context, now time.Time, m scram.Mechani
 	if !ok || u.tokenSecret == "" || t.ExpirationTimestamp < now.UnixMilli() {
 		// Use a fake account for the invalid token. Its salt is derived from its name, so the prefix
 		// makes the salt differ from that of an unknown user with the same name.
-		return u.inventAccount(m, "\x00"+id, errors.New("the delegation token does not exist or has expired"))
+		return u.fakeAccount(m, "\x00"+id, errors.New("the delegation token does not exist or has expired"))
 	}
 	password := base64.StdEncoding.EncodeToString(scram.TokenHMAC(u.tokenSecret, id))
 	c, err := u.hashPassword(ctx, m, password, []byte(rand.Text()), scram.MinIterations)
 	if err != nil {
-		return u.inventAccount(m, id, err)
+		return u.fakeAccount(m, id, err)
 	}
 	_, owner, _ := strings.Cut(t.Owner, ":")
 	return account{UserScramCredentialRecord: c, identity: Identity{User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true}}

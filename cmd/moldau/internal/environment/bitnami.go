@@ -35,7 +35,7 @@ func (c securityConverter) convertBitnamiVariables() error {
 		return strings.HasPrefix(name, bitnamiPrefix) || isBitnamiSecurityVariable(name)
 	})
 	if (hasVariables || c.src.FileAlone) && len(saslListeners(c.settings)) > 0 {
-		c.set(config.JAASFile, c.findBitnamiFile("kafka_jaas.conf"))
+		c.setUnlessOverridden(config.JAASFile, c.findBitnamiFile("kafka_jaas.conf"))
 	}
 	if hasVariables && !c.src.FileAlone {
 		if err := cmp.Or(c.convertBitnamiTLS(), c.convertBitnamiUsers()); err != nil {
@@ -58,8 +58,8 @@ func (c securityConverter) convertBitnamiVariables() error {
 	return nil
 }
 
-// useVariable returns the value of an environment variable, and marks the variable as used.
-func (c securityConverter) useVariable(name string) string {
+// getEnvAndMarkUsed returns the value of an environment variable, and marks the variable as used.
+func (c securityConverter) getEnvAndMarkUsed(name string) string {
 	c.used[name] = true
 	return c.env[name]
 }
@@ -85,17 +85,17 @@ func (c securityConverter) convertBitnamiTLS() error {
 		return nil
 	}
 	c.used["KAFKA_TLS_TYPE"] = true
-	c.set("ssl.client.auth", cmp.Or(c.useVariable("KAFKA_TLS_CLIENT_AUTH"), "required"))
+	c.setUnlessOverridden("ssl.client.auth", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_CLIENT_AUTH"), "required"))
 	for _, l := range listeners {
-		c.set(listenerPrefix(l)+"ssl.client.auth", c.useVariable("KAFKA_TLS_"+l+"_CLIENT_AUTH"))
+		c.setUnlessOverridden(listenerPrefix(l)+"ssl.client.auth", c.getEnvAndMarkUsed("KAFKA_TLS_"+l+"_CLIENT_AUTH"))
 	}
-	c.set("ssl.truststore.location", cmp.Or(c.useVariable("KAFKA_TLS_TRUSTSTORE_FILE"), c.findBitnamiFile("certs/kafka.truststore."+format)))
-	password := c.useVariable("KAFKA_CERTIFICATE_PASSWORD")
-	c.set("ssl.key.password", password)
+	c.setUnlessOverridden("ssl.truststore.location", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_TRUSTSTORE_FILE"), c.findBitnamiFile("certs/kafka.truststore."+format)))
+	password := c.getEnvAndMarkUsed("KAFKA_CERTIFICATE_PASSWORD")
+	c.setUnlessOverridden("ssl.key.password", password)
 	if format != "pem" {
-		c.set("ssl.keystore.location", keystore)
-		c.set("ssl.keystore.password", password)
-		c.set("ssl.truststore.password", password)
+		c.setUnlessOverridden("ssl.keystore.location", keystore)
+		c.setUnlessOverridden("ssl.keystore.password", password)
+		c.setUnlessOverridden("ssl.truststore.password", password)
 		return nil
 	}
 	// Put the file contents into the settings, because Kafka's settings cannot name separate files
@@ -105,8 +105,8 @@ func (c securityConverter) convertBitnamiTLS() error {
 	if err := cmp.Or(chainErr, keyErr); err != nil {
 		return fmt.Errorf("KAFKA_TLS_TYPE=PEM needs a certificate and its key: %w", err)
 	}
-	c.set("ssl.keystore.certificate.chain", string(chain))
-	c.set("ssl.keystore.key", string(key))
+	c.setUnlessOverridden("ssl.keystore.certificate.chain", string(chain))
+	c.setUnlessOverridden("ssl.keystore.key", string(key))
 	return nil
 }
 
@@ -133,7 +133,7 @@ func (c securityConverter) convertBitnamiUsers() error {
 	for _, l := range listeners {
 		switch {
 		case isController(l):
-			c.set(listenerPrefix(l)+"sasl.enabled.mechanisms", controllerMechanism)
+			c.setUnlessOverridden(listenerPrefix(l)+"sasl.enabled.mechanisms", controllerMechanism)
 			c.setLoginModules(l, controllers, nil)
 		case l == interBroker:
 			c.setLoginModules(l, brokers, clients)
@@ -161,8 +161,8 @@ func (c securityConverter) readUsers(variable string, needed bool) ([]user, erro
 	}
 	isSeparator := func(r rune) bool { return strings.HasSuffix(variable, "_USERS") && strings.ContainsRune(",; ", r) }
 	passwordVariable := strings.Replace(variable, "_USER", "_PASSWORD", 1)
-	names := strings.FieldsFunc(c.useVariable(variable), isSeparator)
-	passwords := strings.FieldsFunc(c.useVariable(passwordVariable), isSeparator)
+	names := strings.FieldsFunc(c.getEnvAndMarkUsed(variable), isSeparator)
+	passwords := strings.FieldsFunc(c.getEnvAndMarkUsed(passwordVariable), isSeparator)
 	if len(names) != len(passwords) {
 		return nil, fmt.Errorf("%s and %s have %d and %d entries; give each user one password", variable, passwordVariable, len(names), len(passwords))
 	}
@@ -184,14 +184,14 @@ func (c securityConverter) setLoginModules(listener string, own, others []user) 
 	options := " required"
 	if len(own) > 0 {
 		options += ` username="` + escape(own[0].name) + `" password="` + escape(own[0].password) + `"`
-		c.set(listenerPrefix(listener)+"scram-sha-256.sasl.jaas.config", jaas.SCRAMModule+options+";")
-		c.set(listenerPrefix(listener)+"scram-sha-512.sasl.jaas.config", jaas.SCRAMModule+options+";")
+		c.setUnlessOverridden(listenerPrefix(listener)+"scram-sha-256.sasl.jaas.config", jaas.SCRAMModule+options+";")
+		c.setUnlessOverridden(listenerPrefix(listener)+"scram-sha-512.sasl.jaas.config", jaas.SCRAMModule+options+";")
 	}
 	parts := []string{jaas.PlainModule + options}
 	for _, u := range slices.Concat(others, own) {
 		parts = append(parts, `"user_`+escape(u.name)+`"="`+escape(u.password)+`"`)
 	}
-	c.set(listenerPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
+	c.setUnlessOverridden(listenerPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
 }
 
 func (c securityConverter) setFirstUsers(users []user) error {
@@ -206,6 +206,6 @@ func (c securityConverter) setFirstUsers(users []user) error {
 		}
 		entries = append(entries, u.name+":"+u.password)
 	}
-	c.set(config.FirstUsers, strings.Join(entries, ","))
+	c.setUnlessOverridden(config.FirstUsers, strings.Join(entries, ","))
 	return nil
 }

@@ -49,8 +49,8 @@ type securityConverter struct {
 // own environment variable.
 func (src ConfigSources) addSecuritySettings(env, named, settings map[string]string) (warnings []string, err error) {
 	c := securityConverter{src: src, env: env, named: named, settings: settings, used: map[string]bool{}}
-	c.set(config.FirstUsers, env["MOLDAU_USERS"])
-	c.set(config.GenerateTLS, env["MOLDAU_TLS"])
+	c.setUnlessOverridden(config.FirstUsers, env["MOLDAU_USERS"])
+	c.setUnlessOverridden(config.GenerateTLS, env["MOLDAU_TLS"])
 	if _, ok := settings[config.AdminListener]; !ok && strings.EqualFold(strings.TrimSpace(settings[config.GenerateTLS]), "true") {
 		settings[config.AdminListener] = defaultAdminListener
 	}
@@ -65,9 +65,9 @@ func (src ConfigSources) addSecuritySettings(env, named, settings map[string]str
 	return warnings, nil
 }
 
-// set changes a broker setting. It does nothing if the value is empty, or if an environment
+// setUnlessOverridden changes a broker setting. It does nothing if the value is empty, or if an environment
 // variable already configures this setting directly.
-func (c securityConverter) set(name, value string) {
+func (c securityConverter) setUnlessOverridden(name, value string) {
 	if value != "" && c.named[name] == "" {
 		c.settings[name] = value
 	}
@@ -80,7 +80,7 @@ func (c securityConverter) convertJAASOption() error {
 			return fmt.Errorf("%s has an invalid option for the JAAS file; write -Djava.security.auth.login.config=PATH", variable)
 		}
 		for _, m := range matches {
-			c.set(config.JAASFile, m[1])
+			c.setUnlessOverridden(config.JAASFile, m[1])
 		}
 	}
 	return nil
@@ -97,7 +97,7 @@ func (c securityConverter) convertSecretFiles() (err error) {
 				return fmt.Errorf("%s must name a readable file in %s: %w", variable, secretsDir, err)
 			}
 		}
-		c.set(name, value)
+		c.setUnlessOverridden(name, value)
 	}
 	return nil
 }

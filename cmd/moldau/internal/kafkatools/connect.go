@@ -63,13 +63,13 @@ func (p properties) durationFromMillis(name string, without time.Duration) time.
 	return time.Duration(n) * time.Millisecond
 }
 
-func (p properties) setupTimeout() time.Duration {
+func (p properties) connectionSetupTimeout() time.Duration {
 	return p.durationFromMillis("socket.connection.setup.timeout.ms", cluster.SetupTimeout)
 }
 
 // securityOptions returns the client options for TLS and SASL.
 func (p properties) securityOptions() ([]kgo.Opt, error) {
-	opts, err := cluster.SecurityOptions(p, p.setupTimeout())
+	opts, err := cluster.SecurityOptions(p, p.connectionSetupTimeout())
 	if err != nil {
 		return nil, &javaException{"org.apache.kafka.common.config.ConfigException", err.Error()}
 	}
@@ -113,7 +113,7 @@ func (e *Env) connect(ctx context.Context, c connectConfig) (*cluster.Client, er
 	}
 	timeout := c.settings.durationFromMillis("default.api.timeout.ms", apiTimeout)
 	opts := slices.Concat([]kgo.Opt{
-		kgo.SeedBrokers(c.seeds...), kgo.ClientID(c.clientID), kgo.DialTimeout(c.settings.setupTimeout()),
+		kgo.SeedBrokers(c.seeds...), kgo.ClientID(c.clientID), kgo.DialTimeout(c.settings.connectionSetupTimeout()),
 	}, security, c.opts)
 	cl, err := cluster.NewClient(timeout, opts...)
 	if err != nil || c.call == "" {

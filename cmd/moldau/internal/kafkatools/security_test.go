@@ -158,7 +158,7 @@ func TestFormatAddsSCRAMCredential(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	key := scram.SHA256.CredentialFromSalted("bob", salted, []byte("salt"), scram.MinIterations).StoredKey
+	key := scram.SHA256.CredentialFromSaltedPassword("bob", salted, []byte("salt"), scram.MinIterations).StoredKey
 	for _, secret := range []string{`password="hunter2"`, "saltedpassword=" + base64.StdEncoding.EncodeToString(salted)} {
 		s := shell{t: t, dir: sessionDir(t)}
 		const format = "kafka-storage format -c $DIR/node.properties -t MkU3OEVBNTcwNTJENDM2Qg -S SCRAM-SHA-256=[name=bob,salt=c2FsdA==,"

@@ -72,7 +72,7 @@ func newSCRAMCredential(m scram.Mechanism, fields properties) (*metadata.UserScr
 	case len(salt) == 0:
 		problem = "You must supply 'salt' with 'saltedpassword' to add-scram"
 	default:
-		return m.CredentialFromSalted(fields["name"], salted, salt, int32(iterations)), nil
+		return m.CredentialFromSaltedPassword(fields["name"], salted, salt, int32(iterations)), nil
 	}
 	return nil, illegalArgumentException(problem)
 }

@@ -41,7 +41,7 @@ func (t *topicTool) describe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := t.addConfigs(ctx, described); err != nil {
+	if err := t.fetchTopicConfigs(ctx, described); err != nil {
 		return err
 	}
 	if err := t.addReassignments(ctx, described); err != nil {
@@ -288,8 +288,8 @@ func sortTopics(found []*topicDescription) []*topicDescription {
 	return found
 }
 
-// addConfigs fetches the settings of each topic and stores them in the topic's description.
-func (t *topicTool) addConfigs(ctx context.Context, described []*topicDescription) error {
+// fetchTopicConfigs fetches the settings of each topic and stores them in the topic's description.
+func (t *topicTool) fetchTopicConfigs(ctx context.Context, described []*topicDescription) error {
 	if len(described) == 0 {
 		return nil
 	}
