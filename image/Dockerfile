@@ -25,7 +25,7 @@ COPY moldau /usr/bin/
 # Kafka's tools are links to the binary: with .sh as in apache/kafka and bitnami/kafka, and
 # without as in confluentinc/cp-kafka. nc is a link, too, because busybox's nc does not
 # support "nc -z host port". sh is bash, because busybox's shell would use its own nc.
-RUN for tool in kafka-acls kafka-broker-api-versions kafka-cluster kafka-configs kafka-console-consumer kafka-console-producer \
+RUN for tool in kafka-acls kafka-broker-api-versions kafka-client-metrics kafka-cluster kafka-configs kafka-console-consumer kafka-console-producer \
 		kafka-consumer-groups kafka-delegation-tokens kafka-delete-records kafka-get-offsets kafka-leader-election kafka-metadata-quorum \
 		kafka-run-class kafka-server-start kafka-server-stop kafka-storage kafka-topics zookeeper-server-start zookeeper-server-stop; do \
 		ln -s moldau /usr/bin/$tool; \

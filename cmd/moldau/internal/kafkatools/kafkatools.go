@@ -42,6 +42,7 @@ var tools = map[string]toolMainFunc{
 	"cub":                       confluentCubToolMain,
 	"kafka-acls":                aclsToolMain,
 	"kafka-broker-api-versions": apiVersionsMain,
+	"kafka-client-metrics":      clientMetricsMain,
 	"kafka-cluster":             clusterToolMain,
 	"kafka-configs":             configsToolMain,
 	"kafka-console-consumer":    consoleConsumerMain,

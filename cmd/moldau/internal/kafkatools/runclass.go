@@ -11,6 +11,7 @@ import (
 var toolClasses = map[string]string{
 	"AclCommand":               "kafka-acls",
 	"BrokerApiVersionsCommand": "kafka-broker-api-versions",
+	"ClientMetricsCommand":     "kafka-client-metrics",
 	"ClusterTool":              "kafka-cluster",
 	"ConfigCommand":            "kafka-configs",
 	"ConsoleConsumer":          "kafka-console-consumer",
