@@ -33,6 +33,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replication"
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -172,6 +173,8 @@ type runningNode struct {
 	metrics     *server.Metrics // Shared by the client and controller servers.
 	// connSettings has the newest settings that limit client connections.
 	connSettings map[string]string
+
+	telemetry *telemetry.Receiver // Nil unless the node is a broker with an admin listener.
 
 	neighbours *interBrokerClients
 	fetchers   *replication.Fetchers
@@ -350,6 +353,7 @@ func (r *runningNode) preferFatalError(err error) error {
 func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	r.setStartupWaitReason("the controller")
 	r.createReplicasAndCoordinators()
+	r.setUpTelemetry()
 	srv, err := r.newClientServer()
 	if err != nil {
 		return err

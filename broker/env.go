@@ -17,6 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -64,6 +65,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		ProducerID:    r.ids.Next,
 
 		Quotas:               r.control.quotas,
+		Telemetry:            r.telemetry,
 		TokenSecret:          r.settings.tokenConfig().Secret,
 		CheckDynamicSettings: r.security.CheckDynamicSettings,
 	}
@@ -178,6 +180,16 @@ func hostName() string {
 	return name
 }
 
+// setUpTelemetry creates the receiver of client metrics, if the broker has a place to show them.
+func (r *runningNode) setUpTelemetry() {
+	if r.settings.admin == "" || r.cfg.Gatherer == nil {
+		return
+	}
+	r.telemetry = telemetry.NewReceiver(telemetry.Config{
+		MaxBytes: int(r.settings.values.Int("telemetry.max.bytes")), Image: r.control.image.Load, Logger: r.log, Registerer: r.cfg.Metrics,
+	})
+}
+
 // startAdminServer opens the admin listener for metrics and health, if one is configured.
 func (r *runningNode) startAdminServer() error {
 	if r.settings.admin == "" {
@@ -187,11 +199,15 @@ func (r *runningNode) startAdminServer() error {
 	if err != nil {
 		return fmt.Errorf("the admin listener cannot have %s: %w; set another by %s", r.settings.admin, err, config.AdminListener)
 	}
+	metrics := r.cfg.Gatherer
+	if r.telemetry != nil {
+		metrics = r.telemetry.AppendTo(metrics)
+	}
 	ctx, stop := context.WithCancel(context.Background())
 	next := r.loops.stop
 	r.loops.stop = func() { stop(); next() }
 	r.loops.Go(func() {
-		if err := admin.Serve(ctx, l, admin.Options{Metrics: r.cfg.Gatherer, Ready: r.Waiting, Logger: r.log, CACertificate: r.CACertificate()}); err != nil {
+		if err := admin.Serve(ctx, l, admin.Options{Metrics: metrics, Ready: r.Waiting, Logger: r.log, CACertificate: r.CACertificate()}); err != nil {
 			r.log.Error("admin listener failed", slog.Any("err", err))
 		}
 	})

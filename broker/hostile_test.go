@@ -93,7 +93,10 @@ func newSiege(t *testing.T, seed uint64, most *allocations) *siege {
 func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 	b, err := New(Config{
 		Dir: "/data", FS: vfs.NewMemFS(), ListenFunc: noListener, Logger: slog.New(slog.NewTextHandler(log, nil)),
-		Settings: map[string]string{"offsets.topic.num.partitions": "2", "group.initial.rebalance.delay.ms": "0"},
+		Settings: map[string]string{
+			"offsets.topic.num.partitions": "2", "group.initial.rebalance.delay.ms": "0",
+			"moldau.admin.listener": "localhost:9464", // It enables the telemetry APIs.
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

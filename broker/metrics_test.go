@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -61,5 +62,15 @@ func TestCoordinatorMetrics(t *testing.T) {
 			t.Logf("%s", page)
 		}
 		w.end()
+	})
+}
+
+func TestAdminListenerEnablesTelemetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := start(t, vfs.NewMemFS(), map[string]string{config.AdminListener: "127.0.0.1:9644", "telemetry.max.bytes": "77"})
+		resp := askRaw(t, w, kmsg.NewPtrGetTelemetrySubscriptionsRequest()).(*kmsg.GetTelemetrySubscriptionsResponse)
+		if resp.TelemetryMaxBytes != 77 || resp.ClientInstanceID == [16]byte{} {
+			t.Errorf("got %+v, want a new instance id and a limit of 77 bytes", resp)
+		}
 	})
 }

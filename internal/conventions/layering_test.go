@@ -107,7 +107,7 @@ var homes = []home{
 		true,
 	},
 	{[]string{"github.com/prometheus"}, []string{"broker", "coordinator", "logstore"}, false},
-	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/quorum"}, false},
+	{[]string{"google.golang.org/protobuf"}, []string{"broker/internal/telemetry"}, false},
 	// Only other modules may import these clients. A test of the broker's module that did
 	// would put them into the go.sum of every program that imports the broker.
 	{[]string{"github.com/IBM/sarama", "github.com/segmentio/kafka-go"}, []string{"compat", "integration"}, false},
@@ -126,6 +126,7 @@ var pure = []string{
 	"coordinator/txn",
 	"broker/internal/formation", "broker/internal/lifecycle", "broker/internal/replica/state", "broker/internal/session",
 	"broker/internal/quorum/kraft",
+	"broker/internal/telemetry/clients",
 	"logstore/compact",
 	"logstore/producer",
 }

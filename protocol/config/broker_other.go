@@ -40,8 +40,8 @@ func miscBrokerSettings() []*Definition {
 			Doc: "Setting of Kafka's purgatories, which do not exist here.",
 		},
 		{
-			Name: "telemetry.max.bytes", Type: Int, Default: "1048576",
-			Doc: "Setting of client telemetry, which is not served yet.",
+			Name: "telemetry.max.bytes", Type: Int, Default: "1048576", Class: Works,
+			Doc: "The most bytes of metrics that a client may push in one request, before and after decompression.", check: atLeast(1),
 		},
 	}
 }

@@ -16,6 +16,5 @@ var clientMetricsDefs = newSettingsTable([]*Definition{
 })
 
 // ClientMetricsSettings lists the settings of client metrics subscriptions (KIP-714, resource type
-// 16), sorted by name. The broker stores them and returns them in DescribeConfigs, but never
-// asks clients for metrics.
+// 16), sorted by name. They take effect only on brokers that have an admin listener.
 func ClientMetricsSettings() []*Definition { return clientMetricsDefs.sorted }

@@ -28,7 +28,7 @@ func TestApiVersionsTellsTheTable(t *testing.T) {
 		for _, k := range resp.ApiKeys {
 			got[k.ApiKey] = [2]int16{k.MinVersion, k.MaxVersion}
 		}
-		for key, r := range routes {
+		for key, r := range routesWithoutTelemetry {
 			want := [2]int16{r.advertisedMin, r.max}
 			if have, ok := got[key]; !ok || have != want {
 				t.Errorf("version %d: %s is %v, want %v", version, kmsg.NameForKey(key), have, want)

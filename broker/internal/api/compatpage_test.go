@@ -91,6 +91,9 @@ func remark(k advertised, r route) string {
 	if r.advertisedMin < k.min {
 		all = append(all, "older clients than Kafka's")
 	}
+	if _, ok := routesWithoutTelemetry[k.key]; !ok {
+		all = append(all, "only with an admin listener, see [telemetry.md](telemetry.md)")
+	}
 	if r.max < k.max {
 		all = append(all, "newest versions are missing")
 	}
@@ -109,7 +112,6 @@ var subjects = []struct{ piece, subject string }{
 	{"ReplicaLogDirs", "several log directories"},
 	{"RaftVoter", "quorums that change"},
 	{"UnregisterBroker", "clusters of several brokers"},
-	{"Telemetry", "client metrics (KIP-714)"},
 }
 
 func subject(name string) string {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 	"github.com/moldau-broker/moldau/protocol"
@@ -35,6 +36,8 @@ type Env struct {
 	Authorizer Authorizer
 	// Quotas throttles clients. It may be nil.
 	Quotas *quota.Manager
+	// Telemetry receives the metrics of clients. If it is nil, the telemetry APIs are not served.
+	Telemetry *telemetry.Receiver
 	// TokenSecret is Kafka's delegation.token.secret.key. Empty disables delegation tokens.
 	TokenSecret string
 	// CheckDynamicSettings returns an error if this node cannot use the given dynamic settings

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
@@ -51,7 +52,7 @@ type lacking struct{ rights, want string }
 
 // rightsTable is every route and every right that its handler asks for. The answers are
 // as KafkaApis, ControllerApis, AuthHelper and ConfigAdminManager of Kafka make them.
-var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity)
+var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
 
 // rightsIn takes a list of rights apart.
 func rightsIn(list string) []string {
@@ -387,6 +388,7 @@ func rightsNode(t *testing.T) *Env {
 	n.topic("r", 3, 1, 1, 2)
 	n.topic(consumerOffsets, 4, 1)
 	n.commit(securityRecords...)
+	n.Telemetry = telemetry.NewReceiver(telemetry.Config{MaxBytes: 100, Image: n.Image, Logger: n.Logger})
 	n.TokenSecret = "secret"
 	n.fill("t", 0, "x")
 	n.fill("u", 0, "y")

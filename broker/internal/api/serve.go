@@ -57,7 +57,7 @@ func (e *notAuthenticatedError) Error() string {
 // ctx is canceled when the client disconnects. Serve recovers only from panics during decoding,
 // because any other panic is a bug in the broker.
 func (e *Env) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
-	table := routesForListener(call.Conn)
+	table := e.routesForListener(call.Conn)
 	r, ok := table[call.Key]
 	if !ok {
 		return EncodedResponse{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: -1, Max: -1}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/protocol"
 )
 
@@ -163,7 +164,7 @@ func TestLoginComesFirst(t *testing.T) {
 			continue
 		}
 		call.Key, call.Version, call.Body = key, r.max, nil
-		_, err := new(Env).Serve(t.Context(), call)
+		_, err := (&Env{Telemetry: new(telemetry.Receiver)}).Serve(t.Context(), call)
 		if _, ok := errors.AsType[*notAuthenticatedError](err); !ok {
 			t.Errorf("%s before login: %v", kmsg.NameForKey(key), err)
 		}

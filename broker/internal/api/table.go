@@ -85,6 +85,9 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.RenewDelegationToken:    routeWithDecoding(0, 2, nothing, renewToken).forwardedToController().validatedBeforeForwarding(),
 	kmsg.ExpireDelegationToken:   routeWithDecoding(0, 2, nothing, expireToken).forwardedToController().validatedBeforeForwarding(),
 	kmsg.DescribeDelegationToken: routeWithDecoding(0, 3, nothing, describeTokens).servedOnAllListeners(),
+
+	kmsg.GetTelemetrySubscriptions: routeWithDecoding(0, 0, nothing, getTelemetrySubscriptions),
+	kmsg.PushTelemetry:             routeWithDecoding(0, 0, nothing, pushTelemetry),
 })
 
 // requiredPermission is the minimum ACL permission for using an API: an operation on a resource
@@ -176,9 +179,12 @@ func (r route) withAdvertisedMinVersion(min int16) route {
 }
 
 // routesForListener returns the routes of the APIs that the connection's listener serves.
-func routesForListener(c *Conn) map[int16]route {
+func (e *Env) routesForListener(c *Conn) map[int16]route {
 	if c.Controller {
 		return controllerRoutes
+	}
+	if e.Telemetry == nil {
+		return routesWithoutTelemetry
 	}
 	return routes
 }

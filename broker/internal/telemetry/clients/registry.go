@@ -1,0 +1,108 @@
+// Package clients decides which metrics each client pushes, and which of its telemetry requests
+// the broker accepts (KIP-714). It is pure: the caller passes in the time. Begin with Registry.
+// The package does not look into the pushed metrics.
+package clients
+
+import (
+	"container/list"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/codec"
+)
+
+// maxInstances is Kafka's limit. An evicted client is registered again by its next request.
+const maxInstances = 16384
+
+// Registry holds the state of the client instances that sent a request most recently. It keeps no
+// string that a client has chosen, so its size is bounded. Only one goroutine at a time may use it.
+type Registry struct {
+	maxPushBytes  int
+	subscriptions []Subscription
+	byID          map[InstanceID]*list.Element
+	byUse         list.List // Holds *instance, the least recently used first.
+}
+
+type instance struct {
+	id                          InstanceID
+	assignment                  Assignment
+	expires                     time.Time
+	nextSubscribe, nextPush     time.Time // Earlier requests are throttled.
+	mustResubscribe, terminated bool
+}
+
+// NewRegistry returns a registry without subscriptions. maxPushBytes is Kafka's telemetry.max.bytes.
+func NewRegistry(maxPushBytes int) *Registry {
+	return &Registry{maxPushBytes: maxPushBytes, byID: map[InstanceID]*list.Element{}}
+}
+
+// SetSubscriptions replaces all subscriptions. As in Kafka, this resets the state of every client.
+func (r *Registry) SetSubscriptions(all []Subscription) {
+	r.subscriptions = all
+	clear(r.byID)
+	r.byUse.Init()
+}
+
+// Subscribe decides a GetTelemetrySubscriptions request.
+func (r *Registry) Subscribe(now time.Time, c Client) (Assignment, *kerr.Error) {
+	in := r.findOrRegister(now, c)
+	if !now.Before(in.nextSubscribe) {
+		// The first push may come early, because clients choose a random time for it.
+		in.nextSubscribe, in.nextPush = now.Add(in.assignment.Interval), time.Time{}
+	} else if !in.mustResubscribe {
+		return Assignment{}, kerr.ThrottlingQuotaExceeded
+	}
+	in.mustResubscribe = false
+	return in.assignment, nil
+}
+
+// Push decides a PushTelemetry request. It checks the request in the same order as Kafka.
+func (r *Registry) Push(now time.Time, c Client, req *kmsg.PushTelemetryRequest) (Assignment, *kerr.Error) {
+	if c.InstanceID == (InstanceID{}) || c.InstanceID == (InstanceID{15: 1}) { // Kafka reserves these ids.
+		return Assignment{}, kerr.InvalidRequest
+	}
+	in := r.findOrRegister(now, c)
+	wasTerminated := in.terminated
+	in.terminated, in.mustResubscribe = req.Terminating, false
+	switch {
+	case wasTerminated:
+		return Assignment{}, kerr.InvalidRequest
+	case !now.Before(in.nextPush):
+		in.nextPush = now.Add(in.assignment.Interval)
+		in.nextSubscribe = in.nextPush
+	case !req.Terminating:
+		return Assignment{}, kerr.ThrottlingQuotaExceeded
+	}
+	switch {
+	case req.SubscriptionID != in.assignment.ID:
+		in.mustResubscribe = true
+		return Assignment{}, kerr.UnknownSubscriptionID
+	case !codec.Codec(req.CompressionType).IsKnown():
+		in.mustResubscribe = true
+		return Assignment{}, kerr.UnsupportedCompressionType
+	case len(req.Metrics) > r.maxPushBytes:
+		return Assignment{}, kerr.TelemetryTooLarge
+	}
+	return in.assignment, nil
+}
+
+// findOrRegister returns the state of a client and extends its lifetime.
+func (r *Registry) findOrRegister(now time.Time, c Client) *instance {
+	element, ok := r.byID[c.InstanceID]
+	if !ok {
+		if len(r.byID) == maxInstances {
+			delete(r.byID, r.byUse.Remove(r.byUse.Front()).(*instance).id)
+		}
+		element = r.byUse.PushBack(new(instance))
+		r.byID[c.InstanceID] = element
+	}
+	r.byUse.MoveToBack(element)
+	in := element.Value.(*instance)
+	if !ok || !now.Before(in.expires) {
+		*in = instance{id: c.InstanceID, assignment: assign(r.subscriptions, c)}
+	}
+	in.expires = now.Add(in.assignment.Lifetime())
+	return in
+}

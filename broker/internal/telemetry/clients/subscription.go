@@ -1,0 +1,127 @@
+package clients
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// maxInterval is the default of interval.ms. As in Kafka, a subscription can only shorten it.
+	maxInterval = 5 * time.Minute
+	allMetrics  = "*"
+	// maxPropertyBytes limits the time that matching takes. It is the longest possible client id.
+	maxPropertyBytes = math.MaxInt16
+)
+
+// InstanceID identifies one running client on all brokers.
+type InstanceID [16]byte
+
+// String formats the id as Kafka does.
+func (id InstanceID) String() string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+
+// Client describes the sender of a request.
+type Client struct {
+	InstanceID                    InstanceID
+	ID, Principal                 string
+	SoftwareName, SoftwareVersion string
+	Address, Port                 string
+}
+
+// properties returns the values that the setting "match" can refer to.
+func (c Client) properties() map[string]string {
+	return map[string]string{
+		"client_instance_id": c.InstanceID.String(), "client_id": c.ID,
+		"client_software_name": c.SoftwareName, "client_software_version": c.SoftwareVersion,
+		"client_source_address": c.Address, "client_source_port": c.Port,
+	}
+}
+
+// Subscription is one config resource of the type CLIENT_METRICS.
+type Subscription struct {
+	prefixes []string
+	interval time.Duration
+	patterns map[string]*regexp.Regexp // By the name of the property.
+}
+
+// ParseSubscription parses the settings of a subscription.
+func ParseSubscription(settings map[string]string) (Subscription, error) {
+	s := Subscription{prefixes: config.SplitList(settings["metrics"]), interval: maxInterval, patterns: map[string]*regexp.Regexp{}}
+	if text, ok := settings["interval.ms"]; ok {
+		millis, err := strconv.Atoi(strings.TrimSpace(text))
+		if err != nil {
+			return Subscription{}, fmt.Errorf("interval.ms: %w", err)
+		}
+		s.interval = time.Duration(millis) * time.Millisecond
+	}
+	for _, entry := range config.SplitList(settings["match"]) {
+		property, expression, _ := strings.Cut(entry, "=")
+		pattern, err := regexp.Compile(strings.TrimSpace(expression))
+		if err != nil {
+			return Subscription{}, fmt.Errorf("match: %w", err)
+		}
+		pattern.Longest()
+		s.patterns[strings.TrimSpace(property)] = pattern
+	}
+	return s, nil
+}
+
+// matches reports whether each pattern matches the whole value of its property.
+func (s Subscription) matches(properties map[string]string) bool {
+	for property, pattern := range s.patterns {
+		value := properties[property]
+		if len(value) > maxPropertyBytes || !slices.Equal(pattern.FindStringIndex(value), []int{0, len(value)}) {
+			return false
+		}
+	}
+	return true
+}
+
+// Assignment is the union of all subscriptions that match one client. It is immutable.
+type Assignment struct {
+	// ID is the subscription id of the protocol. Every broker computes the same value, so a
+	// client can push to any of them.
+	ID       int32
+	Prefixes []string // Prefixes of metric names, sorted, or only "*" for all metrics.
+	Interval time.Duration
+}
+
+func assign(subscriptions []Subscription, c Client) Assignment {
+	a, properties := Assignment{Interval: maxInterval}, c.properties()
+	for _, s := range subscriptions {
+		if s.matches(properties) {
+			a.Prefixes, a.Interval = append(a.Prefixes, s.prefixes...), min(a.Interval, s.interval)
+		}
+	}
+	slices.Sort(a.Prefixes)
+	if a.Prefixes = slices.Compact(a.Prefixes); slices.Contains(a.Prefixes, allMetrics) {
+		a.Prefixes = []string{allMetrics}
+	}
+	text := fmt.Appendf(nil, "[%s]%d", strings.Join(a.Prefixes, ", "), a.Interval.Milliseconds())
+	id := crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli))
+	for word := range slices.Chunk(c.InstanceID[:], 4) {
+		id ^= binary.BigEndian.Uint32(word)
+	}
+	a.ID = int32(id)
+	return a
+}
+
+// Includes reports whether the client was asked for the metric.
+func (a Assignment) Includes(metric string) bool {
+	return slices.ContainsFunc(a.Prefixes, func(prefix string) bool { return prefix == allMetrics || strings.HasPrefix(metric, prefix) })
+}
+
+// MinLifetime is the shortest time for which the broker remembers a silent client, as in Kafka.
+const MinLifetime = time.Minute
+
+// Lifetime returns how long the broker remembers the client after its last request.
+func (a Assignment) Lifetime() time.Duration { return max(MinLifetime, 3*a.Interval) }

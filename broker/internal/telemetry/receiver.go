@@ -1,0 +1,200 @@
+// Package telemetry receives the metrics that clients push (KIP-714), and converts them to
+// Prometheus series. Begin with Receiver. The rules of the protocol are in package clients.
+// Histograms and summaries are skipped. See docs/telemetry.md.
+package telemetry
+
+import (
+	"crypto/rand"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	dto "github.com/prometheus/client_model/go"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/telemetry/clients"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/codec"
+)
+
+// maxConcurrentDecodes bounds the memory and CPU that many small, highly compressed pushes can take.
+const maxConcurrentDecodes = 2
+
+// Config configures a Receiver.
+type Config struct {
+	// MaxBytes limits a push, before and after decompression. Kafka's telemetry.max.bytes.
+	MaxBytes int
+	// Image returns the newest metadata, which holds the subscriptions.
+	Image      func() *controller.Image
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer // For the receiver's own metrics. It may be nil.
+}
+
+// Receiver answers the telemetry requests of one broker. Any goroutine may use it.
+type Receiver struct {
+	cfg           Config
+	decodeSlots   chan struct{}
+	pushes        *prometheus.CounterVec
+	droppedPoints prometheus.Counter
+
+	mu struct {
+		sync.Mutex
+		image    *controller.Image            // The source of settings.
+		settings map[string]map[string]string // By the name of the subscription.
+		registry *clients.Registry
+		store    store
+	}
+}
+
+// NewReceiver returns a receiver. It starts no goroutine.
+func NewReceiver(cfg Config) *Receiver {
+	r := &Receiver{cfg: cfg, decodeSlots: make(chan struct{}, maxConcurrentDecodes)}
+	r.pushes = promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
+		Name: "moldau_telemetry_pushes_total", Help: "PushTelemetry requests, by the error in the response.",
+	}, []string{"error"})
+	r.droppedPoints = promauto.With(cfg.Registerer).NewCounter(prometheus.CounterOpts{
+		Name: "moldau_telemetry_dropped_points_total", Help: "Pushed data points that were duplicates or exceeded a limit.",
+	})
+	r.mu.registry, r.mu.store.pushes = clients.NewRegistry(cfg.MaxBytes), map[source]storedPush{}
+	return r
+}
+
+// Subscribe tells a client what to push. It gives the client an instance id if it has none.
+func (r *Receiver) Subscribe(c clients.Client) *kmsg.GetTelemetrySubscriptionsResponse {
+	if c.InstanceID == (clients.InstanceID{}) {
+		_, _ = rand.Read(c.InstanceID[:]) // It never fails.
+	}
+	r.refreshSubscriptions()
+	r.mu.Lock()
+	assignment, rejection := r.mu.registry.Subscribe(time.Now(), c)
+	r.mu.Unlock()
+	if rejection != nil {
+		return &kmsg.GetTelemetrySubscriptionsResponse{ErrorCode: rejection.Code}
+	}
+	return &kmsg.GetTelemetrySubscriptionsResponse{
+		ClientInstanceID: c.InstanceID, SubscriptionID: assignment.ID, RequestedMetrics: assignment.Prefixes,
+		PushIntervalMillis: int32(assignment.Interval.Milliseconds()), TelemetryMaxBytes: int32(r.cfg.MaxBytes), DeltaTemporality: true,
+		AcceptedCompressionTypes: []int8{int8(codec.Zstd), int8(codec.LZ4), int8(codec.Gzip), int8(codec.Snappy)},
+	}
+}
+
+// Push stores the metrics of a request. It stores nothing if the response has an error.
+func (r *Receiver) Push(c clients.Client, req *kmsg.PushTelemetryRequest) *kmsg.PushTelemetryResponse {
+	r.refreshSubscriptions()
+	r.mu.Lock()
+	assignment, rejection := r.mu.registry.Push(time.Now(), c, req)
+	r.mu.Unlock()
+	if rejection == nil && len(req.Metrics) > 0 {
+		if err := r.decodeAndStore(sourceOf(c), assignment, req); err != nil {
+			r.cfg.Logger.Debug("a client pushed invalid metrics", slog.String("instance", c.InstanceID.String()), slog.Any("err", err))
+			rejection = kerr.InvalidRecord
+		}
+	}
+	if rejection != nil {
+		r.pushes.WithLabelValues(rejection.Message).Inc()
+		return &kmsg.PushTelemetryResponse{ErrorCode: rejection.Code}
+	}
+	r.pushes.WithLabelValues("NONE").Inc()
+	return &kmsg.PushTelemetryResponse{}
+}
+
+func (r *Receiver) decodeAndStore(from source, assignment clients.Assignment, req *kmsg.PushTelemetryRequest) error {
+	r.decodeSlots <- struct{}{}
+	defer func() { <-r.decodeSlots }()
+	data, err := r.decompress(req)
+	if err != nil {
+		return err
+	}
+	var samples []sample
+	points := 0
+	err = decodeOTLP(data, assignment.Includes, func(p point) {
+		if points++; points > maxPointsPerPush {
+			return
+		}
+		if key, ok := from.keyOf(p); ok {
+			samples = append(samples, sample{key, p.value, p.delta})
+		}
+	})
+	if err != nil {
+		return err
+	}
+	lifetime := assignment.Lifetime()
+	if req.Terminating {
+		lifetime = clients.MinLifetime // The final values only have to last until the next scrape.
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	stored := len(samples) - r.mu.store.replace(time.Now(), from, samples, lifetime)
+	r.droppedPoints.Add(float64(points - stored))
+	return nil
+}
+
+func (r *Receiver) decompress(req *kmsg.PushTelemetryRequest) ([]byte, error) {
+	reader, err := codec.NewReader(codec.Codec(req.CompressionType), req.Metrics)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = reader.Close() }() // Close only returns the decoder to its pool.
+	data, err := io.ReadAll(io.LimitReader(reader, int64(r.cfg.MaxBytes)+1))
+	if len(data) > r.cfg.MaxBytes {
+		return nil, fmt.Errorf("the decompressed metrics exceed telemetry.max.bytes=%d", r.cfg.MaxBytes)
+	}
+	return data, err
+}
+
+// refreshSubscriptions passes changed subscriptions to the registry.
+func (r *Receiver) refreshSubscriptions() {
+	r.mu.Lock()
+	invalid := r.refreshSubscriptionsLocked()
+	r.mu.Unlock()
+	for name, err := range invalid { // A controller of Apache Kafka accepts patterns that only Java can compile.
+		r.cfg.Logger.Error("a client metrics subscription was ignored; change it with kafka-client-metrics", slog.String("name", name), slog.Any("err", err))
+	}
+}
+
+func (r *Receiver) refreshSubscriptionsLocked() (invalid map[string]error) {
+	image := r.cfg.Image()
+	if image == r.mu.image {
+		return nil
+	}
+	previous := r.mu.settings
+	r.mu.image, r.mu.settings = image, map[string]map[string]string{}
+	for resource := range image.ConfigResources() {
+		if resource.Kind == controller.KindClientMetrics {
+			r.mu.settings[resource.Name] = image.Config(resource.Kind, resource.Name)
+		}
+	}
+	if maps.EqualFunc(previous, r.mu.settings, maps.Equal) {
+		return nil
+	}
+	var valid []clients.Subscription
+	invalid = map[string]error{}
+	for name, settings := range r.mu.settings {
+		if s, err := clients.ParseSubscription(settings); err != nil {
+			invalid[name] = err
+		} else {
+			valid = append(valid, s)
+		}
+	}
+	r.mu.registry.SetSubscriptions(valid)
+	return invalid
+}
+
+// AppendTo returns a gatherer of the broker's metrics followed by those of the clients. The
+// clients' series bypass the Prometheus registry, because it fails a whole scrape if two series
+// have the same xxHash, and a client could construct such a pair.
+func (r *Receiver) AppendTo(broker prometheus.Gatherer) prometheus.Gatherer {
+	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+		r.mu.Lock()
+		values := r.mu.store.snapshot(time.Now())
+		r.mu.Unlock()
+		families, err := broker.Gather()
+		return append(families, toFamilies(values)...), err
+	})
+}

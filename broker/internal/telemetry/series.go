@@ -1,0 +1,95 @@
+package telemetry
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/moldau-broker/moldau/broker/internal/telemetry/clients"
+)
+
+// These limits bound the broker's memory and the size of a scrape.
+const (
+	maxSeries        = 50_000
+	maxPointsPerPush = 2000
+	maxAttributes    = 16
+	maxPointBytes    = 512 // Name and attributes together. It leaves room for the longest topic name.
+	maxIdentityBytes = 128 // Longer client ids and principals are truncated.
+)
+
+// namePrefix separates the metrics of clients from the broker's own.
+const namePrefix = "kafka_client_"
+
+// separator is not valid UTF-8, so no name or label contains it.
+const separator = "\xff"
+
+// seriesKey is a metric name followed by the names and values of its labels, sorted and joined by
+// separator. Two keys are equal exactly if Prometheus sees the same series.
+type seriesKey string
+
+// source identifies the sender of a push by the labels that the broker adds. It includes the
+// principal, so that a user cannot replace the series of another user.
+type source struct{ instanceID, clientID, principal string }
+
+func sourceOf(c clients.Client) source {
+	truncate := func(s string) string { return strings.Clone(toLabelValue(s[:min(len(s), maxIdentityBytes)])) }
+	return source{c.InstanceID.String(), truncate(c.ID), truncate(c.Principal)}
+}
+
+// keyOf returns the series of a point, or false if the point exceeds a limit.
+func (s source) keyOf(p point) (seriesKey, bool) {
+	size := len(p.name)
+	for _, a := range p.attributes {
+		size += len(a.key) + len(a.value)
+	}
+	if size > maxPointBytes || len(p.attributes) > maxAttributes {
+		return "", false
+	}
+	labels := map[string]string{}
+	for _, a := range p.attributes {
+		name := toIdentifier(a.key)
+		if name == "" || name[0] == '_' || name[0] <= '9' { // Such names are invalid or reserved in Prometheus.
+			name = "key_" + name
+		}
+		labels[name] = toLabelValue(a.value)
+	}
+	labels["client_instance_id"], labels["client_id"], labels["principal"] = s.instanceID, s.clientID, s.principal
+	parts := []string{namePrefix + toIdentifier(strings.TrimPrefix(p.name, "org.apache.kafka."))}
+	for _, name := range slices.Sorted(maps.Keys(labels)) {
+		parts = append(parts, name, labels[name])
+	}
+	return seriesKey(strings.Join(parts, separator)), true
+}
+
+func toLabelValue(s string) string { return strings.ToValidUTF8(s, "?") }
+
+// toIdentifier replaces all characters except ASCII letters and digits with underscores.
+func toIdentifier(s string) string {
+	return strings.Map(func(r rune) rune {
+		if 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' {
+			return r
+		}
+		return '_'
+	}, s)
+}
+
+// toFamilies groups series by name. All are untyped, because two clients may push the same name
+// with different types.
+func toFamilies(values map[seriesKey]float64) (families []*dto.MetricFamily) {
+	var family *dto.MetricFamily
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		parts := strings.Split(string(key), separator)
+		if family.GetName() != parts[0] {
+			family = &dto.MetricFamily{Name: &parts[0], Type: dto.MetricType_UNTYPED.Enum()}
+			families = append(families, family)
+		}
+		metric := &dto.Metric{Untyped: &dto.Untyped{Value: new(values[key])}}
+		for label := range slices.Chunk(parts[1:], 2) {
+			metric.Label = append(metric.Label, &dto.LabelPair{Name: &label[0], Value: &label[1]})
+		}
+		family.Metric = append(family.Metric, metric)
+	}
+	return families
+}

@@ -1,0 +1,76 @@
+package telemetry
+
+import (
+	"maps"
+	"time"
+)
+
+// sweepInterval limits how often pushes cause a search for expired series.
+const sweepInterval = time.Second
+
+type sample struct {
+	key   seriesKey
+	value float64
+	delta bool
+}
+
+// store holds the series of each client's last push. Only one goroutine at a time may use it.
+type store struct {
+	pushes    map[source]storedPush // No entry is empty.
+	series    int                   // The total over all pushes, at most maxSeries.
+	nextSweep time.Time
+}
+
+type storedPush struct {
+	values  map[seriesKey]float64
+	expires time.Time
+}
+
+// replace replaces the series of one client, and returns the number of samples that did not fit.
+// It never evicts the series of other clients.
+func (s *store) replace(now time.Time, from source, samples []sample, lifetime time.Duration) (dropped int) {
+	if !now.Before(s.nextSweep) {
+		s.removeExpired(now)
+	}
+	previous, values := s.pushes[from].values, map[seriesKey]float64{}
+	s.remove(from)
+	for _, next := range samples {
+		if _, duplicate := values[next.key]; duplicate || s.series == maxSeries {
+			dropped++
+			continue
+		}
+		if next.delta {
+			next.value += previous[next.key]
+		}
+		values[next.key] = next.value
+		s.series++
+	}
+	if len(values) > 0 {
+		s.pushes[from] = storedPush{values, now.Add(lifetime)}
+	}
+	return dropped
+}
+
+func (s *store) remove(from source) {
+	s.series -= len(s.pushes[from].values)
+	delete(s.pushes, from)
+}
+
+func (s *store) removeExpired(now time.Time) {
+	s.nextSweep = now.Add(sweepInterval)
+	for from, push := range s.pushes {
+		if !now.Before(push.expires) {
+			s.remove(from)
+		}
+	}
+}
+
+// snapshot returns a copy of all series that have not expired.
+func (s *store) snapshot(now time.Time) map[seriesKey]float64 {
+	s.removeExpired(now)
+	all := make(map[seriesKey]float64, s.series)
+	for _, push := range s.pushes {
+		maps.Copy(all, push.values)
+	}
+	return all
+}
