@@ -68,6 +68,7 @@ type node struct {
 	addr, controllerAddr string
 	home                 string    // Has the settings file, the log and the data directory.
 	javaOptions          []string  // More options for Apache Kafka's JVM.
+	plugins              []string  // More entries for the class path of Apache Kafka.
 	cmd                  *exec.Cmd // nil while the node is stopped.
 }
 
@@ -112,9 +113,10 @@ func (n *node) launch(t *testing.T) {
 	t.Helper()
 	cmd := exec.Command(*binary, "serve", "--config", n.settings())
 	if n.product != moldau {
+		classPath := append([]string{filepath.Join(n.product.home(), "libs", "*")}, n.plugins...)
 		cmd = exec.Command("java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 			"-Dlog4j2.configurationFile="+filepath.Join(n.product.home(), "bin", "log4j2-server.properties"),
-			"-cp", filepath.Join(n.product.home(), "libs", "*"), "kafka.Kafka", n.settings())
+			"-cp", strings.Join(classPath, string(os.PathListSeparator)), "kafka.Kafka", n.settings())
 		cmd.Args = slices.Insert(cmd.Args, 1, n.javaOptions...)
 	}
 	log, err := os.Create(filepath.Join(n.home, "log"))

@@ -1,0 +1,156 @@
+//go:build mixed
+
+package mixed
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const telemetryMaxBytes = 100_000
+
+// TestTelemetryMatchesApache sends every sequence of three telemetry requests to both products, each
+// sequence as a new client instance. The interval is so long that it never ends within a sequence.
+func TestTelemetryMatchesApache(t *testing.T) {
+	plugin := t.TempDir()
+	if out, err := exec.Command("javac", "-proc:none", "-d", plugin, "-cp", filepath.Join(apache.home(), "libs", "*"), "testdata/TelemetryReceiver.java").CombinedOutput(); err != nil {
+		t.Fatalf("javac: %v\n%s", err, out)
+	}
+	var conns [2]*wire
+	for side, setting := range []string{"metric.reporters=TelemetryReceiver", "moldau.admin.listener=" + freeAddr(t)} {
+		n := &node{product: pairProducts[side], roles: combined, plugins: []string{plugin}}
+		newCluster(t, staticVoters, fmt.Sprintf("%s\ntelemetry.max.bytes=%d\n", setting, telemetryMaxBytes), n).formatAndStart()
+		conns[side] = dial(t, n.addr, nil)
+		addSubscription(t, conns[side], "partial.", "1000", "client_id=tes")
+		addSubscription(t, conns[side], "half.", "1000", "client_id=test,client_source_port=1")
+		addSubscription(t, conns[side], "a.", "200000", `client_id=t|test,client_software_name=unknown,client_source_address=127\..*`)
+		awaitSubscription(t, conns[side], "a.")
+	}
+	steps, seen := telemetrySteps(t), map[string]int{}
+	play := func(id [16]byte, names ...string) {
+		var subscriptionID int32
+		for i, name := range names {
+			key := kmsg.PushTelemetry
+			if name == "subscribe" {
+				key = kmsg.GetTelemetrySubscriptions
+			}
+			req := newRequest(key, fields{"ClientInstanceID": id, "SubscriptionID": subscriptionID}.with(steps[name]))
+			var answers [2]string
+			for side, conn := range conns {
+				resp, err := conn.request(req)
+				must(t, err)
+				answers[side] = fmt.Sprintf("%+v", resp)
+				if r, ok := resp.(*kmsg.GetTelemetrySubscriptionsResponse); ok && r.ErrorCode == 0 {
+					subscriptionID = r.SubscriptionID
+				}
+				seen[summarize(resp, nil)] += side
+			}
+			if answers[0] != answers[1] {
+				t.Fatalf("%q\nApache: %s\nMoldau: %s", names[:i+1], answers[0], answers[1])
+			}
+		}
+	}
+	play([16]byte{}, "push")
+	play([16]byte{15: 1}, "push")
+	for a := range steps {
+		for b := range steps {
+			for c := range steps {
+				ids := sha256.Sum256([]byte(a + b + c))
+				play([16]byte(ids[:16]), a, b, c)
+				play([16]byte(ids[16:]), "subscribe", a, b, c)
+			}
+		}
+	}
+	if t.Log(seen); len(seen) != 7 {
+		t.Error("the responses must include success and all six errors")
+	}
+}
+
+func telemetrySteps(t *testing.T) map[string]fields {
+	var bomb bytes.Buffer
+	w := gzip.NewWriter(&bomb)
+	emptyResources := bytes.Repeat([]byte{0x0a, 0}, telemetryMaxBytes/2+1)
+	_, err := w.Write(emptyResources)
+	must(t, err)
+	must(t, w.Close())
+	return map[string]fields{
+		"subscribe":          nil,
+		"push":               {"Metrics": emptyResources[:telemetryMaxBytes]},
+		"terminate":          {"Terminating": true},
+		"wrong subscription": {"SubscriptionID": 1, "CompressionType": 5},
+		"unknown codec":      {"CompressionType": 5, "Metrics": emptyResources},
+		"too large":          {"Metrics": emptyResources},
+		"expands too much":   {"CompressionType": 1, "Metrics": bomb.Bytes()},
+		"corrupt":            {"CompressionType": 1, "Metrics": []byte("not gzip")},
+	}
+}
+
+func addSubscription(t *testing.T, w *wire, metrics, interval, match string) {
+	answer := summarize(w.request(newRequest(kmsg.IncrementalAlterConfigs, fields{
+		"ResourceType": kmsg.ConfigResourceTypeClientMetrics, "ResourceName": rand.Text(),
+		"Configs": []fields{{"Name": "metrics", "Value": metrics}, {"Name": "interval.ms", "Value": interval}, {"Name": "match", "Value": match}},
+	})))
+	if hasError(answer) {
+		t.Fatal(answer)
+	}
+}
+
+func awaitSubscription(t *testing.T, w *wire, prefix string) {
+	eventually(t, func() error {
+		resp, err := w.request(kmsg.NewPtrGetTelemetrySubscriptionsRequest())
+		if err == nil && !slices.Contains(resp.(*kmsg.GetTelemetrySubscriptionsResponse).RequestedMetrics, prefix) {
+			return fmt.Errorf("%s is not requested: %+v", prefix, resp)
+		}
+		return err
+	})
+}
+
+// TestTelemetryOfJavaClient checks that the deltas of a Java producer add up to its number of records.
+func TestTelemetryOfJavaClient(t *testing.T) {
+	n, admin := &node{product: moldau, roles: combined}, freeAddr(t)
+	newCluster(t, staticVoters, "auto.create.topics.enable=true\nmoldau.admin.listener="+admin+"\n", n).formatAndStart()
+	w := dial(t, n.addr, nil)
+	addSubscription(t, w, "*", "200", "")
+	awaitSubscription(t, w, "*")
+
+	producer := exec.Command(filepath.Join(apache.home(), "bin", "kafka-console-producer.sh"), "--bootstrap-server", n.addr, "--topic", "orders")
+	input, err := producer.StdinPipe()
+	must(t, err)
+	must(t, producer.Start())
+	defer func() {
+		must(t, input.Close())
+		must(t, producer.Wait())
+	}()
+	var page []byte
+	for sent := 1; sent <= 3; sent++ {
+		_, err := io.WriteString(input, "record\n")
+		must(t, err)
+		want := regexp.MustCompile(fmt.Sprintf(`\nkafka_client_producer_topic_record_send_total\{client_id="console-producer",.*topic="orders"\} %d\n`, sent))
+		eventually(t, func() error {
+			resp, err := http.Get("http://" + admin + "/metrics")
+			must(t, err)
+			defer resp.Body.Close()
+			if page, err = io.ReadAll(resp.Body); err == nil && !want.Match(page) {
+				return fmt.Errorf("/metrics does not match %s", want)
+			}
+			return err
+		})
+	}
+	t.Logf("%d series", strings.Count(string(page), "\nkafka_client_"))
+	if !bytes.Contains(page, []byte("\nmoldau_telemetry_dropped_points_total 0\n")) {
+		t.Error("the broker dropped points of an ordinary client")
+	}
+}
