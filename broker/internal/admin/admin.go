@@ -36,10 +36,13 @@ type Options struct {
 	CACertificate []byte
 }
 
+// maxConcurrentScrapes limits memory, because each request for /metrics holds a copy of all series.
+const maxConcurrentScrapes = 4
+
 // Handler returns the HTTP handler.
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxConcurrentScrapes}))
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if waiting := o.Ready(); waiting != "" {

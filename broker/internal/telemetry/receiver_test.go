@@ -87,6 +87,19 @@ func TestDeltasAddUpAndSeriesExpire(t *testing.T) {
 	})
 }
 
+func TestOmittedDeltaKeepsItsSum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newSubscribedReceiver(t, "org.")
+		for _, name := range []string{"org.delta", "unwanted", "org.delta"} {
+			time.Sleep(5 * time.Minute)
+			subscribeAndPush(r, "c", codec.None, encodeSum(name, 1, 3))
+		}
+		if got := scrape(t, r); len(got) != 1 || !strings.HasSuffix(got[0], " 6\n") {
+			t.Errorf("got %q, want a sum of 6", got)
+		}
+	})
+}
+
 func TestLimitsOfOnePush(t *testing.T) {
 	var many []byte
 	for i := range maxPointsPerPush + 1 {

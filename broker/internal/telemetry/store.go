@@ -23,6 +23,7 @@ type store struct {
 
 type storedPush struct {
 	values  map[seriesKey]float64
+	deltas  []seriesKey // The series whose values are sums of deltas.
 	expires time.Time
 }
 
@@ -32,7 +33,8 @@ func (s *store) replace(now time.Time, from source, samples []sample, lifetime t
 	if !now.Before(s.nextSweep) {
 		s.removeExpired(now)
 	}
-	previous, values := s.pushes[from].values, map[seriesKey]float64{}
+	previous, values := s.pushes[from], map[seriesKey]float64{}
+	var deltas []seriesKey
 	s.remove(from)
 	for _, next := range samples {
 		if _, duplicate := values[next.key]; duplicate || s.series == maxSeries {
@@ -40,13 +42,20 @@ func (s *store) replace(now time.Time, from source, samples []sample, lifetime t
 			continue
 		}
 		if next.delta {
-			next.value += previous[next.key]
+			next.value += previous.values[next.key]
+			deltas = append(deltas, next.key)
 		}
 		values[next.key] = next.value
 		s.series++
 	}
+	for _, key := range previous.deltas { // franz-go omits a delta of zero, but the sum must not restart.
+		if _, pushed := values[key]; !pushed && s.series < maxSeries && len(values) < maxPointsPerPush {
+			values[key], deltas = previous.values[key], append(deltas, key)
+			s.series++
+		}
+	}
 	if len(values) > 0 {
-		s.pushes[from] = storedPush{values, now.Add(lifetime)}
+		s.pushes[from] = storedPush{values, deltas, now.Add(lifetime)}
 	}
 	return dropped
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/pattern"
 )
 
 const (
@@ -65,21 +66,20 @@ func ParseSubscription(settings map[string]string) (Subscription, error) {
 	}
 	for _, entry := range config.SplitList(settings["match"]) {
 		property, expression, _ := strings.Cut(entry, "=")
-		pattern, err := regexp.Compile(strings.TrimSpace(expression))
+		compiled, err := pattern.Compile(strings.TrimSpace(expression))
 		if err != nil {
 			return Subscription{}, fmt.Errorf("match: %w", err)
 		}
-		pattern.Longest()
-		s.patterns[strings.TrimSpace(property)] = pattern
+		s.patterns[strings.TrimSpace(property)] = compiled
 	}
 	return s, nil
 }
 
 // matches reports whether each pattern matches the whole value of its property.
 func (s Subscription) matches(properties map[string]string) bool {
-	for property, pattern := range s.patterns {
+	for property, compiled := range s.patterns {
 		value := properties[property]
-		if len(value) > maxPropertyBytes || !slices.Equal(pattern.FindStringIndex(value), []int{0, len(value)}) {
+		if len(value) > maxPropertyBytes || !compiled.MatchString(value) {
 			return false
 		}
 	}
