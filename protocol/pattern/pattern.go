@@ -8,6 +8,7 @@ package pattern
 import (
 	"regexp"
 	"regexp/syntax"
+	"strings"
 )
 
 const (
@@ -26,7 +27,8 @@ var unicodeClass = regexp.MustCompile(`\\[pP]|-\\x\{|-[^[:ascii:]]`)
 // *syntax.Error.
 func Compile(expr string) (*regexp.Regexp, error) {
 	tooLarge := &syntax.Error{Code: syntax.ErrLarge, Expr: expr}
-	if len(expr) > maxSize || len(unicodeClass.FindAllStringIndex(expr, -1)) > maxUnicodeClasses {
+	mayHaveClasses := strings.ContainsAny(expr, `[\`)
+	if len(expr) > maxSize || mayHaveClasses && len(unicodeClass.FindAllStringIndex(expr, -1)) > maxUnicodeClasses {
 		return nil, tooLarge
 	}
 	// Parse the expression alone, because unbalanced parentheses could pair with those added below.
