@@ -142,7 +142,7 @@ var faults = []fault{
 	},
 	{
 		"endless TLS handshake", "the handshake may take an hour",
-		serverDir + "/conn.go", "c.server.cfg.UpgradeTimeout", "map[bool]time.Duration{false: CODE, true: time.Hour}[FAULT]",
+		serverDir + "/handshake.go", "c.server.cfg.UpgradeTimeout", "map[bool]time.Duration{false: CODE, true: time.Hour}[FAULT]",
 		thisDir, "TestEndlessTLSHandshakeIsClosed",
 	},
 	{
