@@ -32,7 +32,8 @@ func (o *sideBySideOptions) largeBatchProduceLoad() ProduceLoad {
 	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(o.scale * (512 << 10))}
 }
 
-// writeSection prints a table and writes it to the report. m is from before the measurements.
+// writeSection prints a table of results and writes it to the report file, if there is one. The
+// caller must collect the machine information before the benchmark starts.
 func (o *sideBySideOptions) writeSection(out io.Writer, title string, m machineInfo, figures []sideBySideRow) error {
 	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
 		o.commit, m.when.Format(time.DateTime), o.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatSideBySideTable(figures))

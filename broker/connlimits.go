@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// hostLookupTimeout limits how long the host names in a changed max.connections.per.ip.overrides can
-// delay the next metadata image.
+// hostLookupTimeout limits the time to resolve the host names in max.connections.per.ip.overrides.
+// The broker cannot apply the next metadata update during this lookup.
 const hostLookupTimeout = 2 * time.Second
 
 // updateConnLimits applies the dynamic settings that limit client connections, if they have changed.
@@ -51,7 +51,7 @@ func connLimitSettings(layers ...map[string]string) map[string]string {
 
 // parseConnLimits returns the limits for the server of the given listeners.
 func parseConnLimits(ctx context.Context, values map[string]string, listeners []listener) (limits server.ConnLimits, err error) {
-	// Package server takes 0 for no limit, so a configured 0 needs another value.
+	// Package server treats 0 as "no limit", so these values replace a configured limit of 0.
 	const (
 		noConnections = -1
 		lowestRate    = 1 // Kafka delays a connection by 1 s at most.

@@ -180,7 +180,8 @@ func hostName() string {
 	return name
 }
 
-// setUpTelemetry creates the receiver of client metrics, if the broker has a place to show them.
+// setUpTelemetry creates the receiver of client metrics, if the broker serves metrics on an admin
+// listener.
 func (r *runningNode) setUpTelemetry() {
 	if r.settings.admin == "" || r.cfg.Gatherer == nil {
 		return

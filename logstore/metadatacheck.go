@@ -40,8 +40,9 @@ func findMisplacedBatch(seg *segment.Segment, cleanShutdown bool) (position int6
 			return true, nil
 		}
 		position = at
-		// If only the previous batch has a higher epoch, that batch is the damaged one. This is not
-		// true after a power failure, which can bring back truncated batches of an older epoch.
+		// If the previous batch has a higher epoch than both of its neighbours, report it as the damaged
+		// batch. This is safe only after a clean shutdown, because a power failure can bring back
+		// truncated batches of an older epoch.
 		if cleanShutdown && b.BaseOffset() == nextOffset && b.LeaderEpoch() >= epochBefore {
 			position = previousPosition
 		}

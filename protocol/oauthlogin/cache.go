@@ -11,13 +11,15 @@ import (
 )
 
 const (
-	// requestPause protects the identity provider from nodes that repeat a failing login.
+	// requestPause is the minimum time between token requests. It protects the identity provider from
+	// nodes that repeat a failing login.
 	requestPause = time.Second
 	// requestTimeout is shorter than the 10 s in which a connection must be set up. The caller can
 	// therefore report that the identity provider is the cause.
 	requestTimeout = 8 * time.Second
-	// renewalTimeout applies while the old token is valid. It is short, because logins wait for the
-	// request, and controllers start an election after 2 s without contact.
+	// renewalTimeout limits a token request while the old token is still valid. It is short, because
+	// logins between controllers wait for this request, and a controller starts an election after 2 s
+	// without contact.
 	renewalTimeout = time.Second
 )
 
@@ -25,8 +27,8 @@ const (
 type tokenCache struct {
 	request  func(context.Context) (string, error)
 	rejected atomic.Bool
-	// state holds one value, which a caller removes while it uses the value. Unlike with a mutex,
-	// other callers can stop waiting when their context ends.
+	// state is a channel used as a lock: a caller receives the only value, uses it and sends it back.
+	// Unlike with a mutex, other callers can stop waiting when their context ends.
 	state chan cacheState
 }
 
@@ -43,7 +45,8 @@ func newTokenCache(request func(context.Context) (string, error)) *tokenCache {
 	return c
 }
 
-// markRejected makes the cache renew its token early. The provider may have withdrawn the token's key.
+// markRejected records that a broker rejected the token, so that the cache renews it early. The
+// identity provider may have withdrawn the key that signed the token.
 func (c *tokenCache) markRejected() { c.rejected.Store(true) }
 
 // get returns the token. Like Kafka, it renews the token after 80% of its lifetime. If the renewal

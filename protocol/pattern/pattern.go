@@ -20,7 +20,8 @@ const (
 	maxUnicodeClasses = 16
 )
 
-// unicodeClass matches the start of a named Unicode class, and the end of a range that can be wide.
+// unicodeClass finds the parts of an expression that can be expensive to parse: named Unicode
+// classes such as \pL, and character ranges that end in \x{...} or in a non-ASCII character.
 var unicodeClass = regexp.MustCompile(`\\[pP]|-\\x\{|-[^[:ascii:]]`)
 
 // Compile compiles an RE2 expression so that it matches only whole strings. Errors have the type

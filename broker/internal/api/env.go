@@ -75,8 +75,9 @@ type Env struct {
 	// MetadataLog serves the Raft requests of other nodes: Fetch, FetchSnapshot, Vote,
 	// BeginQuorumEpoch and EndQuorumEpoch. It also serves AddRaftVoter and RemoveRaftVoter.
 	MetadataLog func(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
-	// AutoCreate creates a topic with the default settings, for a Metadata request. Nil
-	// if auto.create.topics.enable is false. send applies the client's quota.
+	// AutoCreate creates a topic with the default settings, for a Metadata request. It is nil if
+	// auto.create.topics.enable is false. It reaches the controller through the given
+	// ControllerSender, which applies the client's quota.
 	AutoCreate func(ctx context.Context, topic string, send ControllerSender) error
 	// Quorum returns the state of the metadata quorum.
 	Quorum func(context.Context) (QuorumState, error)

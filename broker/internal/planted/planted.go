@@ -17,15 +17,16 @@ import (
 
 const faultVariable = "PLANTED_FAULT"
 
-// Sources is a module with planted faults. Only the goroutine of the test may use it.
+// Sources holds the source files of a Go module to which a test adds deliberate faults. Only the
+// goroutine of the test may use it.
 type Sources struct {
 	t     *testing.T
 	root  string
 	files map[string]string // The content of changed and new files, by absolute path.
 }
 
-// NewSources returns the module in the directory root, without faults. The methods take paths that
-// are relative to root.
+// NewSources returns the Sources of the Go module in the given directory, with no faults added yet.
+// Its methods take paths relative to that directory.
 func NewSources(t *testing.T, root string) *Sources {
 	t.Helper()
 	root, err := filepath.Abs(root)
@@ -35,8 +36,9 @@ func NewSources(t *testing.T, root string) *Sources {
 	return &Sources{t: t, root: root, files: map[string]string{}}
 }
 
-// Plant replaces code that a file has exactly once. In the replacement, CODE stands for that code,
-// and FAULT is true if the named fault is switched on.
+// Plant adds a deliberate fault to a file by replacing a piece of code, which must occur exactly
+// once. The replacement may use two placeholders: CODE is the original code, and FAULT is a
+// condition that is true if this fault is switched on.
 func (s *Sources) Plant(fault, file, code, replacement string) {
 	s.t.Helper()
 	path := filepath.Join(s.root, file)

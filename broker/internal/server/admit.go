@@ -27,8 +27,9 @@ const unlimited = 1<<31 - 1
 // means no limit.
 type connUsage struct {
 	open int
-	// recent counts the accepted connections, and decreases at the accept rate. The connections of
-	// one second may therefore arrive in one burst.
+	// recent is the level of a leaky bucket. Each accepted connection adds 1, and the level falls at
+	// the allowed connection rate. The bucket permits a burst of as many connections as are allowed
+	// per second.
 	recent    float64
 	updatedAt time.Time
 }
@@ -106,8 +107,9 @@ func (a *connLimiter) mayAccept(l Listener, now time.Time) (freed <-chan struct{
 	return nil, a.chargeRatesLocked(l, now, 0)
 }
 
-// chargeRatesLocked counts accepted connections for the rates that apply to a listener. It returns
-// how long the listener's next connection must wait.
+// chargeRatesLocked counts newly accepted connections against the listener's rate limit and, except
+// on an inter-broker listener, against the server's. It returns how long the listener's next
+// connection must wait.
 func (a *connLimiter) chargeRatesLocked(l Listener, now time.Time, accepted int) time.Duration {
 	pause := a.mu.listeners[l.Name].addRecent(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
 	if l.InterBroker {

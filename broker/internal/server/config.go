@@ -109,9 +109,9 @@ type Listener struct {
 	// InterBroker exempts the listener from the server's MaxConnections and AcceptRate, so that
 	// clients cannot stop replication.
 	InterBroker bool
-	// Upgrade, if not nil, runs the TLS handshake. It returns the encrypted connection
-	// and the principal of the client certificate. It must return when ctx ends. It must wait only
-	// for nc, because it holds one of a few slots at all other times (handshake.go).
+	// Upgrade, if not nil, runs the TLS handshake. It returns the encrypted connection and the
+	// principal of the client certificate. It must return when ctx ends. It may block only to read or
+	// write nc. At all other times it holds a semaphore that other handshakes need (handshake.go).
 	Upgrade func(ctx context.Context, nc net.Conn) (upgraded net.Conn, principal string, err error)
 	// SASL has the mechanisms of a SASL_PLAINTEXT or SASL_SSL listener.
 	SASL *sasl.Config

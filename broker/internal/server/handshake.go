@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// maxHandshakeWait is how long a new handshake may wait for a slot. By then, Kafka's clients have
-// given up (socket.connection.setup.timeout.max.ms).
+// maxHandshakeWait is how long a new TLS handshake may wait for permission to use the CPU. After
+// this time, Kafka's clients have given up (socket.connection.setup.timeout.max.ms).
 const maxHandshakeWait = 30 * time.Second
 
 var (
@@ -23,9 +23,9 @@ var (
 type handshakeLimiter struct {
 	// slots is a semaphore that keeps half of the CPU cores free for other work.
 	slots chan struct{}
-	// entry lets only one new handshake at a time wait for a slot, so a handshake that has begun
-	// finishes soon. With a single queue, it would wait behind all new handshakes after every read and
-	// write, and under overload all clients would give up.
+	// entry lets only one new handshake at a time wait on the slots semaphore. This favours running
+	// handshakes, which must acquire that semaphore again after every read and write. Otherwise they
+	// would wait behind all new handshakes, and under overload all clients would time out.
 	entry chan struct{}
 }
 
@@ -45,7 +45,8 @@ type handshakeSlot struct {
 	entered  bool // The handshake has passed limiter.entry.
 }
 
-// callWithoutSlot releases the slot, reads or writes p, and then waits for a slot.
+// callWithoutSlot runs a network read or write. It releases the handshake semaphore first, so that
+// another handshake can use the CPU, and acquires it again if the call succeeds.
 func (h *handshakeSlot) callWithoutSlot(transfer func([]byte) (int, error), p []byte) (int, error) {
 	h.release()
 	began := time.Now()

@@ -39,9 +39,9 @@ func (c *conn) stopLoginTimer() {
 // need about 1 ms of CPU time. With fewer, logins would be very slow on a busy broker.
 const maxLoginTurns = 16
 
-// awaitLoginTurn lets other goroutines run before a request of a client that is not authenticated.
-// Each such request is cheap, but other clients would wait behind a thousand of them. A turn ends
-// before the request is handled, so neither a slow client nor a waiting handler can hold one.
+// awaitLoginTurn yields the CPU to other goroutines if the client is not authenticated yet. Without
+// this, a burst of logins would delay the requests of other clients. The function holds a semaphore
+// only while it yields, so a slow client or handler cannot block other logins.
 func (c *conn) awaitLoginTurn() {
 	if !c.info.Authenticated {
 		c.server.loginTurns <- struct{}{}

@@ -12,8 +12,8 @@ const (
 	tlsRecordBytes = 16 << 10
 	// tlsBufferBytes is the size of a buffer for the TLS records of one system call.
 	tlsBufferBytes = 256 << 10
-	// maxTLSBuffers limits these buffers to 16 MiB for the whole server, because a client that stalls
-	// keeps its buffer. A connection that gets no buffer transfers its records one by one.
+	// maxTLSBuffers limits the TLS record buffers of the whole server to 16 MiB, because a client that
+	// stalls keeps its buffer. A connection that gets no buffer transfers its records one by one.
 	maxTLSBuffers = 64
 )
 
@@ -32,8 +32,9 @@ type tlsSocket struct {
 	in         *protocol.Buffer
 	unread     []byte // A slice of in.
 
-	// expectedOut starts as the size of the current response, and Write subtracts the size of each
-	// record. A record is longer than its plaintext, so the last record always causes a flush.
+	// expectedOut tells Write when to flush. It starts as the plaintext size of the response, and
+	// Write subtracts the size of each TLS record. Encryption adds bytes, so the count runs out at the
+	// last record or earlier.
 	expectedOut atomic.Int64
 	out         *protocol.Buffer
 	unsent      int // The number of bytes in out.

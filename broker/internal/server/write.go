@@ -51,7 +51,8 @@ func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
 		return nil
 	}
 	if c.tcp == nil {
-		// A tracked response keeps its small writes, because they show that the client still reads.
+		// Do not combine TLS records into large writes if the server watches this response for a stalled
+		// client. Each small write that completes shows that the client is still reading.
 		if c.tlsSocket != nil && !c.counted {
 			c.tlsSocket.expectedOut.Store(int64(c.out.n + total))
 		}

@@ -70,7 +70,8 @@ func decodeOTLP(data []byte, wanted func(name string) bool, visit func(point)) e
 // decoder reads Protocol Buffers messages. After the first error, every message appears empty.
 type decoder struct{ err error }
 
-// visitPoints completes p with each data point of the metric.
+// visitPoints calls visit for each data point of the metric. The argument p supplies the name and
+// the attributes that all these points share.
 func (d *decoder) visitPoints(metric []byte, p point, visit func(point)) {
 	data, shared := d.last(metric, metricGauge, metricSum), len(p.attributes)
 	p.delta = data.tag == metricSum && d.last(data.bytes, sumTemporality).bits == temporalityDelta

@@ -38,7 +38,8 @@ func sourceOf(c clients.Client) source {
 	return source{c.InstanceID.String(), truncate(c.ID), truncate(c.Principal)}
 }
 
-// keyOf returns the series of a point, or false if the point exceeds a limit.
+// keyOf returns the key of the Prometheus series for a data point. It returns false if the point is
+// too large or has too many attributes.
 func (s source) keyOf(p point) (seriesKey, bool) {
 	size := len(p.name)
 	for _, a := range p.attributes {

@@ -21,7 +21,8 @@ var mechanismScenarios = []scenario.Scenario{
 	{ID: "security.scram.escaped-name", Says: "A user whose name has a comma and an equals sign can log in with SCRAM.", Refs: []string{"RFC 5802"}, Run: testSCRAMEscapedName},
 }
 
-// plainLogin returns the super user's login, because no request can create a user for PLAIN.
+// plainLogin returns the super user's login, and skips the scenario if that login does not use
+// PLAIN. A scenario cannot create its own PLAIN user, because Kafka has no API for that.
 func plainLogin(t *scenario.T) scenario.Login {
 	if t.AdminLogin().Mechanism != scenario.Plain {
 		t.SkipNotApplicable("no user for PLAIN was given")
@@ -43,7 +44,8 @@ func testPlainLogin(t *scenario.T) {
 		}
 		requireError(t, "decode the response", resp.ReadFrom(body), nil)
 		t.RequireNoErrorCode("SaslAuthenticate", resp.ErrorCode)
-		// Compare the encoding, because kmsg decodes null as empty. Java's client fails on null.
+		// SASLAuthBytes must be empty and not null, because Java's client fails on null. Compare the
+		// encoded bytes, because kmsg decodes null as empty.
 		resp.SASLAuthBytes = []byte{}
 		scenario.RequireEqualLists(t, "the encoded response", body, resp.AppendTo(nil))
 		requireServed(t, c)

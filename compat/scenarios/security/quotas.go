@@ -20,7 +20,8 @@ var quotaScenarios = []scenario.Scenario{
 
 const (
 	produceRate = "producer_byte_rate"
-	// One batch of batchBytes uses up lowByteRate for longer than the time limit of a scenario.
+	// At a quota of lowByteRate bytes per second, one batch of this size keeps the client over its
+	// quota for longer than a scenario may run.
 	batchBytes  = 100_000
 	lowByteRate = 1000
 )
@@ -49,8 +50,8 @@ func describeQuotas(t *scenario.T, e entity) []kmsg.DescribeClientQuotasResponse
 	return resp.Entries
 }
 
-// setQuota sets the first quota of an entity and waits until the broker describes it. The broker
-// may begin to enforce it a little later.
+// setQuota sets a quota and waits until DescribeClientQuotas returns it. The entity must have no
+// other quota. The broker may begin to enforce the quota a little later.
 func setQuota(t *scenario.T, e entity, key string, value float64) {
 	t.RequireNoErrorCode("set "+key, alterQuota(t, e, quotaChange{Key: key, Value: value}))
 	t.Cleanup(func() { alterQuota(t, e, quotaChange{Key: key, Remove: true}) })

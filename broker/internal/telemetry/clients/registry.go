@@ -49,7 +49,7 @@ func (r *Registry) SetSubscriptions(all []Subscription) {
 func (r *Registry) Subscribe(now time.Time, c Client) (Assignment, *kerr.Error) {
 	in := r.findOrRegister(now, c)
 	if !now.Before(in.nextSubscribe) {
-		// The first push may come early, because clients choose a random time for it.
+		// Allow the first push at any time, because clients send it after a random delay.
 		in.nextSubscribe, in.nextPush = now.Add(in.assignment.Interval), time.Time{}
 	} else if !in.mustResubscribe {
 		return Assignment{}, kerr.ThrottlingQuotaExceeded
@@ -58,7 +58,7 @@ func (r *Registry) Subscribe(now time.Time, c Client) (Assignment, *kerr.Error) 
 	return in.assignment, nil
 }
 
-// Push decides a PushTelemetry request. It checks the request in the same order as Kafka.
+// Push accepts or rejects a PushTelemetry request. It runs its checks in the same order as Kafka.
 func (r *Registry) Push(now time.Time, c Client, req *kmsg.PushTelemetryRequest) (Assignment, *kerr.Error) {
 	if c.InstanceID == (InstanceID{}) || c.InstanceID == (InstanceID{15: 1}) { // Kafka reserves these ids.
 		return Assignment{}, kerr.InvalidRequest

@@ -20,7 +20,8 @@ const (
 	// maxInterval is the default of interval.ms. As in Kafka, a subscription can only shorten it.
 	maxInterval = 5 * time.Minute
 	allMetrics  = "*"
-	// maxPropertyBytes limits the time that matching takes. It is the longest possible client id.
+	// maxPropertyBytes is the length of the longest client property that is matched against a pattern.
+	// The limit keeps matching fast, and still allows the longest possible client id.
 	maxPropertyBytes = math.MaxInt16
 )
 
@@ -75,7 +76,8 @@ func ParseSubscription(settings map[string]string) (Subscription, error) {
 	return s, nil
 }
 
-// matches reports whether each pattern matches the whole value of its property.
+// matches reports whether the subscription applies to a client. Each pattern of the subscription
+// must match the whole value of the corresponding client property, such as the client id.
 func (s Subscription) matches(properties map[string]string) bool {
 	for property, compiled := range s.patterns {
 		value := properties[property]

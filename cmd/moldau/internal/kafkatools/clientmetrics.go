@@ -102,7 +102,8 @@ func (t *configTool) runClientMetrics(ctx context.Context) (err error) {
 	return nil
 }
 
-// changeSubscription implements --alter and --delete. A subscription without settings does not exist.
+// changeSubscription implements --alter and --delete. It deletes a subscription by removing all of
+// its settings.
 func (t *configTool) changeSubscription(ctx context.Context) error {
 	name, verb := t.o.stringValue("name"), "Altered"
 	if t.o.has("generate-name") {
