@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// sideBySideOptions holds the flags of the commands that measure this broker beside Apache Kafka.
+// sideBySideOptions holds the flags of the commands that compare this broker with Apache Kafka.
 type sideBySideOptions struct {
 	scale                               float64
 	moldau, apache, dir, report, commit string

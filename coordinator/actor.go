@@ -11,8 +11,8 @@ import (
 )
 
 // reloadPause is the minimum time between two reloads of a failing shard. A shard that fails again
-// within this time is taken offline. Otherwise a shard that always fails would re-read its log
-// forever.
+// within this time is taken offline. Without this limit, a shard that always fails would re-read
+// its log forever.
 const reloadPause = time.Hour
 
 // actorState is the lifecycle state of a shardActor: loading, active, offline or stopped.

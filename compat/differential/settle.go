@@ -52,7 +52,7 @@ func (s *brokerClient) pollUntil(ctx context.Context, done func() bool) {
 }
 
 // changedTopics returns the new partition count of each topic that a request changed, keyed by
-// the topic's name on the broker.
+// the topic's full name, including the prefix of this test run.
 func (s *brokerClient) changedTopics(a requestResult) map[string]int32 {
 	all := map[string]int32{}
 	switch resp := a.response.(type) {

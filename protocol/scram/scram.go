@@ -16,7 +16,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Mechanism is a SCRAM mechanism, with its number in Kafka's requests and records.
+// Mechanism is a SCRAM mechanism. Its value is the mechanism's number in Kafka's requests and records.
 type Mechanism int8
 
 // The mechanisms that Kafka supports.

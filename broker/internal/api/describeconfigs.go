@@ -170,8 +170,8 @@ func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeCon
 	return out, nil
 }
 
-// unknownConfigDefs returns definitions for broker settings that are set but have no definition in
-// Kafka. These are per-listener settings and unknown names. DescribeConfigs must list them, because
+// unknownConfigDefs creates placeholder definitions for configured broker settings that Kafka does not
+// define. These are per-listener settings and unknown names. DescribeConfigs must list them, because
 // admin tools delete only settings that it lists.
 func unknownConfigDefs(layers config.LayeredSettings) []*config.Definition {
 	names := map[string]bool{}

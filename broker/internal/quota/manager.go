@@ -127,8 +127,8 @@ func (m *Manager) FetchableBytes(now time.Time, c Client) int {
 	return int(bytes)
 }
 
-// ChargeMutations counts the partitions that a client creates or deletes, and returns the throttle
-// time. If strict is true and the throttle time is positive, the partitions were not counted, and
+// ChargeMutations charges created or deleted partitions to the client's quota, and returns the throttle
+// time. If strict is true and the throttle time is positive, nothing was charged, and
 // the caller must reject the change.
 func (m *Manager) ChargeMutations(now time.Time, c Client, partitions int, strict bool) (throttle time.Duration) {
 	m.withClientUsage(now, metadata.QuotaMutations, c, func(a *quotaUsage, limit float64) {

@@ -14,7 +14,7 @@ import (
 
 // SendMarkersEvent tells the sender to write the markers of a transaction. Partition is the
 // coordinator's partition of __transaction_state, and Epoch is the coordinator epoch. The event
-// replaces earlier markers of the same transactional id.
+// replaces any markers of the same transactional id that are still waiting to be sent.
 type SendMarkersEvent struct {
 	Partition int32
 	Epoch     int32

@@ -34,8 +34,8 @@ func TestPlantedFaults(t *testing.T) {
 			"state.go", "st.role = Resigned\n", "st.becomeLeader()\n\t\treturn\n", "TestExplore", "has led already",
 		},
 		"a candidate goes on after a restart": {
-			"state.go", "\tdefault:\n\t\t// A former candidate",
-			"\tcase st.election.Voted == st.cfg.Replica:\n\t\tst.role = Candidate\n\t\tst.votes.record(st.cfg.Replica.ID, true)\n\tdefault:\n\t\t// A former candidate",
+			"state.go", "\tdefault:\n\t\t// A node that was a candidate",
+			"\tcase st.election.Voted == st.cfg.Replica:\n\t\tst.role = Candidate\n\t\tst.votes.record(st.cfg.Replica.ID, true)\n\tdefault:\n\t\t// A node that was a candidate",
 			"TestExplore", "could be elected",
 		},
 		"a cut leaves the voter set that it removes": {
