@@ -124,19 +124,19 @@ func (f *BaselineServer) handleMetadata(req *kmsg.MetadataRequest) *kmsg.Metadat
 	defer f.mu.Unlock()
 	if req.Topics == nil {
 		for _, t := range f.mu.topics {
-			resp.Topics = append(resp.Topics, topicMetadata(t.name, t))
+			resp.Topics = append(resp.Topics, buildTopicMetadata(t.name, t))
 		}
 	}
 	for _, t := range req.Topics {
 		if t.Topic != nil {
-			resp.Topics = append(resp.Topics, topicMetadata(*t.Topic, f.mu.topics[*t.Topic]))
+			resp.Topics = append(resp.Topics, buildTopicMetadata(*t.Topic, f.mu.topics[*t.Topic]))
 		}
 	}
 	return resp
 }
 
-// topicMetadata returns the metadata of a topic. t is nil if the topic does not exist.
-func topicMetadata(name string, t *baselineTopic) kmsg.MetadataResponseTopic {
+// buildTopicMetadata returns the metadata of a topic. t is nil if the topic does not exist.
+func buildTopicMetadata(name string, t *baselineTopic) kmsg.MetadataResponseTopic {
 	d := kmsg.NewMetadataResponseTopic()
 	d.Topic = &name
 	if t == nil {

@@ -20,14 +20,14 @@ type clusterBench struct {
 	idle       time.Duration
 
 	clusters []*cluster // Moldau's, then Apache Kafka's if it is measured.
-	filled   bool       // fillPartitions has already run.
+	filled   bool       // ensureFilledPartitions has already run.
 }
 
 // clusterBenchSection is a group of measurements with its own section in the report.
 type clusterBenchSection struct {
 	name, title string
 	withApache  bool
-	measure     func(*clusterBench, context.Context) ([]sideBySideRow, error)
+	measure     func(*clusterBench, context.Context) ([]kafkaComparisonRow, error)
 }
 
 // clusterParts lists the sections of the benchmark in the order in which they run. The idle
@@ -121,5 +121,5 @@ func (b *clusterBench) runSection(ctx context.Context, part clusterBenchSection,
 	if err != nil {
 		return fmt.Errorf("%s: %w", part.name, err)
 	}
-	return b.writeSection(out, part.title, m, figures)
+	return b.writeReportSection(out, part.title, m, figures)
 }

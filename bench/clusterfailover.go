@@ -23,7 +23,7 @@ type leaderStopMethod struct {
 
 // measureFailover measures how long a producer waits when the leader of its partition is stopped or
 // killed.
-func (b *clusterBench) measureFailover(ctx context.Context) ([]sideBySideRow, error) {
+func (b *clusterBench) measureFailover(ctx context.Context) ([]kafkaComparisonRow, error) {
 	stopped := []performanceGoal{{text: "≤ 300 ms", limit: 300}}
 	killed := []performanceGoal{{text: "≤ session + 300 ms", limit: sessionMs + 300}, {text: "≤ Apache's", limit: 1, ofApache: true}}
 	outages := []leaderStopMethod{
@@ -32,9 +32,9 @@ func (b *clusterBench) measureFailover(ctx context.Context) ([]sideBySideRow, er
 		{"kill -9 of the leader", (*brokerProcess).kill, false, killed},
 		{"kill -9 of a leader that is the active controller", (*brokerProcess).kill, true, killed},
 	}
-	figures := make([]sideBySideRow, len(outages))
+	figures := make([]kafkaComparisonRow, len(outages))
 	for i, o := range outages {
-		figures[i] = sideBySideRow{name: o.name, format: "%.0f ms", goals: o.goals}
+		figures[i] = kafkaComparisonRow{name: o.name, format: "%.0f ms", goals: o.goals}
 	}
 	for _, c := range b.clusters {
 		for i, o := range outages {
@@ -80,7 +80,7 @@ func (c *cluster) measureFailoverPause(ctx context.Context, o leaderStopMethod) 
 	}); err != nil {
 		return 0, err
 	}
-	longest, err := slowestProduceDuring(ctx, func() error { return o.end(c.nodes[node]) }, func(ctx context.Context) error {
+	longest, err := maxProduceLatencyDuring(ctx, func() error { return o.end(c.nodes[node]) }, func(ctx context.Context) error {
 		return cl.ProduceSync(ctx, &kgo.Record{Topic: topic, Partition: partition, Value: []byte("one")}).FirstErr()
 	})
 	if err != nil {
@@ -103,9 +103,9 @@ func partitionLedBy(ctx context.Context, cl *kgo.Client, topic string, node int)
 	return 0, fmt.Errorf("node %d leads no partition of %s", node, topic)
 }
 
-// slowestProduceDuring calls produce repeatedly before, during and after event. It returns the
+// maxProduceLatencyDuring calls produce repeatedly before, during and after event. It returns the
 // duration of the slowest call since the event began.
-func slowestProduceDuring(ctx context.Context, event func() error, produce func(context.Context) error) (time.Duration, error) {
+func maxProduceLatencyDuring(ctx context.Context, event func() error, produce func(context.Context) error) (time.Duration, error) {
 	const margin = 100 // Calls before and after the event.
 	for range margin {
 		if err := produce(ctx); err != nil {

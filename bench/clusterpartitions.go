@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// fillPartitions creates many partitions on the Moldau cluster, writes one record to each, and
+// ensureFilledPartitions creates many partitions on the Moldau cluster, writes one record to each, and
 // returns the cluster. Later calls reuse the partitions.
-func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
+func (b *clusterBench) ensureFilledPartitions(ctx context.Context) (*cluster, error) {
 	c := b.clusters[0]
 	if !b.filled {
 		topics, err := createTopicsWithPartitions(ctx, c.asBenchmarkTarget(0), b.partitions)
@@ -29,8 +29,8 @@ func (b *clusterBench) fillPartitions(ctx context.Context) (*cluster, error) {
 }
 
 // measureNodeRestart measures a controlled restart of one node.
-func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]sideBySideRow, error) {
-	c, err := b.fillPartitions(ctx)
+func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]kafkaComparisonRow, error) {
+	c, err := b.ensureFilledPartitions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -43,8 +43,8 @@ func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]sideBySideRow,
 		return nil, err
 	}
 	took := time.Since(began)
-	resident, err := c.residentMemoryRow()
-	return []sideBySideRow{
+	resident, err := c.maxMemoryReportRow()
+	return []kafkaComparisonRow{
 		{fmt.Sprintf("%d partitions: from SIGTERM until all replicas are in sync", b.partitions), "%.2f s", []float64{took.Seconds()}, []performanceGoal{{text: "≤ 5 s", limit: 5}}},
 		{"of that, until the process has ended", "%.2f s", []float64{stopped.Seconds()}, nil},
 		resident,
@@ -52,8 +52,8 @@ func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]sideBySideRow,
 }
 
 // measureIdlePartitions measures the cluster while no client uses it.
-func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]sideBySideRow, error) {
-	c, err := b.fillPartitions(ctx)
+func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]kafkaComparisonRow, error) {
+	c, err := b.ensureFilledPartitions(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -74,25 +74,25 @@ func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]sideBySideR
 	if err != nil {
 		return nil, err
 	}
-	resident, err := c.residentMemoryRow()
-	return []sideBySideRow{
+	resident, err := c.maxMemoryReportRow()
+	return []kafkaComparisonRow{
 		{fmt.Sprintf("%d partitions: ISR changes in %s", b.partitions, b.idle), "%.0f", []float64{after - before}, []performanceGoal{{text: "none"}}},
 		{"CPU of all nodes", "%.1f %% of a core", []float64{100 * cpu.Seconds() / b.idle.Seconds()}, nil},
 		resident,
 	}, err
 }
 
-// residentMemoryRow returns the report row with the largest resident memory of any node.
-func (c *cluster) residentMemoryRow() (sideBySideRow, error) {
+// maxMemoryReportRow returns the report row with the largest resident memory of any node.
+func (c *cluster) maxMemoryReportRow() (kafkaComparisonRow, error) {
 	var most int64
 	for _, p := range c.nodes {
 		m, err := readProcessMemory(p.pid())
 		if err != nil {
-			return sideBySideRow{}, err
+			return kafkaComparisonRow{}, err
 		}
 		most = max(most, m.anonBytes+m.fileBytes)
 	}
-	return sideBySideRow{"resident memory of the largest node afterwards", "%.0f MiB", []float64{float64(most) / (1 << 20)}, []performanceGoal{{text: "≤ 200 MiB", limit: 200}}}, nil
+	return kafkaComparisonRow{"resident memory of the largest node afterwards", "%.0f MiB", []float64{float64(most) / (1 << 20)}, []performanceGoal{{text: "≤ 200 MiB", limit: 200}}}, nil
 }
 
 // countISRChanges returns how many changes of in-sync replicas the leaders have proposed.

@@ -9,16 +9,16 @@ import (
 // measurementFunc runs a load once and returns the measured value.
 type measurementFunc = func() (float64, error)
 
-// measureMedians runs a benchmark several times on each cluster and returns the median result of
+// measureMedianPerCluster runs a benchmark several times on each cluster and returns the median result of
 // each cluster. It repeats any extra measurement functions in the same way, and appends their
 // medians.
-func (b *clusterBench) measureMedians(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...measurementFunc) ([]float64, error) {
+func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...measurementFunc) ([]float64, error) {
 	trials := make([]measurementFunc, 0, len(b.clusters)+len(further))
 	for _, c := range b.clusters {
 		trials = append(trials, func() (float64, error) { return load(ctx, c) })
 	}
 	trials = append(trials, further...)
-	runs, err := runInTurns(trials)
+	runs, err := runTrialsInterleaved(trials)
 	if err != nil {
 		return nil, err
 	}
@@ -31,12 +31,12 @@ func (b *clusterBench) measureMedians(ctx context.Context, load func(context.Con
 
 // measureSpeed measures throughput, latency and CPU time. The load with the most requests comes
 // first, because it warms the JVM for the others.
-func (b *clusterBench) measureSpeed(ctx context.Context) ([]sideBySideRow, error) {
-	throughput, err := b.measureMedians(ctx, b.singleConnectionThroughput)
+func (b *clusterBench) measureSpeed(ctx context.Context) ([]kafkaComparisonRow, error) {
+	throughput, err := b.measureMedianPerCluster(ctx, b.measureSingleConnThroughput)
 	if err != nil {
 		return nil, err
 	}
-	p99, err := b.measureMedians(ctx, b.measureP99Latency)
+	p99, err := b.measureMedianPerCluster(ctx, b.measureP99Latency)
 	if err != nil {
 		return nil, err
 	}
@@ -48,12 +48,12 @@ func (b *clusterBench) measureSpeed(ctx context.Context) ([]sideBySideRow, error
 		return nil, err
 	}
 	defer func() { _ = probe.stop() }()
-	cpu, err := b.measureMedians(ctx, b.cpuSecondsPerGiB, func() (float64, error) { return b.baselineCPUPerGiB(ctx, probe) })
+	cpu, err := b.measureMedianPerCluster(ctx, b.measureCPUSecondsPerGiB, func() (float64, error) { return b.measureBaselineCPUPerGiB(ctx, probe) })
 	if err != nil {
 		return nil, err
 	}
 	cpu, floor := cpu[:len(b.clusters)], cpu[len(b.clusters)]
-	return []sideBySideRow{
+	return []kafkaComparisonRow{
 		{"CPU of all nodes", "%.2f s/GiB", cpu, []performanceGoal{
 			{text: fmt.Sprintf("≤ 1.4 × the floor of %.2f s/GiB (is %.2f ×)", floor, cpu[0]/floor), limit: 1.4 * floor},
 			{text: "≤ half of Apache's", limit: 0.5, ofApache: true},
@@ -63,8 +63,8 @@ func (b *clusterBench) measureSpeed(ctx context.Context) ([]sideBySideRow, error
 	}, nil
 }
 
-// singleConnectionThroughput returns the MiB per second of a producer with the Java client's batch size.
-func (b *clusterBench) singleConnectionThroughput(ctx context.Context, c *cluster) (float64, error) {
+// measureSingleConnThroughput returns the MiB per second of a producer with the Java client's batch size.
+func (b *clusterBench) measureSingleConnThroughput(ctx context.Context, c *cluster) (float64, error) {
 	r, err := Produce(ctx, c.asBenchmarkTarget(1), ProduceLoad{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
 	return r.BytesPerSecond() / (1 << 20), err
 }
@@ -77,8 +77,8 @@ func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float
 	return r.Latency.P99.Seconds() * 1000, err
 }
 
-// cpuSecondsPerGiB returns the CPU seconds of all nodes per GiB.
-func (b *clusterBench) cpuSecondsPerGiB(ctx context.Context, c *cluster) (float64, error) {
+// measureCPUSecondsPerGiB returns the CPU seconds of all nodes per GiB.
+func (b *clusterBench) measureCPUSecondsPerGiB(ctx context.Context, c *cluster) (float64, error) {
 	t := c.asBenchmarkTarget(clusterSize)
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
@@ -97,10 +97,10 @@ func (b *clusterBench) cpuSecondsPerGiB(ctx context.Context, c *cluster) (float6
 	return r.CPUPerGiB(), err
 }
 
-// baselineCPUPerGiB returns the minimum CPU seconds per GiB that any cluster needs. It counts only
+// measureBaselineCPUPerGiB returns the minimum CPU seconds per GiB that any cluster needs. It counts only
 // the unavoidable work: each replica receives, checks and writes the records, and the leader sends
 // them to each follower.
-func (b *clusterBench) baselineCPUPerGiB(ctx context.Context, probe *brokerProcess) (float64, error) {
+func (b *clusterBench) measureBaselineCPUPerGiB(ctx context.Context, probe *brokerProcess) (float64, error) {
 	t := probe.asLoadTarget()
 	t.Partitions = clusterSize
 	topic, remove, err := t.ensureTopic(ctx)

@@ -177,7 +177,7 @@ func (c brokerComparison) runAllMeasurements(ctx context.Context, peers []*broke
 	for _, p := range peers {
 		c.measureStartup(ctx, p, f.atRest[p.name])
 	}
-	c.measureIdle(ctx, peers, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
+	c.measureIdleBrokers(ctx, peers, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
 		s := f.atRest[p.name]
 		s.idle, s.idleFor, s.idleErr = u, d, err
 	})
@@ -210,7 +210,7 @@ func (c brokerComparison) runAllMeasurements(ctx context.Context, peers []*broke
 
 // selectedWorkloads returns the workloads that --only selects.
 func (c brokerComparison) selectedWorkloads() []workload {
-	return slices.DeleteFunc(allWorkloads(workloadScale(c.scale)), func(w workload) bool { return !contains(w.name, c.only) })
+	return slices.DeleteFunc(allWorkloads(workloadScale(c.scale)), func(w workload) bool { return !containsSubstring(w.name, c.only) })
 }
 
 // idlePartitionsRowName is the name of the row about idle partitions.
@@ -220,7 +220,7 @@ func (c brokerComparison) idlePartitionsRowName() string {
 
 // shouldMeasureIdlePartitions reports whether --only selects the measurement of idle partitions.
 func (c brokerComparison) shouldMeasureIdlePartitions() bool {
-	return c.partitions > 0 && contains(c.idlePartitionsRowName(), c.only)
+	return c.partitions > 0 && containsSubstring(c.idlePartitionsRowName(), c.only)
 }
 
 // prepareBrokers prepares the brokers to compare. They are not running when it returns.
@@ -321,8 +321,8 @@ func preferContextCause(ctx context.Context, err error) error {
 	return err
 }
 
-// measureIdle measures all brokers at the same time while no client uses them.
-func (c brokerComparison) measureIdle(ctx context.Context, peers []*brokerProcess, found func(*brokerProcess, ResourceUsage, time.Duration, error)) {
+// measureIdleBrokers measures all brokers at the same time while no client uses them.
+func (c brokerComparison) measureIdleBrokers(ctx context.Context, peers []*brokerProcess, found func(*brokerProcess, ResourceUsage, time.Duration, error)) {
 	if sleepWithContext(ctx, min(3*time.Second, c.idle)) != nil { // Let the brokers finish starting.
 		return
 	}
@@ -488,7 +488,7 @@ func (c brokerComparison) measureIdlePartitions(ctx context.Context, peers []*br
 		c.logf("%s made %d partitions in %s", p.name, c.partitions, formatDuration(s.created))
 		there = append(there, p)
 	}
-	c.measureIdle(ctx, there, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
+	c.measureIdleBrokers(ctx, there, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
 		s := to[p.name]
 		s.partitions, s.err = u, err
 		if s.idleFor == 0 {

@@ -1,6 +1,6 @@
 // Package bench measures brokers that speak Kafka's protocol. Its command is moldau-bench.
 //
-// Produce, Consume, MeasureEndToEndLatency and Transact put a load on a broker with franz-go. They report
+// Produce, Consume, MeasureEndToEndLatency and MeasureTransactions put a load on a broker with franz-go. They report
 // throughput and latency, and for a process on the same machine also its CPU time and
 // memory.
 //

@@ -54,14 +54,14 @@ func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLo
 	}
 	defer consumer.CloseAllowingRebalance()
 
-	if err := produceUntilReceived(ctx, producer, consumer); err != nil {
+	if err := produceUntilConsumerReady(ctx, producer, consumer); err != nil {
 		return Result{}, err
 	}
 	total := load.recordCount(warmUp + load.Duration)
 	skip := load.recordCount(warmUp)
 	r, err := runWorkers(ctx, t.PID, 2, func(ctx context.Context, worker int, sum *workerResult) error {
 		if worker == 0 {
-			return sendAtRate(ctx, producer, load, total)
+			return produceAtRate(ctx, producer, load, total)
 		}
 		return consumeAndMeasureLatency(ctx, consumer, skip, total, sum)
 	})
@@ -72,9 +72,9 @@ func (load EndToEndLoad) recordCount(d time.Duration) int64 {
 	return int64(d.Seconds() * float64(load.RatePerSecond))
 }
 
-// produceUntilReceived sends unmeasured records until the consumer receives one. This is needed
+// produceUntilConsumerReady sends unmeasured records until the consumer receives one. This is needed
 // because the consumer starts at the end of the log and misses earlier records.
-func produceUntilReceived(ctx context.Context, producer, consumer *kgo.Client) error {
+func produceUntilConsumerReady(ctx context.Context, producer, consumer *kgo.Client) error {
 	for {
 		if err := producer.ProduceSync(ctx, &kgo.Record{Value: []byte("first")}).FirstErr(); err != nil {
 			return fmt.Errorf("the first record was not accepted: %w", err)
@@ -88,9 +88,9 @@ func produceUntilReceived(ctx context.Context, producer, consumer *kgo.Client) e
 	}
 }
 
-// sendAtRate sends records at the configured rate. The first eight bytes of each value hold the
+// produceAtRate sends records at the configured rate. The first eight bytes of each value hold the
 // send time, in nanoseconds since a fixed reference time.
-func sendAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total int64) error {
+func produceAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	period := time.Second / time.Duration(load.RatePerSecond)
@@ -131,7 +131,7 @@ func consumeAndMeasureLatency(ctx context.Context, cl *kgo.Client, skip, total i
 		}
 		polled.EachRecord(func(rec *kgo.Record) {
 			if len(rec.Value) < 8 {
-				return // A late record from produceUntilReceived.
+				return // A late record from produceUntilConsumerReady.
 			}
 			sum.records++
 			sum.bytes += int64(len(rec.Value))

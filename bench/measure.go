@@ -17,7 +17,7 @@ type Result struct {
 	Elapsed time.Duration `json:"elapsed_ns"`
 	// Latency depends on the benchmark. Produce measures the time until a record is acknowledged.
 	// MeasureEndToEndLatency measures the time until the consumer has the record. Consume measures
-	// each fetch, and Transact measures each transaction.
+	// each fetch, and MeasureTransactions measures each transaction.
 	Latency LatencyPercentiles `json:"latency"`
 	// Broker is the CPU and memory usage of the broker process, TargetBroker.PID.
 	Broker *ResourceUsage `json:"broker,omitempty"`

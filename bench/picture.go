@@ -78,7 +78,7 @@ func (f comparisonResults) renderSVGChart() string {
 		for _, b := range f.chartBarsForRow(r) {
 			all = append(all, b.ratio)
 		}
-		height += rowHeight(len(f.chartBarsForRow(r)))
+		height += chartRowHeight(len(f.chartBarsForRow(r)))
 	}
 	a := newChartAxis(all)
 	bottom := height
@@ -100,14 +100,14 @@ func (f comparisonResults) renderSVGChart() string {
 			a.drawBar(&b, top, one)
 			top += barHeight
 		}
-		y += rowHeight(len(bars))
+		y += chartRowHeight(len(bars))
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
 }
 
-// rowHeight returns the height of a row: enough for its bars, and at least for its name.
-func rowHeight(bars int) int { return max(bars*barHeight, 12) + rowGap }
+// chartRowHeight returns the height of a row: enough for its bars, and at least for its name.
+func chartRowHeight(bars int) int { return max(bars*barHeight, 12) + rowGap }
 
 func (f comparisonResults) drawLegend(b *strings.Builder) {
 	x := sideMargin + labelWidth

@@ -69,9 +69,9 @@ func produceToTopic(ctx context.Context, t TargetBroker, load ProduceLoad, topic
 	}
 	return runWorkers(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
 		if load.OneByOne {
-			return sendOneByOne(ctx, clients[worker], values, todo, sum)
+			return produceOneByOne(ctx, clients[worker], values, todo, sum)
 		}
-		return sendAsync(ctx, clients[worker], values, todo, sum)
+		return produceAsync(ctx, clients[worker], values, todo, sum)
 	})
 }
 
@@ -135,8 +135,8 @@ func (load ProduceLoad) clientOptions(topic string) ([]kgo.Opt, error) {
 	return nil, fmt.Errorf("acks %d: use 0, 1 or -1 (all)", load.Acks)
 }
 
-// sendAsync produces records asynchronously, fast enough to keep the client's buffer full.
-func sendAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
+// produceAsync produces records asynchronously, fast enough to keep the client's buffer full.
+func produceAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// The client calls produce callbacks one at a time, so they can update sum without a lock.
@@ -173,8 +173,8 @@ func sendAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recor
 	return context.Cause(ctx)
 }
 
-// sendOneByOne waits for the acknowledgement of each record before it sends the next.
-func sendOneByOne(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
+// produceOneByOne waits for the acknowledgement of each record before it sends the next.
+func produceOneByOne(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
 	for next := 0; todo.reserveRecords(1) == 1; next++ {
 		rec := &kgo.Record{Value: values[next%len(values)]}
 		start := time.Now()

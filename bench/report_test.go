@@ -122,10 +122,10 @@ func TestStandardError(t *testing.T) {
 		t.Errorf("standard error %v", got)
 	}
 	w := workload{by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.2}}
-	if needsMoreRuns(workload{by: cpuPerGiB}, nameOurs, cells) {
+	if resultsVaryTooMuch(workload{by: cpuPerGiB}, nameOurs, cells) {
 		t.Error("a row without a target relative to the floor needs more runs")
 	}
-	if !needsMoreRuns(w, nameOurs, cells) || needsMoreRuns(w, nameApache, cells) || needsMoreRuns(w, nameOurs, []workloadResult{run(100), run(101)}) {
+	if !resultsVaryTooMuch(w, nameOurs, cells) || resultsVaryTooMuch(w, nameApache, cells) || resultsVaryTooMuch(w, nameOurs, []workloadResult{run(100), run(101)}) {
 		t.Error("the wrong brokers need more runs")
 	}
 	c, peers := brokerComparison{runs: 3}, []*brokerProcess{{name: nameOurs}}

@@ -71,7 +71,7 @@ func (c brokerComparison) restartBenchmarks() []restartBenchmark {
 	if c.groups > 0 {
 		rows = append(rows, manyGroupsBenchmark(c.groups))
 	}
-	return slices.DeleteFunc(rows, func(r restartBenchmark) bool { return !contains(r.name, c.only) })
+	return slices.DeleteFunc(rows, func(r restartBenchmark) bool { return !containsSubstring(r.name, c.only) })
 }
 
 // supportsRestartBenchmarks reports whether the restart benchmarks run on the named broker. The baseline

@@ -46,7 +46,7 @@ func TestGroupsThatAreNotTheirs(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", partitionsOfGroup))
 	p := &brokerProcess{addr: mb.Addr()}
 	g := groupsWithOffsets{topic: "orders", groups: []string{"a", "b"}}
-	if err := g.commitAllGroups(t.Context(), p.asLoadTarget()); err != nil {
+	if err := g.commitAllOffsets(t.Context(), p.asLoadTarget()); err != nil {
 		t.Fatal(err)
 	}
 	for name, g := range map[string]groupsWithOffsets{
@@ -62,7 +62,7 @@ func TestGroupsThatAreNotTheirs(t *testing.T) {
 func TestPartitionsThatAreNotAsTheyWere(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 2))
 	p := &brokerProcess{addr: mb.Addr()}
-	c := createdTopics{topics: []string{"orders"}, sizes: []int{2}}
+	c := benchmarkTopics{topics: []string{"orders"}, sizes: []int{2}}
 	if _, wrong := errors.AsType[*wrongResponseError](c.awaitEndOffsets(t.Context(), p)); !wrong {
 		t.Error("empty partitions are taken for those with a record")
 	}

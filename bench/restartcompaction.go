@@ -57,8 +57,8 @@ func formatMillions(n int64) string {
 	return strconv.FormatFloat(float64(n)/1e6, 'f', -1, 64) + " M"
 }
 
-// compactionTopic is a topic of one partition that has every key twice.
-type compactionTopic struct {
+// duplicateKeysTopic is a topic of one partition that has every key twice.
+type duplicateKeysTopic struct {
 	topic string
 	keys  int64
 	end   int64 // Where compaction ends: the active segment's base offset.
@@ -73,7 +73,7 @@ func fillCompactionTopic(ctx context.Context, p *brokerProcess, n int64) (restar
 	if err != nil {
 		return restartFixture{}, err
 	}
-	k := &compactionTopic{topic: topic, keys: n}
+	k := &duplicateKeysTopic{topic: topic, keys: n}
 	given := restartFixture{await: k.awaitCompaction, check: k.verifyCompacted, remove: func(ctx context.Context) {
 		_ = setCleanerBackoff(ctx, t, kadm.DeleteConfig) // On failure, the cleaner just keeps polling more often.
 		remove()
@@ -111,7 +111,7 @@ const (
 )
 
 // recordKeyForIndex returns key number i. Its last 8 bytes hold i in binary, so that
-// compactionTopic.verifyCompacted can read the number back.
+// duplicateKeysTopic.verifyCompacted can read the number back.
 func recordKeyForIndex(i int64) []byte {
 	return binary.BigEndian.AppendUint64(fmt.Appendf(make([]byte, 0, keyBytes), "key-%04d", i%10_000), uint64(i))
 }
@@ -126,7 +126,7 @@ func shuffledIndex(i, n int64) int64 {
 }
 
 // produceEachKeyTwice writes all keys, and then all keys again in another order.
-func (k *compactionTopic) produceEachKeyTwice(ctx context.Context, t TargetBroker) error {
+func (k *duplicateKeysTopic) produceEachKeyTwice(ctx context.Context, t TargetBroker) error {
 	load := ProduceLoad{RecordBytes: versionBytes, Acks: -1, Count: 2 * k.keys}
 	opts, err := load.clientOptions(k.topic)
 	if err != nil {
@@ -166,7 +166,7 @@ func (k *compactionTopic) produceEachKeyTwice(ctx context.Context, t TargetBroke
 
 // enableCompactionAndRoll turns the topic into a compacted one and closes the segment with the last keys,
 // because the cleaner does not touch the active segment.
-func (k *compactionTopic) enableCompactionAndRoll(ctx context.Context, p *brokerProcess) error {
+func (k *duplicateKeysTopic) enableCompactionAndRoll(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asLoadTarget().newClient(kgo.DefaultProduceTopic(k.topic))
 	if err != nil {
 		return err
@@ -210,7 +210,7 @@ func lastSegmentBaseOffset(dir string) (int64, error) {
 }
 
 // awaitCompaction waits until the log cleaner's checkpoint shows that all keys are compacted.
-func (k *compactionTopic) awaitCompaction(ctx context.Context, p *brokerProcess) error {
+func (k *duplicateKeysTopic) awaitCompaction(ctx context.Context, p *brokerProcess) error {
 	return retryUntilSuccess(ctx, func() error {
 		cleaned, err := readCheckpointOffset(filepath.Join(p.data, "cleaner-offset-checkpoint"), k.topic)
 		if err == nil && cleaned < k.end {
@@ -237,7 +237,7 @@ func readCheckpointOffset(path, topic string) (int64, error) {
 }
 
 // verifyCompacted reads the compacted log. Each key must be there once, with its last value.
-func (k *compactionTopic) verifyCompacted(ctx context.Context, p *brokerProcess) error {
+func (k *duplicateKeysTopic) verifyCompacted(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asLoadTarget().newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{k.topic: {0: kgo.NewOffset().AtStart()}}))
 	if err != nil {
 		return err

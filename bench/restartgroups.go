@@ -48,7 +48,7 @@ func createGroupsWithOffsets(ctx context.Context, p *brokerProcess, n int) (rest
 			g.deleteGroups(ctx, p)
 			remove()
 		},
-	}, g.commitAllGroups(ctx, t)
+	}, g.commitAllOffsets(ctx, t)
 }
 
 // groupsWithOffsets holds groups that have committed offsets for one topic.
@@ -62,8 +62,8 @@ func expectedCommittedOffset(group int, partition int32) int64 {
 	return int64(group) + int64(partition) + 1
 }
 
-// commitAllGroups commits the offsets of all groups without joining the groups.
-func (g groupsWithOffsets) commitAllGroups(ctx context.Context, t TargetBroker) error {
+// commitAllOffsets commits the offsets of all groups without joining the groups.
+func (g groupsWithOffsets) commitAllOffsets(ctx context.Context, t TargetBroker) error {
 	cl, err := t.newClient()
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (g groupsWithOffsets) commitAllGroups(ctx context.Context, t TargetBroker) 
 	close(todo)
 	_, err = runWorkers(ctx, 0, atOnce, func(ctx context.Context, _ int, _ *workerResult) error {
 		for i := range todo {
-			if err := g.commitGroup(ctx, cl, i); err != nil {
+			if err := g.commitGroupOffsets(ctx, cl, i); err != nil {
 				return fmt.Errorf("the offsets of group %s: %w", g.groups[i], err)
 			}
 		}
@@ -86,7 +86,7 @@ func (g groupsWithOffsets) commitAllGroups(ctx context.Context, t TargetBroker) 
 	return err
 }
 
-func (g groupsWithOffsets) commitGroup(ctx context.Context, cl *kgo.Client, group int) error {
+func (g groupsWithOffsets) commitGroupOffsets(ctx context.Context, cl *kgo.Client, group int) error {
 	var offsets kadm.Offsets
 	for p := range int32(partitionsOfGroup) {
 		offsets.AddOffset(g.topic, p, expectedCommittedOffset(group, p), -1)

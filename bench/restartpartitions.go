@@ -15,16 +15,16 @@ import (
 // all partitions, because Kafka rejects a request that needs more than 10,000 metadata records.
 const createdTopicCount = 10
 
-// createdTopics holds the names and partition counts of the topics that the benchmark created.
-type createdTopics struct {
+// benchmarkTopics holds the names and partition counts of the topics that the benchmark created.
+type benchmarkTopics struct {
 	topics []string
 	sizes  []int
 }
 
 // createTopicsWithPartitions creates topics with n partitions in total. On error it also returns the
 // topics created so far.
-func createTopicsWithPartitions(ctx context.Context, t TargetBroker, n int) (createdTopics, error) {
-	var c createdTopics
+func createTopicsWithPartitions(ctx context.Context, t TargetBroker, n int) (benchmarkTopics, error) {
+	var c benchmarkTopics
 	for left, topics := n, createdTopicCount; topics > 0; topics-- {
 		t.Partitions = left / topics
 		if left -= t.Partitions; t.Partitions == 0 {
@@ -40,7 +40,7 @@ func createTopicsWithPartitions(ctx context.Context, t TargetBroker, n int) (cre
 }
 
 // newTopicDeleter returns a function that deletes the topics.
-func (c createdTopics) newTopicDeleter(t TargetBroker) func(context.Context) {
+func (c benchmarkTopics) newTopicDeleter(t TargetBroker) func(context.Context) {
 	return func(ctx context.Context) {
 		cl, err := t.newClient()
 		if err != nil {
@@ -83,7 +83,7 @@ func manyPartitionsBenchmark(n int) restartBenchmark {
 const partitionsLimit = 15 * time.Minute
 
 // produceToEachPartition sends a record to each partition.
-func (c createdTopics) produceToEachPartition(ctx context.Context, t TargetBroker) error {
+func (c benchmarkTopics) produceToEachPartition(ctx context.Context, t TargetBroker) error {
 	cl, err := t.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (c createdTopics) produceToEachPartition(ctx context.Context, t TargetBroke
 
 // awaitEndOffsets repeats ListOffsets until the broker has returned the end offset of every
 // partition.
-func (c createdTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) error {
+func (c benchmarkTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asLoadTarget().newClient()
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (c createdTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) er
 
 // listEndOffsets sends ListOffsets for one topic directly to the broker, because the client would wait
 // too long before it retries.
-func (c createdTopics) listEndOffsets(ctx context.Context, cl *kgo.Client, i int) error {
+func (c benchmarkTopics) listEndOffsets(ctx context.Context, cl *kgo.Client, i int) error {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	topic := kmsg.NewListOffsetsRequestTopic()

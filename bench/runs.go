@@ -22,7 +22,7 @@ func (c brokerComparison) minRuns(w workload, name string) int {
 // results of the broker's earlier runs.
 func (c brokerComparison) needsAnotherRun(w workload, name string, cells []workloadResult, n int) bool {
 	least := c.minRuns(w, name)
-	return n < least || w.runs == 0 && n < mostRuns*least && needsMoreRuns(w, name, cells)
+	return n < least || w.runs == 0 && n < mostRuns*least && resultsVaryTooMuch(w, name, cells)
 }
 
 // anyBrokerNeedsRun reports whether the workload must run again on any broker. n is the index of
@@ -43,9 +43,9 @@ const (
 	foreignRuns = 3
 )
 
-// needsMoreRuns reports whether a workload must be repeated because a broker's results still vary
+// resultsVaryTooMuch reports whether a workload must be repeated because a broker's results still vary
 // too much. This applies only to workloads with a CPU goal, and never to kfake or Apache Kafka.
-func needsMoreRuns(w workload, name string, cells []workloadResult) bool {
+func resultsVaryTooMuch(w workload, name string, cells []workloadResult) bool {
 	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
 

@@ -68,34 +68,34 @@ func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	return b.writeSection(out, "Results", m, append(throughput, logins...))
+	return b.writeReportSection(out, "Results", m, append(throughput, logins...))
 }
 
-// transferResult is the result of filling a topic and reading it.
-type transferResult struct{ produced, consumed Result }
+// produceConsumeResult is the result of filling a topic and reading it.
+type produceConsumeResult struct{ produced, consumed Result }
 
 // measureThroughput measures producing and consuming, with and without TLS.
-func (b *securityBench) measureThroughput(ctx context.Context) ([]sideBySideRow, error) {
-	var produce, consume []sideBySideRow
+func (b *securityBench) measureThroughput(ctx context.Context) ([]kafkaComparisonRow, error) {
+	var produce, consume []kafkaComparisonRow
 	for _, protocol := range []string{"PLAINTEXT", "SSL"} {
-		runs, err := runOnListeners(ctx, b.nodes, protocol, b.produceAndConsume)
+		runs, err := runLoadOnEachNode(ctx, b.nodes, protocol, b.produceAndConsume)
 		if err != nil {
 			return nil, err
 		}
-		rows := func(name string, pick func(transferResult) Result) []sideBySideRow {
-			return []sideBySideRow{
-				medianRow(name+": rate", "%.0f MiB/s", runs, func(r transferResult) float64 { return pick(r).BytesPerSecond() / (1 << 20) }),
-				medianRow(name+": CPU of the broker", "%.2f s/GiB", runs, func(r transferResult) float64 { return pick(r).CPUPerGiB() }),
+		rows := func(name string, pick func(produceConsumeResult) Result) []kafkaComparisonRow {
+			return []kafkaComparisonRow{
+				reportRowOfMedians(name+": rate", "%.0f MiB/s", runs, func(r produceConsumeResult) float64 { return pick(r).BytesPerSecond() / (1 << 20) }),
+				reportRowOfMedians(name+": CPU of the broker", "%.2f s/GiB", runs, func(r produceConsumeResult) float64 { return pick(r).CPUPerGiB() }),
 			}
 		}
-		produce = append(produce, rows("produce, "+protocol, func(r transferResult) Result { return r.produced })...)
-		consume = append(consume, rows("consume, "+protocol, func(r transferResult) Result { return r.consumed })...)
+		produce = append(produce, rows("produce, "+protocol, func(r produceConsumeResult) Result { return r.produced })...)
+		consume = append(consume, rows("consume, "+protocol, func(r produceConsumeResult) Result { return r.consumed })...)
 	}
 	return append(produce, consume...), nil
 }
 
 // produceAndConsume writes half a GiB to a new topic, and reads it.
-func (b *securityBench) produceAndConsume(ctx context.Context, t TargetBroker) (r transferResult, err error) {
+func (b *securityBench) produceAndConsume(ctx context.Context, t TargetBroker) (r produceConsumeResult, err error) {
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return r, err
@@ -113,8 +113,8 @@ func (b *securityBench) produceAndConsume(ctx context.Context, t TargetBroker) (
 	return r, err
 }
 
-// runOnListeners runs a load on one listener of each node. It returns the counted runs of each node.
-func runOnListeners[R any](ctx context.Context, nodes []*securedNode, protocol string, load func(context.Context, TargetBroker) (R, error)) ([][]R, error) {
+// runLoadOnEachNode runs a load on one listener of each node. It returns the counted runs of each node.
+func runLoadOnEachNode[R any](ctx context.Context, nodes []*securedNode, protocol string, load func(context.Context, TargetBroker) (R, error)) ([][]R, error) {
 	trials := make([]func() (R, error), len(nodes))
 	for i, n := range nodes {
 		trials[i] = func() (R, error) {
@@ -127,12 +127,12 @@ func runOnListeners[R any](ctx context.Context, nodes []*securedNode, protocol s
 			return r, err
 		}
 	}
-	return runInTurns(trials)
+	return runTrialsInterleaved(trials)
 }
 
-// medianRow returns a row with the median of a value over the runs of each node.
-func medianRow[R any](name, format string, runs [][]R, value func(R) float64) sideBySideRow {
-	row := sideBySideRow{name: name, format: format}
+// reportRowOfMedians returns a row with the median of a value over the runs of each node.
+func reportRowOfMedians[R any](name, format string, runs [][]R, value func(R) float64) kafkaComparisonRow {
+	row := kafkaComparisonRow{name: name, format: format}
 	for _, results := range runs {
 		values := make([]float64, len(results))
 		for i, r := range results {

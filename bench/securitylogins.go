@@ -16,10 +16,10 @@ import (
 )
 
 // measureLogins measures how much many simultaneous logins delay a client that is already connected.
-func (b *securityBench) measureLogins(ctx context.Context) ([]sideBySideRow, error) {
-	var rows []sideBySideRow
+func (b *securityBench) measureLogins(ctx context.Context) ([]kafkaComparisonRow, error) {
+	var rows []kafkaComparisonRow
 	for _, protocol := range []string{"SASL_PLAINTEXT", "SASL_SSL"} {
-		runs, err := runOnListeners(ctx, b.nodes, protocol, b.pingDuringLogins)
+		runs, err := runLoadOnEachNode(ctx, b.nodes, protocol, b.measureLatencyDuringLogins)
 		if err != nil {
 			return nil, err
 		}
@@ -31,16 +31,16 @@ func (b *securityBench) measureLogins(ctx context.Context) ([]sideBySideRow, err
 		}
 		name := fmt.Sprintf("%d logins, %s: ", b.logins, protocol)
 		rows = append(rows,
-			sideBySideRow{name + "slowest request of another client", "%.0f ms", slowest, []performanceGoal{{text: "≤ 100 ms", limit: 100}}},
-			medianRow(name+"time until all are done", "%.2f s", runs, func(r Result) float64 { return r.Elapsed.Seconds() }),
-			medianRow(name+"CPU of the broker", "%.2f s", runs, func(r Result) float64 { return r.Broker.CPU.Seconds() }))
+			kafkaComparisonRow{name + "slowest request of another client", "%.0f ms", slowest, []performanceGoal{{text: "≤ 100 ms", limit: 100}}},
+			reportRowOfMedians(name+"time until all are done", "%.2f s", runs, func(r Result) float64 { return r.Elapsed.Seconds() }),
+			reportRowOfMedians(name+"CPU of the broker", "%.2f s", runs, func(r Result) float64 { return r.Broker.CPU.Seconds() }))
 	}
 	return rows, nil
 }
 
-// pingDuringLogins sends small requests while other clients log in. The result has the latency of
+// measureLatencyDuringLogins sends small requests while other clients log in. The result has the latency of
 // these requests, and the duration and CPU time of the logins.
-func (b *securityBench) pingDuringLogins(ctx context.Context, t TargetBroker) (Result, error) {
+func (b *securityBench) measureLatencyDuringLogins(ctx context.Context, t TargetBroker) (Result, error) {
 	salted, err := saltLoginPassword()
 	if err != nil {
 		return Result{}, err
@@ -58,7 +58,7 @@ func (b *securityBench) pingDuringLogins(ctx context.Context, t TargetBroker) (R
 	pings, err := runWorkers(ctx, 0, 2, func(ctx context.Context, worker int, sum *workerResult) (err error) {
 		if worker == 0 {
 			defer done.Store(true)
-			logins, err = b.runLoginsProcess(ctx, t)
+			logins, err = b.runLoginsInChildProcess(ctx, t)
 			return err
 		}
 		for err == nil && !done.Load() && sleepWithContext(ctx, time.Millisecond) == nil {
@@ -72,9 +72,9 @@ func (b *securityBench) pingDuringLogins(ctx context.Context, t TargetBroker) (R
 	return logins, err
 }
 
-// runLoginsProcess runs the logins in a child process. In this process, their goroutines would delay
+// runLoginsInChildProcess runs the logins in a child process. In this process, their goroutines would delay
 // the client whose latency is measured.
-func (b *securityBench) runLoginsProcess(ctx context.Context, t TargetBroker) (r Result, err error) {
+func (b *securityBench) runLoginsInChildProcess(ctx context.Context, t TargetBroker) (r Result, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return r, err
@@ -106,7 +106,7 @@ func loginsCommand() *cobra.Command {
 					return err
 				}
 			}
-			r, err := logInAtOnce(cmd.Context(), t, count)
+			r, err := logInClientsConcurrently(cmd.Context(), t, count)
 			if err != nil {
 				return err
 			}
@@ -121,9 +121,9 @@ func loginsCommand() *cobra.Command {
 	return cmd
 }
 
-// logInAtOnce makes count clients connect, log in and send one request. All connections stay open
+// logInClientsConcurrently makes count clients connect, log in and send one request. All connections stay open
 // until the last client is done.
-func logInAtOnce(ctx context.Context, t TargetBroker, count int) (Result, error) {
+func logInClientsConcurrently(ctx context.Context, t TargetBroker, count int) (Result, error) {
 	salted, err := saltLoginPassword()
 	if err != nil {
 		return Result{}, err

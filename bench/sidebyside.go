@@ -32,11 +32,11 @@ func (o *sideBySideOptions) largeBatchProduceLoad() ProduceLoad {
 	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(o.scale * (512 << 10))}
 }
 
-// writeSection prints a table of results and writes it to the report file, if there is one. The
+// writeReportSection prints a table of results and writes it to the report file, if there is one. The
 // caller must collect the machine information before the benchmark starts.
-func (o *sideBySideOptions) writeSection(out io.Writer, title string, m machineInfo, figures []sideBySideRow) error {
+func (o *sideBySideOptions) writeReportSection(out io.Writer, title string, m machineInfo, figures []kafkaComparisonRow) error {
 	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
-		o.commit, m.when.Format(time.DateTime), o.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatSideBySideTable(figures))
+		o.commit, m.when.Format(time.DateTime), o.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatKafkaComparisonTable(figures))
 	fmt.Fprint(out, setMarkdownSection("", title, body))
 	if o.report == "" {
 		return nil
@@ -55,9 +55,9 @@ const (
 	countedRuns = 3
 )
 
-// runInTurns runs all trials one after the other, and repeats this several times. For each trial it
+// runTrialsInterleaved runs all trials one after the other, and repeats this several times. For each trial it
 // returns the results of the counted runs.
-func runInTurns[R any](trials []func() (R, error)) ([][]R, error) {
+func runTrialsInterleaved[R any](trials []func() (R, error)) ([][]R, error) {
 	results := make([][]R, len(trials))
 	for run := range warmRuns + countedRuns {
 		for i, try := range trials {

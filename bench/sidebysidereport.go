@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// sideBySideRow is a row in a table that compares this broker with Apache Kafka.
-type sideBySideRow struct {
+// kafkaComparisonRow is a row in a table that compares this broker with Apache Kafka.
+type kafkaComparisonRow struct {
 	name   string
 	format string    // Prints a value with its unit.
 	values []float64 // Moldau's, then Apache Kafka's if measured.
@@ -33,7 +33,7 @@ func (g performanceGoal) formatPassOrFail(values []float64) string {
 	return g.text + ": **missed**"
 }
 
-func formatSideBySideTable(figures []sideBySideRow) string {
+func formatKafkaComparisonTable(figures []kafkaComparisonRow) string {
 	var b strings.Builder
 	b.WriteString("| | Moldau | Apache Kafka | targets |\n|---|---|---|---|\n")
 	for _, f := range figures {

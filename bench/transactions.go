@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TransactionLoad configures the transaction benchmark, Transact.
+// TransactionLoad configures the transaction benchmark, MeasureTransactions.
 type TransactionLoad struct {
 	// RecordBytes is the size of each value; there is no key.
 	RecordBytes int

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func contains(name, part string) bool { return strings.Contains(name, part) }
+func containsSubstring(name, part string) bool { return strings.Contains(name, part) }
 
 // valueFromResult returns the value of the metric m in r.
 func (m comparisonMetric) valueFromResult(r Result) float64 {

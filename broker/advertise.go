@@ -70,12 +70,12 @@ type advertisedLoopbackWarner struct {
 	}
 }
 
-// warn logs, once per listener, that a remote client was told to connect to a loopback address. It
+// warnOncePerListener logs, once per listener, that a remote client was told to connect to a loopback address. It
 // suggests a value for advertised.listeners.
 //
 // It logs nothing if the client's address looks like the gateway of a container network. Such a
 // client runs on the container's host, where a loopback address does reach a published port.
-func (m *advertisedLoopbackWarner) warn(c *api.Conn, host string) {
+func (m *advertisedLoopbackWarner) warnOncePerListener(c *api.Conn, host string) {
 	peer, err := netip.ParseAddrPort(c.Peer.String())
 	if err != nil {
 		return

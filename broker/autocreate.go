@@ -29,7 +29,7 @@ func (r *runningNode) autoCreateTopic(ctx context.Context, topic string, send ap
 	t.Topic = topic
 	t.NumPartitions = int32(r.settings.values.Int("num.partitions"))
 	t.ReplicationFactor = int16(r.settings.values.Int("default.replication.factor"))
-	return createTopicVia(ctx, r.control, t, send)
+	return createTopicWithSender(ctx, r.control, t, send)
 }
 
 // recentTopicDeletions remembers each deleted topic for the duration recreateDelay. It is safe for

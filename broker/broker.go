@@ -157,7 +157,7 @@ func (b *Broker) Run(ctx context.Context) error {
 // runningNode is the state of a Broker during Run.
 type runningNode struct {
 	*Broker
-	security *security.Node
+	security *security.Manager
 	store    *logstore.Store
 	meta     logstore.MetaProperties
 	control  *controlPlane
@@ -200,7 +200,7 @@ func (r *runningNode) openDataDirectory(f initialQuorum) error {
 		return err
 	}
 	r.setStartupWaitReason("opening the data directory")
-	store, meta, err := openDirectory(r.cfg, r.settings, f, logstore.Options{
+	store, meta, err := openOrFormatDataDirectory(r.cfg, r.settings, f, logstore.Options{
 		Dir: r.settings.dir, FS: r.cfg.FS, Logger: r.log,
 		Metrics:               logstore.NewMetrics(r.cfg.Metrics),
 		MaxFiles:              maxOpenFiles(),
@@ -268,7 +268,7 @@ func (r *runningNode) run(ctx context.Context) error {
 func (r *runningNode) serveControllerOnly(context.Context) error {
 	ctx, stop := context.WithCancel(context.Background())
 	r.loops.stop = stop
-	r.loops.Go(func() { r.snapshotLoop(ctx) })
+	r.loops.Go(func() { r.metadataSnapshotLoop(ctx) })
 	if err := r.startAdminServer(); err != nil {
 		return err
 	}
@@ -282,7 +282,7 @@ func (r *runningNode) serveControllerOnly(context.Context) error {
 func (r *runningNode) startController(ctx context.Context) error {
 	r.setStartupWaitReason("the metadata log")
 	var err error
-	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), func() bool { return r.otherControllerHasLog(ctx) }); err != nil {
+	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), func() bool { return r.otherControllerHasMetadata(ctx) }); err != nil {
 		return err
 	}
 	if err := r.openControllerListeners(); err != nil {
@@ -310,7 +310,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 	}
 	slow.Stop()
 	if err == nil {
-		err = r.checkVoters(ctx)
+		err = r.checkVotersMatchQuorum(ctx)
 	}
 	if err == nil && r.settings.isSingleNode() {
 		err = r.control.restoreTopics(ctx, r.store, r.meta, offsetsTopicCreateRequest(r.settings), txnStateTopicCreateRequest(r.settings))
@@ -449,7 +449,7 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 	})
 	r.loops.Go(func() { r.replicas.Run(lctx) })
 	r.loops.Go(func() { r.runLogCleaner(lctx) })
-	r.loops.Go(func() { r.snapshotLoop(lctx) })
+	r.loops.Go(func() { r.metadataSnapshotLoop(lctx) })
 	r.setStartupWaitReason("groups and transactions")
 	if err := r.replicas.AwaitFlushes(ctx); err != nil {
 		return err // Serving now would hide records after the last checkpoint.
@@ -464,7 +464,7 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 // broker is ready.
 func (r *runningNode) startServingClients(ctx context.Context) error {
 	r.createConfiguredTopics(ctx)
-	r.warnUnappliedUsers(ctx)
+	r.warnConfiguredUsersDiffer(ctx)
 	if err := r.openListeners(); err != nil {
 		return err
 	}
@@ -529,8 +529,8 @@ func (r *runningNode) applyMetadataImages() {
 	}
 }
 
-// snapshotLoop writes snapshots of the metadata, so that the log before them can be deleted.
-func (r *runningNode) snapshotLoop(ctx context.Context) {
+// metadataSnapshotLoop writes snapshots of the metadata, so that the log before them can be deleted.
+func (r *runningNode) metadataSnapshotLoop(ctx context.Context) {
 	every := snapshotThresholds{
 		bytes: r.settings.values.Int("metadata.log.max.record.bytes.between.snapshots"),
 		age:   r.settings.values.DurationFromMillis("metadata.log.max.snapshot.interval.ms"),

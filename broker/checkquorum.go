@@ -46,8 +46,8 @@ func (r *runningNode) checkVoterAddressUnused(ctx context.Context) error {
 	return nil
 }
 
-// otherControllerHasLog reports whether another controller answers and has metadata records.
-func (r *runningNode) otherControllerHasLog(ctx context.Context) bool {
+// otherControllerHasMetadata reports whether another controller answers and has metadata records.
+func (r *runningNode) otherControllerHasMetadata(ctx context.Context) bool {
 	_, answers := r.fetchControllerIdentities(ctx)
 	for _, a := range answers {
 		if a.HasLog {
@@ -57,9 +57,9 @@ func (r *runningNode) otherControllerHasLog(ctx context.Context) bool {
 	return false
 }
 
-// checkVoters checks that this controller's view of the voters matches the quorum's. It must
+// checkVotersMatchQuorum checks that this controller's view of the voters matches the quorum's. It must
 // be called after the first metadata image is available.
-func (r *runningNode) checkVoters(ctx context.Context) error {
+func (r *runningNode) checkVotersMatchQuorum(ctx context.Context) error {
 	st := r.control.node.Status()
 	if !r.settings.roles.Controller {
 		return nil

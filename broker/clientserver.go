@@ -64,7 +64,7 @@ func (r *runningNode) newClientServer() (*server.Server, error) {
 	cfg := server.Config{
 		Handler: r.clientRequestHandler(buffers), Listen: r.cfg.ListenFunc, Logger: r.log,
 		Metrics: r.serverMetrics(), Buffers: buffers, Quotas: r.control.quotas,
-		Limits:      protocol.FrameSizeLimits{Produce: int(v.Int("socket.request.max.bytes")), Unauthenticated: r.settings.unauthenticatedRequestBytes()},
+		Limits:      protocol.FrameSizeLimits{Produce: int(v.Int("socket.request.max.bytes")), Unauthenticated: r.settings.maxRequestBytesBeforeAuth()},
 		IdleTimeout: v.DurationFromMillis("connections.max.idle.ms"),
 	}
 	if n := v.Int("queued.max.request.bytes"); n > 0 {

@@ -120,7 +120,7 @@ type quorumSettings struct {
 
 // parseQuorum reads the settings of the quorum, and checks them against the node's id and
 // roles as Kafka does.
-func parseQuorum(v config.Values, node int32, r processRoles) (quorumSettings, error) {
+func parseQuorum(v config.ValueLookup, node int32, r processRoles) (quorumSettings, error) {
 	voters, err := parseVoters(v("controller.quorum.voters"))
 	if err != nil {
 		return quorumSettings{}, err

@@ -13,7 +13,7 @@ func (r *runningNode) runLogCleaner(ctx context.Context) {
 		return
 	}
 	r.store.RunCleaner(ctx, func() logstore.CleanerConfig {
-		v := configLayers(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerValues()
+		v := layeredBrokerSettings(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerValues()
 		return logstore.CleanerConfig{
 			MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
 			MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),

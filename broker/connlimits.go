@@ -20,7 +20,7 @@ const hostLookupTimeout = 2 * time.Second
 
 // updateConnLimits applies the dynamic settings that limit client connections, if they have changed.
 func (r *runningNode) updateConnLimits(im *controller.Image) {
-	layers := configLayers(r.settings.static, im, r.meta.NodeID)
+	layers := layeredBrokerSettings(r.settings.static, im, r.meta.NodeID)
 	values := connLimitSettings(layers.Static, layers.ClusterDefault, layers.Broker)
 	if maps.Equal(values, r.connSettings) {
 		return

@@ -32,7 +32,7 @@ func (r *runningNode) serveOnControllerListeners(h server.Handler, buffers *prot
 	cfg := server.Config{
 		Handler: h, ConnLimits: limits,
 		Listen: r.cfg.ListenFunc, Logger: r.log, Metrics: r.serverMetrics(), Buffers: buffers,
-		Limits:      protocol.FrameSizeLimits{Unauthenticated: r.settings.unauthenticatedRequestBytes()},
+		Limits:      protocol.FrameSizeLimits{Unauthenticated: r.settings.maxRequestBytesBeforeAuth()},
 		IdleTimeout: r.settings.values.DurationFromMillis("connections.max.idle.ms"),
 	}
 	for _, l := range r.settings.controllers {

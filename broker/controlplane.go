@@ -49,7 +49,7 @@ type controlPlane struct {
 	ended     chan struct{} // Closed when followMetadataLog has returned: there will be no more images.
 	// seed is a copy of the cluster metadata, taken when this node last became the quorum leader. The
 	// active controller starts from this copy.
-	seed atomic.Pointer[controller.StateSnapshot]
+	seed atomic.Pointer[controller.ClusterStateSnapshot]
 
 	// snapshotted describes the last snapshot: its offset, when it was written, and the
 	// size of the log then. Only the snapshot loop uses it.
@@ -116,9 +116,9 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 				MinInsyncReplicas: int(s.values.Int("min.insync.replicas")),
 				NoTopicDeletion:   !s.values.Bool("delete.topic.enable"),
 				SessionTimeout:    s.values.DurationFromMillis("broker.session.timeout.ms"),
-				Bootstrap:         append(bootstrapRecords(), formattedUsers...),
+				Bootstrap:         append(bootstrapMetadataRecords(), formattedUsers...),
 				FirstUsers:        firstUsers,
-				Tokens:            s.tokenConfig(),
+				Tokens:            s.delegationTokenConfig(),
 				Supported:         supportedFeatures(),
 				Voters:            c.voters,
 				KRaftVersion:      func() int16 { return c.node.Status().KRaftVersion },
@@ -184,9 +184,9 @@ func (c *controlPlane) voters() []int32 {
 	return ids
 }
 
-// bootstrapRecords returns the first metadata records of a new cluster: the metadata
+// bootstrapMetadataRecords returns the first metadata records of a new cluster: the metadata
 // version of Kafka 4.2 and the supported features.
-func bootstrapRecords() []metadata.Record {
+func bootstrapMetadataRecords() []metadata.Record {
 	return []metadata.Record{
 		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)},
 		&metadata.FeatureLevelRecord{Name: metadata.FeatureELR, FeatureLevel: 1},

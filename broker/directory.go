@@ -52,9 +52,9 @@ func (e *MetaPropertiesError) Error() string {
 		filepath.Join(e.Dir, "meta.properties"), e.Reason, filepath.Join(e.Dir, metadataDir, "quorum-state"))
 }
 
-// openDirectory opens the data directory. It formats an empty directory, either for a single-node
+// openOrFormatDataDirectory opens the data directory. It formats an empty directory, either for a single-node
 // cluster or for the cluster that the settings describe.
-func openDirectory(cfg Config, s *settings, f initialQuorum, opts logstore.Options) (*logstore.Store, logstore.MetaProperties, error) {
+func openOrFormatDataDirectory(cfg Config, s *settings, f initialQuorum, opts logstore.Options) (*logstore.Store, logstore.MetaProperties, error) {
 	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
 		return nil, logstore.MetaProperties{}, err
 	}
@@ -131,7 +131,7 @@ func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaPro
 		voters = &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
 	}
 	var records [][]byte
-	for _, r := range bootstrapRecords() {
+	for _, r := range bootstrapMetadataRecords() {
 		records = append(records, metadata.Encode(r, 0))
 	}
 	for _, r := range f.users {

@@ -31,9 +31,9 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		reached[l.Name] = l.AdvertisedHost == ""
 	}
 	layers := func(im *controller.Image) config.LayeredSettings {
-		return configLayers(r.settings.static, im, r.meta.NodeID)
+		return layeredBrokerSettings(r.settings.static, im, r.meta.NodeID)
 	}
-	settings := func() config.Values { return layers(r.control.image.Load()).BrokerValues() }
+	settings := func() config.ValueLookup { return layers(r.control.image.Load()).BrokerValues() }
 	slots := int(r.settings.values.Int("max.incremental.fetch.session.cache.slots"))
 	if slots == 0 {
 		slots = -1 // 0 would be the default.
@@ -42,10 +42,10 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		NodeID: r.meta.NodeID, ClusterID: r.meta.ClusterID, Logger: r.log, Buffers: buffers,
 		Image:    r.control.image.Load,
 		Reached:  func(listener string) bool { return reached[listener] },
-		Misled:   (&advertisedLoopbackWarner{log: r.log, listeners: r.settings.listeners}).warn,
+		Misled:   (&advertisedLoopbackWarner{log: r.log, listeners: r.settings.listeners}).warnOncePerListener,
 		Settings: settings,
 		Layers:   layers,
-		Features: r.features,
+		Features: r.featuresForAPIVersions,
 		Control:  r.control.CallControllerAndAwaitApply,
 		Ask:      r.control.CallLocalController,
 		Active:   r.control.isActiveController,
@@ -66,7 +66,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 
 		Quotas:               r.control.quotas,
 		Telemetry:            r.telemetry,
-		TokenSecret:          r.settings.tokenConfig().Secret,
+		TokenSecret:          r.settings.delegationTokenConfig().Secret,
 		CheckDynamicSettings: r.security.CheckDynamicSettings,
 	}
 	if r.security.Authorizer != nil {
@@ -78,8 +78,8 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 	return env
 }
 
-// features returns the features for ApiVersions.
-func (r *runningNode) features() api.Features {
+// featuresForAPIVersions returns the features for ApiVersions.
+func (r *runningNode) featuresForAPIVersions() api.Features {
 	f := api.Features{Epoch: -1, Supported: map[string]api.FeatureLevelRange{}}
 	if im := r.control.image.Load(); im != nil { // Nil if another controller asks before metadata is loaded.
 		f.Epoch, f.Finalized = im.Offset-1, im.FeatureLevels()
@@ -160,7 +160,7 @@ func toQuorumReplica(p kraft.ReplicaProgress) api.QuorumReplica {
 // topicConfigResolver returns a function that looks up the effective configuration of a topic in
 // the given metadata image.
 func (r *runningNode) topicConfigResolver(im *controller.Image) func(topic string) replica.TopicConfig {
-	layers := configLayers(r.settings.static, im, r.meta.NodeID)
+	layers := layeredBrokerSettings(r.settings.static, im, r.meta.NodeID)
 	return func(topic string) replica.TopicConfig {
 		l := layers
 		l.Topic = im.Config(controller.KindTopic, topic)
@@ -202,7 +202,7 @@ func (r *runningNode) startAdminServer() error {
 	}
 	metrics := r.cfg.Gatherer
 	if r.telemetry != nil {
-		metrics = r.telemetry.AppendTo(metrics)
+		metrics = r.telemetry.GathererWithClientMetrics(metrics)
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	next := r.loops.stop

@@ -125,7 +125,7 @@ func (r *runningNode) decideCreateOrJoinCluster(ctx context.Context, self *forma
 	for {
 		servers, answers := r.fetchControllerIdentities(ctx)
 		if self != nil && r.settings.quorum.ListsSelf {
-			servers, answers["this node"] = append(servers, "this node"), formation.ProbeResponse{Node: *self}
+			servers, answers["this node"] = append(servers, "this node"), formation.ClusterIDProbeResponse{Node: *self}
 		}
 		plan, err := formation.ChooseBootstrapPlan(self, servers, answers)
 		if plan.Join != "" && r.cfg.ClusterID == "" {
@@ -148,8 +148,8 @@ func (r *runningNode) decideCreateOrJoinCluster(ctx context.Context, self *forma
 
 // fetchControllerIdentities queries the identity of all other controllers concurrently. It returns their
 // addresses, and the answers keyed by address.
-func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []string, answers map[string]formation.ProbeResponse) {
-	answers = make(map[string]formation.ProbeResponse)
+func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []string, answers map[string]formation.ClusterIDProbeResponse) {
+	answers = make(map[string]formation.ClusterIDProbeResponse)
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, at := range r.settings.otherControllers() {
@@ -158,7 +158,7 @@ func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []
 			if id, ok := r.fetchControllerIdentity(ctx, at); ok {
 				mu.Lock()
 				defer mu.Unlock()
-				answers[at.Address()] = formation.ProbeResponse(id)
+				answers[at.Address()] = formation.ClusterIDProbeResponse(id)
 			}
 		})
 	}

@@ -57,7 +57,7 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 		return nil, err
 	}
 	var levels []FeatureLevel
-	for _, r := range bootstrapRecords() {
+	for _, r := range bootstrapMetadataRecords() {
 		if f, ok := r.(*metadata.FeatureLevelRecord); ok {
 			levels = append(levels, FeatureLevel{f.Name, f.FeatureLevel})
 		}

@@ -87,13 +87,13 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 		CommitTimeout: s.values.DurationFromMillis("offsets.commit.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "group"),
 	})
-	g.fewerReplicas = s.allowsFewerReplicas("offsets.topic.replication.factor")
+	g.fewerReplicas = s.allowsFewerInternalTopicReplicas("offsets.topic.replication.factor")
 	return g
 }
 
 // offsetsTopicCreateRequest returns the request that creates __consumer_offsets.
 func offsetsTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
-	return internalTopicRequest(offsetsTopic,
+	return internalTopicCreateRequest(offsetsTopic,
 		s.values.Int("offsets.topic.num.partitions"), s.values.Int("offsets.topic.replication.factor"),
 		[2]string{"cleanup.policy", "compact"},
 		[2]string{"compression.type", "producer"},

@@ -7,9 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// configLayers returns a broker's static settings from its configuration file, together with its
+// layeredBrokerSettings returns a broker's static settings from its configuration file, together with its
 // dynamic settings from the metadata.
-func configLayers(static map[string]string, im *controller.Image, nodeID int32) config.LayeredSettings {
+func layeredBrokerSettings(static map[string]string, im *controller.Image, nodeID int32) config.LayeredSettings {
 	return config.LayeredSettings{
 		Broker:         im.Config(controller.KindBroker, strconv.Itoa(int(nodeID))),
 		ClusterDefault: im.Config(controller.KindBroker, ""),

@@ -90,7 +90,7 @@ func (c *controlPlane) appendRepairRecords(ctx context.Context, records []metada
 			return fmt.Errorf("restore topics: %w", err)
 		}
 	}
-	end := log.End()
+	end := log.LogEndOffset()
 	if err := l.Resign(ctx); err != nil {
 		return err
 	}

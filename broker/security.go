@@ -18,10 +18,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// applySecurityShortcuts applies moldau.users and moldau.tls. On a single node, moldau.users enables
+// applyUsersAndTLSSettings applies moldau.users and moldau.tls. On a single node, moldau.users enables
 // SASL on all client listeners, unless a client listener already uses SASL. moldau.tls enables TLS
 // in the same way.
-func (s *settings) applySecurityShortcuts() (err error) {
+func (s *settings) applyUsersAndTLSSettings() (err error) {
 	if s.users, err = security.ParseUsers(s.values(config.FirstUsers)); err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (s *settings) applySecurityShortcuts() (err error) {
 	case generate && !(s.isSingleNode() && s.roles.Broker):
 		return &SettingError{config.GenerateTLS, "true", "only a single node can generate its certificate; set ssl.keystore.location on each node"}
 	case addSASL && !s.isSingleNode():
-		if s.controllerProtocol(s.controllerListener()).UsesSASL() {
+		if s.controllerSecurityProtocol(s.controllerListener()).UsesSASL() {
 			return nil
 		}
 		return fmt.Errorf("setting %s has no effect, because no listener uses SASL; choose listeners for it in listener.security.protocol.map", config.FirstUsers)
@@ -81,7 +81,7 @@ func anyListenerUses(listeners []listener, uses func(security.Protocol) bool) bo
 // are PLAINTEXT. Kafka does not warn, but the user may believe that these settings protect the
 // broker.
 func (s *settings) warnUnusedSecuritySettings() {
-	if slices.ContainsFunc(s.securityListeners(), func(l security.Listener) bool { return l.Protocol != "PLAINTEXT" }) {
+	if slices.ContainsFunc(s.listenersForSecuritySetup(), func(l security.Listener) bool { return l.Protocol != "PLAINTEXT" }) {
 		return
 	}
 	var names []string
@@ -97,9 +97,9 @@ func (s *settings) warnUnusedSecuritySettings() {
 	}
 }
 
-// securityListeners returns the listeners whose security must be set up: those that accept connections,
+// listenersForSecuritySetup returns the listeners whose security must be set up: those that accept connections,
 // and those used to connect to other nodes.
-func (s *settings) securityListeners() []security.Listener {
+func (s *settings) listenersForSecuritySetup() []security.Listener {
 	var out []security.Listener
 	cluster := !s.isSingleNode()
 	for _, l := range s.listeners {
@@ -109,13 +109,13 @@ func (s *settings) securityListeners() []security.Listener {
 		out = append(out, security.Listener{Name: l.Name, Protocol: l.Protocol, Controller: true, Accepts: true, Dials: cluster && l.Name == s.controllerListener()})
 	}
 	if name := s.controllerListener(); cluster && !slices.ContainsFunc(s.controllers, func(l listener) bool { return l.Name == name }) {
-		out = append(out, security.Listener{Name: name, Protocol: s.controllerProtocol(name), Controller: true, Dials: true})
+		out = append(out, security.Listener{Name: name, Protocol: s.controllerSecurityProtocol(name), Controller: true, Dials: true})
 	}
 	return out
 }
 
-// controllerProtocol returns the security protocol of a controller listener.
-func (s *settings) controllerProtocol(name string) security.Protocol {
+// controllerSecurityProtocol returns the security protocol of a controller listener.
+func (s *settings) controllerSecurityProtocol(name string) security.Protocol {
 	protocols, _ := parseSecurityProtocolMap(s.values("listener.security.protocol.map")) // parseListeners has checked it.
 	return cmp.Or(protocols[name], "PLAINTEXT")
 }
@@ -130,7 +130,7 @@ func (s *settings) checkControllerProtocols() error {
 	if _, set := s.static["listener.security.protocol.map"]; set && len(s.listeners) == 0 {
 		secured = slices.ContainsFunc(slices.Collect(maps.Values(protocols)), security.Protocol.IsSecured)
 	}
-	for _, l := range s.securityListeners() {
+	for _, l := range s.listenersForSecuritySetup() {
 		if secured && l.Controller && protocols[l.Name] == "" {
 			return &SettingError{"listener.security.protocol.map", text, "it has no entry for the controller listener " + l.Name + "; add one, such as " + l.Name + ":SASL_SSL"}
 		}
@@ -138,15 +138,15 @@ func (s *settings) checkControllerProtocols() error {
 	return err
 }
 
-// unauthenticatedRequestBytes returns the size limit for requests before authentication:
+// maxRequestBytesBeforeAuth returns the size limit for requests before authentication:
 // sasl.server.max.receive.size, but at most 32 KiB. That is enough for the largest bearer token (16
 // KiB). Larger requests would take memory from the budget of authenticated clients.
-func (s *settings) unauthenticatedRequestBytes() int {
+func (s *settings) maxRequestBytesBeforeAuth() int {
 	return int(min(s.values.Int("sasl.server.max.receive.size"), 32<<10))
 }
 
-func (s *settings) tokenConfig() controller.TokenConfig {
-	return controller.TokenConfig{
+func (s *settings) delegationTokenConfig() controller.DelegationTokenConfig {
+	return controller.DelegationTokenConfig{
 		Secret:        s.values("delegation.token.secret.key"),
 		MaxLifetime:   s.values.DurationFromMillis("delegation.token.max.lifetime.ms"),
 		RenewPeriod:   s.values.DurationFromMillis("delegation.token.expiry.time.ms"),
@@ -155,8 +155,8 @@ func (s *settings) tokenConfig() controller.TokenConfig {
 }
 
 func (s *settings) newQuotaManager() *quota.Manager {
-	window := func(prefix string) quota.Window {
-		return quota.Window{Samples: int(s.values.Int(prefix + "num")), Period: time.Duration(s.values.Int(prefix+"size.seconds")) * time.Second}
+	window := func(prefix string) quota.SamplingWindow {
+		return quota.SamplingWindow{Samples: int(s.values.Int(prefix + "num")), Period: time.Duration(s.values.Int(prefix+"size.seconds")) * time.Second}
 	}
 	return quota.NewManager(window("quota.window."), window("controller.quota.window."))
 }
@@ -165,7 +165,7 @@ func (s *settings) newQuotaManager() *quota.Manager {
 func (r *runningNode) setUpSecurity() (err error) {
 	r.security, err = security.New(security.Config{
 		NodeID: r.settings.nodeID, OnlyVoter: r.settings.isSingleNode(), Settings: r.settings.static,
-		Listeners: r.settings.securityListeners(), Image: r.metadataImageOrNil, Logger: r.log,
+		Listeners: r.settings.listenersForSecuritySetup(), Image: r.metadataImageOrNil, Logger: r.log,
 	})
 	return err
 }
@@ -195,7 +195,7 @@ func (r *runningNode) generateCertificate(context.Context) error {
 		}
 	}
 	slices.Sort(hosts)
-	authority, err := r.security.OpenAuthority(r.cfg.FS, r.settings.dir, dropEmptyStrings(slices.Compact(hosts)))
+	authority, err := r.security.LoadOrCreateCertAuthority(r.cfg.FS, r.settings.dir, dropEmptyStrings(slices.Compact(hosts)))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.authority = authority
@@ -219,8 +219,8 @@ func (r *runningNode) serverListenerConfig(l listener, isController bool) server
 	}
 }
 
-// warnUnappliedUsers logs the users of moldau.users that do not exist or have another password.
-func (r *runningNode) warnUnappliedUsers(ctx context.Context) {
+// warnConfiguredUsersDiffer logs the users of moldau.users that do not exist or have another password.
+func (r *runningNode) warnConfiguredUsersDiffer(ctx context.Context) {
 	for _, u := range r.settings.users {
 		if err := r.security.CheckPassword(ctx, u); err != nil && ctx.Err() == nil {
 			r.log.Warn("moldau.users was not applied, because the cluster already had users; use `moldau users set`",

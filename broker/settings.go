@@ -25,7 +25,7 @@ type settings struct {
 	admin       string          // HOST:PORT; empty for none.
 	users       []security.User // From moldau.users.
 	static      map[string]string
-	values      config.Values
+	values      config.ValueLookup
 	warnings    []ignoredSettingWarning
 }
 
@@ -93,7 +93,7 @@ func resolveSettings(c Config) (*settings, error) {
 	if err := s.parseListenerSettings(); err != nil {
 		return nil, err
 	}
-	for _, step := range []func() error{s.checkInterBrokerListener, s.checkControllerProtocols, s.applySecurityShortcuts} {
+	for _, step := range []func() error{s.checkInterBrokerListener, s.checkControllerProtocols, s.applyUsersAndTLSSettings} {
 		if err := step(); err != nil {
 			return nil, err
 		}

@@ -30,16 +30,16 @@ type shardedCoordinator struct {
 	control *controlPlane
 	runtime *coordinator.Runtime
 	log     *slog.Logger
-	count   atomic.Pointer[partitionCount] // Nil until the topic is first seen.
+	count   atomic.Pointer[initialPartitionCount] // Nil until the topic is first seen.
 
 	ctx  context.Context // Ends when the broker stops.
 	stop context.CancelFunc
 	work sync.WaitGroup // Goroutines that send requests to shards.
 }
 
-// partitionCount records how many partitions a coordinator's internal topic had when this broker
+// initialPartitionCount records how many partitions a coordinator's internal topic had when this broker
 // first saw the topic.
-type partitionCount struct {
+type initialPartitionCount struct {
 	topic [16]byte
 	n     int32
 	seen  int64 // Offset of the image.
@@ -65,7 +65,7 @@ func (p *shardedCoordinator) countPartitions(im *controller.Image) int32 {
 		if known != nil && (known.topic == t.ID || known.seen >= im.Offset) {
 			return known.n
 		}
-		p.count.CompareAndSwap(known, &partitionCount{topic: t.ID, n: int32(len(t.Partitions)), seen: im.Offset})
+		p.count.CompareAndSwap(known, &initialPartitionCount{topic: t.ID, n: int32(len(t.Partitions)), seen: im.Offset})
 	}
 }
 
@@ -140,8 +140,8 @@ func (p *shardedCoordinator) close() {
 	p.work.Wait()
 }
 
-// internalTopicRequest returns the request that creates a coordinator's topic.
-func internalTopicRequest(name string, partitions, replicas int64, configs ...[2]string) kmsg.CreateTopicsRequestTopic {
+// internalTopicCreateRequest returns the request that creates a coordinator's topic.
+func internalTopicCreateRequest(name string, partitions, replicas int64, configs ...[2]string) kmsg.CreateTopicsRequestTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = name, int32(partitions), int16(replicas)
 	for _, pair := range configs {
@@ -152,12 +152,12 @@ func internalTopicRequest(name string, partitions, replicas int64, configs ...[2
 	return t
 }
 
-// allowsFewerReplicas reports whether an internal topic may be created with fewer replicas
+// allowsFewerInternalTopicReplicas reports whether an internal topic may be created with fewer replicas
 // than the given setting requires. This is allowed only on a single-node cluster that uses the
 // setting's default, because requiring three replicas there would make consumer groups
 // unusable. Otherwise, as in Kafka, creation waits for enough brokers: a topic created only on
 // the first of three nodes would be lost with that node.
-func (s *settings) allowsFewerReplicas(setting string) bool {
+func (s *settings) allowsFewerInternalTopicReplicas(setting string) bool {
 	return s.isSingleNode() && s.static[setting] == ""
 }
 
@@ -175,11 +175,11 @@ func (c *controlPlane) countLiveBrokers() int16 {
 // createTopic creates a topic and waits until this broker serves it. It is no error if the
 // topic exists.
 func createTopic(ctx context.Context, control *controlPlane, t kmsg.CreateTopicsRequestTopic) error {
-	return createTopicVia(ctx, control, t, control.sendToController)
+	return createTopicWithSender(ctx, control, t, control.sendToController)
 }
 
-// createTopicVia is like createTopic, but the caller chooses how the request reaches the controller.
-func createTopicVia(ctx context.Context, control *controlPlane, t kmsg.CreateTopicsRequestTopic, send api.ControllerSender) error {
+// createTopicWithSender is like createTopic, but the caller chooses how the request reaches the controller.
+func createTopicWithSender(ctx context.Context, control *controlPlane, t kmsg.CreateTopicsRequestTopic, send api.ControllerSender) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = 7
 	req.Topics = []kmsg.CreateTopicsRequestTopic{t}

@@ -54,7 +54,7 @@ func (r *runningNode) close(failure error) error {
 	if r.controllers != nil { // Quorum leadership has been handed over by now.
 		r.shutdownServer(r.controllers)
 	}
-	err = errors.Join(err, r.closeStore(failure == nil && err == nil))
+	err = errors.Join(err, r.closeLogStore(failure == nil && err == nil))
 	if err == nil {
 		r.log.Info("broker stopped", slog.Int64("took_ms", time.Since(began).Milliseconds()))
 	}
@@ -84,9 +84,9 @@ func (r *runningNode) shutdownServer(s *server.Server) {
 	}
 }
 
-// closeStore closes the data directory. If startup was interrupted, the logs may never have
+// closeLogStore closes the data directory. If startup was interrupted, the logs may never have
 // been opened.
-func (r *runningNode) closeStore(clean bool) error {
+func (r *runningNode) closeLogStore(clean bool) error {
 	switch {
 	case !r.loaded:
 		// The logs were not loaded, so they are unchanged. If the previous shutdown was clean, record

@@ -33,7 +33,7 @@ type txnCoordinator struct {
 
 	// ids allocates a range of unused producer ids.
 	ids     func(ctx context.Context, count int32) (first int64, n int32, err error)
-	markers *markerSender
+	markers *txnMarkerSender
 }
 
 var _ api.TxnCoordinator = (*txnCoordinator)(nil)
@@ -60,14 +60,14 @@ func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func
 		CommitTimeout: s.values.DurationFromMillis("request.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "transaction"),
 	})
-	t.fewerReplicas = s.allowsFewerReplicas("transaction.state.log.replication.factor")
-	t.markers = newMarkerSender(t, write)
+	t.fewerReplicas = s.allowsFewerInternalTopicReplicas("transaction.state.log.replication.factor")
+	t.markers = newTxnMarkerSender(t, write)
 	return t
 }
 
 // txnStateTopicCreateRequest returns the request that creates __transaction_state.
 func txnStateTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
-	return internalTopicRequest(transactionsTopic,
+	return internalTopicCreateRequest(transactionsTopic,
 		s.values.Int("transaction.state.log.num.partitions"), s.values.Int("transaction.state.log.replication.factor"),
 		[2]string{"cleanup.policy", "compact"},
 		[2]string{"compression.type", "uncompressed"},

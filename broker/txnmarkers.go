@@ -15,10 +15,10 @@ import (
 // committed. It returns nil if the broker does not answer.
 type writeTxnMarkersFunc func(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse
 
-// markerSender sends the transaction markers of this broker's transaction coordinators. The
-// state machine marker.Sender decides what to send, and markerSender performs the I/O. Its
+// txnMarkerSender sends the transaction markers of this broker's transaction coordinators. The
+// state machine marker.Sender decides what to send, and txnMarkerSender performs the I/O. Its
 // methods may be called concurrently.
-type markerSender struct {
+type txnMarkerSender struct {
 	txns  *txnCoordinator
 	write writeTxnMarkersFunc
 
@@ -31,8 +31,8 @@ type markerSender struct {
 	}
 }
 
-func newMarkerSender(t *txnCoordinator, write writeTxnMarkersFunc) *markerSender {
-	m := &markerSender{txns: t, write: write}
+func newTxnMarkerSender(t *txnCoordinator, write writeTxnMarkersFunc) *txnMarkerSender {
+	m := &txnMarkerSender{txns: t, write: write}
 	m.mu.sender = marker.New(marker.Config{
 		Leader: func(topic string, n int32) (int32, bool) {
 			p, ok := t.control.image.Load().Partition(topic, n)
@@ -47,19 +47,19 @@ func newMarkerSender(t *txnCoordinator, write writeTxnMarkersFunc) *markerSender
 }
 
 // enqueue queues the transaction markers that a coordinator shard needs to have written.
-func (m *markerSender) enqueue(partition, epoch int32, owes txn.WriteMarkersRequest) {
+func (m *txnMarkerSender) enqueue(partition, epoch int32, owes txn.WriteMarkersRequest) {
 	m.handleEvent(marker.SendMarkersEvent{Partition: partition, Epoch: epoch, Markers: owes})
 }
 
 // dropMarkersOfShard discards the pending transaction markers of a __transaction_state partition
 // that this broker no longer leads.
-func (m *markerSender) dropMarkersOfShard(partition, epoch int32) {
+func (m *txnMarkerSender) dropMarkersOfShard(partition, epoch int32) {
 	m.handleEvent(marker.CoordinatorResignedEvent{Partition: partition, Epoch: epoch})
 }
 
 // onMetadataChange notifies the sender of a new metadata image, because partitions with pending
 // markers may have a new leader or may have been deleted.
-func (m *markerSender) onMetadataChange() {
+func (m *txnMarkerSender) onMetadataChange() {
 	m.mu.Lock()
 	waiting := m.mu.sender.PendingTxnCount()
 	m.mu.Unlock()
@@ -70,7 +70,7 @@ func (m *markerSender) onMetadataChange() {
 
 // handleEvent passes an event to the marker.Sender state machine and runs the resulting work in
 // goroutines, because the caller may be a coordinator shard, which must not block.
-func (m *markerSender) handleEvent(event any) {
+func (m *txnMarkerSender) handleEvent(event any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.closed {
@@ -95,13 +95,13 @@ func (m *markerSender) handleEvent(event any) {
 }
 
 // send sends one WriteTxnMarkers request and passes the response to the state machine.
-func (m *markerSender) send(q marker.Request) {
+func (m *txnMarkerSender) send(q marker.Request) {
 	m.handleEvent(marker.ResponseEvent{Request: q.ID, Response: m.write(m.txns.ctx, q.Broker, q.Body)})
 }
 
 // close stops sending markers. The coordinator shards resend pending markers after the next
 // startup.
-func (m *markerSender) close() {
+func (m *txnMarkerSender) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.closed = true

@@ -45,4 +45,4 @@ func Dial(ctx context.Context, addr, clientID string) (*Conn, error) {
 func FormatMessage(m any) string { return scenario.FormatMessage(m) }
 
 // IsValidKafkaRelease reports whether the string is a Kafka version number, such as 3.9 or 4.0.1.
-func IsValidKafkaRelease(release string) bool { return scenario.IsValidRelease(release) }
+func IsValidKafkaRelease(release string) bool { return scenario.IsValidKafkaRelease(release) }

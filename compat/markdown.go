@@ -36,7 +36,7 @@ func WriteMarkdown(w io.Writer, reports ...*Report) error {
 	} {
 		b.WriteString(first.formatScenarioList(l.outcome, l.head))
 	}
-	b.WriteString(first.formatUnansweredVersions())
+	b.WriteString(first.formatUnansweredAPIVersions())
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -83,9 +83,9 @@ func (r *Report) formatScenarioList(outcome Outcome, head string) string {
 	return b.String()
 }
 
-// formatUnansweredVersions lists the advertised API versions for which no response, or a malformed response,
+// formatUnansweredAPIVersions lists the advertised API versions for which no response, or a malformed response,
 // was received.
-func (r *Report) formatUnansweredVersions() string {
+func (r *Report) formatUnansweredAPIVersions() string {
 	var b strings.Builder
 	for _, a := range r.APIs {
 		var versions []string

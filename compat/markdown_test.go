@@ -12,7 +12,7 @@ import (
 func TestWriteMarkdown(t *testing.T) {
 	here := &Report{
 		Name: "ours",
-		APIs: []API{
+		APIs: []AdvertisedAPI{
 			{Name: "Fetch", Versions: []scenario.APIVersionResult{{Version: 4, Answered: true}}},
 			{Name: "Produce", Versions: []scenario.APIVersionResult{{Version: 0}, {Version: 1}, {Version: 2, Answered: true}, {Version: 3, Answered: true, Unsound: true}}},
 		},

@@ -18,17 +18,17 @@ import (
 
 // Report holds the results of running the compatibility scenarios against one broker.
 type Report struct {
-	Name      string   `json:"name,omitempty"` // Runner.Name.
-	Bootstrap string   `json:"bootstrap"`
-	APIs      []API    `json:"apis"` // The APIs that the broker advertises, by key.
-	Results   []Result `json:"results"`
+	Name      string          `json:"name,omitempty"` // Runner.Name.
+	Bootstrap string          `json:"bootstrap"`
+	APIs      []AdvertisedAPI `json:"apis"` // The APIs that the broker advertises, by key.
+	Results   []Result        `json:"results"`
 }
 
 // BrokerName returns the broker's name, or its address if it has no name.
 func (r *Report) BrokerName() string { return cmp.Or(r.Name, r.Bootstrap) }
 
-// API is an API that a broker advertises.
-type API struct {
+// AdvertisedAPI is an API that a broker advertises.
+type AdvertisedAPI struct {
 	Key  int16  `json:"key"`
 	Name string `json:"name"`
 	Min  int16  `json:"min"`
@@ -38,10 +38,10 @@ type API struct {
 	Versions []scenario.APIVersionResult `json:"versions"`
 }
 
-func advertisedAPIs(t *scenario.TargetBroker) []API {
-	var all []API
+func advertisedAPIs(t *scenario.TargetBroker) []AdvertisedAPI {
+	var all []AdvertisedAPI
 	for _, k := range t.AdvertisedAPIs() {
-		all = append(all, API{k.ApiKey, kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, t.APIVersionResults(k)})
+		all = append(all, AdvertisedAPI{k.ApiKey, kmsg.NameForKey(k.ApiKey), k.MinVersion, k.MaxVersion, t.APIVersionResults(k)})
 	}
 	return all
 }
@@ -97,9 +97,9 @@ func (r *Report) HasFailures() bool {
 	return slices.ContainsFunc(r.Results, func(res Result) bool { return res.Outcome == Failed })
 }
 
-// formatSinceKafkaRelease formats the note "(since Kafka X)", where X is the first release with the
+// formatMinKafkaReleaseNote formats the note "(since Kafka X)", where X is the first release with the
 // behavior that a scenario expects.
-func formatSinceKafkaRelease(release string) string {
+func formatMinKafkaReleaseNote(release string) string {
 	if release == "" {
 		return ""
 	}
@@ -123,7 +123,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 		if res.Outcome == Passed && len(res.Left) == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatSinceKafkaRelease(res.Since))
+		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatMinKafkaReleaseNote(res.Since))
 		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.formatFailedCleanups()) {
 			if line != "" {
 				fmt.Fprintf(&b, "    %s\n", line)

@@ -90,7 +90,7 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 		target.SetRestartFunc(r.Restart)
 	}
 	target.SetStopFunc(r.Stop)
-	undo, err := target.TakeOverCoordinators(ctx)
+	undo, err := target.BecomeCoordinatorForAll(ctx)
 	defer func() {
 		if failed := undo(context.WithoutCancel(ctx)); failed != nil {
 			err = errors.Join(err, fmt.Errorf("%s: move the coordinators back: %w", r.Bootstrap, failed))
@@ -113,7 +113,9 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 	}
 	// Start the slow scenarios first, so that the fast ones can run while the slow ones are
 	// waiting.
-	slices.SortStableFunc(together, func(a, b scenario.Scenario) int { return cmp.Compare(slowFirstSortKey(a), slowFirstSortKey(b)) })
+	slices.SortStableFunc(together, func(a, b scenario.Scenario) int {
+		return cmp.Compare(slowScenariosFirstSortKey(a), slowScenariosFirstSortKey(b))
+	})
 	results := &resultCollector{failFast: r.FailFast, all: len(together) + len(alone) + len(restarting), progress: r.Progress}
 	r.runScenarios(ctx, target, together, cmp.Or(r.Parallel, 8), results)
 	r.runScenarios(ctx, target, alone, 1, results)
@@ -122,7 +124,7 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 	return &Report{Name: r.Name, Bootstrap: r.Bootstrap, APIs: advertisedAPIs(target), Results: results.list}, ctx.Err()
 }
 
-func slowFirstSortKey(s scenario.Scenario) int {
+func slowScenariosFirstSortKey(s scenario.Scenario) int {
 	if s.Slow {
 		return 0
 	}
@@ -181,8 +183,8 @@ func (r Runner) runScenarios(ctx context.Context, target *scenario.TargetBroker,
 
 // runScenario runs one scenario and returns its result.
 func (r Runner) runScenario(ctx context.Context, target *scenario.TargetBroker, s scenario.Scenario) Result {
-	res := Result{ID: s.ID, Area: s.Area(), Says: s.Says, Refs: s.Refs, Since: s.Since, Outcome: Passed}
-	if s.NeedsNewerRelease(r.Release) {
+	res := Result{ID: s.ID, Area: s.FeatureArea(), Says: s.Says, Refs: s.Refs, Since: s.Since, Outcome: Passed}
+	if s.NeedsNewerKafkaRelease(r.Release) {
 		res.Outcome, res.Why = NotApplicable, "Kafka does so since "+s.Since
 		return res
 	}

@@ -59,8 +59,8 @@ type shardActor struct {
 	shard     Shard
 	timers    timerQueue
 	alarm     *time.Timer
-	alarmAt   time.Time             // When alarm fires; zero if it is not set.
-	parked    []replyAwaitingCommit // Ordered by offset.
+	alarmAt   time.Time              // When alarm fires; zero if it is not set.
+	parked    []outputAwaitingCommit // Ordered by offset.
 	published int64
 }
 
@@ -70,9 +70,9 @@ type queuedInput struct {
 	in     any
 }
 
-// replyAwaitingCommit holds a reply or an outgoing message that must wait until the log is
+// outputAwaitingCommit holds a reply or an outgoing message that must wait until the log is
 // committed up to a given offset.
-type replyAwaitingCommit struct {
+type outputAwaitingCommit struct {
 	end   int64
 	since time.Time
 	reply Reply // reply.To is set to 0 after the caller got a timeout error.

@@ -62,7 +62,7 @@ func (a *shardActor) replayLog() error {
 	took := time.Since(began)
 	a.rt.opts.Metrics.LoadSeconds.Observe(took.Seconds())
 	a.logger.LogAttrs(a.ctx, logLevelForLoadTime(took), "shard loaded",
-		slog.Int("records", records), slog.Int64("end", a.log.End()), slog.Int64("took_us", took.Microseconds()))
+		slog.Int("records", records), slog.Int64("end", a.log.LogEndOffset()), slog.Int64("took_us", took.Microseconds()))
 	return nil
 }
 

@@ -19,8 +19,8 @@ type Log interface {
 	// shard. Append must not keep the records' bytes.
 	Append(now time.Time, recs []Record) (base int64, err error)
 
-	// End returns the log end offset, which the next appended record will get.
-	End() int64
+	// LogEndOffset returns the log end offset, which the next appended record will get.
+	LogEndOffset() int64
 
 	// CommittedOffset returns the first offset that is not committed. It never decreases during one
 	// term of leadership.

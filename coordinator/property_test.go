@@ -69,7 +69,7 @@ func runHistory(rt *rapid.T) {
 		"get":    func(rt *rapid.T) { h.ask(get{key(rt)}) },
 		"sleep":  func(rt *rapid.T) { h.ask(sleep{key(rt), time.Second}) },
 		"tick":   func(*rapid.T) { time.Sleep(time.Second) },
-		"commit": func(rt *rapid.T) { h.log.CommitTo(rapid.Int64Range(0, h.log.End()).Draw(rt, "to")) },
+		"commit": func(rt *rapid.T) { h.log.CommitTo(rapid.Int64Range(0, h.log.LogEndOffset()).Draw(rt, "to")) },
 		"refuse": h.refuse,
 		"break":  h.breakLog,
 		"": func(*rapid.T) {
@@ -94,7 +94,7 @@ func (h *history) ask(in any) *asked {
 		a.result = result{true, body, err}
 	}()
 	synctest.Wait()
-	a.rests = h.log.End()
+	a.rests = h.log.LogEndOffset()
 	return a
 }
 
@@ -163,7 +163,7 @@ func (h *history) atRest() {
 			h.t.Fatalf("%#v was never answered", a.in)
 		}
 	}
-	if told := h.toy.told; len(told) == 0 || told[len(told)-1] != h.log.End() {
-		h.t.Fatalf("all is committed to %d, the shard was told %v", h.log.End(), told)
+	if told := h.toy.told; len(told) == 0 || told[len(told)-1] != h.log.LogEndOffset() {
+		h.t.Fatalf("all is committed to %d, the shard was told %v", h.log.LogEndOffset(), told)
 	}
 }

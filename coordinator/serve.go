@@ -24,7 +24,7 @@ func (a *shardActor) run(rounds int) {
 		if !ok {
 			return
 		}
-		if err := a.runWithPanicRecovery(func() error { return a.handleWork(w) }); err != nil {
+		if err := a.runWithPanicRecovery(func() error { return a.runWorkItem(w) }); err != nil {
 			a.discardShardAfterError(err)
 			return
 		}
@@ -72,9 +72,9 @@ func (a *shardActor) takeNextWorkItem() (workItem, bool) {
 	return w, true
 }
 
-// handleWork handles one work item: a commit notification, due timers or an input. If it returns an
+// runWorkItem handles one work item: a commit notification, due timers or an input. If it returns an
 // error, the caller must discard the shard.
-func (a *shardActor) handleWork(w workItem) error {
+func (a *shardActor) runWorkItem(w workItem) error {
 	if w.commit {
 		if err := a.log.Err(); err != nil {
 			return fmt.Errorf("the log failed: %w", err)
@@ -175,14 +175,14 @@ func (a *shardActor) appendAndReplay(m ShardCallContext, eff Effects) (refused, 
 // applyEffects sets the timers in eff and queues its replies and messages. These are sent as soon
 // as all records written so far are committed, which may be immediately.
 func (a *shardActor) applyEffects(now time.Time, eff Effects) {
-	end := a.log.End()
+	end := a.log.LogEndOffset()
 	for _, r := range eff.Replies {
 		if r.To != 0 {
-			a.parked = append(a.parked, replyAwaitingCommit{end: end, since: now, reply: r})
+			a.parked = append(a.parked, outputAwaitingCommit{end: end, since: now, reply: r})
 		}
 	}
 	for _, message := range eff.Sends {
-		a.parked = append(a.parked, replyAwaitingCommit{end: end, send: message})
+		a.parked = append(a.parked, outputAwaitingCommit{end: end, send: message})
 	}
 	for _, t := range eff.Timers {
 		a.timers.set(t.Key, t.At)
@@ -237,7 +237,7 @@ func (a *shardActor) publishCommittedOffset() {
 		} else if a.parked[n].reply.To != 0 {
 			a.sendReply(a.parked[n].reply)
 		}
-		a.parked[n] = replyAwaitingCommit{}
+		a.parked[n] = outputAwaitingCommit{}
 		n++
 	}
 	a.parked = a.parked[n:]
@@ -264,7 +264,7 @@ func (a *shardActor) sendReply(r Reply) {
 // newCallContext returns the current time, the random source and the log end offset, for the next call
 // into the shard.
 func (a *shardActor) newCallContext() ShardCallContext {
-	return ShardCallContext{Now: time.Now(), Rand: a.rand, NextOffset: a.log.End()}
+	return ShardCallContext{Now: time.Now(), Rand: a.rand, NextOffset: a.log.LogEndOffset()}
 }
 
 // scheduleNextTimer sets a.alarm to fire at the earliest deadline in a.timers, so that one

@@ -42,20 +42,20 @@ func kcatPath(t testing.TB) string {
 	return path
 }
 
-// Apache is an Apache Kafka broker process. The tests use it as the reference implementation. The
+// ApacheBroker is an Apache Kafka broker process. The tests use it as the reference implementation. The
 // script compat/apache/control starts and stops it.
-type Apache struct {
+type ApacheBroker struct {
 	dir              string
 	port, controller string
 	running          bool
 }
 
 // NewApacheBroker returns a stopped Apache Kafka with an empty data directory.
-func NewApacheBroker(t testing.TB) *Apache {
+func NewApacheBroker(t testing.TB) *ApacheBroker {
 	t.Helper()
 	// Pick the two ports independently, because port+1 may be in use even if port is free.
 	port, controller := freePorts(t)
-	a := &Apache{dir: filepath.Join(t.TempDir(), "data"), port: port, controller: controller}
+	a := &ApacheBroker{dir: filepath.Join(t.TempDir(), "data"), port: port, controller: controller}
 	t.Cleanup(func() {
 		if a.running {
 			a.Kill(t)
@@ -65,33 +65,33 @@ func NewApacheBroker(t testing.TB) *Apache {
 }
 
 // Addr implements Broker.
-func (a *Apache) Addr() string { return net.JoinHostPort("127.0.0.1", a.port) }
+func (a *ApacheBroker) Addr() string { return net.JoinHostPort("127.0.0.1", a.port) }
 
 // Dir implements Broker.
-func (a *Apache) Dir() string { return a.dir }
+func (a *ApacheBroker) Dir() string { return a.dir }
 
 // Start implements Broker.
-func (a *Apache) Start(t testing.TB) {
+func (a *ApacheBroker) Start(t testing.TB) {
 	t.Helper()
 	a.runControlScript(t, "start")
 	a.running = true
 }
 
 // Stop implements Broker.
-func (a *Apache) Stop(t testing.TB) {
+func (a *ApacheBroker) Stop(t testing.TB) {
 	t.Helper()
 	a.running = false
 	a.runControlScript(t, "stop")
 }
 
 // Kill implements Broker.
-func (a *Apache) Kill(t testing.TB) {
+func (a *ApacheBroker) Kill(t testing.TB) {
 	t.Helper()
 	a.running = false
 	a.runControlScript(t, "stop", "kill")
 }
 
-func (a *Apache) runControlScript(t testing.TB, args ...string) {
+func (a *ApacheBroker) runControlScript(t testing.TB, args ...string) {
 	t.Helper()
 	cmd := exec.Command("../compat/apache/control", args...)
 	cmd.Env = append(os.Environ(), "APACHE_HOME="+apacheHome(), "APACHE_PORT="+a.port,

@@ -15,12 +15,12 @@ import (
 )
 
 // consumer is a client that reads a topic from the beginning and passes each record to a
-// consumedLineChecker, until all expected lines have arrived or the topic ends.
+// recordDeliveryChecker, until all expected lines have arrived or the topic ends.
 type consumer struct {
 	name  string
 	group bool // The client uses a consumer group and survives a broker restart.
 	// start returns the function that consumes the topic. start may skip the test.
-	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *consumedLineChecker) error
+	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *recordDeliveryChecker) error
 }
 
 var consumers = []consumer{
@@ -30,9 +30,9 @@ var consumers = []consumer{
 	{"sarama", true, saramaGroupConsumer},
 }
 
-func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *consumedLineChecker) error {
+func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
 	path := kcatPath(t)
-	return func(ctx context.Context, into *consumedLineChecker) error {
+	return func(ctx context.Context, into *recordDeliveryChecker) error {
 		out := &lineSplittingWriter{to: into}
 		err := runClientCommand(exec.CommandContext(ctx, path, "-C", "-b", addr, "-t", topic,
 			"-o", "beginning", "-e", "-q", "-X", "check.crcs=true"), nil, out)
@@ -40,9 +40,9 @@ func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *consu
 	}
 }
 
-func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *consumedLineChecker) error {
+func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
 	path := apacheToolPath(t, "kafka-console-consumer")
-	return func(ctx context.Context, into *consumedLineChecker) error {
+	return func(ctx context.Context, into *recordDeliveryChecker) error {
 		out := &lineSplittingWriter{to: into}
 		err := runClientCommand(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
 			"--from-beginning", "--max-messages", strconv.Itoa(into.want), "--timeout-ms", "30000"), nil, out)
@@ -53,19 +53,19 @@ func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *co
 // members is the number of members in each consumer group of the test.
 const members = 3
 
-// duplicateDetector detects records that a consumer group reads again after a restart because
+// redeliveryFilter detects records that a consumer group reads again after a restart because
 // their offsets were not committed. Such records are redeliveries, not duplicates in the log.
 // It is safe for concurrent use.
-type duplicateDetector struct {
+type redeliveryFilter struct {
 	mu struct {
 		sync.Mutex
 		next map[int32]int64 // The offset after the last added record of each partition.
 	}
 }
 
-// add passes a record to the consumedLineChecker unless its offset was added before. It returns an
+// forwardIfNew passes a record to the recordDeliveryChecker unless its offset was added before. It returns an
 // error if records of a partition arrive out of order.
-func (s *duplicateDetector) add(into *consumedLineChecker, partition int32, offset int64, value []byte) error {
+func (s *redeliveryFilter) forwardIfNew(into *recordDeliveryChecker, partition int32, offset int64, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.next == nil {
@@ -79,15 +79,15 @@ func (s *duplicateDetector) add(into *consumedLineChecker, partition int32, offs
 		return fmt.Errorf("partition %d: offset %d came after %d", partition, offset, next-1)
 	}
 	s.mu.next[partition]++
-	return into.add(value)
+	return into.checkRecord(value)
 }
 
-func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *consumedLineChecker) error {
-	return func(ctx context.Context, into *consumedLineChecker) error {
+func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
+	return func(ctx context.Context, into *recordDeliveryChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
 		var all sync.WaitGroup
-		var once duplicateDetector
+		var once redeliveryFilter
 		for member := range members {
 			client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic),
 				kgo.ConsumerGroup("group-"+topic), kgo.ClientID("member-"+strconv.Itoa(member)),
@@ -102,23 +102,23 @@ func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, 
 				for ctx.Err() == nil {
 					fetches := client.PollFetches(ctx)
 					fetches.EachRecord(func(r *kgo.Record) {
-						if err := once.add(into, r.Partition, r.Offset, r.Value); err != nil {
+						if err := once.forwardIfNew(into, r.Partition, r.Offset, r.Value); err != nil {
 							stop(err)
 						}
 					})
 				}
 			})
 		}
-		err := waitForAllLines(ctx, into)
+		err := waitForAllRecords(ctx, into)
 		stop(nil)
 		all.Wait()
 		return err
 	}
 }
 
-// waitForAllLines waits until the consumedLineChecker has received every line. If ctx ends first, it returns
+// waitForAllRecords waits until the recordDeliveryChecker has received every line. If ctx ends first, it returns
 // context.Cause(ctx).
-func waitForAllLines(ctx context.Context, into *consumedLineChecker) error {
+func waitForAllRecords(ctx context.Context, into *recordDeliveryChecker) error {
 	select {
 	case <-into.full:
 		return nil
@@ -127,11 +127,11 @@ func waitForAllLines(ctx context.Context, into *consumedLineChecker) error {
 	}
 }
 
-func saramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *consumedLineChecker) error {
-	return func(ctx context.Context, into *consumedLineChecker) error {
+func saramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
+	return func(ctx context.Context, into *recordDeliveryChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
-		h := &saramaHandler{into: into, stop: stop}
+		h := &saramaConsumerGroupHandler{into: into, stop: stop}
 		var all sync.WaitGroup
 		for range members {
 			config := saramaConfig()
@@ -150,35 +150,35 @@ func saramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context,
 				}
 			})
 		}
-		err := waitForAllLines(ctx, into)
+		err := waitForAllRecords(ctx, into)
 		stop(nil)
 		all.Wait()
 		return err
 	}
 }
 
-// saramaHandler passes the records of all claimed partitions to one consumedLineChecker.
-type saramaHandler struct {
-	into *consumedLineChecker
-	once duplicateDetector
+// saramaConsumerGroupHandler passes the records of all claimed partitions to one recordDeliveryChecker.
+type saramaConsumerGroupHandler struct {
+	into *recordDeliveryChecker
+	once redeliveryFilter
 	stop context.CancelCauseFunc
 }
 
 // Setup implements sarama.ConsumerGroupHandler.
-func (h *saramaHandler) Setup(sarama.ConsumerGroupSession) error { return nil }
+func (h *saramaConsumerGroupHandler) Setup(sarama.ConsumerGroupSession) error { return nil }
 
 // Cleanup implements sarama.ConsumerGroupHandler.
-func (h *saramaHandler) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+func (h *saramaConsumerGroupHandler) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
 // ConsumeClaim implements sarama.ConsumerGroupHandler.
-func (h *saramaHandler) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+func (h *saramaConsumerGroupHandler) ConsumeClaim(s sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for {
 		select {
 		case m, ok := <-claim.Messages():
 			if !ok {
 				return nil
 			}
-			if err := h.once.add(h.into, m.Partition, m.Offset, m.Value); err != nil {
+			if err := h.once.forwardIfNew(h.into, m.Partition, m.Offset, m.Value); err != nil {
 				h.stop(err)
 			}
 			s.MarkMessage(m, "")

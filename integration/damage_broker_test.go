@@ -36,7 +36,7 @@ func (b damageBroker) start(dir string) (addr string, end func() string, ok bool
 	b.t.Helper()
 	port, controller := freePorts(b.t)
 	addr = "127.0.0.1:" + port
-	cmd := exec.Command(binaryPath(b.t), "serve", "--listen", addr, "--data-dir", dir)
+	cmd := exec.Command(brokerBinaryPath(b.t), "serve", "--listen", addr, "--data-dir", dir)
 	if b.name == "Apache" {
 		properties := filepath.Join(b.t.TempDir(), "server.properties")
 		text := fmt.Sprintf("process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:%s\n"+

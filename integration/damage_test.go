@@ -203,7 +203,7 @@ func damageTopic(file, harm string) string {
 // that there are checkpoints after kill -9, too.
 func makeDamageBase(t *testing.T, dir, stop string) {
 	t.Helper()
-	m := &MoldauBroker{bin: binaryPath(t), dir: dir}
+	m := &MoldauBroker{bin: brokerBinaryPath(t), dir: dir}
 	m.Start(t)
 	client, transactional := damageClient(t, m.addr), damageClient(t, m.addr, kgo.TransactionalID("damage"))
 	defer client.Close()

@@ -14,13 +14,13 @@ import (
 // for each problem that it reports. The broker must not be running.
 func verifyWithDumpLog(t *testing.T, dir string) {
 	t.Helper()
-	for _, wrong := range dumpLogProblems(t, dir) {
+	for _, wrong := range findProblemsWithDumpLog(t, dir) {
 		t.Error(wrong)
 	}
 }
 
-// dumpLogProblems returns the problems that kafka-dump-log reports.
-func dumpLogProblems(t *testing.T, dir string) []string {
+// findProblemsWithDumpLog returns the problems that kafka-dump-log reports.
+func findProblemsWithDumpLog(t *testing.T, dir string) []string {
 	t.Helper()
 	tool := apacheToolPath(t, "kafka-dump-log")
 	byDecoder, err := filesForDumpLog(dir)

@@ -42,7 +42,7 @@ func TestFaults(t *testing.T) {
 	if *faultsTime == 0 {
 		t.Skip("SKIP live faults: they take minutes; run make faults")
 	}
-	if !testbed.EnterNamespaces(t, "-binary", binaryPath(t)) {
+	if !testbed.EnterNamespaces(t, "-binary", brokerBinaryPath(t)) {
 		return
 	}
 	kinds := chosenFaults(t)

@@ -42,7 +42,7 @@ func (r *historyRun) activities() []string {
 }
 
 // add records an operation of one of activities.
-func (r *historyRun) add(activity string, op history.Op) {
+func (r *historyRun) add(activity string, op history.ClientOperation) {
 	r.history.AddOperation(op)
 	if op.Outcome == history.Committed {
 		r.succeeded.Store(activity, op.Begin)
@@ -178,7 +178,7 @@ func (r *historyRun) writeTransactions(ctx context.Context, n int) {
 	random, id := r.random(0, n), fmt.Sprint("writer-", n)
 	r.clients(ctx, func(cl *kgo.Client, process int) {
 		for r.pause(ctx) {
-			op := history.Op{Process: process, Begin: r.now(), Outcome: history.Aborted}
+			op := history.ClientOperation{Process: process, Begin: r.now(), Outcome: history.Aborted}
 			err := r.transact(cl, &op, r.records(random, 1+random.IntN(8)), random.IntN(5) != 0)
 			op.End = r.now()
 			r.add(id, op)
@@ -191,7 +191,7 @@ func (r *historyRun) writeTransactions(ctx context.Context, n int) {
 
 // transact writes one transaction. After an error the client is of no use any more.
 // It does not end with the run: an operation is seen to its end.
-func (r *historyRun) transact(cl *kgo.Client, op *history.Op, records []*kgo.Record, commit bool) error {
+func (r *historyRun) transact(cl *kgo.Client, op *history.ClientOperation, records []*kgo.Record, commit bool) error {
 	ctx := r.operations
 	if err := cl.BeginTransaction(); err != nil {
 		return err
@@ -216,7 +216,7 @@ func (r *historyRun) writePlain(ctx context.Context) {
 	r.clients(ctx, func(cl *kgo.Client, process int) {
 		var failed atomic.Bool
 		for r.pause(ctx) && !failed.Load() {
-			op := history.Op{Process: process, Begin: r.now(), Outcome: history.Committed}
+			op := history.ClientOperation{Process: process, Begin: r.now(), Outcome: history.Committed}
 			cl.Produce(r.operations, r.records(random, 1)[0], func(rec *kgo.Record, err error) {
 				op.Sends, op.End = sent(kgo.ProduceResults{{Record: rec, Err: err}}), r.now()
 				if err != nil {
@@ -235,7 +235,7 @@ func (r *historyRun) read(ctx context.Context, n int) {
 	random := r.random(2, n)
 	r.clients(ctx, func(cl *kgo.Client, process int) {
 		for r.pause(ctx) && random.IntN(300) != 0 {
-			op := history.Op{Process: process, Begin: r.now(), Outcome: history.Committed}
+			op := history.ClientOperation{Process: process, Begin: r.now(), Outcome: history.Committed}
 			fetches := cl.PollFetches(ctx)
 			op.Polls, op.End = polled(fetches), r.now()
 			r.history.AddOperation(op)
@@ -300,7 +300,7 @@ func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSe
 		if fetches.NumRecords() == 0 {
 			continue
 		}
-		op := history.Op{Process: process, Begin: r.now(), Outcome: history.Aborted}
+		op := history.ClientOperation{Process: process, Begin: r.now(), Outcome: history.Aborted}
 		op.Moved, op.Polls = moved.Swap(false), polled(fetches)
 		err := r.derive(session, &op, out, random.IntN(10) != 0)
 		op.End = r.now()
@@ -316,7 +316,7 @@ func (r *historyRun) processAs(ctx context.Context, session *kgo.GroupTransactSe
 
 // derive writes what was derived from an operation's records, and ends the
 // transaction.
-func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.Op, out string, commit bool) error {
+func (r *historyRun) derive(session *kgo.GroupTransactSession, op *history.ClientOperation, out string, commit bool) error {
 	ctx := r.operations
 	if err := session.Begin(); err != nil {
 		return err

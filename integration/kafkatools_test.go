@@ -87,7 +87,7 @@ func playSessions(t *testing.T, b Broker, files []string, run func(*testing.T, c
 func toolLinks(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	bin := binaryPath(t)
+	bin := brokerBinaryPath(t)
 	help, err := exec.Command(bin, "tool", "--help").Output()
 	if err != nil {
 		t.Fatal(err)

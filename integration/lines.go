@@ -8,10 +8,10 @@ import (
 	"sync"
 )
 
-// appendTestLine appends line number n of the generated test data to dst, without a newline. Each
+// appendTestRecordValue appends line number n of the generated test data to dst, without a newline. Each
 // line begins with its number, so it is unique and never empty. The lines vary in length. They are
 // valid UTF-8, because Apache's console tools decode them as text.
-func appendTestLine(dst []byte, n int) []byte {
+func appendTestRecordValue(dst []byte, n int) []byte {
 	const words = "the river Moldau springs in the Šumava, meets the Otava, passes under Prague's bridges\tand ends in the Elbe – "
 	dst = fmt.Appendf(dst, "%07d ", n)
 	x := uint64(n)*0x9e3779b97f4a7c15 + 1 // Mixes the bits so that neighbouring lines differ.
@@ -26,9 +26,9 @@ func appendTestLine(dst []byte, n int) []byte {
 	return strconv.AppendUint(dst, x, 36)
 }
 
-// testLineGenerator is an io.Reader that generates the first n lines of the test data, each with its
+// producerInputGenerator is an io.Reader that generates the first n lines of the test data, each with its
 // newline.
-type testLineGenerator struct {
+type producerInputGenerator struct {
 	n, next int
 	rest    []byte
 
@@ -39,7 +39,7 @@ type testLineGenerator struct {
 }
 
 // Read implements io.Reader.
-func (r *testLineGenerator) Read(p []byte) (int, error) {
+func (r *producerInputGenerator) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		if r.next == r.n {
 			return 0, io.EOF
@@ -47,7 +47,7 @@ func (r *testLineGenerator) Read(p []byte) (int, error) {
 		if r.until != nil && r.next == r.gate {
 			<-r.until
 		}
-		r.rest = append(appendTestLine(r.rest[:0], r.next), '\n')
+		r.rest = append(appendTestRecordValue(r.rest[:0], r.next), '\n')
 		r.next++
 	}
 	n := copy(p, r.rest)
@@ -55,9 +55,9 @@ func (r *testLineGenerator) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// consumedLineChecker compares the lines that were read with those that were written. It is safe for
+// recordDeliveryChecker compares the lines that were read with those that were written. It is safe for
 // concurrent use.
-type consumedLineChecker struct {
+type recordDeliveryChecker struct {
 	want    int
 	ordered bool // Lines must arrive in order, as from a single partition.
 
@@ -70,15 +70,15 @@ type consumedLineChecker struct {
 	full chan struct{} // Closed when all lines have arrived.
 }
 
-func newConsumedLineChecker(want int, ordered bool) *consumedLineChecker {
-	c := &consumedLineChecker{want: want, ordered: ordered, full: make(chan struct{})}
+func newRecordDeliveryChecker(want int, ordered bool) *recordDeliveryChecker {
+	c := &recordDeliveryChecker{want: want, ordered: ordered, full: make(chan struct{})}
 	c.mu.seen = make([]bool, want)
 	return c
 }
 
-// add adds a line that was read, without its newline. It returns an error if the line was
+// checkRecord adds a line that was read, without its newline. It returns an error if the line was
 // never written, was read before, or is out of order.
-func (c *consumedLineChecker) add(line []byte) error {
+func (c *recordDeliveryChecker) checkRecord(line []byte) error {
 	head, _, _ := bytes.Cut(line, []byte(" "))
 	n, err := strconv.Atoi(string(head))
 	if err != nil || n < 0 || n >= c.want {
@@ -86,7 +86,7 @@ func (c *consumedLineChecker) add(line []byte) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.scratch = appendTestLine(c.mu.scratch[:0], n)
+	c.mu.scratch = appendTestRecordValue(c.mu.scratch[:0], n)
 	switch {
 	case !bytes.Equal(line, c.mu.scratch):
 		return fmt.Errorf("line %d came out as %q, went in as %q", n, line, c.mu.scratch)
@@ -103,15 +103,15 @@ func (c *consumedLineChecker) add(line []byte) error {
 	return nil
 }
 
-// lineCount returns how many lines have arrived.
-func (c *consumedLineChecker) lineCount() int {
+// receivedCount returns how many lines have arrived.
+func (c *recordDeliveryChecker) receivedCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.count
 }
 
-// missingLinesError returns an error that names the missing lines, or nil.
-func (c *consumedLineChecker) missingLinesError() error {
+// missingRecordsError returns an error that names the missing lines, or nil.
+func (c *recordDeliveryChecker) missingRecordsError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.count == c.want {
@@ -126,10 +126,10 @@ func (c *consumedLineChecker) missingLinesError() error {
 	return fmt.Errorf("%d of %d lines lost, the first of them %v", c.want-c.mu.count, c.want, first)
 }
 
-// lineSplittingWriter splits the output of a program into lines and passes them to a consumedLineChecker. It
+// lineSplittingWriter splits the output of a program into lines and passes them to a recordDeliveryChecker. It
 // keeps the first error.
 type lineSplittingWriter struct {
-	to   *consumedLineChecker
+	to   *recordDeliveryChecker
 	rest []byte
 	err  error
 }
@@ -142,7 +142,7 @@ func (w *lineSplittingWriter) Write(p []byte) (int, error) {
 		if !ok {
 			break
 		}
-		w.err = w.to.add(line)
+		w.err = w.to.checkRecord(line)
 		w.rest = rest
 	}
 	return len(p), w.err

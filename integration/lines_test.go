@@ -62,7 +62,7 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producer, top
 	back := make(chan struct{})
 	done := make(chan error, 1)
 	go func() {
-		done <- run(ctx, &testLineGenerator{n: *lines, gate: *lines * 2 / 3, until: back})
+		done <- run(ctx, &producerInputGenerator{n: *lines, gate: *lines * 2 / 3, until: back})
 	}()
 	err := waitUntil(ctx, "a third of the text to be in "+topic, func() bool {
 		select {
@@ -101,11 +101,11 @@ func consumeAll(t *testing.T, b Broker, c consumer, topic string, ordered, kill 
 	ctx, cancel := context.WithTimeout(t.Context(), patience())
 	defer cancel()
 
-	into := newConsumedLineChecker(*lines, ordered)
+	into := newRecordDeliveryChecker(*lines, ordered)
 	done := make(chan error, 1)
 	go func() { done <- run(ctx, into) }()
 	if kill {
-		if err := waitUntil(ctx, "a third of the text to come out", func() bool { return into.lineCount() >= *lines/3 }); err != nil {
+		if err := waitUntil(ctx, "a third of the text to come out", func() bool { return into.receivedCount() >= *lines/3 }); err != nil {
 			t.Fatal(err)
 		}
 		b.Kill(t)
@@ -114,7 +114,7 @@ func consumeAll(t *testing.T, b Broker, c consumer, topic string, ordered, kill 
 	if err := <-done; err != nil {
 		t.Errorf("%s: %v", c.name, err)
 	}
-	if err := into.missingLinesError(); err != nil {
+	if err := into.missingRecordsError(); err != nil {
 		t.Error(err)
 	}
 }

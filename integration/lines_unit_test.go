@@ -12,7 +12,7 @@ import (
 // of UTF-8 without a carriage return.
 func TestText(t *testing.T) {
 	const n = 3000
-	all, err := io.ReadAll(&testLineGenerator{n: n})
+	all, err := io.ReadAll(&producerInputGenerator{n: n})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestText(t *testing.T) {
 // TestTally holds the judge itself to account: each way in which a broker could be
 // wrong is seen.
 func TestTally(t *testing.T) {
-	line := func(n int) string { return string(appendTestLine(nil, n)) }
+	line := func(n int) string { return string(appendTestRecordValue(nil, n)) }
 	for name, tc := range map[string]struct {
 		ordered bool
 		lines   []string
@@ -51,11 +51,11 @@ func TestTally(t *testing.T) {
 		"one empty":               {false, []string{line(0), "", line(1), line(2)}, "never went in"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newConsumedLineChecker(3, tc.ordered)
+			c := newRecordDeliveryChecker(3, tc.ordered)
 			w := &lineSplittingWriter{to: c}
 			_, err := io.WriteString(w, strings.Join(tc.lines, "\n")+"\n")
 			if err == nil {
-				err = c.missingLinesError()
+				err = c.missingRecordsError()
 			}
 			switch {
 			case err == nil && tc.want != "":

@@ -20,7 +20,7 @@ var (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	code := m.Run()
-	removeBinary()
+	removeBrokerBinary()
 	removeCompiledJavaClasses()
 	os.Exit(code)
 }

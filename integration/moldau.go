@@ -36,8 +36,8 @@ var binary = flag.String("binary", "", "the binary under test; default: built fr
 // built is the directory of the built binary. TestMain removes it.
 var built string
 
-// removeBinary removes the binary.
-func removeBinary() {
+// removeBrokerBinary removes the binary.
+func removeBrokerBinary() {
 	if built != "" {
 		_ = os.RemoveAll(built) // Best effort: it is a temporary directory.
 	}
@@ -63,8 +63,8 @@ var build = sync.OnceValues(func() (string, error) {
 	return bin, nil
 })
 
-// binaryPath returns the path of the binary under test.
-func binaryPath(t testing.TB) string {
+// brokerBinaryPath returns the path of the binary under test.
+func brokerBinaryPath(t testing.TB) string {
 	t.Helper()
 	bin, err := build()
 	if err != nil {
@@ -77,7 +77,7 @@ func binaryPath(t testing.TB) string {
 // is killed. If the test has failed, its log is printed.
 func NewMoldauBroker(t testing.TB, args ...string) *MoldauBroker {
 	t.Helper()
-	m := &MoldauBroker{bin: binaryPath(t), dir: filepath.Join(t.TempDir(), "data"), args: args}
+	m := &MoldauBroker{bin: brokerBinaryPath(t), dir: filepath.Join(t.TempDir(), "data"), args: args}
 	t.Cleanup(func() {
 		if m.cmd != nil {
 			m.Kill(t)

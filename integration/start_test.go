@@ -155,7 +155,7 @@ func refuse(t *testing.T, args []string) (out string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	text, err := exec.CommandContext(ctx, binaryPath(t), args...).CombinedOutput()
+	text, err := exec.CommandContext(ctx, brokerBinaryPath(t), args...).CombinedOutput()
 	if ctx.Err() != nil {
 		t.Fatalf("the binary runs where it must not; output:\n%s", text)
 	}

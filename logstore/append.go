@@ -76,7 +76,7 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	if err != nil {
 		return AppendResult{}, err
 	}
-	switch v, err := l.checkProducer(b, marker, o, g, txnVersion); {
+	switch v, err := l.checkBatchAgainstProducerState(b, marker, o, g, txnVersion); {
 	case err != nil:
 		return AppendResult{}, err
 	case v.Duplicate:
@@ -93,7 +93,7 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 	return AppendResult{Base: b.BaseOffset(), Last: b.LastOffset(), TimestampMs: b.MaxTimestamp(), FlushDue: l.IsFlushMessageLimitReached()}, l.Err()
 }
 
-func (l *Log) checkProducer(b batch.Batch, m *producer.TxnMarker, o producer.AppendOrigin, g producer.VerificationGuard, txnVersion int16) (producer.BatchCheckResult, error) {
+func (l *Log) checkBatchAgainstProducerState(b batch.Batch, m *producer.TxnMarker, o producer.AppendOrigin, g producer.VerificationGuard, txnVersion int16) (producer.BatchCheckResult, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m != nil {
@@ -142,7 +142,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		rest = after
 	}
 	if l.StartOffset() < start {
-		l.publishState(func(s *logState) {
+		l.updateAndPublishState(func(s *logState) {
 			s.start = start
 			s.hw = LogPosition{start, s.end.Segment, 0}
 		})
@@ -291,6 +291,6 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 			_ = l.markFailed(fmt.Errorf("transaction index of segment %d: %w", active.BaseOffset(), err))
 		}
 	}
-	l.publishState(func(s *logState) { s.end = end })
+	l.updateAndPublishState(func(s *logState) { s.end = end })
 	l.requestMaintenance()
 }

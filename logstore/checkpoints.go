@@ -96,10 +96,10 @@ func (s *Store) writeRecoveryPointsLocked() error {
 		func(p checkpointOffsets) int64 { return p.flushed }))
 }
 
-// rewriteCheckpointsIfTooHigh makes sure that the checkpoint files are not ahead of the log. If the
+// rewriteCheckpointsIfAheadOfLog makes sure that the checkpoint files are not ahead of the log. If the
 // stored recovery point or log start offset may be higher than the log's current value, it rewrites
 // that file immediately.
-func (s *Store) rewriteCheckpointsIfTooHigh(l *Log) error {
+func (s *Store) rewriteCheckpointsIfAheadOfLog(l *Log) error {
 	key := partitionKey{l.topic, l.partition}
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()

@@ -28,16 +28,16 @@ const maxCleanedBytes = math.MaxInt32
 const cleanBufferBytes = 1 << 20
 
 // planCompaction returns the plan for a round of compaction, and the closed segments.
-func (l *Log) planCompaction(now time.Time, st *logState) (compact.Plan, []compact.Segment, error) {
+func (l *Log) planCompaction(now time.Time, st *logState) (compact.Plan, []compact.SegmentInfo, error) {
 	rules := l.config.Load().compactionRules()
 	if rules.MaxLag > 0 { // Segment.FirstBatchTimestamp requires the writer lock.
 		l.writer.Lock()
 		defer l.writer.Unlock()
 	}
-	list := make([]compact.Segment, len(st.segments)-1)
+	list := make([]compact.SegmentInfo, len(st.segments)-1)
 	for i := range list {
 		seg := st.segments[i]
-		c := compact.Segment{Base: seg.BaseOffset(), End: st.segments[i+1].BaseOffset(), SizeBytes: seg.Size()}
+		c := compact.SegmentInfo{Base: seg.BaseOffset(), End: st.segments[i+1].BaseOffset(), SizeBytes: seg.Size()}
 		c.IndexBytes, c.TimesBytes = seg.IndexSizes()
 		if rules.MinLag > 0 {
 			at, err := newestRecordTime(seg)
@@ -74,7 +74,7 @@ type compactionRound struct {
 
 // run compacts the log. It returns statistics and the offset up to which the log is now
 // compacted.
-func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.Stats, int64, error) {
+func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compact.Stats, int64, error) {
 	// Sync the old segments before compaction replaces them.
 	if err := c.log.flushSealedSegments(); err != nil {
 		return compact.Stats{}, 0, err
@@ -85,7 +85,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.S
 	}
 	defer keys.Close()
 	below := 0
-	for below < len(list) && list[below].Base < keys.End() {
+	for below < len(list) && list[below].Base < keys.LogEndOffset() {
 		below++
 	}
 	// Write the recovery point to disk before compacting. Compaction can leave an offset gap between
@@ -94,7 +94,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.S
 	if err := c.log.store.writeRecoveryAndStartOffsets(); err != nil {
 		return compact.Stats{}, 0, err
 	}
-	filter := compact.NewFilter(keys, c.now, c.cfg.DeleteRetention, c.log.Producers(), c.st.hw.Offset)
+	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.Producers(), c.st.hw.Offset)
 	from := 0
 	for _, to := range compact.GroupSegmentsBySize(list[:below], compact.SegmentSizeLimits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {
 		if err := c.compactSegments(filter, c.st.segments[from:to], c.st.segments[to].BaseOffset()); err != nil {
@@ -102,7 +102,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.Segment) (compact.S
 		}
 		from = to
 	}
-	return filter.Stats(), keys.End(), nil
+	return filter.Stats(), keys.LogEndOffset(), nil
 }
 
 // errIfStopped returns errCleaningStopped if the compaction round must end early.
@@ -152,7 +152,7 @@ func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, er
 // addBatchToOffsetMap adds the keys of a batch to the map. It returns false if the map is full.
 func addBatchToOffsetMap(keys *compact.OffsetMap, txns *compact.TxnTracker, b batch.Batch) (room bool, err error) {
 	switch {
-	case b.NextOffset() <= keys.End():
+	case b.NextOffset() <= keys.LogEndOffset():
 		return true, nil
 	case b.IsControl():
 		if _, _, err := txns.OnControlBatch(b); err != nil {
@@ -167,7 +167,7 @@ func addBatchToOffsetMap(keys *compact.OffsetMap, txns *compact.TxnTracker, b ba
 
 // compactSegments compacts consecutive source segments into one new segment, or into several if the
 // result is too large. end is the offset after the last source segment.
-func (c *compactionRound) compactSegments(f *compact.Filter, sources []*segment.Segment, end int64) (err error) {
+func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*segment.Segment, end int64) (err error) {
 	w := &compactedSegmentWriter{c: c, next: sources[0].BaseOffset()}
 	defer func() {
 		if err != nil {
@@ -211,7 +211,7 @@ func (c *compactionRound) compactSegments(f *compact.Filter, sources []*segment.
 }
 
 // filterBatch applies the compaction filter to one batch and returns the part to keep.
-func (c *compactionRound) filterBatch(f *compact.Filter, seg *segment.Segment, b batch.Batch, pos int64) (compact.BatchResult, error) {
+func (c *compactionRound) filterBatch(f *compact.RecordFilter, seg *segment.Segment, b batch.Batch, pos int64) (compact.BatchResult, error) {
 	if err := c.errIfStopped(); err != nil {
 		return compact.BatchResult{}, err
 	}
@@ -271,7 +271,7 @@ func (w *compactedSegmentWriter) writeBatch(r compact.BatchResult) error {
 func (w *compactedSegmentWriter) startSegment() error {
 	l := w.c.log
 	seg := segment.New(l.pool, l.dir, w.next, w.c.cfg.IndexIntervalBytes, w.c.now)
-	seg.SetSuffix(segment.CleanedSuffix)
+	seg.SetFileNameSuffix(segment.CleanedSuffix)
 	w.made = append(w.made, seg)
 	return seg.CreateDataFile(0)
 }
@@ -361,7 +361,7 @@ func (l *Log) swapInCompactedSegments(c *compactionRound, sources, fresh []*segm
 		}
 		defer release()
 	}
-	l.publishState(func(s *logState) {
+	l.updateAndPublishState(func(s *logState) {
 		s.segments = slices.Concat(s.segments[:at], fresh, s.segments[at+len(sources):])
 		s.hw, s.stable, s.end = s.hw.moveToNextSegment(sources, end), s.stable.moveToNextSegment(sources, end), s.end.moveToNextSegment(sources, end)
 		l.mu.recent.removeBelow(end)
@@ -379,7 +379,7 @@ func (l *Log) swapInCompactedSegments(c *compactionRound, sources, fresh []*segm
 func (l *Log) undoSegmentSwap(fresh []*segment.Segment, why error) error {
 	for _, seg := range fresh {
 		for _, suffix := range []string{segment.SwapSuffix, segment.CleanedSuffix} {
-			seg.SetSuffix(suffix)
+			seg.SetFileNameSuffix(suffix)
 			if err := seg.Remove(); err != nil {
 				return l.markFailed(fmt.Errorf("compaction: %w", errors.Join(why, err)))
 			}
@@ -415,7 +415,7 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 			return err
 		}
 	}
-	return l.removeSnapshots(func(offset int64) bool { return slices.Contains(gone, offset) })
+	return l.removeProducerSnapshots(func(offset int64) bool { return slices.Contains(gone, offset) })
 }
 
 // moveToNextSegment adjusts a log position after compaction has replaced the given segments. A

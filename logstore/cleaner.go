@@ -85,7 +85,7 @@ func (s *Store) compactAll(ctx context.Context, cfg CleanerConfig) {
 type plannedCompaction struct {
 	compactionRound
 	plan compact.Plan
-	list []compact.Segment
+	list []compact.SegmentInfo
 }
 
 // dirtiestLog returns the log with the highest dirty ratio among the logs that need compaction.

@@ -96,7 +96,7 @@ func (l *Log) syncAndCloseFiles() error {
 			return err
 		}
 	}
-	if err := l.syncAuxiliaryFiles(); err != nil {
+	if err := l.syncSnapshotsEpochsAndDirs(); err != nil {
 		return l.markFailed(err)
 	}
 	if l.writer.touched {

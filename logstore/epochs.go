@@ -52,7 +52,7 @@ func (l *Log) EpochForOffset(offset int64) int32 {
 // loadEpochs reads the leader epoch file. If the file was modified while the broker was stopped,
 // but the .log files were not, it uses the copy of the epochs saved at shutdown. Otherwise, if the
 // file is damaged or contradicts the batches, it rebuilds the epochs from the batches.
-func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *manifestEntry) error {
+func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *shutdownManifestEntry) error {
 	list, err := checkpoint.ReadEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
 	reason := errIfCheckpointCorrupt(err)
 	if reason == nil && err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// syncState tracks which changes are durable.
-type syncState struct {
+// diskSyncState tracks which changes are durable.
+type diskSyncState struct {
 	flushed atomic.Int64   // All offsets below this one are durable.
 	names   dirSyncTracker // Files created, renamed or removed in the partition's directory.
 	dirMade atomic.Int64   // Sequence number in Store.dirs of the directory's creation, or 0.
@@ -177,7 +177,7 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 			return 0, err
 		}
 	}
-	if err := l.syncAuxiliaryFiles(); err != nil {
+	if err := l.syncSnapshotsEpochsAndDirs(); err != nil {
 		return 0, err
 	}
 	l.advanceFlushedOffset(st, end, covered, active || amongSealed, waiting)
@@ -190,10 +190,10 @@ func (l *Log) isRemovedSegmentError(seg *segment.Segment, err error) bool {
 	return errors.Is(err, fs.ErrNotExist) && !slices.Contains(l.state.Load().segments, seg)
 }
 
-// syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file and the directory entries. They
+// syncSnapshotsEpochsAndDirs syncs the producer snapshots, the leader epoch file and the directory entries. They
 // must be durable before the recovery point advances.
-func (l *Log) syncAuxiliaryFiles() error {
-	if err := l.syncSnapshots(); err != nil {
+func (l *Log) syncSnapshotsEpochsAndDirs() error {
+	if err := l.syncProducerSnapshots(); err != nil {
 		return err
 	}
 	if err := l.writeEpochs(); err != nil {
@@ -202,8 +202,8 @@ func (l *Log) syncAuxiliaryFiles() error {
 	return l.syncDirectories()
 }
 
-// syncSnapshots syncs the producer snapshots written so far.
-func (l *Log) syncSnapshots() error {
+// syncProducerSnapshots syncs the producer snapshots written so far.
+func (l *Log) syncProducerSnapshots() error {
 	l.sync.snapshots.Lock() // Concurrent callers must wait until the snapshots are synced.
 	defer l.sync.snapshots.Unlock()
 	l.sync.mu.Lock()
@@ -275,7 +275,7 @@ func (l *Log) lowerFlushedOffset(offset int64) error {
 	l.mu.Lock()
 	l.mu.unflushed, l.mu.dirtySince = 0, time.Time{}
 	l.mu.Unlock()
-	return l.store.rewriteCheckpointsIfTooHigh(l)
+	return l.store.rewriteCheckpointsIfAheadOfLog(l)
 }
 
 // isFlushIntervalExceeded reports whether the oldest record that is not synced is older than

@@ -83,9 +83,9 @@ func againShutdown(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 }
 
 func againManifest(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
-	all, err := decodeManifest(in)
+	all, err := decodeShutdownManifest(in)
 	n.Add("version", manifestVersion)
-	n.Add("crc", fmt.Sprintf("%x", in[4:8])) // Compared by decodeManifest.
+	n.Add("crc", fmt.Sprintf("%x", in[4:8])) // Compared by decodeShutdownManifest.
 	n.Add("logs", len(all))
 	for key, r := range all {
 		n.Add("topic", key.topic)
@@ -116,5 +116,5 @@ func againManifest(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 			}
 		}
 	}
-	return encodeManifest(all), err
+	return encodeShutdownManifest(all), err
 }

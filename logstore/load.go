@@ -22,7 +22,7 @@ type checkpointOffsets struct {
 // load opens a log whose directory exists. After an unclean shutdown it scans the segments that may
 // not have been synced. The last argument is the log's state as saved at shutdown. It is nil unless
 // the log's files have changed since then.
-func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifestEntry) error {
+func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdownManifestEntry) error {
 	found, err := l.listDirectory()
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 	if err != nil {
 		return err
 	}
-	if err := l.loadProducersAtStartup(now, st, clean, scanned); err != nil {
+	if err := l.loadProducerStateAtStartup(now, st, clean, scanned); err != nil {
 		return err
 	}
 	l.sync.flushed.Store(st.end.Offset)
@@ -76,7 +76,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *manifest
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))
 	}
 	l.mu.producers.OnHighWatermark(st.hw.Offset)
-	l.publishState(func(s *logState) { *s = *st })
+	l.updateAndPublishState(func(s *logState) { *s = *st })
 	if clean { // The leader epoch file must be correct up to the recovery point.
 		return l.writeEpochs()
 	}
@@ -175,7 +175,7 @@ func (f *logDirListing) openSegments(l *Log, now time.Time) []*segment.Segment {
 // If only some files of a segment have changed, the segment is scanned. If all files have new
 // modification times but unchanged sizes, the directory was probably copied; then
 // reasonToScanSegment checks only the indexes and the last batch.
-func reasonToScanSegment(seg *segment.Segment, newest bool, files fileStatsByName, was *manifestEntry) error {
+func reasonToScanSegment(seg *segment.Segment, newest bool, files fileStatsByName, was *shutdownManifestEntry) error {
 	if was == nil {
 		if err := seg.SanityCheckIndexes(newest); err != nil || !newest {
 			return err
@@ -202,7 +202,7 @@ func reasonToScanSegment(seg *segment.Segment, newest bool, files fileStatsByNam
 	case same > 0:
 		return fmt.Errorf("%s changed while the broker was stopped", changed)
 	}
-	if err := seg.CheckIndexes(); err != nil || !newest {
+	if err := seg.CheckAllIndexEntries(); err != nil || !newest {
 		return err
 	}
 	return seg.CheckLastBatch()
@@ -292,10 +292,10 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 	}
 	l.mu.producers = prod // takeProducerSnapshot reads this field.
 	// Later producer snapshots may also be damaged, so delete and rebuild them.
-	if err := l.removeSnapshots(func(o int64) bool { return o > segs[first].BaseOffset() }); err != nil {
+	if err := l.removeProducerSnapshots(func(o int64) bool { return o > segs[first].BaseOffset() }); err != nil {
 		return nil, nil, err
 	}
-	l.queueSnapshotSync(segs[first].BaseOffset())
+	l.queueProducerSnapshotSync(segs[first].BaseOffset())
 	past := l.store.sameBoot && l.topic != metadataTopic // The metadata log must have no gap.
 	for i := first; i < len(segs); i++ {
 		if i > first {
@@ -424,7 +424,7 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 			if err := l.removeTrailingSegments(segs); err != nil {
 				return nil, err
 			}
-			if err := l.removeSnapshots(func(int64) bool { return true }); err != nil {
+			if err := l.removeProducerSnapshots(func(int64) bool { return true }); err != nil {
 				return nil, err
 			}
 			segs, end, l.mu.epochs, l.mu.epochsDirty = nil, p.start, nil, true
@@ -448,15 +448,15 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 	return st, err
 }
 
-// loadProducersAtStartup initializes the producer state at startup. If log recovery has already
+// loadProducerStateAtStartup initializes the producer state at startup. If log recovery has already
 // rebuilt that state from the segments, the state is reused. If no producer snapshot exists after a
 // clean shutdown, empty snapshots are written, as in Kafka.
-func (l *Log) loadProducersAtStartup(now time.Time, st *logState, clean bool, scanned *producer.State) error {
+func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool, scanned *producer.State) error {
 	none := len(l.writer.snapshots) == 0
-	if err := l.removeSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {
+	if err := l.removeProducerSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {
 		return err
 	}
-	if err := l.pruneSnapshots(st.segments); err != nil {
+	if err := l.pruneProducerSnapshots(st.segments); err != nil {
 		return err
 	}
 	if scanned != nil && scanned.AppliedEndOffset() <= st.end.Offset && st.end.Offset > st.start {
@@ -470,7 +470,7 @@ func (l *Log) loadProducersAtStartup(now time.Time, st *logState, clean bool, sc
 				return err
 			}
 		}
-	} else if err := l.loadProducers(st, st.end.Offset, now); err != nil {
+	} else if err := l.loadProducerState(st, st.end.Offset, now); err != nil {
 		return err
 	}
 	return l.takeProducerSnapshot(st.end.Offset)
@@ -499,7 +499,7 @@ func (l *Log) createFiles() error {
 	}
 	l.sync.names.recordChange()
 	// The checkpoint files may still contain offsets of a deleted log with the same name.
-	if err := l.store.rewriteCheckpointsIfTooHigh(l); err != nil {
+	if err := l.store.rewriteCheckpointsIfAheadOfLog(l); err != nil {
 		return err
 	}
 	l.onDisk.Store(true)

@@ -77,10 +77,10 @@ type Log struct {
 		epochWaits  bool      // The newest leader epoch has no batch yet, so it need not be persisted.
 	}
 
-	sync syncState
+	sync diskSyncState
 }
 
-// logState is an immutable snapshot of a log for readers. Log.publishState replaces it with a new
+// logState is an immutable snapshot of a log for readers. Log.updateAndPublishState replaces it with a new
 // snapshot.
 type logState struct {
 	// segments has at least one element. Never overwrite an element, because several logState values
@@ -125,10 +125,10 @@ func (s *logState) readLimitInSegment(i int, mark LogPosition) int64 {
 	}
 }
 
-// publishState copies the log's state and lets the callback modify the copy. It then updates the
+// updateAndPublishState copies the log's state and lets the callback modify the copy. It then updates the
 // last stable offset and makes the copy visible to readers. The callback may run more than once and
 // must not take a lock.
-func (l *Log) publishState(change func(*logState)) {
+func (l *Log) updateAndPublishState(change func(*logState)) {
 	for {
 		next := new(logState)
 		l.mu.Lock()
@@ -240,7 +240,7 @@ func (l *Log) SetHighWatermark(offset int64) (changed bool) {
 		}
 		l.mu.Unlock()
 		if moved {
-			l.publishState(func(s *logState) { s.hw = at })
+			l.updateAndPublishState(func(s *logState) { s.hw = at })
 			return true
 		}
 	}

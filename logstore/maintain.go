@@ -196,7 +196,7 @@ func (s *Store) Close(brokerEpoch int64) error {
 
 // markCleanShutdown writes the checkpoints, then the clean shutdown file.
 func (s *Store) markCleanShutdown(brokerEpoch int64) error {
-	if err := errors.Join(s.writeHighWatermarks(), s.writeRecoveryAndStartOffsets(), s.writeManifest()); err != nil {
+	if err := errors.Join(s.writeHighWatermarks(), s.writeRecoveryAndStartOffsets(), s.writeShutdownManifest()); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -210,7 +210,7 @@ func (s *Store) markCleanShutdown(brokerEpoch int64) error {
 // restoreCleanShutdownFiles recreates the two files that Open removed: the clean shutdown marker
 // and the manifest, which holds the state of each log at shutdown.
 func (s *Store) restoreCleanShutdownFiles(brokerEpoch int64) error {
-	if err := vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeManifest(s.manifest)); err != nil {
+	if err := vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeShutdownManifest(s.manifest)); err != nil {
 		return err
 	}
 	return checkpoint.WriteCleanShutdown(s.fs, s.dir, brokerEpoch)

@@ -31,8 +31,8 @@ const manifestName = ".moldau_manifest"
 // ignored.
 const manifestVersion = 2
 
-// manifestEntry is the state of one log as saved in the manifest file at a clean shutdown.
-type manifestEntry struct {
+// shutdownManifestEntry is the state of one log as saved in the manifest file at a clean shutdown.
+type shutdownManifestEntry struct {
 	topicID   [16]byte
 	start     int64
 	hw        int64
@@ -76,19 +76,19 @@ func listFiles(fsys vfs.FS, dir string) (files fileStatsByName, unsettled bool, 
 	return files, unsettled, nil
 }
 
-// manifestEntry returns the manifest entry for a closed log. It returns false if the next
+// shutdownManifestEntry returns the manifest entry for a closed log. It returns false if the next
 // startup must read the log's files instead.
-func (l *Log) manifestEntry() (manifestEntry, bool) {
+func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	files, _, err := listFiles(l.fs, l.Dir())
 	if err != nil {
-		return manifestEntry{}, false
+		return shutdownManifestEntry{}, false
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	// Make the next startup read this log's files if segments removed by retention are still on disk,
 	// or if all batches are below the log start offset.
 	if len(l.writer.retired) > 0 || l.writer.tail < l.StartOffset() {
-		return manifestEntry{}, false
+		return shutdownManifestEntry{}, false
 	}
 	var holes map[int64][]segment.DamagedRange
 	for _, seg := range l.state.Load().segments {
@@ -101,32 +101,32 @@ func (l *Log) manifestEntry() (manifestEntry, bool) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return manifestEntry{
+	return shutdownManifestEntry{
 		topicID: l.mu.topicID, start: l.StartOffset(), hw: l.HighWatermark().Offset, end: l.writer.tail,
 		producers: l.mu.producers.Len() > 0, epochs: l.mu.epochs.Clone(), files: files, holes: holes,
 	}, true
 }
 
-// writeManifest saves the state of the logs in one file, so that the next startup does not have to
+// writeShutdownManifest saves the state of the logs in one file, so that the next startup does not have to
 // read each log. Call it after all logs are closed.
-func (s *Store) writeManifest() error {
-	all := make(map[partitionKey]manifestEntry)
+func (s *Store) writeShutdownManifest() error {
+	all := make(map[partitionKey]shutdownManifestEntry)
 	for _, l := range s.Logs() {
 		if !l.onDisk.Load() {
 			continue
 		}
-		if r, ok := l.manifestEntry(); ok {
+		if r, ok := l.shutdownManifestEntry(); ok {
 			all[partitionKey{l.topic, l.partition}] = r
 		}
 	}
-	return vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeManifest(all))
+	return vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeShutdownManifest(all))
 }
 
-// readAndDeleteManifest returns the content of the manifest, the file in which a clean shutdown
+// readAndDeleteShutdownManifest returns the content of the manifest, the file in which a clean shutdown
 // saves the state of the logs. It deletes the file, because the content is valid for only one
 // startup. Call it before deleting the clean shutdown file, so that a crash cannot leave only the
 // manifest behind.
-func (s *Store) readAndDeleteManifest() ([]byte, error) {
+func (s *Store) readAndDeleteShutdownManifest() ([]byte, error) {
 	path := s.path(manifestName)
 	bytes, err := vfs.ReadFile(s.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -138,13 +138,13 @@ func (s *Store) readAndDeleteManifest() ([]byte, error) {
 	return bytes, s.fs.Remove(path)
 }
 
-// readManifest decodes the log states that the last shutdown saved in the manifest file. It returns
+// readShutdownManifest decodes the log states that the last shutdown saved in the manifest file. It returns
 // nil if that shutdown was not clean.
-func (s *Store) readManifest(bytes []byte) map[partitionKey]manifestEntry {
+func (s *Store) readShutdownManifest(bytes []byte) map[partitionKey]shutdownManifestEntry {
 	if !s.clean || bytes == nil {
 		return nil
 	}
-	all, err := decodeManifest(bytes)
+	all, err := decodeShutdownManifest(bytes)
 	if err != nil {
 		s.logger.Warn("manifest ignored, reading all logs instead", slog.String("path", s.path(manifestName)), slog.Any("err", err))
 	}
@@ -170,10 +170,10 @@ func (s *Store) ForgetBrokerEpochIfLogsChanged() {
 	}
 }
 
-// loadFromManifest restores a log from the state that the last clean shutdown saved in the manifest
+// loadFromShutdownManifest restores a log from the state that the last clean shutdown saved in the manifest
 // file. It reads none of the log's files, except the newest producer snapshot if the log has
 // producer state.
-func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
+func (l *Log) loadFromShutdownManifest(now time.Time, r shutdownManifestEntry) error {
 	var found logDirListing
 	found.addFiles(r.files)
 	if len(found.bases) == 0 {
@@ -197,23 +197,23 @@ func (l *Log) loadFromManifest(now time.Time, r manifestEntry) error {
 		return err
 	}
 	if r.producers {
-		if err := l.loadProducers(st, r.end, now); err != nil {
+		if err := l.loadProducerState(st, r.end, now); err != nil {
 			return err
 		}
 	} else {
 		l.mu.producers.Reset(r.end)
 	}
 	l.sync.flushed.Store(r.end)
-	l.publishState(func(s *logState) { *s = *st })
+	l.updateAndPublishState(func(s *logState) { *s = *st })
 	return nil
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// encodeManifest returns the content of the manifest file. The header holds the version and a
+// encodeShutdownManifest returns the content of the manifest file. The header holds the version and a
 // CRC-32C checksum, 4 bytes each. The number of logs and one entry per log follow, encoded with
 // varints.
-func encodeManifest(all map[partitionKey]manifestEntry) []byte {
+func encodeShutdownManifest(all map[partitionKey]shutdownManifestEntry) []byte {
 	b := make([]byte, 8)
 	binary.BigEndian.PutUint32(b, manifestVersion)
 	b = binary.AppendVarint(b, int64(len(all)))
@@ -244,7 +244,7 @@ func encodeManifest(all map[partitionKey]manifestEntry) []byte {
 			}
 		}
 	}
-	setManifestChecksum(b)
+	setShutdownManifestChecksum(b)
 	return b
 }
 
@@ -268,14 +268,14 @@ func appendFileName(b []byte, name string) []byte {
 	return append(binary.AppendVarint(binary.AppendVarint(b, 0), int64(len(name))), name...)
 }
 
-// setManifestChecksum stores the checksum in the header of an encoded manifest.
-func setManifestChecksum(b []byte) {
+// setShutdownManifestChecksum stores the checksum in the header of an encoded manifest.
+func setShutdownManifestChecksum(b []byte) {
 	binary.BigEndian.PutUint32(b[4:], crc32.Checksum(b[8:], castagnoli))
 }
 
 var errManifest = errors.New("it is cut off or damaged")
 
-func decodeManifest(b []byte) (map[partitionKey]manifestEntry, error) {
+func decodeShutdownManifest(b []byte) (map[partitionKey]shutdownManifestEntry, error) {
 	if len(b) < 8 {
 		return nil, errManifest
 	}
@@ -285,10 +285,10 @@ func decodeManifest(b []byte) (map[partitionKey]manifestEntry, error) {
 	if binary.BigEndian.Uint32(b[4:]) != crc32.Checksum(b[8:], castagnoli) {
 		return nil, errManifest
 	}
-	c := manifestReader{rest: b[8:]}
-	all := make(map[partitionKey]manifestEntry)
+	c := shutdownManifestReader{rest: b[8:]}
+	all := make(map[partitionKey]shutdownManifestEntry)
 	for range c.readListLength() {
-		var r manifestEntry
+		var r shutdownManifestEntry
 		topic := string(c.readBytes(c.readListLength()))
 		copy(r.topicID[:], c.readBytes(len(r.topicID)))
 		key := partitionKey{topic, int32(c.readVarint())}
@@ -322,13 +322,13 @@ func decodeManifest(b []byte) (map[partitionKey]manifestEntry, error) {
 	return all, nil
 }
 
-// manifestReader decodes a manifest. After an error it returns zeros.
-type manifestReader struct {
+// shutdownManifestReader decodes a manifest. After an error it returns zeros.
+type shutdownManifestReader struct {
 	rest   []byte
 	failed bool
 }
 
-func (c *manifestReader) readVarint() int64 {
+func (c *shutdownManifestReader) readVarint() int64 {
 	v, n := binary.Varint(c.rest)
 	if n <= 0 {
 		c.failed, c.rest = true, nil
@@ -338,7 +338,7 @@ func (c *manifestReader) readVarint() int64 {
 	return v
 }
 
-func (c *manifestReader) readFileName() string {
+func (c *shutdownManifestReader) readFileName() string {
 	switch i := c.readVarint(); {
 	case i == 0:
 		return string(c.readBytes(c.readListLength()))
@@ -354,7 +354,7 @@ func (c *manifestReader) readFileName() string {
 
 // readListLength reads the length of a list. A length above the number of remaining bytes is an error,
 // because each element takes at least one byte.
-func (c *manifestReader) readListLength() int {
+func (c *shutdownManifestReader) readListLength() int {
 	v := c.readVarint()
 	if v < 0 || v > int64(len(c.rest)) || v > math.MaxInt32 {
 		c.failed, c.rest = true, nil
@@ -363,7 +363,7 @@ func (c *manifestReader) readListLength() int {
 	return int(v)
 }
 
-func (c *manifestReader) readBytes(n int) []byte {
+func (c *shutdownManifestReader) readBytes(n int) []byte {
 	if n > len(c.rest) {
 		c.failed, c.rest = true, nil
 		return nil

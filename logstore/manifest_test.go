@@ -80,21 +80,21 @@ func TestManifestTellsTheSame(t *testing.T) {
 
 // FuzzManifest: any bytes are a manifest or an error, and a manifest reads back.
 func FuzzManifest(f *testing.F) {
-	f.Add(encodeManifest(nil))
-	f.Add(encodeManifest(map[partitionKey]manifestEntry{{"t", 3}: {
+	f.Add(encodeShutdownManifest(nil))
+	f.Add(encodeShutdownManifest(map[partitionKey]shutdownManifestEntry{{"t", 3}: {
 		topicID: testID, start: 1, hw: 6, end: 7, producers: true, epochs: checkpoint.LeaderEpochList{{Epoch: 1, Start: 2}},
 		files: fileStatsByName{"00000000000000000000.log": {1, 2}, "partition.metadata": {3, 4}, "notes": {5, 6}},
 	}}))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		if len(in) >= 8 {
-			setManifestChecksum(in)
+			setShutdownManifestChecksum(in)
 		}
-		all, err := decodeManifest(in)
+		all, err := decodeShutdownManifest(in)
 		if err != nil {
 			return
 		}
-		again, err := decodeManifest(encodeManifest(all))
-		if diff := cmp.Diff(all, again, cmp.AllowUnexported(manifestEntry{}, partitionKey{}, fileSizeAndModTime{})); err != nil || diff != "" {
+		again, err := decodeShutdownManifest(encodeShutdownManifest(all))
+		if diff := cmp.Diff(all, again, cmp.AllowUnexported(shutdownManifestEntry{}, partitionKey{}, fileSizeAndModTime{})); err != nil || diff != "" {
 			t.Fatalf("%v\n%s", err, diff)
 		}
 	})

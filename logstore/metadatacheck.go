@@ -13,7 +13,7 @@ import (
 // this function itself truncates a segment at a batch with a damaged offset or leader epoch.
 func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) (intact bool, err error) {
 	for _, seg := range segs {
-		position, reason := findMisplacedBatch(seg, cleanShutdown)
+		position, reason := findBatchWithBadOffsetOrEpoch(seg, cleanShutdown)
 		if reason == nil {
 			continue
 		}
@@ -28,10 +28,10 @@ func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) 
 	return true, nil
 }
 
-// findMisplacedBatch returns the file position of the first batch whose offset or leader epoch does
+// findBatchWithBadOffsetOrEpoch returns the file position of the first batch whose offset or leader epoch does
 // not fit its neighbours, and a description. The checksum does not cover these two fields. The
 // position is -1 if the segment is intact, or if another kind of damage comes first.
-func findMisplacedBatch(seg *segment.Segment, cleanShutdown bool) (position int64, reason error) {
+func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (position int64, reason error) {
 	position = -1
 	nextOffset, epoch, epochBefore, previousPosition := seg.BaseOffset(), int32(-1), int32(-1), int64(0)
 	reason = seg.ForEachValidBatch(0, seg.Size(), false, func(b batch.Batch, at int64) (bool, error) {

@@ -160,7 +160,7 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	}
 	l.writer.retired = append(l.writer.retired, st.segments[:n]...)
 	l.advanceStartOffset(start)
-	l.publishState(func(s *logState) { s.segments = s.segments[n:] })
+	l.updateAndPublishState(func(s *logState) { s.segments = s.segments[n:] })
 	return nil
 }
 

@@ -51,7 +51,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 	l.sync.names.recordChange()
 	l.sealSegment(old)
 	l.writer.jitter = l.store.randomJitter(l.config.Load().SegmentJitter)
-	l.publishState(func(s *logState) {
+	l.updateAndPublishState(func(s *logState) {
 		s.segments = append(s.segments, fresh)
 		s.end = LogPosition{s.end.Offset, base, 0}
 		if s.hw.Offset == s.end.Offset {
@@ -96,7 +96,7 @@ func (l *Log) removeUnfinishedSegment(fresh *segment.Segment, why error) error {
 // further append, so that a crash cannot bring the file back.
 func (l *Log) undoRoll(before *logState) error {
 	fresh, old := l.state.Load().activeSegment(), before.activeSegment()
-	l.publishState(func(s *logState) {
+	l.updateAndPublishState(func(s *logState) {
 		s.segments = slices.Clip(before.segments) // Clip, so that append cannot modify the array that readers share.
 		s.end = LogPosition{s.end.Offset, old.BaseOffset(), old.Size()}
 		s.cuts++ // Count as a truncation, so a concurrent sync does not advance the flushed offset.
@@ -107,7 +107,7 @@ func (l *Log) undoRoll(before *logState) error {
 	if err := l.removeTrailingSegments([]*segment.Segment{fresh}); err != nil {
 		return err
 	}
-	if err := l.removeSnapshots(func(offset int64) bool { return offset > l.writer.tail }); err != nil {
+	if err := l.removeProducerSnapshots(func(offset int64) bool { return offset > l.writer.tail }); err != nil {
 		return err
 	}
 	if err := l.lowerFlushedOffset(l.writer.tail); err != nil {

@@ -115,7 +115,7 @@ func (l *Log) endOffsetOfSwapFile(base int64) (end int64, err error) {
 		return 0, err
 	}
 	s := segment.Open(l.pool, l.dir, base, 0, segment.FileSizes{Log: info.Size()}, time.Time{})
-	s.SetSuffix(segment.SwapSuffix)
+	s.SetFileNameSuffix(segment.SwapSuffix)
 	defer s.CloseIdleFiles()
 	return s.End()
 }

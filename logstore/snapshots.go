@@ -25,23 +25,23 @@ func (l *Log) takeProducerSnapshot(offset int64) error {
 	l.mu.producers.SetAppliedEndOffset(offset)
 	bytes := l.mu.producers.EncodeSnapshot()
 	l.mu.Unlock()
-	if err := l.writeSnapshot(offset, bytes); err != nil {
+	if err := l.writeProducerSnapshot(offset, bytes); err != nil {
 		return err
 	}
 	l.writer.snapshots = append(l.writer.snapshots, offset)
 	l.sync.names.recordChange()
-	l.queueSnapshotSync(offset)
+	l.queueProducerSnapshotSync(offset)
 	return nil
 }
 
-// queueSnapshotSync queues the producer snapshot at offset to be synced by the next flush.
-func (l *Log) queueSnapshotSync(offset int64) {
+// queueProducerSnapshotSync queues the producer snapshot at offset to be synced by the next flush.
+func (l *Log) queueProducerSnapshotSync(offset int64) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	l.sync.mu.snapshots = append(l.sync.mu.snapshots, offset)
 }
 
-func (l *Log) writeSnapshot(offset int64, bytes []byte) (err error) {
+func (l *Log) writeProducerSnapshot(offset int64, bytes []byte) (err error) {
 	name := l.filePath(segment.FileName(offset, segment.SnapshotSuffix))
 	f, err := l.fs.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -56,9 +56,9 @@ func (l *Log) writeSnapshot(offset int64, bytes []byte) (err error) {
 	return err
 }
 
-// removeSnapshots passes the offset of each producer snapshot to the callback, and deletes the
+// removeProducerSnapshots passes the offset of each producer snapshot to the callback, and deletes the
 // snapshot if the callback returns true.
-func (l *Log) removeSnapshots(doomed func(offset int64) bool) error {
+func (l *Log) removeProducerSnapshots(doomed func(offset int64) bool) error {
 	var errs []error
 	l.writer.snapshots = slices.DeleteFunc(l.writer.snapshots, func(offset int64) bool {
 		if !doomed(offset) {
@@ -75,15 +75,15 @@ func (l *Log) removeSnapshots(doomed func(offset int64) bool) error {
 	return errors.Join(errs...)
 }
 
-// pruneSnapshots deletes unneeded producer snapshots. It keeps the snapshot at each segment's
+// pruneProducerSnapshots deletes unneeded producer snapshots. It keeps the snapshot at each segment's
 // base offset, and the newest snapshot if it is above the last segment's base offset.
-func (l *Log) pruneSnapshots(segs []*segment.Segment) error {
+func (l *Log) pruneProducerSnapshots(segs []*segment.Segment) error {
 	newest := int64(-1)
 	if n := len(l.writer.snapshots); n > 0 {
 		newest = l.writer.snapshots[n-1]
 	}
 	top := segs[len(segs)-1].BaseOffset()
-	return l.removeSnapshots(func(offset int64) bool {
+	return l.removeProducerSnapshots(func(offset int64) bool {
 		_, matches := slices.BinarySearchFunc(segs, offset, func(s *segment.Segment, o int64) int {
 			return int(min(max(s.BaseOffset()-o, -1), 1))
 		})
@@ -91,11 +91,11 @@ func (l *Log) pruneSnapshots(segs []*segment.Segment) error {
 	})
 }
 
-// loadProducers rebuilds the producer state as of offset end. It reads the newest snapshot at
+// loadProducerState rebuilds the producer state as of offset end. It reads the newest snapshot at
 // or below end, and replays the batches after it. It deletes a damaged snapshot and falls back
 // to the previous one, because starting with an empty state would let duplicate batches in.
-func (l *Log) loadProducers(st *logState, end int64, now time.Time) error {
-	if err := l.removeSnapshots(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
+func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
+	if err := l.removeProducerSnapshots(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
 		return err
 	}
 	p, err := l.rebuildProducerState(now, st, end)
@@ -103,7 +103,7 @@ func (l *Log) loadProducers(st *logState, end int64, now time.Time) error {
 		return err
 	}
 	l.mu.Lock()
-	p.InheritGuardCounter(l.mu.producers)
+	p.InheritVerificationGuardCounter(l.mu.producers)
 	l.mu.producers = p
 	l.mu.Unlock()
 	return nil
@@ -120,7 +120,7 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 	}
 	for ; at > 0; at-- {
 		offset := l.writer.snapshots[at-1]
-		entries, err := l.readSnapshot(offset)
+		entries, err := l.readProducerSnapshot(offset)
 		if err == nil {
 			p.LoadSnapshot(entries, offset, now.UnixMilli())
 			break
@@ -130,14 +130,14 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 		}
 		l.logger.Warn("damaged producer snapshot deleted, using an older one",
 			slog.String("dir", l.Dir()), slog.Int64("offset", offset), slog.Any("err", err))
-		if err := l.removeSnapshots(func(o int64) bool { return o == offset }); err != nil {
+		if err := l.removeProducerSnapshots(func(o int64) bool { return o == offset }); err != nil {
 			return nil, err
 		}
 	}
-	return p, replayProducers(p, st, end)
+	return p, replayBatchesIntoProducerState(p, st, end)
 }
 
-func (l *Log) readSnapshot(offset int64) ([]producer.StateEntry, error) {
+func (l *Log) readProducerSnapshot(offset int64) ([]producer.StateEntry, error) {
 	bytes, err := vfs.ReadFile(l.fs, l.filePath(segment.FileName(offset, segment.SnapshotSuffix)))
 	if err != nil {
 		return nil, err
@@ -145,8 +145,8 @@ func (l *Log) readSnapshot(offset int64) ([]producer.StateEntry, error) {
 	return producer.DecodeSnapshot(bytes)
 }
 
-// replayProducers applies the batches up to offset end to the producer state p.
-func replayProducers(p *producer.State, st *logState, end int64) error {
+// replayBatchesIntoProducerState applies the batches up to offset end to the producer state p.
+func replayBatchesIntoProducerState(p *producer.State, st *logState, end int64) error {
 	var failed error
 	err := st.forEachBatch(p.AppliedEndOffset(), end, true, func(b batch.Batch, err error) bool {
 		var m *producer.TxnMarker
@@ -164,15 +164,15 @@ func replayProducers(p *producer.State, st *logState, end int64) error {
 	return errors.Join(err, failed)
 }
 
-// reloadProducers rebuilds the producer state after the log was truncated to the given end offset.
-func (l *Log) reloadProducers(now time.Time, end int64) error {
+// reloadProducerState rebuilds the producer state after the log was truncated to the given end offset.
+func (l *Log) reloadProducerState(now time.Time, end int64) error {
 	st := l.state.Load()
-	if err := l.loadProducers(st, end, now); err != nil {
+	if err := l.loadProducerState(st, end, now); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	l.mu.producers.OnHighWatermark(st.hw.Offset)
 	l.mu.Unlock()
-	l.publishState(func(*logState) {})
+	l.updateAndPublishState(func(*logState) {})
 	return l.takeProducerSnapshot(l.writer.tail)
 }

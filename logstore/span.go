@@ -63,7 +63,7 @@ func (s Span) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 	}
 	r := s.r
 	if r.mapping == nil {
-		m, bytes, ok := r.handle.PinMapping(r.at.Position + r.n)
+		m, bytes, ok := r.handle.PinMemoryMapping(r.at.Position + r.n)
 		if !ok {
 			return dst, false
 		}

@@ -110,7 +110,7 @@ type Store struct {
 	// These maps hold the per-partition data that Open read from the checkpoint files and the manifest
 	// file. They are nil after Load.
 	points   map[partitionKey]checkpointOffsets
-	manifest map[partitionKey]manifestEntry
+	manifest map[partitionKey]shutdownManifestEntry
 
 	mu struct {
 		sync.Mutex // Never held during a system call.
@@ -223,7 +223,7 @@ func (s *Store) readTopLevelFiles() error {
 		}
 	}
 	s.sameBoot = s.checkNoRebootSinceLastUse()
-	manifest, err := s.readAndDeleteManifest()
+	manifest, err := s.readAndDeleteShutdownManifest()
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (s *Store) readTopLevelFiles() error {
 			s.points[key], c.file.most[key] = p, max(o.Offset, 0)
 		}
 	}
-	s.manifest = s.readManifest(manifest)
+	s.manifest = s.readShutdownManifest(manifest)
 	return nil
 }
 

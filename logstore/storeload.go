@@ -140,7 +140,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	l.initEmpty(s.now())
 	switch {
 	case same:
-		err = l.loadFromManifest(s.now(), r)
+		err = l.loadFromShutdownManifest(s.now(), r)
 	case known:
 		err = l.load(s.now(), s.clean, s.points[key], &r)
 	default:

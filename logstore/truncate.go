@@ -58,7 +58,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 		end.Position = at.Position
 	}
 	l.invalidateCachesAbove(to)
-	l.publishState(func(s *logState) {
+	l.updateAndPublishState(func(s *logState) {
 		s.segments = slices.Clip(s.segments[:i+1]) // Clip, so that append cannot modify the array that readers share.
 		s.end = end
 		s.start = min(s.start, to)
@@ -81,7 +81,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 	if err := l.lowerFlushedOffset(to); err != nil {
 		return err
 	}
-	if err := l.reloadProducers(now, to); err != nil {
+	if err := l.reloadProducerState(now, to); err != nil {
 		return err
 	}
 	return l.syncDirectories() // Snapshots of the truncated batches must not reappear after a crash.
@@ -124,7 +124,7 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 	}
 	l.mu.producers.Reset(start)
 	l.mu.Unlock()
-	l.publishState(func(s *logState) {
+	l.updateAndPublishState(func(s *logState) {
 		*s = logState{segments: []*segment.Segment{fresh}, start: start, end: at, hw: at, cuts: s.cuts + 1}
 	})
 	if !l.onDisk.Load() {
@@ -143,7 +143,7 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 		l.sync.names.recordChange()
 	}
 	if err == nil {
-		err = l.removeSnapshots(func(int64) bool { return true })
+		err = l.removeProducerSnapshots(func(int64) bool { return true })
 	}
 	if err == nil {
 		err = l.lowerFlushedOffset(start)
@@ -183,7 +183,7 @@ func (l *Log) advanceStartOffset(offset int64) {
 	}
 	l.mu.producers.AdvanceLogStartOffset(offset)
 	l.mu.Unlock()
-	l.publishState(func(s *logState) { s.start = max(s.start, offset) })
+	l.updateAndPublishState(func(s *logState) { s.start = max(s.start, offset) })
 	l.requestMaintenance()
 }
 
@@ -220,7 +220,7 @@ func (l *Log) scheduleSegmentDeletion(now time.Time, doomed []*segment.Segment) 
 		gone = append(gone, s.BaseOffset())
 	}
 	l.sync.names.recordChange()
-	return l.removeSnapshots(func(offset int64) bool {
+	return l.removeProducerSnapshots(func(offset int64) bool {
 		_, is := slices.BinarySearch(gone, offset)
 		return is
 	})

@@ -151,7 +151,7 @@ func (v *partitionDirVerifier) verifyBatch(path string, pos int64, b batch.Batch
 // verifyRecords compares the records of a batch with its header.
 func (v *partitionDirVerifier) verifyRecords(path string, pos int64, b batch.Batch) {
 	newest, count, last := int64(batch.NoTimestamp), int32(0), b.BaseOffset()-1
-	it := b.Scan()
+	it := b.NewRecordScanner()
 	defer it.Close()
 	for it.Next(io.Discard) {
 		if it.Offset() <= last || v.dense && it.Offset() != last+1 {

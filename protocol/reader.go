@@ -213,7 +213,7 @@ func (f *FrameReader) frameSize() int64 {
 // awaitBytes waits until n bytes are buffered.
 func (f *FrameReader) awaitBytes(n int) error {
 	for f.Buffered() < n {
-		if err := f.fill(n); err != nil {
+		if err := f.fillBuffer(n); err != nil {
 			if errors.Is(err, io.EOF) && f.Buffered() > 0 {
 				return io.ErrUnexpectedEOF
 			}
@@ -223,8 +223,8 @@ func (f *FrameReader) awaitBytes(n int) error {
 	return nil
 }
 
-// fill reads more input into the buffer. The caller needs n bytes, but one call may read fewer.
-func (f *FrameReader) fill(n int) error {
+// fillBuffer reads more input into the buffer. The caller needs n bytes, but one call may read fewer.
+func (f *FrameReader) fillBuffer(n int) error {
 	if f.err != nil {
 		return f.err
 	}
@@ -239,7 +239,7 @@ func (f *FrameReader) fill(n int) error {
 	if f.r == f.w {
 		f.r, f.w = 0, 0 // Reuse the start of the buffer, which is in the CPU cache.
 	}
-	if err := f.makeRoom(n); err != nil {
+	if err := f.compactOrGrowBuffer(n); err != nil {
 		return err
 	}
 	// Read at most aheadBytes past the end of a large request, because those bytes belong to the
@@ -269,21 +269,21 @@ func (f *FrameReader) handleReadError(got int, err error) error {
 	return nil
 }
 
-// makeRoom compacts or grows the buffer so that at least one more byte can be read into it. n
+// compactOrGrowBuffer compacts or grows the buffer so that at least one more byte can be read into it. n
 // is the total number of unconsumed bytes that the caller needs.
-func (f *FrameReader) makeRoom(n int) error {
+func (f *FrameReader) compactOrGrowBuffer(n int) error {
 	switch {
 	case f.r+n <= len(f.buf.B):
 	case n <= len(f.buf.B):
 		f.w = copy(f.buf.B, f.buf.B[f.r:f.w])
 		f.r = 0
 	case f.w == len(f.buf.B) || len(f.buf.B) < freeBytes:
-		return f.grow(min(n, max(freeBytes, len(f.buf.B)<<classStep)))
+		return f.growBuffer(min(n, max(freeBytes, len(f.buf.B)<<classStep)))
 	}
 	return nil
 }
 
-func (f *FrameReader) grow(n int) error {
+func (f *FrameReader) growBuffer(n int) error {
 	bigger := f.pool.Get(n)
 	if more := bytesToReserve(bigger) - bytesToReserve(f.buf); more > 0 {
 		if err := f.reserve(more); err != nil {

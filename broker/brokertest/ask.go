@@ -50,21 +50,21 @@ func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Re
 	defer context.AfterFunc(p.ctx, cancel)()
 
 	versions := kmsg.NewPtrApiVersionsRequest()
-	resp, err := p.callHandler(ctx, versions)
+	resp, err := p.callRequestHandler(ctx, versions)
 	if err != nil {
 		return nil, err
 	}
 	for _, k := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
 		if k.ApiKey == req.Key() {
 			req.SetVersion(min(k.MaxVersion, req.MaxVersion()))
-			return p.callHandler(ctx, req)
+			return p.callRequestHandler(ctx, req)
 		}
 	}
 	return nil, fmt.Errorf("the broker does not serve %s", kmsg.NameForKey(req.Key()))
 }
 
-// callHandler passes a request to the broker's handler.
-func (p *runningBroker) callHandler(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+// callRequestHandler passes a request to the broker's handler.
+func (p *runningBroker) callRequestHandler(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	id := "brokertest"
 	call := &api.Call{
 		Key: req.Key(), Version: req.GetVersion(), ClientID: &id, Body: req.AppendTo(nil),
@@ -139,11 +139,11 @@ func (c *Cluster) createTopics(topics []initialTopic) error {
 	if len(errs) > 0 || len(c.nodes) == 1 {
 		return errors.Join(errs...)
 	}
-	return retryUntilSuccess(context.Background(), func(ctx context.Context) error { return c.checkTopicsKnown(ctx, topics) })
+	return retryUntilSuccess(context.Background(), func(ctx context.Context) error { return c.checkAllNodesKnowTopics(ctx, topics) })
 }
 
-// checkTopicsKnown returns an error unless all nodes know these topics.
-func (c *Cluster) checkTopicsKnown(ctx context.Context, topics []initialTopic) error {
+// checkAllNodesKnowTopics returns an error unless all nodes know these topics.
+func (c *Cluster) checkAllNodesKnowTopics(ctx context.Context, topics []initialTopic) error {
 	for _, n := range c.nodes {
 		for _, t := range topics {
 			if _, err := c.describeTopicOnNode(ctx, n.id, t.name); err != nil {

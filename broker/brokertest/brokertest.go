@@ -115,7 +115,7 @@ func (c *Cluster) startWithInitialData() error {
 		return err
 	}
 	if len(c.nodes) > 1 {
-		if err := retryUntilSuccess(context.Background(), c.checkStable); err != nil {
+		if err := retryUntilSuccess(context.Background(), c.checkLeadersAndISRsStable); err != nil {
 			return err
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// hookHandler passes requests through the hooks of a cluster to the broker's handler.
-type hookHandler struct {
+// requestInterceptor passes requests through the hooks of a cluster to the broker's handler.
+type requestInterceptor struct {
 	next  server.Handler
 	hooks *hookRegistry
 	node  int
@@ -24,7 +24,7 @@ type hookHandler struct {
 
 // Serve implements server.Handler. It fails the test on a panic, because the server recovers
 // from panics and the test might otherwise pass.
-func (h *hookHandler) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (h *requestInterceptor) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 	defer func() {
 		if r := recover(); r != nil {
 			h.hooks.defect("panic under a %s request: %v\n%s", kmsg.NameForKey(call.Key), r, debug.Stack())

@@ -33,7 +33,7 @@ func (c *Cluster) crash(nodes []*node, mode vfs.CrashMode) {
 	<-c.turn
 	defer func() { c.turn <- struct{}{} }()
 	for _, n := range nodes {
-		c.disconnect(n)
+		c.isolateNode(n)
 	}
 	for _, n := range nodes {
 		n.storage = n.storage.simulateCrash(c.chance, mode)

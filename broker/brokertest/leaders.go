@@ -138,12 +138,12 @@ func (c *Cluster) Controller() (id int) {
 // two live nodes cannot reach each other.
 func (c *Cluster) Settle() {
 	c.t.Helper()
-	c.failOnError(retryUntilSuccess(c.t.Context(), c.checkStable))
+	c.failOnError(retryUntilSuccess(c.t.Context(), c.checkLeadersAndISRsStable))
 }
 
-// checkStable returns an error unless all live nodes agree on the leaders and have up-to-date
+// checkLeadersAndISRsStable returns an error unless all live nodes agree on the leaders and have up-to-date
 // broker lists and ISRs. Settle documents the exact conditions.
-func (c *Cluster) checkStable(ctx context.Context) error {
+func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 	var alive []int32
 	for _, n := range c.nodes {
 		if c.links.canReachMajority(n.id) {

@@ -24,7 +24,7 @@ const clientListener, brokerListener = "PLAINTEXT", "INTERNAL"
 type node struct {
 	id      int
 	net     clientNetwork // For clients.
-	storage storage       // Guarded by Cluster.turn.
+	storage nodeStorage   // Guarded by Cluster.turn.
 }
 
 // runningBroker is the broker instance that runs on a node. Each restart creates a new one.
@@ -88,12 +88,12 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	return cfg
 }
 
-// listenerRouter routes requests by listener, so that requests from other brokers bypass hooks and
+// requestRouterByListener routes requests by listener, so that requests from other brokers bypass hooks and
 // MaxVersions.
-type listenerRouter struct{ clients, brokers server.Handler }
+type requestRouterByListener struct{ clients, brokers server.Handler }
 
 // Serve implements server.Handler.
-func (h listenerRouter) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (h requestRouterByListener) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 	if call.Conn.Listener == brokerListener {
 		return h.brokers.Serve(ctx, call)
 	}
@@ -133,9 +133,9 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	cfg := c.brokerConfig(n)
 	cfg.Wrap = func(next server.Handler) server.Handler {
 		p.handler = limitAPIVersions(next, c.opts.versions)
-		return listenerRouter{
-			clients: &hookHandler{next: p.handler, hooks: c.hooks, node: n.id},
-			brokers: &hookHandler{next: next, hooks: &hookRegistry{defect: c.hooks.defect}}, // Only to report panics.
+		return requestRouterByListener{
+			clients: &requestInterceptor{next: p.handler, hooks: c.hooks, node: n.id},
+			brokers: &requestInterceptor{next: next, hooks: &hookRegistry{defect: c.hooks.defect}}, // Only to report panics.
 		}
 	}
 	if p.broker, err = broker.New(cfg); err != nil {
@@ -180,7 +180,7 @@ func (c *Cluster) stop(nodes []*node, cause error) error {
 			p.stop(cause)
 			p.calls.Wait()
 			<-p.done
-			c.disconnect(n)
+			c.isolateNode(n)
 			if p.err != nil {
 				errs[i] = fmt.Errorf("node %d: %w", n.id, p.err)
 			}
@@ -190,8 +190,8 @@ func (c *Cluster) stop(nodes []*node, cause error) error {
 	return errors.Join(errs...)
 }
 
-// disconnect separates a node from clients and from the other nodes until it starts again.
-func (c *Cluster) disconnect(n *node) {
+// isolateNode separates a node from clients and from the other nodes until it starts again.
+func (c *Cluster) isolateNode(n *node) {
 	n.net.blockConnections()
 	c.links.disconnectNode(n.id)
 }

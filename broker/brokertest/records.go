@@ -253,7 +253,7 @@ func appendDecodedRecords(all []Record, in []byte, partition int32, from int64) 
 			records := b.Records(maxRecordBytes)
 			for records.Next() {
 				if records.Offset() >= from {
-					all = append(all, copyCurrentRecord(partition, records))
+					all = append(all, copyRecordFromIterator(partition, records))
 				}
 			}
 			records.Close()
@@ -266,8 +266,8 @@ func appendDecodedRecords(all []Record, in []byte, partition int32, from int64) 
 	return all, from, nil
 }
 
-// copyCurrentRecord copies the current record of an iterator.
-func copyCurrentRecord(partition int32, at *batch.RecordIterator) Record {
+// copyRecordFromIterator copies the current record of an iterator.
+func copyRecordFromIterator(partition int32, at *batch.RecordIterator) Record {
 	r := at.Record()
 	out := Record{
 		Partition: partition, Offset: at.Offset(), Time: time.UnixMilli(at.Timestamp()),

@@ -10,15 +10,15 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// storage holds the file system and the data directory of a node, in memory or on disk.
-type storage struct {
+// nodeStorage holds the file system and the data directory of a node, in memory or on disk.
+type nodeStorage struct {
 	fs    vfs.FS
 	dir   string
 	mem   *vfs.Mem     // Nil unless the data is in memory.
 	fault *vfs.FaultFS // Nil unless the data is on disk.
 }
 
-func newNodeStorage(t testing.TB, o *options, id int) storage {
+func newNodeStorage(t testing.TB, o *options, id int) nodeStorage {
 	switch {
 	case o.dir != "" && o.nodes > 1:
 		return newDiskStorage(filepath.Join(o.dir, "node-"+strconv.Itoa(id)))
@@ -30,16 +30,16 @@ func newNodeStorage(t testing.TB, o *options, id int) storage {
 	return newMemoryStorage(vfs.NewMemFS())
 }
 
-func newMemoryStorage(m *vfs.Mem) storage { return storage{fs: m, dir: "/data", mem: m} }
+func newMemoryStorage(m *vfs.Mem) nodeStorage { return nodeStorage{fs: m, dir: "/data", mem: m} }
 
-func newDiskStorage(dir string) storage {
+func newDiskStorage(dir string) nodeStorage {
 	f := vfs.NewFaultFS(vfs.OS)
-	return storage{fs: f, dir: dir, fault: f}
+	return nodeStorage{fs: f, dir: dir, fault: f}
 }
 
 // simulateCrash returns a storage with the data that survives a crash. Later writes by the running
 // broker do not affect the result. On a real disk all data survives, regardless of mode.
-func (s storage) simulateCrash(chance *rand.Rand, mode vfs.CrashMode) storage {
+func (s nodeStorage) simulateCrash(chance *rand.Rand, mode vfs.CrashMode) nodeStorage {
 	if s.mem != nil {
 		return newMemoryStorage(s.mem.SimulateCrash(chance, mode))
 	}

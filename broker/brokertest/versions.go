@@ -10,9 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
-// versionLimiter is a handler that implements the MaxVersions option. It rejects requests for
+// apiVersionLimiter is a handler that implements the MaxVersions option. It rejects requests for
 // disabled APIs and for versions newer than the configured maximum.
-type versionLimiter struct {
+type apiVersionLimiter struct {
 	next    server.Handler
 	highest func(key int16) (int16, bool)
 }
@@ -23,11 +23,11 @@ func limitAPIVersions(next server.Handler, highest func(key int16) (int16, bool)
 	if highest == nil {
 		return next
 	}
-	return versionLimiter{next, highest}
+	return apiVersionLimiter{next, highest}
 }
 
 // Serve implements server.Handler.
-func (l versionLimiter) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (l apiVersionLimiter) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
 	top, ok := l.highest(call.Key)
 	asksVersions := call.Key == int16(kmsg.ApiVersions)
 	switch {
@@ -56,7 +56,7 @@ func (l versionLimiter) Serve(ctx context.Context, call *api.Call) (api.EncodedR
 }
 
 // removeUnsupportedVersions removes unsupported APIs and versions from a response.
-func (l versionLimiter) removeUnsupportedVersions(resp *kmsg.ApiVersionsResponse) {
+func (l apiVersionLimiter) removeUnsupportedVersions(resp *kmsg.ApiVersionsResponse) {
 	var kept []kmsg.ApiVersionsResponseApiKey
 	for _, k := range resp.ApiKeys {
 		top, ok := l.highest(k.ApiKey)

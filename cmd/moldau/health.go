@@ -38,16 +38,16 @@ func healthCommand() *cobra.Command {
 			if cfg.Settings, err = config.ResolveProviders(cfg.Settings); err != nil {
 				return err
 			}
-			name, addr, err := localListener(cfg.Settings)
+			name, addr, err := findHealthCheckListener(cfg.Settings)
 			if err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), pingTimeout)
 			defer cancel()
-			useTLS := expectsTLS(cfg.Settings, name)
+			useTLS := listenerUsesTLS(cfg.Settings, name)
 			// If the ping fails, try again with the opposite TLS choice. The broker's command line
 			// may have settings that this check cannot see.
-			if err := ping(ctx, addr, useTLS); err != nil && ping(ctx, addr, !useTLS) != nil {
+			if err := pingBroker(ctx, addr, useTLS); err != nil && pingBroker(ctx, addr, !useTLS) != nil {
 				return err
 			}
 			return nil
@@ -57,10 +57,10 @@ func healthCommand() *cobra.Command {
 	return cmd
 }
 
-// localListener returns the name of the first client listener in the settings, and the address at which
+// findHealthCheckListener returns the name of the first client listener in the settings, and the address at which
 // a process on the same machine reaches it. For a controller-only node, which has no client listeners,
 // it uses the first controller listener.
-func localListener(settings map[string]string) (string, string, error) {
+func findHealthCheckListener(settings map[string]string) (string, string, error) {
 	controllers := config.SplitList(settings["controller.listener.names"])
 	onlyController := strings.TrimSpace(settings["process.roles"]) == "controller"
 	for _, text := range config.SplitList(settings["listeners"]) {
@@ -81,9 +81,9 @@ func localListener(settings map[string]string) (string, string, error) {
 	return "", "", fmt.Errorf("listeners: %q has no listener for clients", settings["listeners"])
 }
 
-// expectsTLS reports whether the settings enable TLS on a listener. The health check tries the
+// listenerUsesTLS reports whether the settings enable TLS on a listener. The health check tries the
 // expected protocol first, because the broker logs connections that use the wrong protocol.
-func expectsTLS(settings map[string]string, listener string) bool {
+func listenerUsesTLS(settings map[string]string, listener string) bool {
 	protocol := listener
 	for _, entry := range config.SplitList(settings["listener.security.protocol.map"]) {
 		if name, mapped, _ := strings.Cut(entry, ":"); strings.EqualFold(strings.TrimSpace(name), listener) {
@@ -97,9 +97,9 @@ func expectsTLS(settings map[string]string, listener string) bool {
 // image's health check timeout of 3 s.
 const pingTimeout = 2 * time.Second
 
-// ping returns nil if the broker answers a request. It also returns nil if the broker asks for a
+// pingBroker returns nil if the broker answers a request. It also returns nil if the broker asks for a
 // client certificate. The health check has no certificate, but the broker is evidently running.
-func ping(ctx context.Context, addr string, useTLS bool) error {
+func pingBroker(ctx context.Context, addr string, useTLS bool) error {
 	var askedForCertificate atomic.Bool
 	opts := []kgo.Opt{kgo.SeedBrokers(addr)}
 	if useTLS {

@@ -23,7 +23,7 @@ func TestLocalAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			settings := map[string]string{"listeners": tc.listeners, "controller.listener.names": tc.controllers}
-			_, got, err := localListener(settings)
+			_, got, err := findHealthCheckListener(settings)
 			if got != tc.want || (err != nil) != (tc.want == "") {
 				t.Errorf("%q (%v), want %q", got, err, tc.want)
 			}

@@ -23,8 +23,8 @@ func main() {
 func run(argv []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if name, args, ok := parseToolInvocation(argv); ok {
-		return runTool(ctx, name, args)
+	if name, args, ok := parseKafkaToolInvocation(argv); ok {
+		return runKafkaTool(ctx, name, args)
 	}
 	cmd := rootCommand()
 	cmd.SetArgs(argv[1:])

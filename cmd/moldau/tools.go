@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/kafkatools"
 )
 
-// toolCommand returns `moldau tool NAME`, which runs one of Kafka's command-line tools. It is an
+// kafkaToolCommand returns `moldau tool NAME`, which runs one of Kafka's command-line tools. It is an
 // alternative to starting moldau through a symbolic link that has the tool's name.
-func toolCommand() *cobra.Command {
+func kafkaToolCommand() *cobra.Command {
 	names := kafkatools.ToolNames()
 	return &cobra.Command{
 		Use:   "tool NAME [FLAGS]",
@@ -35,8 +35,8 @@ func toolCommand() *cobra.Command {
 	}
 }
 
-// parseToolInvocation returns the name and arguments of a Kafka tool if the command line runs one.
-func parseToolInvocation(argv []string) (name string, args []string, ok bool) {
+// parseKafkaToolInvocation returns the name and arguments of a Kafka tool if the command line runs one.
+func parseKafkaToolInvocation(argv []string) (name string, args []string, ok bool) {
 	if name = kafkatools.ToolNameFromPath(argv[0]); name != "" {
 		return name, argv[1:], true
 	}
@@ -48,8 +48,8 @@ func parseToolInvocation(argv []string) (name string, args []string, ok bool) {
 	return "", nil, false
 }
 
-// runTool runs one of Kafka's tools and returns its exit code.
-func runTool(ctx context.Context, name string, args []string) int {
+// runKafkaTool runs one of Kafka's tools and returns its exit code.
+func runKafkaTool(ctx context.Context, name string, args []string) int {
 	return kafkatools.Run(ctx, &kafkatools.Env{
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
 		Serve: func(ctx context.Context, file string, overrides map[string]string) error {

@@ -24,7 +24,7 @@ func TestAsTool(t *testing.T) {
 		"a name that begins": {[]string{"kafka-topics-old"}, "", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tool, args, ok := parseToolInvocation(tc.argv)
+			tool, args, ok := parseKafkaToolInvocation(tc.argv)
 			if tool != tc.tool || ok != (tc.tool != "") || !slices.Equal(args, tc.args) {
 				t.Errorf("tool %q with %q, want %q with %q", tool, args, tc.tool, tc.args)
 			}

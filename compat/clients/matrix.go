@@ -46,9 +46,9 @@ func scriptOutcome(results []script.Result, name string) string {
 	return "**failed**"
 }
 
-// formatCell formats one table cell: the outcome of a test script against each broker, separated by
+// formatScriptOutcomes formats one table cell: the outcome of a test script against each broker, separated by
 // slashes. It returns a single dash if every outcome is "not applicable".
-func (c ClientResults) formatCell(name string) string {
+func (c ClientResults) formatScriptOutcomes(name string) string {
 	if c.NotHad != "" {
 		return "not installed"
 	}
@@ -132,7 +132,7 @@ func (r Report) writeTable(b *strings.Builder, kind string) {
 		}
 		fmt.Fprintf(b, "| %s | %s |", c.Name, c.Version)
 		for _, name := range names {
-			fmt.Fprintf(b, " %s |", c.formatCell(name))
+			fmt.Fprintf(b, " %s |", c.formatScriptOutcomes(name))
 		}
 		b.WriteString("\n")
 	}

@@ -13,7 +13,7 @@ import (
 // everything are all APIs that actions ask, at the versions that kmsg knows.
 func everything() apiVersionRanges {
 	all := apiVersionRanges{}
-	for _, a := range allWeightedActions() {
+	for _, a := range allWeightedGenerators() {
 		all[a.api] = [2]int16{0, kmsg.RequestForKey(a.api.Int16()).MaxVersion()}
 	}
 	return all
@@ -154,7 +154,7 @@ func TestNormalise(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []string
-			for _, p := range compareNodes(a.normalise(c.a), b.normalise(c.b)) {
+			for _, p := range compareMessageTrees(a.normalise(c.a), b.normalise(c.b)) {
 				got = append(got, p.path)
 			}
 			if diff := cmp.Diff(c.want, got); diff != "" {

@@ -61,8 +61,8 @@ type Difference struct {
 
 	sent    kmsg.Request // The request to Apache Kafka.
 	answers [2]kmsg.Response
-	near    [2]normalisedNode // The struct that contains the differing field, in each response.
-	line    int               // Index in Lines of the request whose responses differ.
+	near    [2]messageTreeNode // The struct that contains the differing field, in each response.
+	line    int                // Index in Lines of the request whose responses differ.
 }
 
 // groupingKey returns a key that is equal for similar differences, so that they can be grouped.

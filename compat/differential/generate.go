@@ -31,31 +31,31 @@ type requestGenerator struct {
 	joined  map[string]bool  // Members that have joined.
 }
 
-// weightedAction is an action that adds a few random requests to a test case. Its weight determines
+// weightedGenerator is an action that adds a few random requests to a test case. Its weight determines
 // how often the generator chooses it.
-type weightedAction struct {
+type weightedGenerator struct {
 	api    kmsg.Key // The API that the action tests.
 	weight int
 	draw   func(g *requestGenerator)
 }
 
-// allWeightedActions returns all actions that the request generator can choose from.
-func allWeightedActions() []weightedAction {
+// allWeightedGenerators returns all actions that the request generator can choose from.
+func allWeightedGenerators() []weightedGenerator {
 	return slices.Concat(topicActions, configActions, dataActions, transactionActions, groupActions, consumerActions, offsetActions, otherActions)
 }
 
 // GenerateTestCase generates the requests of the random test case with the given index.
 func (f Fuzzer) GenerateTestCase(world int, offered apiVersionRanges) []RequestStep {
 	g := &requestGenerator{Rand: f.newRand(world), offered: offered, made: map[string]int32{}, began: map[string]bool{}, joined: map[string]bool{}}
-	var all []weightedAction
+	var all []weightedGenerator
 	total := 0
-	for _, a := range allWeightedActions() {
+	for _, a := range allWeightedGenerators() {
 		_, ok := offered[a.api]
 		if ok && (len(f.APIs) == 0 || slices.Contains(f.APIs, a.api.Name())) {
 			all, total = append(all, a), total+a.weight
 		}
 	}
-	g.createValidTopics(topicNames[:1+g.IntN(3)])
+	g.generateValidCreateTopics(topicNames[:1+g.IntN(3)])
 	for len(g.steps) < f.Steps && total > 0 {
 		at := g.IntN(total)
 		for _, a := range all {
@@ -80,13 +80,13 @@ func (g *requestGenerator) randomVersion(api kmsg.Key) int16 {
 	return lo + int16(g.IntN(int(hi-lo)+1))
 }
 
-// addRequest adds a request with a random API version to the test case. The build callback
+// appendRequestStep adds a request with a random API version to the test case. The build callback
 // creates the request, and the learn callback records state from the response.
-func (g *requestGenerator) addRequest(api kmsg.Key, build func(v *brokerState, version int16) kmsg.Request, learn func(*brokerState, kmsg.Response)) {
-	g.addRequestWithVersion(api, g.randomVersion(api), build, learn)
+func (g *requestGenerator) appendRequestStep(api kmsg.Key, build func(v *brokerState, version int16) kmsg.Request, learn func(*brokerState, kmsg.Response)) {
+	g.appendRequestStepWithVersion(api, g.randomVersion(api), build, learn)
 }
 
-func (g *requestGenerator) addRequestWithVersion(api kmsg.Key, version int16, build func(v *brokerState, version int16) kmsg.Request, learn func(*brokerState, kmsg.Response)) {
+func (g *requestGenerator) appendRequestStepWithVersion(api kmsg.Key, version int16, build func(v *brokerState, version int16) kmsg.Request, learn func(*brokerState, kmsg.Response)) {
 	if _, ok := g.offered[api]; !ok {
 		return
 	}
@@ -171,8 +171,8 @@ func (g *requestGenerator) randomPartitions(topic string) []int32 {
 	return unique(randomList(g, 2, func() int32 { return g.randomPartition(topic) }))
 }
 
-// randomOffByOne usually returns 0, and occasionally 1 or -1 to inject an off-by-one error.
-func (g *requestGenerator) randomOffByOne() int32 {
+// randomOffByOneDelta usually returns 0, and occasionally 1 or -1 to inject an off-by-one error.
+func (g *requestGenerator) randomOffByOneDelta() int32 {
 	if g.oneInNChance(8) {
 		return pickRandom(g, int32(-1), 1)
 	}
@@ -188,8 +188,8 @@ func (g *requestGenerator) randomOffset() int64 {
 	return g.Int64N(12)
 }
 
-// maybeNull returns either a pointer to s or nil, at random.
-func (g *requestGenerator) maybeNull(s string) *string {
+// randomlyNullString returns either a pointer to s or nil, at random.
+func (g *requestGenerator) randomlyNullString(s string) *string {
 	if g.oneInNChance(2) {
 		return nil
 	}

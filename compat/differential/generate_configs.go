@@ -4,10 +4,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var configActions = []weightedAction{
-	{kmsg.DescribeConfigs, 3, (*requestGenerator).addDescribeConfigsRequest},
-	{kmsg.AlterConfigs, 1, (*requestGenerator).addAlterConfigsRequest},
-	{kmsg.IncrementalAlterConfigs, 3, (*requestGenerator).addIncrementalAlterConfigs},
+var configActions = []weightedGenerator{
+	{kmsg.DescribeConfigs, 3, (*requestGenerator).generateDescribeConfigs},
+	{kmsg.AlterConfigs, 1, (*requestGenerator).generateAlterConfigs},
+	{kmsg.IncrementalAlterConfigs, 3, (*requestGenerator).generateIncrementalAlterConfigs},
 }
 
 // topicConfigSamples is a topic configuration key with examples of valid and invalid values.
@@ -73,7 +73,7 @@ func (g *requestGenerator) randomConfigResource() (kmsg.ConfigResourceType, stri
 	return kmsg.ConfigResourceTypeTopic, g.randomTopic()
 }
 
-func (g *requestGenerator) addDescribeConfigsRequest() {
+func (g *requestGenerator) generateDescribeConfigs() {
 	type asked struct {
 		kind  kmsg.ConfigResourceType
 		name  string
@@ -88,7 +88,7 @@ func (g *requestGenerator) addDescribeConfigsRequest() {
 		return a
 	})
 	synonyms, docs := g.oneInNChance(2), g.oneInNChance(4)
-	g.addRequest(kmsg.DescribeConfigs, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DescribeConfigs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.IncludeSynonyms, req.IncludeDocumentation = synonyms, docs
 		for _, a := range resources {
@@ -100,7 +100,7 @@ func (g *requestGenerator) addDescribeConfigsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addAlterConfigsRequest() {
+func (g *requestGenerator) generateAlterConfigs() {
 	kind, name := g.randomConfigResource()
 	validate := g.oneInNChance(5)
 	var configs []kmsg.AlterConfigsRequestResourceConfig
@@ -109,7 +109,7 @@ func (g *requestGenerator) addAlterConfigsRequest() {
 		c.Name, c.Value = g.randomConfigEntry(g.oneInNChance(6))
 		configs = append(configs, c)
 	}
-	g.addRequest(kmsg.AlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.AlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		req.ValidateOnly = validate
 		r := kmsg.NewAlterConfigsRequestResource()
@@ -119,7 +119,7 @@ func (g *requestGenerator) addAlterConfigsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addIncrementalAlterConfigs() {
+func (g *requestGenerator) generateIncrementalAlterConfigs() {
 	type asked struct {
 		kind    kmsg.ConfigResourceType
 		name    string
@@ -142,7 +142,7 @@ func (g *requestGenerator) addIncrementalAlterConfigs() {
 		resources = resources[:1] // Duplicate resources are covered by a separate compat test.
 	}
 	validate := g.oneInNChance(5)
-	g.addRequest(kmsg.IncrementalAlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.IncrementalAlterConfigs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		req.ValidateOnly = validate
 		for _, a := range resources {

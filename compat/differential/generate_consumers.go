@@ -6,18 +6,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var consumerActions = []weightedAction{
-	{kmsg.ConsumerGroupHeartbeat, 12, (*requestGenerator).addConsumerGroupHeartbeat},
-	{kmsg.ConsumerGroupDescribe, 4, (*requestGenerator).addConsumerGroupDescribe},
+var consumerActions = []weightedGenerator{
+	{kmsg.ConsumerGroupHeartbeat, 12, (*requestGenerator).generateConsumerGroupHeartbeat},
+	{kmsg.ConsumerGroupDescribe, 4, (*requestGenerator).generateConsumerGroupDescribe},
 }
 
-func (g *requestGenerator) addConsumerGroupHeartbeat() {
+func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 	group, name := g.randomGroup(consumerNames), pickRandom(g, memberNames[:2]...)
 	key := group + "/" + name
 	join := !g.joined[key] || g.oneInNChance(8)
 	leave := !join && g.oneInNChance(6)
 	g.joined[key] = !leave
-	off := g.randomOffByOne()
+	off := g.randomOffByOneDelta()
 	topics := unique(randomList(g, 2, func() string { return pickRandom(g, topicNames...) }))
 	subscribe, own := join || g.oneInNChance(4), g.oneInNChance(2)
 	var assignor *string
@@ -28,7 +28,7 @@ func (g *requestGenerator) addConsumerGroupHeartbeat() {
 	if g.oneInNChance(20) {
 		timeout = pickRandom(g, int32(-1), 0)
 	}
-	g.addRequest(kmsg.ConsumerGroupHeartbeat, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.ConsumerGroupHeartbeat, func(v *brokerState, version int16) kmsg.Request {
 		m := v.memberByName(group, name)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Group, req.MemberID, req.MemberEpoch, req.RebalanceTimeoutMillis = v.resolveSymbolicName(group), m.id, m.generation+off, -1
@@ -90,10 +90,10 @@ func (v *brokerState) topicIDSymbol(id [16]byte) string {
 	return v.symbolicName("topic", string(id[:]))
 }
 
-func (g *requestGenerator) addConsumerGroupDescribe() {
+func (g *requestGenerator) generateConsumerGroupDescribe() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(consumerNames) }))
 	operations := g.oneInNChance(5)
-	g.addRequest(kmsg.ConsumerGroupDescribe, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.ConsumerGroupDescribe, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {

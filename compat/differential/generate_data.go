@@ -7,16 +7,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var dataActions = []weightedAction{
-	{kmsg.Produce, 10, (*requestGenerator).produceNonIdempotent},
-	{kmsg.Produce, 8, (*requestGenerator).produceIdempotent},
-	{kmsg.Fetch, 8, (*requestGenerator).addFetchRequest},
-	{kmsg.Fetch, 5, (*requestGenerator).addSessionFetchRequest},
-	{kmsg.ListOffsets, 5, (*requestGenerator).addListOffsetsRequest},
-	{kmsg.OffsetForLeaderEpoch, 3, (*requestGenerator).addOffsetForLeaderEpochRequest},
-	{kmsg.DeleteRecords, 3, (*requestGenerator).addDeleteRecordsRequest},
-	{kmsg.DescribeProducers, 2, (*requestGenerator).addDescribeProducersRequest},
-	{kmsg.DescribeLogDirs, 1, (*requestGenerator).addDescribeLogDirsRequest},
+var dataActions = []weightedGenerator{
+	{kmsg.Produce, 10, (*requestGenerator).generateNonIdempotentProduce},
+	{kmsg.Produce, 8, (*requestGenerator).generateIdempotentProduce},
+	{kmsg.Fetch, 8, (*requestGenerator).generateFetch},
+	{kmsg.Fetch, 5, (*requestGenerator).generateFetchWithSession},
+	{kmsg.ListOffsets, 5, (*requestGenerator).generateListOffsets},
+	{kmsg.OffsetForLeaderEpoch, 3, (*requestGenerator).generateOffsetForLeaderEpoch},
+	{kmsg.DeleteRecords, 3, (*requestGenerator).generateDeleteRecords},
+	{kmsg.DescribeProducers, 2, (*requestGenerator).generateDescribeProducers},
+	{kmsg.DescribeLogDirs, 1, (*requestGenerator).generateDescribeLogDirs},
 }
 
 // topicPartition is a partition of a topic.
@@ -52,7 +52,7 @@ func (g *requestGenerator) randomBatch() batchSpec {
 	return b
 }
 
-func (g *requestGenerator) produceNonIdempotent() {
+func (g *requestGenerator) generateNonIdempotentProduce() {
 	places := g.randomTopicPartitions(3)
 	batches := make([]batchSpec, len(places))
 	for i := range batches {
@@ -62,14 +62,14 @@ func (g *requestGenerator) produceNonIdempotent() {
 	if g.oneInNChance(30) {
 		acks = 2
 	}
-	g.addProduceRequest(acks, nil, places, batches, nil)
+	g.generateProduce(acks, nil, places, batches, nil)
 }
 
-func (g *requestGenerator) produceIdempotent() {
+func (g *requestGenerator) generateIdempotentProduce() {
 	name := pickRandom(g, idempotentNames...)
 	if !g.began[name] {
 		g.began[name] = true
-		g.addInitProducerIDRequest(name, "", 0)
+		g.generateInitProducerID(name, "", 0)
 	}
 	b := g.randomBatch()
 	if g.oneInNChance(3) {
@@ -83,7 +83,7 @@ func (g *requestGenerator) produceIdempotent() {
 		b.epoch = pickRandom(g, int16(-1), 1)
 	}
 	place := g.randomTopicPartition()
-	g.addProduceRequest(-1, nil, []topicPartition{place}, []batchSpec{b}, advanceSequenceOnSuccess(b, place))
+	g.generateProduce(-1, nil, []topicPartition{place}, []batchSpec{b}, advanceSequenceOnSuccess(b, place))
 }
 
 // advanceSequenceOnSuccess returns a response callback that advances the producer's next sequence number if
@@ -104,9 +104,9 @@ func advanceSequenceOnSuccess(b batchSpec, place topicPartition) func(*brokerSta
 	}
 }
 
-// addProduceRequest adds a Produce request with one batch for each partition to the test case.
-func (g *requestGenerator) addProduceRequest(acks int16, txn *string, places []topicPartition, batches []batchSpec, learn func(*brokerState, kmsg.Response)) {
-	g.addRequest(kmsg.Produce, func(v *brokerState, version int16) kmsg.Request {
+// generateProduce adds a Produce request with one batch for each partition to the test case.
+func (g *requestGenerator) generateProduce(acks int16, txn *string, places []topicPartition, batches []batchSpec, learn func(*brokerState, kmsg.Response)) {
+	g.appendRequestStep(kmsg.Produce, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrProduceRequest()
 		req.Acks, req.TimeoutMillis = acks, 10000
 		if txn != nil {
@@ -231,9 +231,9 @@ func buildFetchTopics(v *brokerState, version int16, parts []fetchPartitionSpec)
 	return topics
 }
 
-func (g *requestGenerator) addFetchRequest() {
+func (g *requestGenerator) generateFetch() {
 	parts, isolation, bytes := g.randomFetchPartitions(), int8(g.IntN(2)), pickRandom(g, int32(50<<20), 50<<20, 1, 0)
-	g.addRequest(kmsg.Fetch, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.Fetch, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel, req.SessionEpoch = -1, bytes, isolation, -1
 		req.Topics = buildFetchTopics(v, version, parts)
@@ -242,12 +242,12 @@ func (g *requestGenerator) addFetchRequest() {
 	g.steps[len(g.steps)-1].Reads = true
 }
 
-// addSessionFetchRequest adds a Fetch request to the test case. The request starts or continues a
+// generateFetchWithSession adds a Fetch request to the test case. The request starts or continues a
 // fetch session.
-func (g *requestGenerator) addSessionFetchRequest() {
+func (g *requestGenerator) generateFetchWithSession() {
 	name := pickRandom(g, "s0", "s1")
 	parts := g.randomFetchPartitions()
-	begin, none, strange, off := !g.began[name] || g.oneInNChance(6), g.oneInNChance(2), g.oneInNChance(20), g.randomOffByOne()
+	begin, none, strange, off := !g.began[name] || g.oneInNChance(6), g.oneInNChance(2), g.oneInNChance(20), g.randomOffByOneDelta()
 	g.began[name] = true
 	var forget []fetchPartitionSpec
 	if g.oneInNChance(4) {
@@ -255,7 +255,7 @@ func (g *requestGenerator) addSessionFetchRequest() {
 	}
 	isolation, last := int8(g.IntN(2)), g.oneInNChance(12)
 	version := max(7, g.randomVersion(kmsg.Fetch))
-	g.addRequestWithVersion(kmsg.Fetch, version, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStepWithVersion(kmsg.Fetch, version, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel = -1, 50<<20, isolation
 		s := v.sessions[name]
@@ -298,7 +298,7 @@ func (g *requestGenerator) addSessionFetchRequest() {
 	})
 }
 
-func (g *requestGenerator) addListOffsetsRequest() {
+func (g *requestGenerator) generateListOffsets() {
 	type asked struct {
 		topicPartition
 		when    int64
@@ -320,7 +320,7 @@ func (g *requestGenerator) addListOffsetsRequest() {
 		parts = append(parts, a)
 	}
 	isolation := int8(g.IntN(2))
-	g.addRequest(kmsg.ListOffsets, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.ListOffsets, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID, req.IsolationLevel, req.TimeoutMillis = -1, isolation, 5000
 		for _, a := range parts {
@@ -345,10 +345,10 @@ func (g *requestGenerator) addListOffsetsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addOffsetForLeaderEpochRequest() {
+func (g *requestGenerator) generateOffsetForLeaderEpoch() {
 	places := g.randomTopicPartitions(3)
 	epoch, current := pickRandom(g, int32(0), 0, 0, 1, -1), pickRandom(g, int32(-1), -1, 0, 1)
-	g.addRequest(kmsg.OffsetForLeaderEpoch, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.OffsetForLeaderEpoch, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.ReplicaID = -1
 		for _, topic := range distinctTopics(places) {
@@ -365,10 +365,10 @@ func (g *requestGenerator) addOffsetForLeaderEpochRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addDeleteRecordsRequest() {
+func (g *requestGenerator) generateDeleteRecords() {
 	places := g.randomTopicPartitions(2)
 	offset := pickRandom(g, int64(-1), 0, 1, 2, 3, 1000, -2)
-	g.addRequest(kmsg.DeleteRecords, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DeleteRecords, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 10000
 		for _, topic := range distinctTopics(places) {
@@ -385,10 +385,10 @@ func (g *requestGenerator) addDeleteRecordsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addDescribeProducersRequest() {
+func (g *requestGenerator) generateDescribeProducers() {
 	names := g.randomTopics(2)
 	partitions := g.randomPartitions(names[0])
-	g.addRequest(kmsg.DescribeProducers, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DescribeProducers, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeProducersRequestTopic()
@@ -399,10 +399,10 @@ func (g *requestGenerator) addDescribeProducersRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addDescribeLogDirsRequest() {
+func (g *requestGenerator) generateDescribeLogDirs() {
 	names := g.randomTopics(2)
 	partitions := g.randomPartitions(names[0])
-	g.addRequest(kmsg.DescribeLogDirs, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DescribeLogDirs, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for _, n := range names {
 			t := kmsg.NewDescribeLogDirsRequestTopic()

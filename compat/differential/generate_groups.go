@@ -6,15 +6,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var groupActions = []weightedAction{
-	{kmsg.JoinGroup, 6, (*requestGenerator).addRandomJoinGroupRequest},
-	{kmsg.JoinGroup, 4, (*requestGenerator).addRebalanceRequests},
-	{kmsg.SyncGroup, 4, (*requestGenerator).addRandomSyncGroupRequest},
-	{kmsg.Heartbeat, 3, (*requestGenerator).addHeartbeatRequest},
-	{kmsg.LeaveGroup, 2, (*requestGenerator).addLeaveGroupRequest},
-	{kmsg.DescribeGroups, 3, (*requestGenerator).addDescribeGroupsRequest},
-	{kmsg.ListGroups, 2, (*requestGenerator).addListGroupsRequest},
-	{kmsg.DeleteGroups, 2, (*requestGenerator).addDeleteGroupsRequest},
+var groupActions = []weightedGenerator{
+	{kmsg.JoinGroup, 6, (*requestGenerator).generateRandomJoinGroup},
+	{kmsg.JoinGroup, 4, (*requestGenerator).generateRebalance},
+	{kmsg.SyncGroup, 4, (*requestGenerator).generateRandomSyncGroup},
+	{kmsg.Heartbeat, 3, (*requestGenerator).generateHeartbeat},
+	{kmsg.LeaveGroup, 2, (*requestGenerator).generateLeaveGroup},
+	{kmsg.DescribeGroups, 3, (*requestGenerator).generateDescribeGroups},
+	{kmsg.ListGroups, 2, (*requestGenerator).generateListGroups},
+	{kmsg.DeleteGroups, 2, (*requestGenerator).generateDeleteGroups},
 }
 
 // randomGroup picks a random group name, usually from the given list.
@@ -50,13 +50,13 @@ func staticInstanceID(v *brokerState, member string, static bool) *string {
 	return &id
 }
 
-func (g *requestGenerator) addRandomJoinGroupRequest() {
-	g.addJoinGroupRequests(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.oneInNChance(12))
+func (g *requestGenerator) generateRandomJoinGroup() {
+	g.generateJoinGroup(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.oneInNChance(12))
 }
 
-// addJoinGroupRequests adds the JoinGroup requests for one member to the test case. A member without an ID
+// generateJoinGroup adds the JoinGroup requests for one member to the test case. A member without an ID
 // needs two requests (KIP-394).
-func (g *requestGenerator) addJoinGroupRequests(group, name string, static bool) {
+func (g *requestGenerator) generateJoinGroup(group, name string, static bool) {
 	protocols := []string{"range"}
 	if g.oneInNChance(4) {
 		protocols = pickRandom(g, []string{"range", "roundrobin"}, []string{"roundrobin"}, nil)
@@ -121,37 +121,37 @@ func (g *requestGenerator) addJoinGroupRequests(group, name string, static bool)
 		times = 1
 	}
 	for range times {
-		g.addRequestWithVersion(kmsg.JoinGroup, version, build, learn)
+		g.appendRequestStepWithVersion(kmsg.JoinGroup, version, build, learn)
 	}
 }
 
-// addRebalanceRequests adds the JoinGroup and SyncGroup requests of a complete rebalance to the test
+// generateRebalance adds the JoinGroup and SyncGroup requests of a complete rebalance to the test
 // case.
-func (g *requestGenerator) addRebalanceRequests() {
+func (g *requestGenerator) generateRebalance() {
 	group := pickRandom(g, classicNames...)
 	members := memberNames[:1+g.IntN(2)]
 	for _, m := range members {
-		g.addJoinGroupRequests(group, m, false)
+		g.generateJoinGroup(group, m, false)
 	}
 	if len(members) > 1 {
-		g.addJoinGroupRequests(group, members[0], false)
+		g.generateJoinGroup(group, members[0], false)
 	}
 	for _, m := range members {
-		g.addSyncGroupRequest(group, m, 0)
+		g.generateSyncGroup(group, m, 0)
 	}
 }
 
-func (g *requestGenerator) addRandomSyncGroupRequest() {
-	g.addSyncGroupRequest(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOne())
+func (g *requestGenerator) generateRandomSyncGroup() {
+	g.generateSyncGroup(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOneDelta())
 }
 
-func (g *requestGenerator) addSyncGroupRequest(group, name string, off int32) {
+func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
 	kind, protocol, static := "consumer", "range", g.oneInNChance(15)
 	if g.oneInNChance(15) {
 		kind, protocol = pickRandom(g, "consumer", "connect"), pickRandom(g, "range", "roundrobin")
 	}
 	bare := g.oneInNChance(20)
-	g.addRequest(kmsg.SyncGroup, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.SyncGroup, func(v *brokerState, version int16) kmsg.Request {
 		m := v.memberByName(group, name)
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Group, req.MemberID, req.Generation = v.resolveSymbolicName(group), m.id, m.generation+off
@@ -167,7 +167,7 @@ func (g *requestGenerator) addSyncGroupRequest(group, name string, off int32) {
 			// the list is sorted by that name.
 			for _, id := range m.others {
 				a := kmsg.NewSyncGroupRequestGroupAssignment()
-				a.MemberID, a.MemberAssignment = id, []byte("for "+v.memberName(id))
+				a.MemberID, a.MemberAssignment = id, []byte("for "+v.symbolicMemberName(id))
 				req.GroupAssignment = append(req.GroupAssignment, a)
 			}
 			slices.SortFunc(req.GroupAssignment, func(a, b kmsg.SyncGroupRequestGroupAssignment) int {
@@ -178,12 +178,14 @@ func (g *requestGenerator) addSyncGroupRequest(group, name string, off int32) {
 	}, func(*brokerState, kmsg.Response) {})
 }
 
-// memberName returns the symbolic name of a member ID.
-func (v *brokerState) memberName(id string) string { return v.normaliseString(id, "MemberID").text }
+// symbolicMemberName returns the symbolic name of a member ID.
+func (v *brokerState) symbolicMemberName(id string) string {
+	return v.normaliseString(id, "MemberID").text
+}
 
-func (g *requestGenerator) addHeartbeatRequest() {
-	group, name, off, static := g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOne(), g.oneInNChance(12)
-	g.addRequest(kmsg.Heartbeat, func(v *brokerState, version int16) kmsg.Request {
+func (g *requestGenerator) generateHeartbeat() {
+	group, name, off, static := g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOneDelta(), g.oneInNChance(12)
+	g.appendRequestStep(kmsg.Heartbeat, func(v *brokerState, version int16) kmsg.Request {
 		m := v.memberByName(group, name)
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Group, req.MemberID, req.Generation = v.resolveSymbolicName(group), m.id, m.generation+off
@@ -194,13 +196,13 @@ func (g *requestGenerator) addHeartbeatRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addLeaveGroupRequest() {
+func (g *requestGenerator) generateLeaveGroup() {
 	group, static := g.randomGroup(classicNames), g.oneInNChance(6)
 	names := unique(randomList(g, 2, func() string { return pickRandom(g, memberNames...) }))
 	for _, n := range names {
 		delete(g.joined, group+"/"+n)
 	}
-	g.addRequest(kmsg.LeaveGroup, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.LeaveGroup, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Group = v.resolveSymbolicName(group)
 		for _, n := range names {
@@ -229,10 +231,10 @@ func (g *requestGenerator) addLeaveGroupRequest() {
 	})
 }
 
-func (g *requestGenerator) addDescribeGroupsRequest() {
+func (g *requestGenerator) generateDescribeGroups() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(classicNames) }))
 	operations := g.oneInNChance(5)
-	g.addRequest(kmsg.DescribeGroups, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DescribeGroups, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.IncludeAuthorizedOperations = operations
 		for _, n := range names {
@@ -242,7 +244,7 @@ func (g *requestGenerator) addDescribeGroupsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addListGroupsRequest() {
+func (g *requestGenerator) generateListGroups() {
 	var states, types []string
 	if g.oneInNChance(2) {
 		states = randomList(g, 2, func() string {
@@ -252,7 +254,7 @@ func (g *requestGenerator) addListGroupsRequest() {
 	if g.oneInNChance(3) {
 		types = randomList(g, 2, func() string { return pickRandom(g, "classic", "consumer", "Consumer", "odd") })
 	}
-	g.addRequest(kmsg.ListGroups, func(_ *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.ListGroups, func(_ *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrListGroupsRequest()
 		if version >= 4 {
 			req.StatesFilter = states
@@ -264,9 +266,9 @@ func (g *requestGenerator) addListGroupsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addDeleteGroupsRequest() {
+func (g *requestGenerator) generateDeleteGroups() {
 	names := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
-	g.addRequest(kmsg.DeleteGroups, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DeleteGroups, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		for _, n := range names {
 			req.Groups = append(req.Groups, v.resolveSymbolicName(n))

@@ -6,28 +6,28 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var offsetActions = []weightedAction{
-	{kmsg.OffsetCommit, 6, (*requestGenerator).addOffsetCommitRequest},
-	{kmsg.OffsetFetch, 6, (*requestGenerator).addOffsetFetchRequest},
-	{kmsg.OffsetDelete, 2, (*requestGenerator).addOffsetDeleteRequest},
+var offsetActions = []weightedGenerator{
+	{kmsg.OffsetCommit, 6, (*requestGenerator).generateOffsetCommit},
+	{kmsg.OffsetFetch, 6, (*requestGenerator).generateOffsetFetch},
+	{kmsg.OffsetDelete, 2, (*requestGenerator).generateOffsetDelete},
 }
 
-func (g *requestGenerator) addOffsetCommitRequest() {
+func (g *requestGenerator) generateOffsetCommit() {
 	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(3)
-	as, off, offset := "", g.randomOffByOne(), g.Int64N(30)
+	as, off, offset := "", g.randomOffByOneDelta(), g.Int64N(30)
 	if g.oneInNChance(2) {
 		as = pickRandom(g, memberNames...)
 	}
 	if g.oneInNChance(20) {
 		offset = -1
 	}
-	metadata := g.maybeNull("said")
+	metadata := g.randomlyNullString("said")
 	if g.oneInNChance(15) {
 		long := strings.Repeat("m", 5000)
 		metadata = &long
 	}
 	retention, epoch := pickRandom(g, int64(-1), -1, 1000), pickRandom(g, int32(-1), 0, 3)
-	g.addRequest(kmsg.OffsetCommit, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.OffsetCommit, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.Group, req.Generation, req.RetentionTimeMillis = v.resolveSymbolicName(group), -1, -1
 		if version <= 4 {
@@ -55,14 +55,14 @@ func (g *requestGenerator) addOffsetCommitRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addOffsetFetchRequest() {
+func (g *requestGenerator) generateOffsetFetch() {
 	groups := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
 	places, all, stable := g.randomTopicPartitions(3), g.oneInNChance(4), g.oneInNChance(2)
-	as, off := "", g.randomOffByOne()
+	as, off := "", g.randomOffByOneDelta()
 	if g.oneInNChance(5) {
 		as = pickRandom(g, memberNames...)
 	}
-	g.addRequest(kmsg.OffsetFetch, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.OffsetFetch, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.RequireStable = stable && version >= 7
 		if version < 8 {
@@ -103,9 +103,9 @@ func (g *requestGenerator) addOffsetFetchRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addOffsetDeleteRequest() {
+func (g *requestGenerator) generateOffsetDelete() {
 	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(2)
-	g.addRequest(kmsg.OffsetDelete, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.OffsetDelete, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = v.resolveSymbolicName(group)
 		for _, topic := range distinctTopics(places) {

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var otherActions = []weightedAction{
+var otherActions = []weightedGenerator{
 	{kmsg.FindCoordinator, 2, (*requestGenerator).addFindCoordinatorRequest},
 	{kmsg.DescribeCluster, 1, (*requestGenerator).addDescribeClusterRequest},
 	{kmsg.DescribeACLs, 1, (*requestGenerator).addDescribeACLsRequest},
@@ -16,7 +16,7 @@ func (g *requestGenerator) addFindCoordinatorRequest() {
 		kind = pickRandom(g, int8(3), -1)
 	}
 	names := unique(randomList(g, 2, func() string { return pickRandom(g, "g0", "x0", "c0", "!") }))
-	g.addRequest(kmsg.FindCoordinator, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.FindCoordinator, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorType = kind
 		if version < 1 {
@@ -37,7 +37,7 @@ func (g *requestGenerator) addDescribeClusterRequest() {
 	if g.oneInNChance(8) {
 		endpoint = pickRandom(g, int8(0), 2, 9)
 	}
-	g.addRequest(kmsg.DescribeCluster, func(_ *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DescribeCluster, func(_ *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.IncludeClusterAuthorizedOperations, req.EndpointType = operations, 1
 		if version >= 1 {
@@ -52,7 +52,7 @@ func (g *requestGenerator) addDescribeClusterRequest() {
 
 func (g *requestGenerator) addDescribeACLsRequest() {
 	kind, pattern := pickRandom(g, kmsg.ACLResourceTypeAny, kmsg.ACLResourceTypeTopic), pickRandom(g, kmsg.ACLResourcePatternTypeAny, kmsg.ACLResourcePatternTypeLiteral)
-	g.addRequest(kmsg.DescribeACLs, func(_ *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DescribeACLs, func(_ *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kind, pattern
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny

@@ -4,16 +4,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var topicActions = []weightedAction{
-	{kmsg.CreateTopics, 5, (*requestGenerator).addRandomCreateTopicsRequest},
-	{kmsg.DeleteTopics, 3, (*requestGenerator).addDeleteTopicsRequest},
-	{kmsg.CreatePartitions, 3, (*requestGenerator).addCreatePartitionsRequest},
-	{kmsg.Metadata, 4, (*requestGenerator).addMetadataRequest},
-	{kmsg.DescribeTopicPartitions, 3, (*requestGenerator).addDescribeTopicPartitions},
+var topicActions = []weightedGenerator{
+	{kmsg.CreateTopics, 5, (*requestGenerator).generateRandomCreateTopics},
+	{kmsg.DeleteTopics, 3, (*requestGenerator).generateDeleteTopics},
+	{kmsg.CreatePartitions, 3, (*requestGenerator).generateCreatePartitions},
+	{kmsg.Metadata, 4, (*requestGenerator).generateMetadata},
+	{kmsg.DescribeTopicPartitions, 3, (*requestGenerator).generateDescribeTopicPartitions},
 }
 
-// createValidTopics adds a valid CreateTopics request for the given topics to the test case.
-func (g *requestGenerator) createValidTopics(names []string) {
+// generateValidCreateTopics adds a valid CreateTopics request for the given topics to the test case.
+func (g *requestGenerator) generateValidCreateTopics(names []string) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10000
 	for _, name := range names {
@@ -25,13 +25,13 @@ func (g *requestGenerator) createValidTopics(names []string) {
 		g.made[name] = t.NumPartitions
 		req.Topics = append(req.Topics, t)
 	}
-	g.addCreateTopicsRequest(req)
+	g.generateCreateTopics(req)
 }
 
-// addCreateTopicsRequest adds a CreateTopics request to the test case. The topic names in req are symbolic;
+// generateCreateTopics adds a CreateTopics request to the test case. The topic names in req are symbolic;
 // they are replaced with real names when the request is sent.
-func (g *requestGenerator) addCreateTopicsRequest(req *kmsg.CreateTopicsRequest) {
-	g.addRequest(kmsg.CreateTopics, func(v *brokerState, _ int16) kmsg.Request {
+func (g *requestGenerator) generateCreateTopics(req *kmsg.CreateTopicsRequest) {
+	g.appendRequestStep(kmsg.CreateTopics, func(v *brokerState, _ int16) kmsg.Request {
 		sent := *req
 		sent.Topics = nil
 		for _, t := range req.Topics {
@@ -42,7 +42,7 @@ func (g *requestGenerator) addCreateTopicsRequest(req *kmsg.CreateTopicsRequest)
 	}, nil)
 }
 
-func (g *requestGenerator) addRandomCreateTopicsRequest() {
+func (g *requestGenerator) generateRandomCreateTopics() {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis, req.ValidateOnly = 10000, g.oneInNChance(6)
 	for range 1 + g.IntN(2) {
@@ -69,7 +69,7 @@ func (g *requestGenerator) addRandomCreateTopicsRequest() {
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	g.addCreateTopicsRequest(req)
+	g.generateCreateTopics(req)
 }
 
 // randomReplicaAssignment generates a random manual replica assignment, which uses either the cluster's
@@ -94,7 +94,7 @@ func (g *requestGenerator) randomReplicaAssignment() (int32, int16, []kmsg.Creat
 	return -1, -1, all
 }
 
-func (g *requestGenerator) addDeleteTopicsRequest() {
+func (g *requestGenerator) generateDeleteTopics() {
 	names := g.randomTopics(2)
 	if g.oneInNChance(12) {
 		names = append(names, names[0])
@@ -103,7 +103,7 @@ func (g *requestGenerator) addDeleteTopicsRequest() {
 	for _, n := range names {
 		delete(g.made, n)
 	}
-	g.addRequest(kmsg.DeleteTopics, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DeleteTopics, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TimeoutMillis = 10000
 		for _, n := range names {
@@ -125,7 +125,7 @@ func (g *requestGenerator) addDeleteTopicsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addCreatePartitionsRequest() {
+func (g *requestGenerator) generateCreatePartitions() {
 	names := g.randomTopics(2)
 	if g.oneInNChance(12) {
 		names = append(names, names[0])
@@ -151,7 +151,7 @@ func (g *requestGenerator) addCreatePartitionsRequest() {
 		}
 		topics = append(topics, t)
 	}
-	g.addRequest(kmsg.CreatePartitions, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.CreatePartitions, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis, req.ValidateOnly = 10000, validate
 		for _, t := range topics {
@@ -162,10 +162,10 @@ func (g *requestGenerator) addCreatePartitionsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addMetadataRequest() {
+func (g *requestGenerator) generateMetadata() {
 	names := g.randomTopics(3)
 	all, byID, operations, create := g.oneInNChance(8), g.oneInNChance(3), g.oneInNChance(5), g.oneInNChance(12)
-	g.addRequest(kmsg.Metadata, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.Metadata, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = create
 		req.IncludeTopicAuthorizedOperations, req.IncludeClusterAuthorizedOperations = operations, operations
@@ -193,14 +193,14 @@ func (g *requestGenerator) addMetadataRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addDescribeTopicPartitions() {
+func (g *requestGenerator) generateDescribeTopicPartitions() {
 	names := g.randomTopics(3)
 	limit := pickRandom(g, int32(2000), 2000, 1, 2, 3, 0)
 	cursor, at := "", int32(0)
 	if g.oneInNChance(3) {
 		cursor, at = g.randomTopic(), g.randomPartition(names[0])
 	}
-	g.addRequest(kmsg.DescribeTopicPartitions, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DescribeTopicPartitions, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.ResponsePartitionLimit = limit
 		for _, n := range names {

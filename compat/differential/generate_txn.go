@@ -4,36 +4,36 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var transactionActions = []weightedAction{
-	{kmsg.EndTxn, 8, (*requestGenerator).addTransactionRequests},
-	{kmsg.InitProducerID, 3, (*requestGenerator).addRandomInitProducerIDRequest},
-	{kmsg.AddPartitionsToTxn, 2, (*requestGenerator).addRandomPartitionsToTxn},
-	{kmsg.AddOffsetsToTxn, 2, (*requestGenerator).addRandomOffsetsToTxn},
-	{kmsg.TxnOffsetCommit, 3, (*requestGenerator).addRandomTxnOffsetCommit},
-	{kmsg.EndTxn, 3, (*requestGenerator).addRandomEndTxnRequest},
-	{kmsg.DescribeTransactions, 2, (*requestGenerator).addDescribeTransactionsRequest},
-	{kmsg.ListTransactions, 2, (*requestGenerator).addListTransactionsRequest},
+var transactionActions = []weightedGenerator{
+	{kmsg.EndTxn, 8, (*requestGenerator).generateTransaction},
+	{kmsg.InitProducerID, 3, (*requestGenerator).generateRandomInitProducerID},
+	{kmsg.AddPartitionsToTxn, 2, (*requestGenerator).generateRandomAddPartitionsToTxn},
+	{kmsg.AddOffsetsToTxn, 2, (*requestGenerator).generateRandomAddOffsetsToTxn},
+	{kmsg.TxnOffsetCommit, 3, (*requestGenerator).generateRandomTxnOffsetCommit},
+	{kmsg.EndTxn, 3, (*requestGenerator).generateRandomEndTxn},
+	{kmsg.DescribeTransactions, 2, (*requestGenerator).generateDescribeTransactions},
+	{kmsg.ListTransactions, 2, (*requestGenerator).generateListTransactions},
 }
 
-// addTransactionRequests adds the requests of one transaction to the test case. It randomly omits
+// generateTransaction adds the requests of one transaction to the test case. It randomly omits
 // some of them.
-func (g *requestGenerator) addTransactionRequests() {
+func (g *requestGenerator) generateTransaction() {
 	name := g.randomTransactionalProducer()
 	for range 1 + g.IntN(2) {
 		place := g.randomTopicPartition()
 		if g.oneInNChance(2) {
-			g.addPartitionsToTxn(name, []topicPartition{place}, 0)
+			g.generateAddPartitionsToTxn(name, []topicPartition{place}, 0)
 		}
-		g.produceTransactional(name, place)
+		g.generateTransactionalProduce(name, place)
 	}
 	if g.oneInNChance(4) {
 		if g.oneInNChance(2) {
-			g.addOffsetsToTxn(name, pickRandom(g, groupNames...), 0)
+			g.generateAddOffsetsToTxn(name, pickRandom(g, groupNames...), 0)
 		}
-		g.addTxnOffsetCommitRequest(name, pickRandom(g, groupNames...), 0)
+		g.generateTxnOffsetCommit(name, pickRandom(g, groupNames...), 0)
 	}
 	if !g.oneInNChance(4) {
-		g.addEndTxnRequest(name, g.oneInNChance(2), 0)
+		g.generateEndTxn(name, g.oneInNChance(2), 0)
 	}
 }
 
@@ -43,12 +43,12 @@ func (g *requestGenerator) randomTransactionalProducer() string {
 	name := pickRandom(g, transactionalNames...)
 	if !g.began[name] {
 		g.began[name] = true
-		g.addInitProducerIDRequest(name, name, 0)
+		g.generateInitProducerID(name, name, 0)
 	}
 	return name
 }
 
-func (g *requestGenerator) produceTransactional(name string, place topicPartition) {
+func (g *requestGenerator) generateTransactionalProduce(name string, place topicPartition) {
 	b := g.randomBatch()
 	if !g.oneInNChance(3) {
 		b.fault = faultNone
@@ -68,17 +68,17 @@ func (g *requestGenerator) produceTransactional(name string, place topicPartitio
 	if g.oneInNChance(20) {
 		txn = nil
 	}
-	g.addProduceRequest(-1, txn, []topicPartition{place}, []batchSpec{b}, advanceSequenceOnSuccess(b, place))
+	g.generateProduce(-1, txn, []topicPartition{place}, []batchSpec{b}, advanceSequenceOnSuccess(b, place))
 }
 
-// addInitProducerIDRequest adds an InitProducerId request to the test case. Sometimes the request includes
+// generateInitProducerID adds an InitProducerId request to the test case. Sometimes the request includes
 // the producer's current ID and epoch, possibly with a deliberate off-by-one error.
-func (g *requestGenerator) addInitProducerIDRequest(name, transactional string, timeout int32) {
-	owns, off := transactional != "" && g.oneInNChance(4), int16(g.randomOffByOne())
+func (g *requestGenerator) generateInitProducerID(name, transactional string, timeout int32) {
+	owns, off := transactional != "" && g.oneInNChance(4), int16(g.randomOffByOneDelta())
 	if timeout == 0 {
 		timeout = 60000
 	}
-	g.addRequest(kmsg.InitProducerID, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.InitProducerID, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = timeout, -1, -1
 		if transactional != "" {
@@ -96,24 +96,24 @@ func (g *requestGenerator) addInitProducerIDRequest(name, transactional string, 
 	})
 }
 
-func (g *requestGenerator) addRandomInitProducerIDRequest() {
+func (g *requestGenerator) generateRandomInitProducerID() {
 	if g.oneInNChance(10) {
-		g.addInitProducerIDRequest("x0", "!", 0)
+		g.generateInitProducerID("x0", "!", 0)
 		return
 	}
 	if g.oneInNChance(10) {
-		g.addInitProducerIDRequest("x0", "x0", pickRandom(g, int32(-1), 1_000_000_000, 1))
+		g.generateInitProducerID("x0", "x0", pickRandom(g, int32(-1), 1_000_000_000, 1))
 		return
 	}
 	if g.oneInNChance(3) {
 		name := pickRandom(g, idempotentNames...)
 		g.began[name] = true
-		g.addInitProducerIDRequest(name, "", 0)
+		g.generateInitProducerID(name, "", 0)
 		return
 	}
 	name := pickRandom(g, transactionalNames...)
 	g.began[name] = true
-	g.addInitProducerIDRequest(name, name, 0)
+	g.generateInitProducerID(name, name, 0)
 }
 
 // randomEpochDelta returns a value to add to a producer epoch: usually 0, and occasionally 1 or -1 to
@@ -125,13 +125,13 @@ func (g *requestGenerator) randomEpochDelta() int16 {
 	return 0
 }
 
-func (g *requestGenerator) addRandomPartitionsToTxn() {
-	g.addPartitionsToTxn(g.randomTransactionalProducer(), g.randomTopicPartitions(3), g.randomEpochDelta())
+func (g *requestGenerator) generateRandomAddPartitionsToTxn() {
+	g.generateAddPartitionsToTxn(g.randomTransactionalProducer(), g.randomTopicPartitions(3), g.randomEpochDelta())
 }
 
-func (g *requestGenerator) addPartitionsToTxn(name string, places []topicPartition, off int16) {
+func (g *requestGenerator) generateAddPartitionsToTxn(name string, places []topicPartition, off int16) {
 	verify, stranger := g.oneInNChance(6), g.oneInNChance(30)
-	g.addRequest(kmsg.AddPartitionsToTxn, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.AddPartitionsToTxn, func(v *brokerState, version int16) kmsg.Request {
 		p := v.producerByName(name)
 		if stranger {
 			p.id = strangerProducer
@@ -158,12 +158,12 @@ func (g *requestGenerator) addPartitionsToTxn(name string, places []topicPartiti
 	}, nil)
 }
 
-func (g *requestGenerator) addRandomOffsetsToTxn() {
-	g.addOffsetsToTxn(g.randomTransactionalProducer(), pickRandom(g, groupNames...), g.randomEpochDelta())
+func (g *requestGenerator) generateRandomAddOffsetsToTxn() {
+	g.generateAddOffsetsToTxn(g.randomTransactionalProducer(), pickRandom(g, groupNames...), g.randomEpochDelta())
 }
 
-func (g *requestGenerator) addOffsetsToTxn(name, group string, off int16) {
-	g.addRequest(kmsg.AddOffsetsToTxn, func(v *brokerState, _ int16) kmsg.Request {
+func (g *requestGenerator) generateAddOffsetsToTxn(name, group string, off int16) {
+	g.appendRequestStep(kmsg.AddOffsetsToTxn, func(v *brokerState, _ int16) kmsg.Request {
 		p := v.producerByName(name)
 		req := kmsg.NewPtrAddOffsetsToTxnRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.resolveSymbolicName(name), p.id, p.epoch+off, v.resolveSymbolicName(group)
@@ -171,17 +171,17 @@ func (g *requestGenerator) addOffsetsToTxn(name, group string, off int16) {
 	}, nil)
 }
 
-func (g *requestGenerator) addRandomTxnOffsetCommit() {
-	g.addTxnOffsetCommitRequest(g.randomTransactionalProducer(), pickRandom(g, groupNames...), g.randomEpochDelta())
+func (g *requestGenerator) generateRandomTxnOffsetCommit() {
+	g.generateTxnOffsetCommit(g.randomTransactionalProducer(), pickRandom(g, groupNames...), g.randomEpochDelta())
 }
 
-func (g *requestGenerator) addTxnOffsetCommitRequest(name, group string, off int16) {
+func (g *requestGenerator) generateTxnOffsetCommit(name, group string, off int16) {
 	places, offset := g.randomTopicPartitions(2), g.Int64N(20)
-	as, generation := "", g.randomOffByOne()
+	as, generation := "", g.randomOffByOneDelta()
 	if g.oneInNChance(3) {
 		as = pickRandom(g, memberNames...)
 	}
-	g.addRequest(kmsg.TxnOffsetCommit, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.TxnOffsetCommit, func(v *brokerState, version int16) kmsg.Request {
 		p := v.producerByName(name)
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = v.resolveSymbolicName(name), p.id, p.epoch+off, v.resolveSymbolicName(group)
@@ -204,11 +204,11 @@ func (g *requestGenerator) addTxnOffsetCommitRequest(name, group string, off int
 	}, nil)
 }
 
-func (g *requestGenerator) addRandomEndTxnRequest() {
-	g.addEndTxnRequest(g.randomTransactionalProducer(), g.oneInNChance(2), g.randomEpochDelta())
+func (g *requestGenerator) generateRandomEndTxn() {
+	g.generateEndTxn(g.randomTransactionalProducer(), g.oneInNChance(2), g.randomEpochDelta())
 }
 
-func (g *requestGenerator) addEndTxnRequest(name string, commit bool, off int16) {
+func (g *requestGenerator) generateEndTxn(name string, commit bool, off int16) {
 	again := g.oneInNChance(10)
 	version := g.randomVersion(kmsg.EndTxn)
 	build := func(v *brokerState, _ int16) kmsg.Request {
@@ -222,18 +222,18 @@ func (g *requestGenerator) addEndTxnRequest(name string, commit bool, off int16)
 			v.setProducer(name, r.ProducerID, r.ProducerEpoch)
 		}
 	}
-	g.addRequestWithVersion(kmsg.EndTxn, version, build, learn)
+	g.appendRequestStepWithVersion(kmsg.EndTxn, version, build, learn)
 	if again {
-		g.addRequestWithVersion(kmsg.EndTxn, version, build, learn)
+		g.appendRequestStepWithVersion(kmsg.EndTxn, version, build, learn)
 	}
 }
 
-func (g *requestGenerator) addDescribeTransactionsRequest() {
+func (g *requestGenerator) generateDescribeTransactions() {
 	names := unique(randomList(g, 2, func() string { return pickRandom(g, "x0", "x1", "x0", "x9") }))
 	if g.oneInNChance(15) {
 		names = append(names, "!")
 	}
-	g.addRequest(kmsg.DescribeTransactions, func(v *brokerState, _ int16) kmsg.Request {
+	g.appendRequestStep(kmsg.DescribeTransactions, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		for _, n := range names {
 			req.TransactionalIDs = append(req.TransactionalIDs, v.resolveSymbolicName(n))
@@ -242,7 +242,7 @@ func (g *requestGenerator) addDescribeTransactionsRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addListTransactionsRequest() {
+func (g *requestGenerator) generateListTransactions() {
 	var states []string
 	if g.oneInNChance(3) {
 		states = randomList(g, 2, func() string {
@@ -255,7 +255,7 @@ func (g *requestGenerator) addListTransactionsRequest() {
 	}
 	duration := pickRandom(g, int64(-1), -1, 0, 1_000_000)
 	pattern := pickRandom(g, "", "", ".*x0", "[", "none")
-	g.addRequest(kmsg.ListTransactions, func(v *brokerState, version int16) kmsg.Request {
+	g.appendRequestStep(kmsg.ListTransactions, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrListTransactionsRequest()
 		req.StateFilters, req.DurationFilterMillis = states, -1
 		if of != "" {

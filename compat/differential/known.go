@@ -52,7 +52,7 @@ var known = []KnownDifference{
 			here, _ := strconv.Atoi(d.Here)
 			there, _ := strconv.Atoi(d.There)
 			return (d.API == kmsg.ConsumerGroupHeartbeat || d.API == kmsg.ConsumerGroupDescribe) && strings.HasSuffix(d.Path, "Epoch") &&
-				here > there && here-there <= len(heartbeatsNamingAssignor(d))
+				here > there && here-there <= len(heartbeatsRequestingAssignor(d))
 		},
 		ends: true,
 	},
@@ -253,9 +253,9 @@ func memberHasLeftGroup(d *Difference) bool {
 	})
 }
 
-// heartbeatsNamingAssignor returns the indexes in d.Lines of the group's successful heartbeats that
+// heartbeatsRequestingAssignor returns the indexes in d.Lines of the group's successful heartbeats that
 // requested a server-side assignor.
-func heartbeatsNamingAssignor(d *Difference) []int {
+func heartbeatsRequestingAssignor(d *Difference) []int {
 	return slices.DeleteFunc(d.requestIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return !strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || !strings.Contains(l.Request, "ServerAssignor:") || strings.Contains(l.Answer, "ErrorCode:")

@@ -250,13 +250,13 @@ func TestWhoIsSyncedWhat(t *testing.T) {
 // TestStableBelowTheStart: only a last stable offset that is below the start of the log in
 // Kafka, and at it here, is explained.
 func TestStableBelowTheStart(t *testing.T) {
-	fetched := func(stable, start int64) normalisedNode {
+	fetched := func(stable, start int64) messageTreeNode {
 		p := kmsg.NewFetchResponseTopicPartition()
 		p.LastStableOffset, p.LogStartOffset = stable, start
 		return *newBrokerState("w.", 0).normalise(&p)
 	}
 	for name, c := range map[string]struct {
-		here, there normalisedNode
+		here, there messageTreeNode
 		want        bool
 	}{
 		"below the start":       {fetched(3, 3), fetched(2, 3), true},
@@ -265,7 +265,7 @@ func TestStableBelowTheStart(t *testing.T) {
 		"ours is not the start": {fetched(4, 3), fetched(2, 3), false},
 		"ours is the lower":     {fetched(2, 2), fetched(3, 2), false},
 	} {
-		d := &Difference{API: kmsg.Fetch, Path: ".Topics[].Partitions[].LastStableOffset", near: [2]normalisedNode{c.here, c.there}, Lines: []TranscriptEntry{{Request: "Fetch v10 {}"}}}
+		d := &Difference{API: kmsg.Fetch, Path: ".Topics[].Partitions[].LastStableOffset", near: [2]messageTreeNode{c.here, c.there}, Lines: []TranscriptEntry{{Request: "Fetch v10 {}"}}}
 		if k := findKnownDifference(d); (k != nil) != c.want {
 			t.Errorf("%s: explained by %v", name, k)
 		}

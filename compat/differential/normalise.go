@@ -13,14 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// normalisedNode is a node in the normalised tree form of a request or response. Values that a
+// messageTreeNode is a node in the normalised tree form of a request or response. Values that a
 // broker chooses, such as IDs, are replaced with symbolic names.
-type normalisedNode struct {
+type messageTreeNode struct {
 	text   string // The text of a scalar value.
 	zero   bool
 	list   bool
 	names  []string // The names of the fields of a structure.
-	inside []*normalisedNode
+	inside []*messageTreeNode
 }
 
 // hour is one hour in milliseconds. The generated timestamps of a test case lie within a range
@@ -82,7 +82,7 @@ var unordered = map[string]string{
 
 // normalise converts a request or response to a tree that can be compared between brokers. It
 // replaces broker-generated values, such as IDs, with symbolic names.
-func (v *brokerState) normalise(m any) *normalisedNode {
+func (v *brokerState) normalise(m any) *messageTreeNode {
 	if f, ok := m.(*kmsg.FetchResponse); ok {
 		m = mergeFetchTopicEntries(f)
 	}
@@ -105,11 +105,11 @@ func mergeFetchTopicEntries(f *kmsg.FetchResponse) *kmsg.FetchResponse {
 	return &out
 }
 
-func (v *brokerState) normaliseValue(x reflect.Value, owner, field string) *normalisedNode {
+func (v *brokerState) normaliseValue(x reflect.Value, owner, field string) *messageTreeNode {
 	switch x.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		if x.IsNil() || field == "ErrorMessage" && x.Elem().String() == "" {
-			return &normalisedNode{text: "null", zero: true}
+			return &messageTreeNode{text: "null", zero: true}
 		}
 		n := v.normaliseValue(x.Elem(), owner, field)
 		n.zero = false // An empty string differs from null.
@@ -126,16 +126,16 @@ func (v *brokerState) normaliseValue(x reflect.Value, owner, field string) *norm
 	case reflect.String:
 		return v.normaliseString(x.String(), field)
 	case reflect.Bool:
-		return &normalisedNode{text: strconv.FormatBool(x.Bool()), zero: !x.Bool()}
+		return &messageTreeNode{text: strconv.FormatBool(x.Bool()), zero: !x.Bool()}
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		return v.normaliseNumber(x.Int(), owner, field)
 	default:
-		return &normalisedNode{text: fmt.Sprint(x.Interface()), zero: x.IsZero()}
+		return &messageTreeNode{text: fmt.Sprint(x.Interface()), zero: x.IsZero()}
 	}
 }
 
-func (v *brokerState) normaliseStruct(x reflect.Value) *normalisedNode {
-	n := &normalisedNode{zero: true}
+func (v *brokerState) normaliseStruct(x reflect.Value) *messageTreeNode {
+	n := &messageTreeNode{zero: true}
 	for i := range x.NumField() {
 		f := x.Type().Field(i)
 		switch f.Name {
@@ -152,8 +152,8 @@ func (v *brokerState) normaliseStruct(x reflect.Value) *normalisedNode {
 	return n
 }
 
-func (v *brokerState) normaliseElements(x reflect.Value, owner, field string) *normalisedNode {
-	n := &normalisedNode{list: true, zero: x.IsNil()}
+func (v *brokerState) normaliseElements(x reflect.Value, owner, field string) *messageTreeNode {
+	n := &messageTreeNode{list: true, zero: x.IsNil()}
 	if _, filtered := v.belongsToOtherTestCase(reflect.Zero(x.Type().Elem())); x.IsNil() && !filtered {
 		n.text = "null"
 	}
@@ -165,7 +165,7 @@ func (v *brokerState) normaliseElements(x reflect.Value, owner, field string) *n
 		n.inside = append(n.inside, v.normaliseValue(x.Index(i), x.Type().Elem().Name(), field))
 	}
 	if anyOrder {
-		slices.SortStableFunc(n.inside, func(a, b *normalisedNode) int { return cmp.Compare(a.String(), b.String()) })
+		slices.SortStableFunc(n.inside, func(a, b *messageTreeNode) int { return cmp.Compare(a.String(), b.String()) })
 	}
 	return n
 }
@@ -208,11 +208,11 @@ func (v *brokerState) belongsToOtherTestCase(x reflect.Value) (foreign, filtered
 	return false, false
 }
 
-func (v *brokerState) normaliseBytes(x reflect.Value, field string) *normalisedNode {
+func (v *brokerState) normaliseBytes(x reflect.Value, field string) *messageTreeNode {
 	b := x.Bytes()
 	switch {
 	case x.IsNil():
-		return &normalisedNode{text: "null", zero: true}
+		return &messageTreeNode{text: "null", zero: true}
 	case field == "RecordBatches" || field == "Records":
 		return v.normaliseBatches(b)
 	case field == "MemberAssignment":
@@ -220,53 +220,53 @@ func (v *brokerState) normaliseBytes(x reflect.Value, field string) *normalisedN
 			return n
 		}
 	}
-	return &normalisedNode{text: fmt.Sprintf("%q", strings.ReplaceAll(string(b), v.prefix, ""))}
+	return &messageTreeNode{text: fmt.Sprintf("%q", strings.ReplaceAll(string(b), v.prefix, ""))}
 }
 
 // normaliseAssignment decodes b as a consumer protocol assignment. It returns nil if b is not a valid
 // assignment.
-func (v *brokerState) normaliseAssignment(b []byte) *normalisedNode {
+func (v *brokerState) normaliseAssignment(b []byte) *messageTreeNode {
 	var a kmsg.ConsumerMemberAssignment
 	if a.ReadFrom(b) != nil || !bytes.Equal(a.AppendTo(nil), b) {
 		return nil
 	}
 	n := v.normaliseStruct(reflect.ValueOf(a))
 	n.names = append(n.names, "AssignmentVersion") // The version of the assignment, not of a request.
-	n.inside = append(n.inside, &normalisedNode{text: strconv.Itoa(int(a.Version))})
+	n.inside = append(n.inside, &messageTreeNode{text: strconv.Itoa(int(a.Version))})
 	n.zero = false
 	return n
 }
 
-func (v *brokerState) normaliseUUID(x reflect.Value) *normalisedNode {
+func (v *brokerState) normaliseUUID(x reflect.Value) *messageTreeNode {
 	b := make([]byte, x.Len())
 	reflect.Copy(reflect.ValueOf(b), x)
 	if x.IsZero() {
-		return &normalisedNode{text: "0", zero: true}
+		return &messageTreeNode{text: "0", zero: true}
 	}
 	if [16]byte(b) == strangerTopic {
-		return &normalisedNode{text: "unknown-id"}
+		return &messageTreeNode{text: "unknown-id"}
 	}
-	return &normalisedNode{text: v.symbolicName("topic", string(b))}
+	return &messageTreeNode{text: v.symbolicName("topic", string(b))}
 }
 
 // normaliseString replaces broker-specific strings, such as IDs and error messages, with
 // placeholders.
-func (v *brokerState) normaliseString(s, field string) *normalisedNode {
+func (v *brokerState) normaliseString(s, field string) *messageTreeNode {
 	switch field {
 	case "ClusterID", "Host", "LogDir", "Dir", "Documentation":
-		return &normalisedNode{text: "a " + field, zero: s == ""}
+		return &messageTreeNode{text: "a " + field, zero: s == ""}
 	case "ErrorMessage":
-		return &normalisedNode{text: "said", zero: s == ""}
+		return &messageTreeNode{text: "said", zero: s == ""}
 	case "MemberID", "LeaderID":
 		if name := strings.TrimPrefix(s, v.prefix); s != "" && name != "nobody" && !slices.Contains(memberNames, name) {
-			return &normalisedNode{text: v.symbolicName("member", s)}
+			return &messageTreeNode{text: v.symbolicName("member", s)}
 		}
 	}
-	return &normalisedNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
+	return &messageTreeNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
 }
 
-func (v *brokerState) normaliseNumber(i int64, _, field string) *normalisedNode {
-	n := &normalisedNode{text: strconv.FormatInt(i, 10), zero: i == 0}
+func (v *brokerState) normaliseNumber(i int64, _, field string) *messageTreeNode {
+	n := &messageTreeNode{text: strconv.FormatInt(i, 10), zero: i == 0}
 	switch {
 	case field == "ErrorCode":
 		n.text = errorCodeName(int16(i))
@@ -277,14 +277,14 @@ func (v *brokerState) normaliseNumber(i int64, _, field string) *normalisedNode 
 	case field == "SessionID" && i != 0 && i != strangerSession:
 		n.text = v.symbolicName("session", n.text)
 	case (field == "ProducerID" || field == "ProducerIDs" || field == "ProducerIDFilters") && i >= 0:
-		n.text, n.zero = v.producerName(i), false
+		n.text, n.zero = v.symbolicProducerName(i), false
 	case (strings.Contains(field, "Timestamp") || field == "LogAppendTime") && i >= v.base && i < 1<<62:
 		n.text = v.normaliseTimestamp(i)
 	}
 	return n
 }
 
-func (v *brokerState) producerName(id int64) string {
+func (v *brokerState) symbolicProducerName(id int64) string {
 	if name, ok := v.symbols["producer"][strconv.FormatInt(id, 10)]; ok {
 		return name
 	}
@@ -314,13 +314,13 @@ func errorCodeName(code int16) string {
 }
 
 // String formats the value as human-readable text, omitting fields that are zero.
-func (n *normalisedNode) String() string {
+func (n *messageTreeNode) String() string {
 	var b strings.Builder
-	n.write(&b)
+	n.writeText(&b)
 	return b.String()
 }
 
-func (n *normalisedNode) write(b *strings.Builder) {
+func (n *messageTreeNode) writeText(b *strings.Builder) {
 	switch {
 	case n.list && n.text == "null":
 		b.WriteString("null")
@@ -330,7 +330,7 @@ func (n *normalisedNode) write(b *strings.Builder) {
 			if i > 0 {
 				b.WriteByte(' ')
 			}
-			e.write(b)
+			e.writeText(b)
 		}
 		b.WriteByte(']')
 	case n.names != nil:
@@ -340,7 +340,7 @@ func (n *normalisedNode) write(b *strings.Builder) {
 	}
 }
 
-func (n *normalisedNode) writeFields(b *strings.Builder) {
+func (n *messageTreeNode) writeFields(b *strings.Builder) {
 	b.WriteByte('{')
 	first := true
 	for i, name := range n.names {
@@ -352,16 +352,16 @@ func (n *normalisedNode) writeFields(b *strings.Builder) {
 		}
 		first = false
 		b.WriteString(name + ":")
-		n.inside[i].write(b)
+		n.inside[i].writeText(b)
 	}
 	b.WriteByte('}')
 }
 
 // valueDifference describes a field that differs between two normalised responses.
 type valueDifference struct {
-	path        string            // Path of the field, without list indexes.
-	here, there string            // The field's value on the broker under test and on Kafka.
-	near        [2]normalisedNode // The struct that contains the differing field, in each response.
+	path        string             // Path of the field, without list indexes.
+	here, there string             // The field's value on the broker under test and on Kafka.
+	near        [2]messageTreeNode // The struct that contains the differing field, in each response.
 }
 
 // isExtraErrorMessage reports whether the broker under test returned an error message where
@@ -371,32 +371,32 @@ func (p valueDifference) isExtraErrorMessage() bool {
 	return strings.HasSuffix(p.path, ".ErrorMessage") && p.there == "null" && code != "" && code != "0"
 }
 
-// compareNodes returns the differences between two normalised responses.
-func compareNodes(a, b *normalisedNode) []valueDifference {
+// compareMessageTrees returns the differences between two normalised responses.
+func compareMessageTrees(a, b *messageTreeNode) []valueDifference {
 	var found []valueDifference
-	collectDifferences(a, b, "", [2]*normalisedNode{a, b}, &found)
+	collectDifferences(a, b, "", [2]*messageTreeNode{a, b}, &found)
 	return found
 }
 
-func collectDifferences(a, b *normalisedNode, path string, near [2]*normalisedNode, found *[]valueDifference) {
+func collectDifferences(a, b *messageTreeNode, path string, near [2]*messageTreeNode, found *[]valueDifference) {
 	switch {
 	case a.list != b.list, len(a.names) != len(b.names), (a.text == "null") != (b.text == "null"), len(a.inside) != len(b.inside):
-		*found = append(*found, valueDifference{path, a.String(), b.String(), [2]normalisedNode{*near[0], *near[1]}})
+		*found = append(*found, valueDifference{path, a.String(), b.String(), [2]messageTreeNode{*near[0], *near[1]}})
 	case a.list:
 		for i := range a.inside {
 			collectDifferences(a.inside[i], b.inside[i], path+"[]", near, found)
 		}
 	case a.names != nil:
 		for i := range a.inside {
-			collectDifferences(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*normalisedNode{a, b}, found)
+			collectDifferences(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*messageTreeNode{a, b}, found)
 		}
 	case a.text != b.text:
-		*found = append(*found, valueDifference{path, a.text, b.text, [2]normalisedNode{*near[0], *near[1]}})
+		*found = append(*found, valueDifference{path, a.text, b.text, [2]messageTreeNode{*near[0], *near[1]}})
 	}
 }
 
 // fieldText returns the text of a field, or "" if the node does not have it.
-func (n *normalisedNode) fieldText(name string) string {
+func (n *messageTreeNode) fieldText(name string) string {
 	for i := range n.names {
 		if n.names[i] == name {
 			return n.inside[i].String()

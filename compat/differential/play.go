@@ -39,7 +39,7 @@ type brokerClient struct {
 
 // requestResult is the result of sending one request to one broker.
 type requestResult struct {
-	request  *normalisedNode
+	request  *messageTreeNode
 	sent     kmsg.Request
 	response kmsg.Response
 	err      error
@@ -101,7 +101,7 @@ func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Diffe
 	for _, s := range steps {
 		d, err := w.runStep(ctx, s)
 		if d == nil && err == nil && len(w.waiting) > 0 {
-			d, err = w.checkPendingRequests(ctx)
+			d, err = w.compareDelayedResponses(ctx)
 		}
 		if d != nil || err != nil {
 			return d, err
@@ -146,12 +146,12 @@ func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, 
 // Expected differences are listed in known.go. If the last argument is true, it reports them to the
 // w.known callback.
 func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line int, tell bool) *Difference {
-	var nodes [2]*normalisedNode
+	var nodes [2]*messageTreeNode
 	for i, side := range w.sides {
-		nodes[i] = side.processResponse(s, got[i])
+		nodes[i] = side.recordAndNormaliseResponse(s, got[i])
 	}
 	w.lines[line].Answer, w.lines[line].Answered = nodes[1].String(), true
-	for _, p := range compareNodes(nodes[0], nodes[1]) {
+	for _, p := range compareMessageTrees(nodes[0], nodes[1]) {
 		if p.isExtraErrorMessage() {
 			continue
 		}
@@ -172,9 +172,9 @@ func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line
 	return nil
 }
 
-// checkPendingRequests checks whether any blocked requests have received a response. If one broker has
+// compareDelayedResponses checks whether any blocked requests have received a response. If one broker has
 // responded to a request, the other broker must respond too.
-func (w *testCaseRun) checkPendingRequests(ctx context.Context) (*Difference, error) {
+func (w *testCaseRun) compareDelayedResponses(ctx context.Context) (*Difference, error) {
 	if err := sleepContext(ctx, pendingRest); err != nil {
 		return nil, err
 	}
@@ -221,16 +221,16 @@ func (p *pendingRequest) awaitResponse(ctx context.Context, i int) requestResult
 	return requestResult{late: p.late[i]}.wait(ctx, otherLimit)
 }
 
-// processResponse updates the tracked broker state from a response, and returns the response normalised
+// recordAndNormaliseResponse updates the tracked broker state from a response, and returns the response normalised
 // for comparison.
-func (s *brokerClient) processResponse(step RequestStep, a requestResult) *normalisedNode {
+func (s *brokerClient) recordAndNormaliseResponse(step RequestStep, a requestResult) *messageTreeNode {
 	switch {
 	case a.late != nil:
-		return &normalisedNode{text: "no answer yet"}
+		return &messageTreeNode{text: "no answer yet"}
 	case errors.Is(a.err, compat.ErrClosed):
-		return &normalisedNode{text: "the connection is closed"}
+		return &messageTreeNode{text: "the connection is closed"}
 	case a.err != nil:
-		return &normalisedNode{text: a.err.Error()}
+		return &messageTreeNode{text: a.err.Error()}
 	}
 	if step.learn != nil {
 		step.learn(s.view, a.response)

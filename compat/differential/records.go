@@ -162,8 +162,8 @@ func compress(b []byte, codec int16) []byte {
 }
 
 // normaliseBatches decodes a list of batches. Like clients, it ignores an incomplete batch at the end.
-func (v *brokerState) normaliseBatches(in []byte) *normalisedNode {
-	list := &normalisedNode{list: true, zero: len(in) == 0}
+func (v *brokerState) normaliseBatches(in []byte) *messageTreeNode {
+	list := &messageTreeNode{list: true, zero: len(in) == 0}
 	for len(in) >= 12 {
 		size := 12 + int(int32(binary.BigEndian.Uint32(in[8:])))
 		if size < 61 || size > len(in) {
@@ -175,10 +175,10 @@ func (v *brokerState) normaliseBatches(in []byte) *normalisedNode {
 	return list
 }
 
-func (v *brokerState) normaliseBatch(in []byte) *normalisedNode {
+func (v *brokerState) normaliseBatch(in []byte) *messageTreeNode {
 	var rb kmsg.RecordBatch
 	if err := rb.ReadFrom(in); err != nil {
-		return &normalisedNode{text: "unreadable: " + err.Error()}
+		return &messageTreeNode{text: "unreadable: " + err.Error()}
 	}
 	body := rb.Records
 	if codec := rb.Attributes & 7; codec != 0 {
@@ -201,7 +201,7 @@ func (v *brokerState) normaliseBatch(in []byte) *normalisedNode {
 	rb.CRC, rb.Length, rb.Records = 0, 0, nil
 	n := v.normaliseStruct(reflect.ValueOf(rb))
 	n.names = append(n.names, "Checksum", "Holds")
-	n.inside = append(n.inside, &normalisedNode{text: sum, zero: sum == "good"}, &normalisedNode{text: abbreviateWithChecksum(fmt.Sprintf("%q", body))})
+	n.inside = append(n.inside, &messageTreeNode{text: sum, zero: sum == "good"}, &messageTreeNode{text: abbreviateWithChecksum(fmt.Sprintf("%q", body))})
 	return n
 }
 

@@ -33,7 +33,7 @@ func main() {
 	}
 }
 
-func run(stream io.Reader, out io.Writer, all bool, judge resultChecker) error {
+func run(stream io.Reader, out io.Writer, all bool, judge testResultsCheckFunc) error {
 	allow, err := readTestList("tests.allow")
 	if err != nil {
 		return err
@@ -91,8 +91,8 @@ func readTestResults(stream io.Reader) (map[string]testResult, error) {
 	return results, in.Err()
 }
 
-// resultChecker is a function that checks test results and returns a message for each violation.
-type resultChecker func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
+// testResultsCheckFunc is a function that checks test results and returns a message for each violation.
+type testResultsCheckFunc func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
 
 // checkExcludedTests checks the results of a run against Apache Kafka. Some tests are excluded
 // because they also fail on Kafka (reason "control"). It reports each such test that passed or did

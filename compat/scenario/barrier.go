@@ -8,11 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// metadataBarrier waits until all brokers have applied the controller's metadata changes so far. In
+// metadataPropagationWaiter waits until all brokers have applied the controller's metadata changes so far. In
 // each round, it writes a number to a config of a dedicated topic and waits until every broker
 // returns that number. Brokers apply metadata in order, so they have then applied all earlier
 // changes too. It is safe for concurrent use.
-type metadataBarrier struct {
+type metadataPropagationWaiter struct {
 	topic   string
 	started atomic.Int64  // The number of the last round that has started.
 	busy    chan struct{} // A lock held during a round; guards done.
@@ -28,7 +28,7 @@ var changesMetadata = []kmsg.Key{
 
 // awaitPropagation waits until all brokers have applied the metadata change made by req. A nil barrier
 // does not wait.
-func (b *metadataBarrier) awaitPropagation(t *T, req kmsg.Request) {
+func (b *metadataPropagationWaiter) awaitPropagation(t *T, req kmsg.Request) {
 	if b == nil || !slices.Contains(changesMetadata, kmsg.Key(req.Key())) {
 		return
 	}
@@ -48,7 +48,7 @@ func (b *metadataBarrier) awaitPropagation(t *T, req kmsg.Request) {
 	// instead of a barrier request.
 	own := &T{target: t.target, ctx: t.ctx, node: t.node, part: "waiting for all brokers to know a change"}
 	defer own.Reconnect()
-	sent := own.SendRequest(own.Conn(), 0, IncrementalAlterRequest(kmsg.ConfigResourceTypeTopic, b.topic, SetConfigOp("retention.bytes", value)))
+	sent := own.SendRequest(own.Conn(), 0, IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b.topic, SetConfigOp("retention.bytes", value)))
 	own.RequireNoErrorCode("alter "+b.topic, RequireSingle(own, "resources", ReceiveResponse[*kmsg.IncrementalAlterConfigsResponse](own, own.Conn(), sent).Resources).ErrorCode)
 	own.RunOnEachBroker(func() { own.WaitForTopicConfig(b.topic, "retention.bytes", value) })
 	b.done = round

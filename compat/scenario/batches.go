@@ -104,8 +104,8 @@ func BatchWithTimestamps(codec int16, at ...int64) Batch {
 	return b
 }
 
-// ValueOr returns *p, or v if p is nil.
-func ValueOr[V any](p *V, v V) V {
+// ValueOrDefault returns *p, or v if p is nil.
+func ValueOrDefault[V any](p *V, v V) V {
 	if p != nil {
 		return *p
 	}
@@ -129,7 +129,7 @@ func (b Batch) Bytes() []byte {
 			first = at
 		}
 		latest = max(latest, at)
-		recs = appendRecord(recs, r, at-first, ValueOr(r.Delta, int32(i)))
+		recs = appendRecord(recs, r, at-first, ValueOrDefault(r.Delta, int32(i)))
 	}
 	recs = append(compress(recs, b.Codec), b.Extra...)
 
@@ -141,18 +141,18 @@ func (b Batch) Bytes() []byte {
 	out := be.AppendUint64(nil, uint64(b.Base))
 	out = be.AppendUint32(out, uint32(BatchHead-sizeAt+len(recs)))
 	out = be.AppendUint32(out, 0xffffffff) // The broker sets the leader epoch.
-	out = append(out, byte(ValueOr(b.Magic, 2)))
+	out = append(out, byte(ValueOrDefault(b.Magic, 2)))
 	out = be.AppendUint32(out, 0) // The checksum is set below.
 	out = be.AppendUint16(out, uint16(b.Codec|b.Attrs))
-	out = be.AppendUint32(out, uint32(ValueOr(b.LastDelta, int32(len(b.Records)-1))))
+	out = be.AppendUint32(out, uint32(ValueOrDefault(b.LastDelta, int32(len(b.Records)-1))))
 	out = be.AppendUint64(out, uint64(first))
-	out = be.AppendUint64(out, uint64(ValueOr(b.MaxTime, latest)))
+	out = be.AppendUint64(out, uint64(ValueOrDefault(b.MaxTime, latest)))
 	out = be.AppendUint64(out, uint64(producer))
 	out = be.AppendUint16(out, uint16(epoch))
 	out = be.AppendUint32(out, uint32(sequence))
-	out = be.AppendUint32(out, uint32(ValueOr(b.Count, int32(len(b.Records)))))
+	out = be.AppendUint32(out, uint32(ValueOrDefault(b.Count, int32(len(b.Records)))))
 	out = append(out, recs...)
-	be.PutUint32(out[17:], ValueOr(b.CRC, crc32.Checksum(out[21:], Castagnoli)))
+	be.PutUint32(out[17:], ValueOrDefault(b.CRC, crc32.Checksum(out[21:], Castagnoli)))
 	return out
 }
 

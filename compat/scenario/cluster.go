@@ -21,11 +21,11 @@ const prepareLimit = 2 * time.Minute
 
 func (t *TargetBroker) hasMultipleBrokers() bool { return len(t.brokers) > 1 }
 
-// TakeOverCoordinators makes the broker under test the coordinator of all groups and transactions in its
+// BecomeCoordinatorForAll makes the broker under test the coordinator of all groups and transactions in its
 // cluster. The returned undo function restores the replica assignments of the internal topics;
-// call it even if TakeOverCoordinators fails. In a single-broker cluster, TakeOverCoordinators and
+// call it even if BecomeCoordinatorForAll fails. In a single-broker cluster, BecomeCoordinatorForAll and
 // undo do nothing.
-func (t *TargetBroker) TakeOverCoordinators(ctx context.Context) (undo func(context.Context) error, err error) {
+func (t *TargetBroker) BecomeCoordinatorForAll(ctx context.Context) (undo func(context.Context) error, err error) {
 	if !t.hasMultipleBrokers() {
 		return func(context.Context) error { return nil }, nil
 	}
@@ -41,9 +41,9 @@ func (t *TargetBroker) TakeOverCoordinators(ctx context.Context) (undo func(cont
 		})
 	}
 	return undo, t.runAsScenario(ctx, func(s *T) {
-		s.RequireNoErrorCode("create "+marker, s.TryCreateTopic(s.NewestVersion(kmsg.CreateTopics, 5), CreateTopicRequest(marker, 1)).ErrorCode)
+		s.RequireNoErrorCode("create "+marker, s.TryCreateTopic(s.NewestAPIVersion(kmsg.CreateTopics, 5), CreateTopicRequest(marker, 1)).ErrorCode)
 		s.RunOnEachBroker(func() { s.WaitUntil(marker, func() bool { return s.TopicExists(marker) }) })
-		t.barrier = &metadataBarrier{topic: marker, busy: make(chan struct{}, 1)}
+		t.barrier = &metadataPropagationWaiter{topic: marker, busy: make(chan struct{}, 1)}
 		for keyType, topic := range []string{OffsetsTopic, TransactionsTopic} {
 			s.WaitForCoordinator(int8(keyType), marker) // Looking up a coordinator creates the internal topic.
 			before[topic] = ReplicaAssignment{}
@@ -69,7 +69,7 @@ func (t *TargetBroker) runAsScenario(ctx context.Context, steps func(*T)) error 
 func (t *T) WaitForCoordinator(keyType int8, key string) int32 {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorType, req.CoordinatorKey = keyType, key
-	resp := RetryWhileCoordinatorBusy(t, t.NewestVersion(kmsg.FindCoordinator, 3), req, func(r *kmsg.FindCoordinatorResponse) []int16 { return []int16{r.ErrorCode} })
+	resp := RetryWhileCoordinatorBusy(t, t.NewestAPIVersion(kmsg.FindCoordinator, 3), req, func(r *kmsg.FindCoordinatorResponse) []int16 { return []int16{r.ErrorCode} })
 	t.RequireNoErrorCode("FindCoordinator", resp.ErrorCode)
 	return resp.NodeID
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ConsumerMember is a member of a consumer group (KIP-848).
-type ConsumerMember struct {
+// ConsumerGroupMember is a member of a consumer group (KIP-848).
+type ConsumerGroupMember struct {
 	t         *T
 	Conn      *Conn
 	group, ID string
@@ -22,11 +22,11 @@ type ConsumerMember struct {
 	Has       []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
-// NewConsumerMember returns a member that has not joined yet. It leaves the group at the end of
+// NewConsumerGroupMember returns a member that has not joined yet. It leaves the group at the end of
 // the scenario.
-func (t *T) NewConsumerMember(group, id string, topics ...string) *ConsumerMember {
-	t.NewestVersion(kmsg.ConsumerGroupHeartbeat, 1)
-	m := &ConsumerMember{t: t, Conn: t.Dial(), group: group, ID: id, Topics: topics, Rebalance: 30000}
+func (t *T) NewConsumerGroupMember(group, id string, topics ...string) *ConsumerGroupMember {
+	t.NewestAPIVersion(kmsg.ConsumerGroupHeartbeat, 1)
+	m := &ConsumerGroupMember{t: t, Conn: t.Dial(), group: group, ID: id, Topics: topics, Rebalance: 30000}
 	t.Cleanup(func() {
 		m.Conn = t.Dial()
 		m.TryHeartbeat(func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = -1 })
@@ -36,13 +36,13 @@ func (t *T) NewConsumerMember(group, id string, topics ...string) *ConsumerMembe
 
 // heartbeatVersion returns the ConsumerGroupHeartbeat version to use. It is at least 1, the first
 // version in which members generate their own ID.
-func (m *ConsumerMember) heartbeatVersion() int16 {
-	return max(1, m.t.NewestVersion(kmsg.ConsumerGroupHeartbeat, 1))
+func (m *ConsumerGroupMember) heartbeatVersion() int16 {
+	return max(1, m.t.NewestAPIVersion(kmsg.ConsumerGroupHeartbeat, 1))
 }
 
 // TryHeartbeat builds a heartbeat with all fields set, lets the change callback modify it, and
 // sends it. It returns the response without checking the error code.
-func (m *ConsumerMember) TryHeartbeat(change func(r *kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatResponse {
+func (m *ConsumerGroupMember) TryHeartbeat(change func(r *kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatResponse {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = m.group, m.ID, m.Epoch, m.Instance
 	req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.SubscribedTopicRegex, req.ServerAssignor = m.Rebalance, m.Topics, m.Regex, m.Assignor
@@ -55,7 +55,7 @@ func (m *ConsumerMember) TryHeartbeat(change func(r *kmsg.ConsumerGroupHeartbeat
 
 // Heartbeat sends a heartbeat, which must succeed, and returns the assignment in the response, or
 // nil. Call AcceptAssignment to make the member accept the assignment.
-func (m *ConsumerMember) Heartbeat() (told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
+func (m *ConsumerGroupMember) Heartbeat() (told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
 	resp := m.TryHeartbeat(nil)
 	m.t.RequireNoErrorCode("heartbeat of "+m.ID, resp.ErrorCode)
 	m.Epoch = resp.MemberEpoch
@@ -64,7 +64,7 @@ func (m *ConsumerMember) Heartbeat() (told *kmsg.ConsumerGroupHeartbeatResponseA
 
 // AcceptAssignment accepts an assignment, so that later heartbeats report its partitions as owned. A nil
 // assignment changes nothing.
-func (m *ConsumerMember) AcceptAssignment(told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
+func (m *ConsumerGroupMember) AcceptAssignment(told *kmsg.ConsumerGroupHeartbeatResponseAssignment) {
 	if told == nil {
 		return
 	}
@@ -75,7 +75,7 @@ func (m *ConsumerMember) AcceptAssignment(told *kmsg.ConsumerGroupHeartbeatRespo
 }
 
 // OwnedPartitionCount returns how many partitions the member owns.
-func (m *ConsumerMember) OwnedPartitionCount() (n int) {
+func (m *ConsumerGroupMember) OwnedPartitionCount() (n int) {
 	for _, rt := range m.Has {
 		n += len(rt.Partitions)
 	}
@@ -84,7 +84,7 @@ func (m *ConsumerMember) OwnedPartitionCount() (n int) {
 
 // HeartbeatUntilStable makes all members send heartbeats and accept their assignments. It returns
 // when each member owns the expected number of partitions and all members have the same epoch.
-func HeartbeatUntilStable(t *T, members []*ConsumerMember, want ...int) {
+func HeartbeatUntilStable(t *T, members []*ConsumerGroupMember, want ...int) {
 	t.WaitUntil(fmt.Sprint("members with ", want, " partitions"), func() bool {
 		var have []int
 		one := true
@@ -99,7 +99,7 @@ func HeartbeatUntilStable(t *T, members []*ConsumerMember, want ...int) {
 
 // Leave leaves the group. Pass epoch -1 to leave permanently, or -2 for a static member that
 // will rejoin.
-func (m *ConsumerMember) Leave(epoch int32) {
+func (m *ConsumerGroupMember) Leave(epoch int32) {
 	resp := m.TryHeartbeat(func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = epoch })
 	m.t.RequireNoErrorCode("leave of "+m.ID, resp.ErrorCode)
 	RequireEqual(m.t, "epoch in the response to leaving", resp.MemberEpoch, epoch)
@@ -108,7 +108,7 @@ func (m *ConsumerMember) Leave(epoch int32) {
 
 // RequireHeartbeatError sends a heartbeat and fails the scenario unless the broker rejects it with
 // the expected error.
-func (m *ConsumerMember) RequireHeartbeatError(what string, want *kerr.Error, change func(r *kmsg.ConsumerGroupHeartbeatRequest)) {
+func (m *ConsumerGroupMember) RequireHeartbeatError(what string, want *kerr.Error, change func(r *kmsg.ConsumerGroupHeartbeatRequest)) {
 	m.t.RequireErrorCode(what, m.TryHeartbeat(change).ErrorCode, want)
 }
 
@@ -116,7 +116,7 @@ func (m *ConsumerMember) RequireHeartbeatError(what string, want *kerr.Error, ch
 func (t *T) DescribeConsumerGroup(group string) kmsg.ConsumerGroupDescribeResponseGroup {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = []string{group}
-	g := RequireSingle(t, "groups", RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, t.NewestVersion(kmsg.ConsumerGroupDescribe, 1), req).Groups)
+	g := RequireSingle(t, "groups", RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, t.NewestAPIVersion(kmsg.ConsumerGroupDescribe, 1), req).Groups)
 	t.RequireNoErrorCode("ConsumerGroupDescribe", g.ErrorCode)
 	return g
 }

@@ -4,9 +4,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// OffsetDelete deletes a committed offset. It returns the top-level error code and the partition's
+// DeleteCommittedOffset deletes a committed offset. It returns the top-level error code and the partition's
 // error code.
-func (t *T) OffsetDelete(group, topic string, partition int32) (top, part int16) {
+func (t *T) DeleteCommittedOffset(group, topic string, partition int32) (top, part int16) {
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
 	rt := kmsg.NewOffsetDeleteRequestTopic()
@@ -24,8 +24,8 @@ func (t *T) OffsetDelete(group, topic string, partition int32) (top, part int16)
 
 // NewSubscribedMember creates a classic group with one member and returns the member. The member
 // subscribes to the topics in the same way as a Java consumer.
-func (t *T) NewSubscribedMember(group string, topics ...string) *ClassicMember {
-	m := t.NewClassicMember(group)
+func (t *T) NewSubscribedMember(group string, topics ...string) *ClassicGroupMember {
+	m := t.NewClassicGroupMember(group)
 	m.Kind = "consumer"
 	m.Metadata = func(string) []byte {
 		s := kmsg.NewConsumerMemberMetadata()

@@ -15,7 +15,7 @@ type ReplicaAssignment map[int32][]int32
 // PartitionMetadata returns the metadata of a topic's partitions, sorted by partition index. The
 // result is empty if the broker does not know the topic.
 func (t *T) PartitionMetadata(topic string) []kmsg.MetadataResponseTopicPartition {
-	all := t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 9), topic).Partitions
+	all := t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 9), topic).Partitions
 	slices.SortFunc(all, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
 	return all
 }
@@ -36,8 +36,8 @@ func (t *T) StartReassignment(topic string, to ReplicaAssignment) {
 	}
 }
 
-// Reassign moves partitions to the given replicas and waits until all replicas are in sync.
-func (t *T) Reassign(topic string, to ReplicaAssignment) {
+// ReassignPartitionsAndWait moves partitions to the given replicas and waits until all replicas are in sync.
+func (t *T) ReassignPartitionsAndWait(topic string, to ReplicaAssignment) {
 	t.StartReassignment(topic, to)
 	t.RunOnEachBroker(func() {
 		t.WaitUntil(fmt.Sprintf("replicas %v of %s to be in sync", to, topic), func() bool {
@@ -57,7 +57,7 @@ func (t *T) Reassign(topic string, to ReplicaAssignment) {
 func (t *T) ElectPreferredLeader(topic string, partition int32) int16 {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: []int32{partition}}}
-	resp := RoundTrip[*kmsg.ElectLeadersResponse](t, t.NewestVersion(kmsg.ElectLeaders, 2), req)
+	resp := RoundTrip[*kmsg.ElectLeadersResponse](t, t.NewestAPIVersion(kmsg.ElectLeaders, 2), req)
 	t.RequireNoErrorCode("ElectLeaders", resp.ErrorCode)
 	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
 }
@@ -67,14 +67,14 @@ func (t *T) reassignAndElectLeaders(topic string, to ReplicaAssignment) {
 	if len(to) == 0 {
 		return
 	}
-	t.Reassign(topic, to)
+	t.ReassignPartitionsAndWait(topic, to)
 	for p, replicas := range to {
 		if code := t.ElectPreferredLeader(topic, p); code != kerr.ElectionNotNeeded.Code {
 			t.RequireNoErrorCode("elect a leader of "+topic, code)
 		}
 		t.RunOnBroker(replicas[0], func() {
 			t.WaitUntil("the new leader of "+topic, func() bool {
-				return t.ListPartitionOffset(t.NewestVersion(kmsg.ListOffsets, 5), topic, p, -1, -1).ErrorCode == 0
+				return t.ListPartitionOffset(t.NewestAPIVersion(kmsg.ListOffsets, 5), topic, p, -1, -1).ErrorCode == 0
 			})
 		})
 	}

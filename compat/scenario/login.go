@@ -26,8 +26,8 @@ type Login struct {
 	IsToken                   bool   // User and Password are the id and the HMAC of a delegation token.
 }
 
-// Begin returns the client's side of a new SASL exchange, and its first message.
-func (l Login) Begin(ctx context.Context) (sasl.Session, []byte, error) {
+// StartSASLExchange returns the client's side of a new SASL exchange, and its first message.
+func (l Login) StartSASLExchange(ctx context.Context) (sasl.Session, []byte, error) {
 	auth := scram.Auth{Zid: l.AuthorizationID, User: l.User, Pass: l.Password, IsToken: l.IsToken}
 	switch l.Mechanism {
 	case Plain:
@@ -66,7 +66,7 @@ func (c *Conn) LogInWithRawFrames(ctx context.Context, l Login) error {
 }
 
 func (c *Conn) exchangeSASL(ctx context.Context, l Login, handshakeVersion int16, roundTrip func([]byte) ([]byte, error)) error {
-	session, message, err := l.Begin(ctx)
+	session, message, err := l.StartSASLExchange(ctx)
 	if err != nil {
 		return err
 	}

@@ -14,14 +14,14 @@ func (t *T) NewGroupID() string {
 	t.WaitUntil("a coordinator for "+name, func() bool {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey = name
-		resp := RoundTrip[*kmsg.FindCoordinatorResponse](t, t.NewestVersion(kmsg.FindCoordinator, 1), req)
+		resp := RoundTrip[*kmsg.FindCoordinatorResponse](t, t.NewestAPIVersion(kmsg.FindCoordinator, 1), req)
 		if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
 			return false
 		}
 		t.RequireNoErrorCode("FindCoordinator", resp.ErrorCode)
 		fetch := kmsg.NewPtrOffsetFetchRequest()
 		fetch.Group = name
-		switch RoundTrip[*kmsg.OffsetFetchResponse](t, t.NewestVersion(kmsg.OffsetFetch, 2), fetch).ErrorCode {
+		switch RoundTrip[*kmsg.OffsetFetchResponse](t, t.NewestAPIVersion(kmsg.OffsetFetch, 2), fetch).ErrorCode {
 		case kerr.CoordinatorNotAvailable.Code, kerr.NotCoordinator.Code, kerr.CoordinatorLoadInProgress.Code:
 			return false
 		}
@@ -30,13 +30,13 @@ func (t *T) NewGroupID() string {
 	t.Cleanup(func() {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		req.Groups = []string{name}
-		RoundTripOnConn[*kmsg.DeleteGroupsResponse](t, t.Dial(), t.NewestVersion(kmsg.DeleteGroups, 1), req)
+		RoundTripOnConn[*kmsg.DeleteGroupsResponse](t, t.Dial(), t.NewestAPIVersion(kmsg.DeleteGroups, 1), req)
 	})
 	return name
 }
 
-// ClassicMember is a member of a classic group. It has its own connection.
-type ClassicMember struct {
+// ClassicGroupMember is a member of a classic group. It has its own connection.
+type ClassicGroupMember struct {
 	T          *T
 	Conn       *Conn
 	Group      string
@@ -50,9 +50,9 @@ type ClassicMember struct {
 	Rebalance  int32 // ms
 }
 
-// NewClassicMember returns a group member that has not joined yet. If no protocols are given, the member
+// NewClassicGroupMember returns a group member that has not joined yet. If no protocols are given, the member
 // supports "range".
-func (t *T) NewClassicMember(group string, protocols ...string) *ClassicMember {
+func (t *T) NewClassicGroupMember(group string, protocols ...string) *ClassicGroupMember {
 	if len(protocols) == 0 {
 		protocols = []string{"range"}
 	}
@@ -62,14 +62,14 @@ func (t *T) NewClassicMember(group string, protocols ...string) *ClassicMember {
 		// coordinator and would expire a short session.
 		session = int32(RestartLimit.Milliseconds())
 	}
-	return &ClassicMember{
+	return &ClassicGroupMember{
 		T: t, Conn: t.Dial(), Group: group, Kind: "compat", Protocols: protocols, Generation: -1,
 		Metadata: func(p string) []byte { return []byte("metadata of " + p) }, Session: session, Rebalance: 5000,
 	}
 }
 
-// JoinRequest returns a JoinGroup request of the member.
-func (m *ClassicMember) JoinRequest() *kmsg.JoinGroupRequest {
+// JoinGroupRequest returns a JoinGroup request of the member.
+func (m *ClassicGroupMember) JoinGroupRequest() *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Group, req.MemberID, req.InstanceID, req.ProtocolType = m.Group, m.ID, m.Instance, m.Kind
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = m.Session, m.Rebalance
@@ -82,15 +82,15 @@ func (m *ClassicMember) JoinRequest() *kmsg.JoinGroupRequest {
 }
 
 // JoinGroupVersion returns the newest advertised version of JoinGroup, at most 8.
-func (m *ClassicMember) JoinGroupVersion() int16 { return m.T.NewestVersion(kmsg.JoinGroup, 8) }
+func (m *ClassicGroupMember) JoinGroupVersion() int16 { return m.T.NewestAPIVersion(kmsg.JoinGroup, 8) }
 
 // TryJoin sends one JoinGroup request and returns the response, even if it contains an error.
-func (m *ClassicMember) TryJoin(version int16) *kmsg.JoinGroupResponse {
-	return RoundTripOnConn[*kmsg.JoinGroupResponse](m.T, m.Conn, version, m.JoinRequest())
+func (m *ClassicGroupMember) TryJoin(version int16) *kmsg.JoinGroupResponse {
+	return RoundTripOnConn[*kmsg.JoinGroupResponse](m.T, m.Conn, version, m.JoinGroupRequest())
 }
 
 // AcquireMemberID asks the coordinator for a member id if the member needs one to join (KIP-394).
-func (m *ClassicMember) AcquireMemberID() {
+func (m *ClassicGroupMember) AcquireMemberID() {
 	if m.ID != "" || m.Instance != nil || m.JoinGroupVersion() < 4 {
 		return
 	}
@@ -101,14 +101,14 @@ func (m *ClassicMember) AcquireMemberID() {
 
 // SendJoin sends a JoinGroup and does not wait for the response, which may depend on other
 // members.
-func (m *ClassicMember) SendJoin() PendingRequest {
+func (m *ClassicGroupMember) SendJoin() PendingRequest {
 	m.AcquireMemberID()
-	return m.T.SendRequest(m.Conn, m.JoinGroupVersion(), m.JoinRequest())
+	return m.T.SendRequest(m.Conn, m.JoinGroupVersion(), m.JoinGroupRequest())
 }
 
 // AwaitJoinResponse reads the response to the request sent by SendJoin and stores the member id and
 // generation. An error fails the scenario.
-func (m *ClassicMember) AwaitJoinResponse(p PendingRequest) *kmsg.JoinGroupResponse {
+func (m *ClassicGroupMember) AwaitJoinResponse(p PendingRequest) *kmsg.JoinGroupResponse {
 	resp := ReceiveResponse[*kmsg.JoinGroupResponse](m.T, m.Conn, p)
 	m.T.RequireNoErrorCode("join", resp.ErrorCode)
 	m.ID, m.Generation = resp.MemberID, resp.Generation
@@ -116,10 +116,10 @@ func (m *ClassicMember) AwaitJoinResponse(p PendingRequest) *kmsg.JoinGroupRespo
 }
 
 // Join joins and waits until the rebalance is complete.
-func (m *ClassicMember) Join() *kmsg.JoinGroupResponse { return m.AwaitJoinResponse(m.SendJoin()) }
+func (m *ClassicGroupMember) Join() *kmsg.JoinGroupResponse { return m.AwaitJoinResponse(m.SendJoin()) }
 
-// SyncRequest returns a SyncGroup request. Only the leader passes assignments.
-func (m *ClassicMember) SyncRequest(assign map[string]string) *kmsg.SyncGroupRequest {
+// SyncGroupRequest returns a SyncGroup request. Only the leader passes assignments.
+func (m *ClassicGroupMember) SyncGroupRequest(assign map[string]string) *kmsg.SyncGroupRequest {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Group, req.Generation, req.MemberID, req.InstanceID = m.Group, m.Generation, m.ID, m.Instance
 	req.ProtocolType, req.Protocol = &m.Kind, &m.Protocols[0]
@@ -132,37 +132,37 @@ func (m *ClassicMember) SyncRequest(assign map[string]string) *kmsg.SyncGroupReq
 }
 
 // Sync sends a SyncGroup and waits for the response.
-func (m *ClassicMember) Sync(assign map[string]string) *kmsg.SyncGroupResponse {
-	return RoundTripOnConn[*kmsg.SyncGroupResponse](m.T, m.Conn, m.T.NewestVersion(kmsg.SyncGroup, 4), m.SyncRequest(assign))
+func (m *ClassicGroupMember) Sync(assign map[string]string) *kmsg.SyncGroupResponse {
+	return RoundTripOnConn[*kmsg.SyncGroupResponse](m.T, m.Conn, m.T.NewestAPIVersion(kmsg.SyncGroup, 4), m.SyncGroupRequest(assign))
 }
 
 // Heartbeat sends a heartbeat with the given API version and returns the error code.
-func (m *ClassicMember) Heartbeat(version int16) int16 {
+func (m *ClassicGroupMember) Heartbeat(version int16) int16 {
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Group, req.Generation, req.MemberID, req.InstanceID = m.Group, m.Generation, m.ID, m.Instance
 	return RoundTripOnConn[*kmsg.HeartbeatResponse](m.T, m.Conn, version, req).ErrorCode
 }
 
-// HeartbeatNewestVersion sends a heartbeat in the newest version and returns the error code.
-func (m *ClassicMember) HeartbeatNewestVersion() int16 {
-	return m.Heartbeat(m.T.NewestVersion(kmsg.Heartbeat, 3))
+// HeartbeatWithNewestVersion sends a heartbeat in the newest version and returns the error code.
+func (m *ClassicGroupMember) HeartbeatWithNewestVersion() int16 {
+	return m.Heartbeat(m.T.NewestAPIVersion(kmsg.Heartbeat, 3))
 }
 
 // Leave leaves the group and returns the error code of the member.
-func (m *ClassicMember) Leave() int16 {
+func (m *ClassicGroupMember) Leave() int16 {
 	req := kmsg.NewPtrLeaveGroupRequest()
 	req.Group = m.Group
 	lm := kmsg.NewLeaveGroupRequestMember()
 	lm.MemberID, lm.InstanceID = m.ID, m.Instance
 	req.Members = append(req.Members, lm)
-	resp := RoundTripOnConn[*kmsg.LeaveGroupResponse](m.T, m.Conn, m.T.NewestVersion(kmsg.LeaveGroup, 4), req)
+	resp := RoundTripOnConn[*kmsg.LeaveGroupResponse](m.T, m.Conn, m.T.NewestAPIVersion(kmsg.LeaveGroup, 4), req)
 	m.T.RequireNoErrorCode("leave", resp.ErrorCode)
 	return RequireSingle(m.T, "members", resp.Members).ErrorCode
 }
 
 // LeaveOnCleanup makes the member leave its group at the end of the scenario, because only empty
 // groups can be deleted.
-func (m *ClassicMember) LeaveOnCleanup() *ClassicMember {
+func (m *ClassicGroupMember) LeaveOnCleanup() *ClassicGroupMember {
 	m.T.Cleanup(func() {
 		m.Conn = m.T.Dial()
 		m.Leave()
@@ -172,14 +172,14 @@ func (m *ClassicMember) LeaveOnCleanup() *ClassicMember {
 
 // NewStableGroupMember creates a group with one member. It returns the member after the member has
 // received its assignment.
-func (t *T) NewStableGroupMember(group string, protocols ...string) *ClassicMember {
-	m := t.NewClassicMember(group, protocols...)
+func (t *T) NewStableGroupMember(group string, protocols ...string) *ClassicGroupMember {
+	m := t.NewClassicGroupMember(group, protocols...)
 	return m.JoinAndSync()
 }
 
 // JoinAndSync sends JoinGroup and SyncGroup, so that the group becomes stable. The member must be
 // the only one in its group.
-func (m *ClassicMember) JoinAndSync() *ClassicMember {
+func (m *ClassicGroupMember) JoinAndSync() *ClassicGroupMember {
 	m.LeaveOnCleanup()
 	m.Join()
 	m.T.RequireNoErrorCode("sync", m.Sync(map[string]string{m.ID: "assigned to " + m.ID}).ErrorCode)
@@ -188,14 +188,14 @@ func (m *ClassicMember) JoinAndSync() *ClassicMember {
 
 // JoinTwoMembers creates a group of two members that have completed JoinGroup but have not yet sent
 // SyncGroup.
-func (t *T) JoinTwoMembers(group string) (leader, follower *ClassicMember) {
-	leader, follower = t.NewClassicMember(group), t.NewClassicMember(group)
+func (t *T) JoinTwoMembers(group string) (leader, follower *ClassicGroupMember) {
+	leader, follower = t.NewClassicGroupMember(group), t.NewClassicGroupMember(group)
 	leader.LeaveOnCleanup()
 	follower.LeaveOnCleanup()
 	leader.Join()
 	t.RequireNoErrorCode("sync of the first", leader.Sync(map[string]string{leader.ID: "all"}).ErrorCode)
 	waiting := follower.SendJoin()
-	t.WaitUntil("the leader to hear of the second", func() bool { return leader.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the leader to hear of the second", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	again := leader.SendJoin()
 	resp := leader.AwaitJoinResponse(again)
 	follower.AwaitJoinResponse(waiting)
@@ -204,7 +204,7 @@ func (t *T) JoinTwoMembers(group string) (leader, follower *ClassicMember) {
 }
 
 // JoinAndSyncTwoMembers creates a group of two members that have their assignments.
-func (t *T) JoinAndSyncTwoMembers(group string) (leader, follower *ClassicMember) {
+func (t *T) JoinAndSyncTwoMembers(group string) (leader, follower *ClassicGroupMember) {
 	leader, follower = t.JoinTwoMembers(group)
 	t.RequireNoErrorCode("leader's sync", leader.Sync(map[string]string{leader.ID: "for the leader", follower.ID: "for the follower"}).ErrorCode)
 	t.RequireNoErrorCode("follower's sync", follower.Sync(nil).ErrorCode)
@@ -223,7 +223,7 @@ func (t *T) DescribeGroup(version int16, group string) kmsg.DescribeGroupsRespon
 
 // GroupState returns the state of a group, such as "Stable".
 func (t *T) GroupState(group string) string {
-	return t.DescribeGroup(t.NewestVersion(kmsg.DescribeGroups, 5), group).State
+	return t.DescribeGroup(t.NewestAPIVersion(kmsg.DescribeGroups, 5), group).State
 }
 
 // OffsetToCommit is an offset to commit for one partition.
@@ -271,7 +271,7 @@ func (t *T) SendOffsetCommit(version int16, req *kmsg.OffsetCommitRequest) []int
 }
 
 // CommitOffset commits an offset as this member and returns the error code.
-func (m *ClassicMember) CommitOffset(version int16, topic string, offset int64) int16 {
+func (m *ClassicGroupMember) CommitOffset(version int16, topic string, offset int64) int16 {
 	req := m.T.OffsetCommitRequest(version, m.Group, topic, OffsetToCommit{Offset: offset})
 	req.Generation, req.MemberID, req.InstanceID = m.Generation, m.ID, m.Instance
 	return RequireSingle(m.T, "partitions", m.T.SendOffsetCommit(version, req))

@@ -58,7 +58,7 @@ const (
 
 // BrokerMetadata returns the Metadata entry of the broker that the scenario sends its requests to.
 func (t *T) BrokerMetadata() kmsg.MetadataResponseBroker {
-	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestVersion(kmsg.Metadata, 9), MetadataRequest())
+	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 9), MetadataRequest())
 	i := slices.IndexFunc(resp.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == t.NodeID() })
 	if i < 0 {
 		t.Fatalf("Metadata does not return broker %d", t.NodeID())

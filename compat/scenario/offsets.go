@@ -16,7 +16,7 @@ func (t *T) StartOffset(topic string) int64 { return t.OffsetForTimestamp(topic,
 // scenario. Negative timestamps have special meanings in ListOffsets, such as -1 for latest and -2
 // for earliest.
 func (t *T) OffsetForTimestamp(topic string, at int64) kmsg.ListOffsetsResponseTopicPartition {
-	p := t.ListOffset(t.NewestVersion(kmsg.ListOffsets, 8), topic, at)
+	p := t.ListOffset(t.NewestAPIVersion(kmsg.ListOffsets, 8), topic, at)
 	t.RequireNoErrorCode("ListOffsets", p.ErrorCode)
 	return p
 }

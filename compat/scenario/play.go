@@ -24,7 +24,7 @@ type Result struct {
 
 // Execute runs one scenario and then its cleanups.
 func Execute(ctx context.Context, target *TargetBroker, s Scenario) (end Result) {
-	var restarts *restartBarrier
+	var restarts *brokerRestartBarrier
 	if s.Restarts {
 		if restarts = target.restarts; restarts == nil {
 			return Result{NotApplicable: true, Why: "no command to restart the broker was given"}

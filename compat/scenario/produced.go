@@ -44,9 +44,9 @@ func ExpectedProduceSuccess(n int32, base, start int64) kmsg.ProduceResponseTopi
 	})
 }
 
-// RetryProduce repeats a Produce request while any partition reports that the coordinator is busy
+// ProduceWithRetries repeats a Produce request while any partition reports that the coordinator is busy
 // (see IsCoordinatorBusy).
-func (t *T) RetryProduce(v int16, req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
+func (t *T) ProduceWithRetries(v int16, req *kmsg.ProduceRequest) *kmsg.ProduceResponse {
 	return SortProduceResponse(RetryWhileCoordinatorBusy(t, v, req, func(r *kmsg.ProduceResponse) (codes []int16) {
 		for _, rt := range r.Topics {
 			for _, p := range rt.Partitions {

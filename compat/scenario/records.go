@@ -12,14 +12,14 @@ func BatchOfSize(n int) Batch {
 	return Batch{Records: []Record{{Key: []byte("k"), Value: slices.Repeat([]byte{'x'}, n)}}}
 }
 
-// PartitionData is the data to produce to one partition.
-type PartitionData struct {
+// PartitionToProduce is the data to produce to one partition.
+type PartitionToProduce struct {
 	Partition int32
 	Records   []byte
 }
 
 // ProduceRequest returns a Produce request for partitions of one topic.
-func (t *T) ProduceRequest(version int16, acks int16, topic string, portions ...PartitionData) *kmsg.ProduceRequest {
+func (t *T) ProduceRequest(version int16, acks int16, topic string, portions ...PartitionToProduce) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = acks, 5000
 	rt := kmsg.NewProduceRequestTopic()
@@ -39,7 +39,7 @@ func (t *T) ProduceRequest(version int16, acks int16, topic string, portions ...
 // Produce sends a batch to partition 0 with acks=all and returns the response of the
 // partition.
 func (t *T) Produce(version int16, topic string, records []byte) kmsg.ProduceResponseTopicPartition {
-	req := t.ProduceRequest(version, -1, topic, PartitionData{0, records})
+	req := t.ProduceRequest(version, -1, topic, PartitionToProduce{0, records})
 	resp := RoundTrip[*kmsg.ProduceResponse](t, version, req)
 	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions)
 }
@@ -47,7 +47,7 @@ func (t *T) Produce(version int16, topic string, records []byte) kmsg.ProduceRes
 // MustProduce produces a batch to partition 0 and returns its base offset. An error fails the
 // scenario.
 func (t *T) MustProduce(topic string, b Batch) int64 {
-	p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes())
+	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes())
 	t.RequireNoErrorCode("produce to "+topic, p.ErrorCode)
 	return p.BaseOffset
 }
@@ -109,7 +109,7 @@ func (t *T) ReadRecords(topic string, offset int64) []DecodedRecord {
 
 // ReadPartition returns the records of a partition from an offset.
 func (t *T) ReadPartition(topic string, partition int32, offset int64) []DecodedRecord {
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	req := t.FetchRequest(version, topic, PartitionToFetch{Partition: partition, Offset: offset})
 	p := RequireSingle(t, "partitions", RequireSingle(t, "topics", RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
 	t.RequireNoErrorCode("fetch of "+topic, p.ErrorCode)
@@ -120,7 +120,7 @@ func (t *T) ReadPartition(topic string, partition int32, offset int64) []Decoded
 func (t *T) NewProducerID() (id int64, epoch int16) {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionTimeoutMillis = 60000
-	version := t.NewestVersion(kmsg.InitProducerID, 4)
+	version := t.NewestAPIVersion(kmsg.InitProducerID, 4)
 	var resp *kmsg.InitProducerIDResponse
 	t.WaitUntil("a producer id", func() bool {
 		resp = RoundTrip[*kmsg.InitProducerIDResponse](t, version, req)
@@ -132,7 +132,7 @@ func (t *T) NewProducerID() (id int64, epoch int16) {
 
 // DeleteRecords deletes the records of partition 0 below an offset.
 func (t *T) DeleteRecords(topic string, offset int64) kmsg.DeleteRecordsResponseTopicPartition {
-	return t.DeletePartitionRecords(t.NewestVersion(kmsg.DeleteRecords, 2), topic, 0, offset)
+	return t.DeletePartitionRecords(t.NewestAPIVersion(kmsg.DeleteRecords, 2), topic, 0, offset)
 }
 
 // DeletePartitionRecords deletes the records of a partition below an offset.
@@ -151,5 +151,5 @@ func (t *T) DeletePartitionRecords(version int16, topic string, partition int32,
 
 // ProduceIdempotent produces n records of an idempotent producer to partition 0.
 func (t *T) ProduceIdempotent(topic string, id int64, epoch int16, sequence int32, n int) kmsg.ProduceResponseTopicPartition {
-	return t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, IdempotentBatch(id, epoch, sequence, n).Bytes())
+	return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, IdempotentBatch(id, epoch, sequence, n).Bytes())
 }

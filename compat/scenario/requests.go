@@ -17,9 +17,9 @@ func (t *T) HasAPIVersion(key kmsg.Key, version int16) bool {
 	return ok && k.MinVersion <= version && version <= k.MaxVersion
 }
 
-// NewestVersion returns the highest advertised version of an API that does not exceed the given
+// NewestAPIVersion returns the highest advertised version of an API that does not exceed the given
 // limit. If there is none, it skips the scenario.
-func (t *T) NewestVersion(key kmsg.Key, limit int16) int16 {
+func (t *T) NewestAPIVersion(key kmsg.Key, limit int16) int16 {
 	k, ok := t.target.versions[key.Int16()]
 	if !ok || k.MinVersion > limit {
 		t.SkipNotApplicable("%s up to version %d is not advertised", key.Name(), limit)
@@ -27,9 +27,9 @@ func (t *T) NewestVersion(key kmsg.Key, limit int16) int16 {
 	return min(limit, k.MaxVersion)
 }
 
-// ForEachVersion runs f for every advertised API version in the range [lo, hi]. If there is none,
+// ForEachAPIVersion runs f for every advertised API version in the range [lo, hi]. If there is none,
 // it skips the scenario.
-func (t *T) ForEachVersion(key kmsg.Key, lo, hi int16, f func(version int16)) {
+func (t *T) ForEachAPIVersion(key kmsg.Key, lo, hi int16, f func(version int16)) {
 	any := false
 	for v := lo; v <= hi; v++ {
 		if !t.HasAPIVersion(key, v) {

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// restartBarrier lets parallel scenarios share one broker restart. The broker restarts when all
+// brokerRestartBarrier lets parallel scenarios share one broker restart. The broker restarts when all
 // running scenarios have requested a restart.
-type restartBarrier struct {
+type brokerRestartBarrier struct {
 	restart func(ctx context.Context) error
 
 	free    chan struct{} // Acts as a lock for the fields below: receive to lock, send to unlock.
@@ -23,8 +23,8 @@ type pendingRestart struct {
 	err  error // Valid after done is closed.
 }
 
-func newRestartBarrier(do func(ctx context.Context) error) *restartBarrier {
-	r := &restartBarrier{restart: do, free: make(chan struct{}, 1), next: &pendingRestart{done: make(chan struct{})}}
+func newBrokerRestartBarrier(do func(ctx context.Context) error) *brokerRestartBarrier {
+	r := &brokerRestartBarrier{restart: do, free: make(chan struct{}, 1), next: &pendingRestart{done: make(chan struct{})}}
 	r.free <- struct{}{}
 	return r
 }
@@ -32,7 +32,7 @@ func newRestartBarrier(do func(ctx context.Context) error) *restartBarrier {
 // withLock runs f while holding the lock r.free, or returns ctx.Err() if ctx is done first.
 // The lock is a channel instead of a mutex so that waiting can be cancelled, because f may
 // perform a slow broker restart.
-func (r *restartBarrier) withLock(ctx context.Context, f func()) error {
+func (r *brokerRestartBarrier) withLock(ctx context.Context, f func()) error {
 	select {
 	case <-r.free:
 		defer func() { r.free <- struct{}{} }()
@@ -44,24 +44,24 @@ func (r *restartBarrier) withLock(ctx context.Context, f func()) error {
 }
 
 // beginScenario increments the number of running scenarios.
-func (r *restartBarrier) beginScenario(ctx context.Context) error {
+func (r *brokerRestartBarrier) beginScenario(ctx context.Context) error {
 	return r.withLock(ctx, func() { r.playing++ })
 }
 
-func (r *restartBarrier) endScenario(ctx context.Context) {
+func (r *brokerRestartBarrier) endScenario(ctx context.Context) {
 	_ = r.withLock(context.WithoutCancel(ctx), func() {
 		r.playing--
-		r.restartIfAllWait(ctx)
+		r.restartIfAllScenariosWait(ctx)
 	})
 }
 
 // waitForRestart waits until the broker has been restarted.
-func (r *restartBarrier) waitForRestart(ctx context.Context) error {
+func (r *brokerRestartBarrier) waitForRestart(ctx context.Context) error {
 	var mine *pendingRestart
 	if err := r.withLock(ctx, func() {
 		mine = r.next
 		r.waiting++
-		r.restartIfAllWait(ctx)
+		r.restartIfAllScenariosWait(ctx)
 	}); err != nil {
 		return err
 	}
@@ -82,8 +82,8 @@ func (r *restartBarrier) waitForRestart(ctx context.Context) error {
 // responds again.
 const restartLimit = 2 * time.Minute
 
-// restartIfAllWait restarts the broker if every running scenario is waiting for a restart.
-func (r *restartBarrier) restartIfAllWait(ctx context.Context) {
+// restartIfAllScenariosWait restarts the broker if every running scenario is waiting for a restart.
+func (r *brokerRestartBarrier) restartIfAllScenariosWait(ctx context.Context) {
 	if r.waiting == 0 || r.waiting < r.playing {
 		return
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // counted restarts nothing, and counts how often.
-func counted(times *int, err error) *restartBarrier {
-	return newRestartBarrier(func(context.Context) error {
+func counted(times *int, err error) *brokerRestartBarrier {
+	return newBrokerRestartBarrier(func(context.Context) error {
 		*times++
 		time.Sleep(time.Minute) // In a bubble.
 		return err
@@ -20,7 +20,7 @@ func counted(times *int, err error) *restartBarrier {
 
 // plays runs scenarios at once, each of which asks for a restart after each of the times
 // that it is told, but ends after a negative one; it returns what each was told last.
-func plays(t *testing.T, r *restartBarrier, limit time.Duration, scenarios ...[]time.Duration) []error {
+func plays(t *testing.T, r *brokerRestartBarrier, limit time.Duration, scenarios ...[]time.Duration) []error {
 	t.Helper()
 	errs := make([]error, len(scenarios))
 	for range scenarios {

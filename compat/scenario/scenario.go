@@ -38,29 +38,29 @@ type Scenario struct {
 	Run func(t *T)
 }
 
-// Area returns the part of the scenario's ID before the first dot, such as "produce".
-func (s Scenario) Area() string {
+// FeatureArea returns the part of the scenario's ID before the first dot, such as "produce".
+func (s Scenario) FeatureArea() string {
 	area, _, _ := strings.Cut(s.ID, ".")
 	return area
 }
 
-// NeedsNewerRelease reports whether the scenario requires a Kafka release newer than the given one. It
+// NeedsNewerKafkaRelease reports whether the scenario requires a Kafka release newer than the given one. It
 // returns false if release is empty.
-func (s Scenario) NeedsNewerRelease(release string) bool {
-	return release != "" && s.Since != "" && slices.Compare(parseRelease(s.Since), parseRelease(release)) > 0
+func (s Scenario) NeedsNewerKafkaRelease(release string) bool {
+	return release != "" && s.Since != "" && slices.Compare(parseKafkaRelease(s.Since), parseKafkaRelease(release)) > 0
 }
 
-// IsValidRelease reports whether the string has the form of a Kafka release number, such as 3.9 or
+// IsValidKafkaRelease reports whether the string has the form of a Kafka release number, such as 3.9 or
 // 4.0.1.
-func IsValidRelease(release string) bool { return releases.MatchString(release) }
+func IsValidKafkaRelease(release string) bool { return releases.MatchString(release) }
 
 var releases = regexp.MustCompile(`^\d+(\.\d+)+$`)
 
-// parseRelease splits a release such as "4.0.1" into its numeric components.
-func parseRelease(release string) []int {
+// parseKafkaRelease splits a release such as "4.0.1" into its numeric components.
+func parseKafkaRelease(release string) []int {
 	var all []int
 	for part := range strings.SplitSeq(release, ".") {
-		n, _ := strconv.Atoi(part) // IsValidRelease has checked the text.
+		n, _ := strconv.Atoi(part) // IsValidKafkaRelease has checked the text.
 		all = append(all, n)
 	}
 	return all

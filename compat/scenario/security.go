@@ -74,7 +74,7 @@ func (t *T) TLSConfig() *tls.Config {
 
 // DialWithoutLogin is like DialWithClientID, but leaves the SASL login to the caller.
 func (t *T) DialWithoutLogin(clientID string) *Conn {
-	return t.dialWith(t.target.dialerWithTLS(t.target.security.TLS), clientID)
+	return t.dialWithDialer(t.target.dialerWithTLS(t.target.security.TLS), clientID)
 }
 
 // TryDialTLS connects with another TLS configuration, or without TLS if config is nil. It does not

@@ -13,8 +13,8 @@ type FetchSession struct {
 	Epoch   int32
 }
 
-// Poll sends the next Fetch request of the session. The first one creates the session.
-func (s *FetchSession) Poll(change func(*kmsg.FetchRequest), parts ...PartitionToFetch) *kmsg.FetchResponse {
+// SendNextFetch sends the next Fetch request of the session. The first one creates the session.
+func (s *FetchSession) SendNextFetch(change func(*kmsg.FetchRequest), parts ...PartitionToFetch) *kmsg.FetchResponse {
 	req := s.T.FetchRequest(s.Version, s.Topic, parts...)
 	if len(parts) == 0 {
 		req.Topics = nil
@@ -34,7 +34,7 @@ func (s *FetchSession) Poll(change func(*kmsg.FetchRequest), parts ...PartitionT
 // NewFetchSession creates a fetch session and returns it with the first response.
 func (t *T) NewFetchSession(version int16, topic string, parts ...PartitionToFetch) (*FetchSession, *kmsg.FetchResponse) {
 	s := &FetchSession{T: t, Topic: topic, Version: version}
-	resp := s.Poll(nil, parts...)
+	resp := s.SendNextFetch(nil, parts...)
 	t.RequireNoErrorCode("the first fetch", resp.ErrorCode)
 	if s.ID == 0 {
 		t.SkipNotApplicable("the broker created no session")
@@ -44,7 +44,7 @@ func (t *T) NewFetchSession(version int16, topic string, parts ...PartitionToFet
 
 // MustProduceToPartition produces a batch to a partition. An error fails the scenario.
 func (t *T) MustProduceToPartition(topic string, partition int32, b Batch) {
-	version := t.NewestVersion(kmsg.Produce, 9)
-	resp := RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, PartitionData{partition, b.Bytes()}))
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
+	resp := RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, PartitionToProduce{partition, b.Bytes()}))
 	t.RequireNoErrorCode("produce", RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode)
 }

@@ -45,7 +45,7 @@ func ConfigsByName(cs []kmsg.DescribeConfigsResponseResourceConfig) map[string]k
 
 // ConfigValue returns the value of a config, or "" if it has none.
 func (t *T) ConfigValue(kind kmsg.ConfigResourceType, name, key string) string {
-	got := t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 2), kind, name, []string{key}, nil)
+	got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 2), kind, name, []string{key}, nil)
 	t.RequireNoErrorCode("describe "+name, got.ErrorCode)
 	for _, c := range got.Configs {
 		if c.Value != nil {
@@ -77,8 +77,8 @@ func DeleteConfigOp(name string) ConfigChange {
 	return ConfigChange{kmsg.IncrementalAlterConfigOpDelete, name, nil}
 }
 
-// IncrementalAlterRequest returns an IncrementalAlterConfigs request for one resource.
-func IncrementalAlterRequest(kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) *kmsg.IncrementalAlterConfigsRequest {
+// IncrementalAlterConfigsRequest returns an IncrementalAlterConfigs request for one resource.
+func IncrementalAlterConfigsRequest(kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) *kmsg.IncrementalAlterConfigsRequest {
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
 	rr.ResourceType, rr.ResourceName = kind, name
 	for _, c := range changes {
@@ -93,12 +93,12 @@ func IncrementalAlterRequest(kind kmsg.ConfigResourceType, name string, changes 
 
 // AlterConfigs changes configs of one resource and returns the response.
 func (t *T) AlterConfigs(version int16, kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) kmsg.IncrementalAlterConfigsResponseResource {
-	return RequireSingle(t, "resources", RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, version, IncrementalAlterRequest(kind, name, changes...)).Resources)
+	return RequireSingle(t, "resources", RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, version, IncrementalAlterConfigsRequest(kind, name, changes...)).Resources)
 }
 
 // AlterTopicConfigs changes configs of a topic. An error fails the scenario.
 func (t *T) AlterTopicConfigs(topic string, changes ...ConfigChange) {
-	t.RequireNoErrorCode("alter "+topic, t.AlterConfigs(t.NewestVersion(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeTopic, topic, changes...).ErrorCode)
+	t.RequireNoErrorCode("alter "+topic, t.AlterConfigs(t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeTopic, topic, changes...).ErrorCode)
 }
 
 // ResetConfigsOnCleanup resets configs to their defaults at the end of the scenario.

@@ -22,7 +22,7 @@ type T struct {
 	conns    []*Conn
 	cleanups []func()
 	topicIDs map[string][16]byte
-	restarts *restartBarrier // Nil unless the scenario restarts the broker.
+	restarts *brokerRestartBarrier // Nil unless the scenario restarts the broker.
 
 	part      string // Current part of the scenario, such as "v7"; prefixes failure messages.
 	deviation string
@@ -91,9 +91,9 @@ func (t *T) Dial() *Conn { return t.DialWithClientID("moldau-compat") }
 
 // DialWithClientID opens a new connection that uses the given client id. The connection is closed
 // at the end of the scenario.
-func (t *T) DialWithClientID(clientID string) *Conn { return t.dialWith(t.target.dial, clientID) }
+func (t *T) DialWithClientID(clientID string) *Conn { return t.dialWithDialer(t.target.dial, clientID) }
 
-func (t *T) dialWith(dialer DialFunc, clientID string) *Conn {
+func (t *T) dialWithDialer(dialer DialFunc, clientID string) *Conn {
 	c, err := dial(t.ctx, dialer, t.Addr(), clientID)
 	if err != nil {
 		t.Fatalf("connect: %v", err)

@@ -24,10 +24,10 @@ type TargetBroker struct {
 	answered *apiVersionCoverage
 	node     int32
 	brokers  []kmsg.MetadataResponseBroker // Sorted by node id.
-	barrier  *metadataBarrier              // Nil unless TakeOverCoordinators has found several brokers.
+	barrier  *metadataPropagationWaiter    // Nil unless BecomeCoordinatorForAll has found several brokers.
 	run      string                        // Id of this run; included in generated topic and group names.
 	serial   *atomic.Int64                 // Sequence number of the most recently started scenario.
-	restarts *restartBarrier               // Nil unless SetRestartFunc was called.
+	restarts *brokerRestartBarrier         // Nil unless SetRestartFunc was called.
 
 	stop    func(ctx context.Context) error // Nil unless SetStopFunc was called.
 	stopped bool                            // True during T.RunWhileBrokerStopped.
@@ -94,7 +94,7 @@ func (t *TargetBroker) APIVersionResults(k kmsg.ApiVersionsResponseApiKey) []API
 // SetRestartFunc sets the function that restarts the broker with the same address and data. If none
 // is set, scenarios that restart the broker are skipped.
 func (t *TargetBroker) SetRestartFunc(restart func(ctx context.Context) error) {
-	t.restarts = newRestartBarrier(func(ctx context.Context) error {
+	t.restarts = newBrokerRestartBarrier(func(ctx context.Context) error {
 		if err := restart(ctx); err != nil {
 			return err
 		}

@@ -32,7 +32,7 @@ func (t *T) CreateTopic(name string, partitions int32, settings ...string) {
 			rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: t.DefaultReplicas()})
 		}
 	}
-	resp := RoundTrip[*kmsg.CreateTopicsResponse](t, t.NewestVersion(kmsg.CreateTopics, 5), req)
+	resp := RoundTrip[*kmsg.CreateTopicsResponse](t, t.NewestAPIVersion(kmsg.CreateTopics, 5), req)
 	t.RequireNoErrorCode("create "+name, RequireSingle(t, "topics", resp.Topics).ErrorCode)
 	t.DeleteTopicOnCleanup(name)
 	t.WaitForPartitions(name, partitions)
@@ -63,7 +63,7 @@ func (t *T) DeleteTopic(name string) int16 {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames = []string{name}
 	req.TimeoutMillis = 10000
-	resp := RoundTripOnConn[*kmsg.DeleteTopicsResponse](t, t.Dial(), t.NewestVersion(kmsg.DeleteTopics, 3), req)
+	resp := RoundTripOnConn[*kmsg.DeleteTopicsResponse](t, t.Dial(), t.NewestAPIVersion(kmsg.DeleteTopics, 3), req)
 	return RequireSingle(t, "topics", resp.Topics).ErrorCode
 }
 
@@ -88,7 +88,7 @@ func (t *T) WaitForPartitions(name string, partitions int32) {
 			topic.Partitions = append(topic.Partitions, ask)
 		}
 		req.Topics = append(req.Topics, topic)
-		resp := RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestVersion(kmsg.ListOffsets, 4), req)
+		resp := RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestAPIVersion(kmsg.ListOffsets, 4), req)
 		for _, p := range RequireSingle(t, "topics", resp.Topics).Partitions {
 			if p.ErrorCode != 0 {
 				return false
@@ -107,7 +107,7 @@ func (t *T) TopicID(name string) [16]byte {
 	topic := kmsg.NewMetadataRequestTopic()
 	topic.Topic = &name
 	req.Topics = append(req.Topics, topic)
-	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestVersion(kmsg.Metadata, 12), req)
+	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 12), req)
 	got := RequireSingle(t, "topics", resp.Topics)
 	t.RequireNoErrorCode("metadata of "+name, got.ErrorCode)
 	t.SetTopicID(name, got.TopicID)
@@ -136,7 +136,7 @@ func (t *T) TryCreateTopic(version int16, req *kmsg.CreateTopicsRequest) kmsg.Cr
 
 // TopicExists sends a Metadata request and reports whether the topic exists.
 func (t *T) TopicExists(name string) bool {
-	code := t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), name).ErrorCode
+	code := t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), name).ErrorCode
 	if code != kerr.UnknownTopicOrPartition.Code && code != kerr.InvalidTopicException.Code {
 		t.RequireNoErrorCode("metadata of "+name, code)
 	}

@@ -49,7 +49,7 @@ func (t *T) NewTransactionalID() string {
 	id := t.UniqueName("txn")
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorType, req.CoordinatorKey = 1, id
-	version := t.NewestVersion(kmsg.FindCoordinator, 3)
+	version := t.NewestAPIVersion(kmsg.FindCoordinator, 3)
 	t.WaitUntil("a coordinator of "+id, func() bool {
 		resp := RoundTrip[*kmsg.FindCoordinatorResponse](t, version, req)
 		if resp.ErrorCode == kerr.CoordinatorNotAvailable.Code {
@@ -76,7 +76,7 @@ func (t *T) InitTransactions(version int16, txnID string, timeoutMs int32) *kmsg
 
 // InitProducerID gets a new epoch for the transactional id.
 func (p *TxnProducer) InitProducerID() {
-	resp := p.T.InitTransactions(p.T.NewestVersion(kmsg.InitProducerID, 4), p.TxnID, 60000)
+	resp := p.T.InitTransactions(p.T.NewestAPIVersion(kmsg.InitProducerID, 4), p.TxnID, 60000)
 	p.T.RequireNoErrorCode("InitProducerId", resp.ErrorCode)
 	p.ID, p.Epoch = resp.ProducerID, resp.ProducerEpoch
 	p.Next, p.Added = map[int32]int32{}, map[string]bool{}
@@ -89,7 +89,7 @@ func (p *TxnProducer) AddPartitions(topic string, partitions ...int32) {
 		return
 	}
 	p.Added[topic] = true
-	version := p.T.NewestVersion(kmsg.AddPartitionsToTxn, 3)
+	version := p.T.NewestAPIVersion(kmsg.AddPartitionsToTxn, 3)
 	p.T.WaitUntil("adding "+topic, func() bool {
 		resp := RoundTrip[*kmsg.AddPartitionsToTxnResponse](p.T, version, p.AddPartitionsRequest(topic, partitions...))
 		for _, rp := range RequireSingle(p.T, "topics", resp.Topics).Partitions {
@@ -123,15 +123,15 @@ func (p *TxnProducer) produceVersion() int16 {
 	if p.Modern {
 		return 12
 	}
-	return p.T.NewestVersion(kmsg.Produce, 9)
+	return p.T.NewestAPIVersion(kmsg.Produce, 9)
 }
 
 // Produce produces one batch of n records to each partition, within the transaction.
 func (p *TxnProducer) Produce(topic string, n int, partitions ...int32) {
 	p.AddPartitions(topic, partitions...)
-	var portions []PartitionData
+	var portions []PartitionToProduce
 	for _, i := range partitions {
-		portions = append(portions, PartitionData{i, p.NextBatch(i, n).Bytes()})
+		portions = append(portions, PartitionToProduce{i, p.NextBatch(i, n).Bytes()})
 	}
 	req := p.T.ProduceRequest(p.produceVersion(), -1, topic, portions...)
 	req.TransactionID = &p.TxnID
@@ -155,7 +155,7 @@ func (p *TxnProducer) Produce(topic string, n int, partitions ...int32) {
 func (p *TxnProducer) EndTransaction(commit bool, topics ...string) {
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, p.ID, p.Epoch, commit
-	version := p.T.NewestVersion(kmsg.EndTxn, 3)
+	version := p.T.NewestAPIVersion(kmsg.EndTxn, 3)
 	if p.Modern {
 		version = 5
 	}

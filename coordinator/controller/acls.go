@@ -19,7 +19,7 @@ const lastACLOperation kmsg.ACLOperation = 15
 var errTooManyRecords = newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 
 // createACLs handles CreateAcls. Creating an ACL that exists succeeds and changes nothing.
-func (s *Shard) createACLs(st *inputContext, req *kmsg.CreateACLsRequest) ([]metadata.Record, *kmsg.CreateACLsResponse) {
+func (s *Shard) createACLs(st *requestOrTimerContext, req *kmsg.CreateACLsRequest) ([]metadata.Record, *kmsg.CreateACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	var recs []metadata.Record
 	added := map[acl.Binding]bool{}
@@ -89,7 +89,7 @@ func (s *Shard) deleteACLs(req *kmsg.DeleteACLsRequest) ([]metadata.Record, *kms
 			result.ErrorCode, result.ErrorMessage = refusal.code(), refusal.messageOrNil()
 			continue
 		}
-		for b := range s.aclIndex.Select(filter) {
+		for b := range s.aclIndex.MatchingBindings(filter) {
 			if !removed[b.ID] {
 				removed[b.ID] = true
 				recs = append(recs, &metadata.RemoveAccessControlEntryRecord{ID: b.ID})

@@ -39,7 +39,7 @@ func (c *cluster) createACLs(creations ...aclCreation) (codes []int16) {
 // aclResources returns the resource name of each ACL in the image's index.
 func aclResources(im *Image) string {
 	var found []string
-	for b := range im.ACLIndex().Select(new(acl.Filter(aclFilterByName(nil)))) {
+	for b := range im.ACLIndex().MatchingBindings(new(acl.Filter(aclFilterByName(nil)))) {
 		found = append(found, b.ResourceName)
 	}
 	return strings.Join(found, " ")
@@ -74,7 +74,7 @@ func TestCreateAndDeleteACLs(t *testing.T) {
 	if codes = append(codes, c.createACLs(readTopicACL("a"))...); !slices.Equal(codes, make([]int16, 4)) {
 		t.Errorf("creating the same ACL again: codes %v", codes)
 	}
-	before, end, invalid := c.image(), c.Log.End(), aclFilterByName(nil)
+	before, end, invalid := c.image(), c.Log.LogEndOffset(), aclFilterByName(nil)
 	invalid.Operation = kmsg.ACLOperationUnknown
 	filters := []kmsg.DeleteACLsRequestFilter{aclFilterByName(new("a")), invalid, aclFilterByName(new("a")), aclFilterByName(new("*"))}
 	var got [][2]int
@@ -84,7 +84,7 @@ func TestCreateAndDeleteACLs(t *testing.T) {
 	if diff := cmp.Diff([][2]int{{0, 1}, {int(kerr.InvalidRequest.Code), 0}, {0, 1}, {0, 0}}, got); diff != "" {
 		t.Errorf("codes and numbers of matches (-want +got)\n%s", diff)
 	}
-	if n := c.Log.End() - end; n != 1 { // Apache Kafka cannot replay a second removal of an ACL.
+	if n := c.Log.LogEndOffset() - end; n != 1 { // Apache Kafka cannot replay a second removal of an ACL.
 		t.Errorf("%d records remove one ACL", n)
 	}
 	if old, now := aclResources(before), aclResources(c.image()); old != "a ab" || now != "ab" {

@@ -66,7 +66,7 @@ type registrationTimerKey struct{ id int32 }
 
 // startOrResumeRegistration registers a broker. If the changes do not fit into one batch of records, a timer
 // resumes the registration later.
-func (s *Shard) startOrResumeRegistration(st *inputContext, j pendingRegistration) ([]metadata.Record, []coordinator.Reply) {
+func (s *Shard) startOrResumeRegistration(st *requestOrTimerContext, j pendingRegistration) ([]metadata.Record, []coordinator.Reply) {
 	id := j.req.BrokerID
 	var replies []coordinator.Reply
 	if other, ok := s.registrations[id]; ok && other.ticket != j.ticket {
@@ -91,7 +91,7 @@ func (s *Shard) startOrResumeRegistration(st *inputContext, j pendingRegistratio
 //
 // The response is nil if the broker is still in some ISRs from before its restart. The caller must
 // then call registerBroker again.
-func (s *Shard) registerBroker(st *inputContext, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
+func (s *Shard) registerBroker(st *requestOrTimerContext, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerRegistrationResponse)
 	existing, _ := s.brokers.Get(req.BrokerID)
 	refusal := s.checkRegistration(st, existing, req)
@@ -128,7 +128,7 @@ func (s *Shard) registerBroker(st *inputContext, req *kmsg.BrokerRegistrationReq
 }
 
 // checkRegistration returns the reason why a broker may not register, or nil.
-func (s *Shard) checkRegistration(st *inputContext, existing *Broker, req *kmsg.BrokerRegistrationRequest) *APIError {
+func (s *Shard) checkRegistration(st *requestOrTimerContext, existing *Broker, req *kmsg.BrokerRegistrationRequest) *APIError {
 	if req.ClusterID != s.cfg.ClusterID {
 		return newAPIError(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", s.cfg.ClusterID, req.ClusterID)
 	}
@@ -214,7 +214,7 @@ const (
 )
 
 // handleBrokerHeartbeat handles BrokerHeartbeat.
-func (s *Shard) handleBrokerHeartbeat(st *inputContext, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
+func (s *Shard) handleBrokerHeartbeat(st *requestOrTimerContext, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerHeartbeatResponse)
 	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
 	if refusal != nil {
@@ -228,7 +228,7 @@ func (s *Shard) handleBrokerHeartbeat(st *inputContext, req *kmsg.BrokerHeartbea
 	recs, next := s.changeBrokerState(st, current, next, b)
 	ses.offset = req.CurrentMetadataOffset
 	if s.level.SupportsReplicaLogDirs() {
-		recs = append(recs, s.handleOfflineDirs(b, req.OfflineLogDirs)...)
+		recs = append(recs, s.shrinkISRsForOfflineDirs(b, req.OfflineLogDirs)...)
 	}
 	if req.CordonedLogDirs != nil && s.level.RegisterBrokerRecordVersion() >= 4 && !slices.Equal(req.CordonedLogDirs, b.Cordoned) {
 		recs = append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, CordonedLogDirs: req.CordonedLogDirs})
@@ -301,7 +301,7 @@ func (s *Shard) nextBrokerState(current brokerControlState, b *Broker, ses *brok
 // changeBrokerState returns the records for a broker's state transition, and the broker's resulting
 // state. If the records do not all fit in one batch, it returns only the first batch and the
 // unchanged state.
-func (s *Shard) changeBrokerState(st *inputContext, current, next brokerControlState, b *Broker) ([]metadata.Record, brokerControlState) {
+func (s *Shard) changeBrokerState(st *requestOrTimerContext, current, next brokerControlState, b *Broker) ([]metadata.Record, brokerControlState) {
 	switch {
 	case next == controlShutdown:
 		return s.moveLeadersOffBroker(b), next
@@ -329,8 +329,8 @@ func (s *Shard) lowestAppliedOffset() int64 {
 	return lowest
 }
 
-// handleOfflineDirs removes replicas in failed directories from their ISRs.
-func (s *Shard) handleOfflineDirs(b *Broker, offline [][16]byte) []metadata.Record {
+// shrinkISRsForOfflineDirs removes replicas in failed directories from their ISRs.
+func (s *Shard) shrinkISRsForOfflineDirs(b *Broker, offline [][16]byte) []metadata.Record {
 	online := slices.DeleteFunc(slices.Clone(b.Dirs), func(d [16]byte) bool { return slices.Contains(offline, d) })
 	if len(online) == len(b.Dirs) {
 		return nil
@@ -358,7 +358,7 @@ const lateTimer = time.Second
 
 // fenceIfSessionExpired fences a broker whose session has expired. Each call fences only one broker, so
 // that the next call sees the newly elected leaders.
-func (s *Shard) fenceIfSessionExpired(st *inputContext, key sessionTimerKey) []metadata.Record {
+func (s *Shard) fenceIfSessionExpired(st *requestOrTimerContext, key sessionTimerKey) []metadata.Record {
 	b, ok := s.brokers.Get(key.id)
 	if !ok || b.Fenced {
 		return nil
@@ -384,7 +384,7 @@ func (s *Shard) fenceIfSessionExpired(st *inputContext, key sessionTimerKey) []m
 }
 
 // unregisterBroker handles UnregisterBroker.
-func (s *Shard) unregisterBroker(st *inputContext, req *kmsg.UnregisterBrokerRequest) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
+func (s *Shard) unregisterBroker(st *requestOrTimerContext, req *kmsg.UnregisterBrokerRequest) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	b, ok := s.brokers.Get(req.BrokerID)
 	if !ok {
@@ -405,7 +405,7 @@ func (s *Shard) unregisterBroker(st *inputContext, req *kmsg.UnregisterBrokerReq
 }
 
 // registerController handles ControllerRegistration.
-func (s *Shard) registerController(_ *inputContext, req *kmsg.ControllerRegistrationRequest) ([]metadata.Record, *kmsg.ControllerRegistrationResponse) {
+func (s *Shard) registerController(_ *requestOrTimerContext, req *kmsg.ControllerRegistrationRequest) ([]metadata.Record, *kmsg.ControllerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.ControllerRegistrationResponse)
 	if s.level < metadata.Level37IV0 {
 		refusal := newAPIError(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
@@ -428,7 +428,7 @@ func (s *Shard) registerController(_ *inputContext, req *kmsg.ControllerRegistra
 const ProducerIDBlock = 1000
 
 // allocateProducerIDs handles AllocateProducerIds.
-func (s *Shard) allocateProducerIDs(_ *inputContext, req *kmsg.AllocateProducerIDsRequest) ([]metadata.Record, *kmsg.AllocateProducerIDsResponse) {
+func (s *Shard) allocateProducerIDs(_ *requestOrTimerContext, req *kmsg.AllocateProducerIDsRequest) ([]metadata.Record, *kmsg.AllocateProducerIDsResponse) {
 	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
 	if _, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch); refusal != nil {
 		resp.ErrorCode = refusal.code()

@@ -65,7 +65,7 @@ func TestRegistrationTwice(t *testing.T) {
 // TestBrokerEpochIsOffset: an epoch is the offset at which it was decided.
 func TestBrokerEpochIsOffset(t *testing.T) {
 	c := newCluster(t, 0)
-	end := c.Log.End()
+	end := c.Log.LogEndOffset()
 	if resp := ask[*kmsg.BrokerRegistrationResponse](c, registration(1, 1)); resp.BrokerEpoch != end {
 		t.Errorf("epoch %d, the record is at %d", resp.BrokerEpoch, end)
 	}

@@ -24,7 +24,7 @@ type Config struct {
 	// FirstUsers are created whenever this controller becomes active in a cluster without users.
 	FirstUsers []*metadata.UserScramCredentialRecord
 	// Tokens configures delegation tokens. Default: disabled.
-	Tokens TokenConfig
+	Tokens DelegationTokenConfig
 	// Supported holds the feature levels that this controller supports. Default
 	// SupportedFeatures().
 	Supported map[string]FeatureRange

@@ -20,14 +20,14 @@ const (
 	uncleanLeaderElection = "unclean.leader.election.enable"
 )
 
-// nodeConfig returns this node's per-broker dynamic settings, without the cluster-wide ones.
-func (s *Shard) nodeConfig() map[string]string {
+// localBrokerDynamicConfig returns this node's per-broker dynamic settings, without the cluster-wide ones.
+func (s *Shard) localBrokerDynamicConfig() map[string]string {
 	return s.config(ConfigResource{KindBroker, strconv.Itoa(int(s.cfg.NodeID))})
 }
 
 // topicConfigValue returns the effective value of a topic's setting.
 func (s *Shard) topicConfigValue(topic, key string) string {
-	return s.cfg.Schema.EffectiveTopicValue(key, s.config(ConfigResource{KindTopic, topic}), s.nodeConfig(), s.clusterConfig())
+	return s.cfg.Schema.EffectiveTopicValue(key, s.config(ConfigResource{KindTopic, topic}), s.localBrokerDynamicConfig(), s.clusterConfig())
 }
 
 // ConfigAlteration is a change of one setting.
@@ -59,9 +59,9 @@ func CheckConfigAlterations(ops []ConfigAlteration) *APIError {
 	return nil
 }
 
-// newTopicConfigs validates a new topic's settings. It returns the metadata records to write, and
+// configRecordsForNewTopic validates a new topic's settings. It returns the metadata records to write, and
 // the resulting settings by name.
-func (s *Shard) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (recs []metadata.Record, set map[string]string, refusal *APIError) {
+func (s *Shard) configRecordsForNewTopic(t *kmsg.CreateTopicsRequestTopic) (recs []metadata.Record, set map[string]string, refusal *APIError) {
 	var ops []ConfigAlteration
 	var null []string
 	for _, c := range t.Configs {
@@ -125,16 +125,16 @@ func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlterat
 	if !had {
 		old = s.cfg.Schema.DefaultValue(kind, op.Key)
 	}
-	items := slices.DeleteFunc(splitComma(old), func(v string) bool { return v == "" })
+	items := slices.DeleteFunc(splitOnCommasLikeJava(old), func(v string) bool { return v == "" })
 	if op.Op == kmsg.IncrementalAlterConfigOpSubtract {
-		toRemove := countItems(splitComma(*op.Value)) // As in Kafka, each item removes one occurrence.
+		toRemove := countOccurrences(splitOnCommasLikeJava(*op.Value)) // As in Kafka, each item removes one occurrence.
 		items = slices.DeleteFunc(items, func(v string) bool {
 			toRemove[v]--
 			return toRemove[v] >= 0
 		})
 	} else {
-		present := countItems(items)
-		for _, v := range splitComma(*op.Value) {
+		present := countOccurrences(items)
+		for _, v := range splitOnCommasLikeJava(*op.Value) {
 			if present[v]++; present[v] == 1 {
 				items = append(items, v)
 			}
@@ -143,7 +143,7 @@ func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlterat
 	return new(strings.Join(items, ",")), nil
 }
 
-func countItems(items []string) map[string]int {
+func countOccurrences(items []string) map[string]int {
 	counts := map[string]int{}
 	for _, item := range items {
 		counts[item]++
@@ -151,9 +151,9 @@ func countItems(items []string) map[string]int {
 	return counts
 }
 
-// splitComma splits a string as Java's String.split(",") does: it drops empty parts at
+// splitOnCommasLikeJava splits a string as Java's String.split(",") does: it drops empty parts at
 // the end, unless the string is empty.
-func splitComma(s string) []string {
+func splitOnCommasLikeJava(s string) []string {
 	parts := strings.Split(s, ",")
 	for len(parts) > 1 && parts[len(parts)-1] == "" {
 		parts = parts[:len(parts)-1]
@@ -261,7 +261,7 @@ type resourceConfigChange struct {
 
 // incrementalAlterConfigs handles IncrementalAlterConfigs. The changes to each resource are
 // applied atomically. Changes to broker loggers are handled by the brokers, not here.
-func (s *Shard) incrementalAlterConfigs(_ *inputContext, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
+func (s *Shard) incrementalAlterConfigs(_ *requestOrTimerContext, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	changes := make([]resourceConfigChange, len(req.Resources))
 	for i, r := range req.Resources {
@@ -284,7 +284,7 @@ func (s *Shard) incrementalAlterConfigs(_ *inputContext, req *kmsg.IncrementalAl
 }
 
 // alterConfigs handles AlterConfigs, which replaces all settings of a resource.
-func (s *Shard) alterConfigs(_ *inputContext, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
+func (s *Shard) alterConfigs(_ *requestOrTimerContext, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	changes := make([]resourceConfigChange, len(req.Resources))
 	for i, r := range req.Resources {

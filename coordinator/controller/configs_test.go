@@ -80,12 +80,12 @@ func TestIncrementalAlterConfigsErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)
 			c.create(newTopic(topic, 1, 1))
-			end := c.Log.End()
+			end := c.Log.LogEndOffset()
 			got := c.edit(tc.kind, tc.name, tc.edits...)
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("(-kafka +got)\n%s", diff)
 			}
-			if got.Code != 0 && c.Log.End() != end {
+			if got.Code != 0 && c.Log.LogEndOffset() != end {
 				t.Error("a refused change left records")
 			}
 		})
@@ -192,12 +192,12 @@ func TestAlterConfigsReplaces(t *testing.T) {
 func TestBrokerConfigs(t *testing.T) {
 	c := newCluster(t, 1)
 	for range 2 {
-		end := c.Log.End()
+		end := c.Log.LogEndOffset()
 		if got := c.edit(KindBroker, "1", edit{"log.cleaner.threads", 0, "2"}); got.Code != 0 {
 			t.Fatal(got)
 		}
-		if c.Log.End() != end+1 {
-			t.Errorf("%d records, want 1", c.Log.End()-end)
+		if c.Log.LogEndOffset() != end+1 {
+			t.Errorf("%d records, want 1", c.Log.LogEndOffset()-end)
 		}
 	}
 	if got := c.image().Config(KindBroker, "1"); got["log.cleaner.threads"] != "2" {

@@ -16,7 +16,7 @@ const maxPartitionsPerRequest = 10_000
 
 // createTopics handles CreateTopics. Each topic succeeds or fails on its own. As in Kafka, the
 // errors for duplicate topics and for __cluster_metadata come last in the response.
-func (s *Shard) createTopics(st *inputContext, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
+func (s *Shard) createTopics(st *requestOrTimerContext, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	times := map[string]int{}
 	for _, t := range req.Topics {
@@ -95,12 +95,12 @@ func createTopicErrorResult(name string, refusal *APIError) kmsg.CreateTopicsRes
 
 // createTopic validates one topic and returns its records. The checks are in Kafka's
 // order.
-func (s *Shard) createTopic(st *inputContext, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
+func (s *Shard) createTopic(st *requestOrTimerContext, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
 	rt := kmsg.NewCreateTopicsResponseTopic()
 	if refusal := s.checkNewTopic(t.Topic); refusal != nil {
 		return nil, rt, refusal
 	}
-	configs, set, refusal := s.newTopicConfigs(t)
+	configs, set, refusal := s.configRecordsForNewTopic(t)
 	if refusal != nil {
 		return nil, rt, refusal
 	}
@@ -108,14 +108,14 @@ func (s *Shard) createTopic(st *inputContext, t *kmsg.CreateTopicsRequestTopic) 
 	if refusal != nil {
 		return nil, rt, refusal
 	}
-	if refusal := st.chargeMutations(len(parts)); refusal != nil {
+	if refusal := st.chargeMutationQuota(len(parts)); refusal != nil {
 		return nil, rt, refusal
 	}
 	id := s.newTopicID(st.Rand)
 	rt.Topic, rt.TopicID = t.Topic, id
 	if st.describable == nil || st.describable(t.Topic) {
 		rt.NumPartitions, rt.ReplicationFactor = int32(len(parts)), int16(len(parts[0].Replicas))
-		rt.Configs = s.cfg.Schema.TopicConfigs(set, s.nodeConfig(), s.clusterConfig())
+		rt.Configs = s.cfg.Schema.TopicConfigs(set, s.localBrokerDynamicConfig(), s.clusterConfig())
 	} else {
 		rt.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 	}
@@ -258,7 +258,7 @@ func newUUID(rnd *rand.Rand) [16]byte {
 
 // deleteTopics handles DeleteTopics. Versions up to 5 identify topics by name; later versions
 // identify them by name or by id.
-func (s *Shard) deleteTopics(st *inputContext, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
+func (s *Shard) deleteTopics(st *requestOrTimerContext, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	topics := req.Topics
 	for _, name := range req.TopicNames {
@@ -279,7 +279,7 @@ func (s *Shard) deleteTopics(st *inputContext, req *kmsg.DeleteTopicsRequest) ([
 	var recs []metadata.Record
 	for _, d := range s.findTopicsToDelete(topics) {
 		if t, exists := s.topicByID(d.id); exists && d.refusal == nil {
-			d.refusal = st.chargeMutations(len(t.Partitions))
+			d.refusal = st.chargeMutationQuota(len(t.Partitions))
 		}
 		if d.refusal == nil {
 			recs = append(recs, &metadata.RemoveTopicRecord{TopicID: d.id})

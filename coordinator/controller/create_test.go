@@ -49,7 +49,7 @@ func TestCreateTopicsErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)
 			c.create(newTopic("golden.one", 3, 1))
-			end := c.Log.End()
+			end := c.Log.LogEndOffset()
 			resp := ask[*kmsg.CreateTopicsResponse](c, createRequest(tc.topic))
 			got := refusal{resp.Topics[0].ErrorCode, text(resp.Topics[0].ErrorMessage)}
 			if diff := cmp.Diff(tc.want, got); diff != "" {
@@ -58,7 +58,7 @@ func TestCreateTopicsErrors(t *testing.T) {
 			if rt := resp.Topics[0]; rt.NumPartitions != -1 || rt.ReplicationFactor != -1 || rt.TopicID != [16]byte{} {
 				t.Errorf("a refused topic has %d partitions, %d replicas, id %x", rt.NumPartitions, rt.ReplicationFactor, rt.TopicID)
 			}
-			if c.Log.End() != end {
+			if c.Log.LogEndOffset() != end {
 				t.Error("a refused topic left records")
 			}
 		})
@@ -143,11 +143,11 @@ func TestCreateTopicsValidateOnly(t *testing.T) {
 	c := newCluster(t, 1)
 	req := createRequest(newTopic("t", 2, 1))
 	req.ValidateOnly = true
-	end := c.Log.End()
+	end := c.Log.LogEndOffset()
 	if rt := ask[*kmsg.CreateTopicsResponse](c, req).Topics[0]; rt.ErrorCode != 0 || rt.NumPartitions != 2 {
 		t.Errorf("%+v", rt)
 	}
-	if c.Log.End() != end {
+	if c.Log.LogEndOffset() != end {
 		t.Error("validating left records")
 	}
 }

@@ -74,7 +74,7 @@ func (s *Shard) activationRecords() []metadata.Record {
 	}
 	if level != 0 {
 		if level.SupportsSCRAM() && s.credentials.Len() == 0 {
-			out = s.appendFirstUsers(out)
+			out = s.appendBootstrapUserRecords(out)
 		}
 		return out
 	}
@@ -95,7 +95,7 @@ func (s *Shard) activationRecords() []metadata.Record {
 	}
 	out = append(out, s.cfg.Bootstrap...)
 	if level.SupportsSCRAM() {
-		out = s.appendFirstUsers(out)
+		out = s.appendBootstrapUserRecords(out)
 	}
 	if elr {
 		// With ELR, leader elections depend on min.insync.replicas, so all brokers must
@@ -120,7 +120,7 @@ const (
 )
 
 // updateFeatures handles UpdateFeatures. All updates of a request are applied, or none.
-func (s *Shard) updateFeatures(_ *inputContext, req *kmsg.UpdateFeaturesRequest) ([]metadata.Record, *kmsg.UpdateFeaturesResponse) {
+func (s *Shard) updateFeatures(_ *requestOrTimerContext, req *kmsg.UpdateFeaturesRequest) ([]metadata.Record, *kmsg.UpdateFeaturesResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	proposed := maps.Collect(s.features.Scan)
 	proposed[metadata.FeatureMetadataVersion] = int16(s.level)

@@ -144,12 +144,12 @@ func TestFeaturesOfOtherNodes(t *testing.T) {
 // answers each feature.
 func TestUpdateFeaturesIsAllOrNothing(t *testing.T) {
 	c := newCluster(t, 1)
-	end := c.Log.End()
+	end := c.Log.LogEndOffset()
 	c.feature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) {
 		r.FeatureUpdates = append(r.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{Feature: "nosuch", MaxVersionLevel: 1, UpgradeType: upgrade})
 	})
 	c.feature(metadata.FeatureTransaction, 1, safeDowngrade, func(r *kmsg.UpdateFeaturesRequest) { r.ValidateOnly = true })
-	if c.Log.End() != end {
+	if c.Log.LogEndOffset() != end {
 		t.Error("records were written")
 	}
 	req := kmsg.NewPtrUpdateFeaturesRequest()

@@ -129,7 +129,7 @@ func (im *Image) ACLIndex() *acl.Index { return &im.state.aclIndex }
 
 // SCRAMCredential finds a user's SCRAM credential.
 func (im *Image) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
-	return im.state.credentials.Get(credentialKey(mechanism, user))
+	return im.state.credentials.Get(scramCredentialKey(mechanism, user))
 }
 
 // SCRAMCredentials lists the SCRAM credentials, sorted by mechanism and user.

@@ -74,7 +74,7 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 	if _, answered := c.SubmitAndGetReply(Request{Body: createRequest(newTopic("b", 1, 1))}); answered {
 		t.Error("answered before it was committed")
 	}
-	first := c.Log.End()
+	first := c.Log.LogEndOffset()
 	c.SubmitAndGetReply(Request{Body: editRequest(KindTopic, "a", edit{"retention.ms", 0, "5"})})
 	c.SubmitAndGetReply(Request{Body: createRequest(newTopic("c", 1, 1))})
 	if len(c.images) != before {
@@ -87,7 +87,7 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 	}
 	c.Commit()
 	im := c.image()
-	if len(c.images) != before+2 || im.Offset != c.Log.End() || im.TopicCount() != 3 || im.Config(KindTopic, "a")["retention.ms"] != "5" {
+	if len(c.images) != before+2 || im.Offset != c.Log.LogEndOffset() || im.TopicCount() != 3 || im.Config(KindTopic, "a")["retention.ms"] != "5" {
 		t.Errorf("%d images, the last at %d", len(c.images)-before, im.Offset)
 	}
 	if d := im.Delta(); d.Since != first || !cmp.Equal(names(d.Created), []string{"c"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {

@@ -11,7 +11,7 @@ import (
 
 // alterPartition handles AlterPartition, in which a leader proposes new ISRs for
 // partitions that it leads.
-func (s *Shard) alterPartition(_ *inputContext, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
+func (s *Shard) alterPartition(_ *requestOrTimerContext, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionResponse)
 	if _, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch); refusal != nil {
 		resp.ErrorCode = refusal.code()
@@ -133,7 +133,7 @@ func hasDuplicates(ids []int32) bool {
 
 // assignReplicasToDirs handles AssignReplicasToDirs, with which a broker with several log
 // directories reports where its replicas are (KIP-858).
-func (s *Shard) assignReplicasToDirs(_ *inputContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
+func (s *Shard) assignReplicasToDirs(_ *requestOrTimerContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
 	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
 	if refusal == nil && !s.level.SupportsReplicaLogDirs() {

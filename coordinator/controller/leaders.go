@@ -110,7 +110,7 @@ func (s *Shard) fenceBroker(b *Broker) (recs []metadata.Record, done bool) {
 }
 
 // unfenceBroker unfences a broker, and elects it as leader of partitions that have none.
-func (s *Shard) unfenceBroker(st *inputContext, b *Broker) []metadata.Record {
+func (s *Shard) unfenceBroker(st *requestOrTimerContext, b *Broker) []metadata.Record {
 	unfenced := &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Unfence}
 	if b.ShuttingDown {
 		return []metadata.Record{unfenced} // Elect no leaders: the broker is still in controlled shutdown.
@@ -130,7 +130,7 @@ type electionTimerKey struct{}
 
 // electRemainingLeaders elects leaders for partitions that still have none. It is needed when
 // unfencing a broker causes more leader changes than fit into one record batch.
-func (s *Shard) electRemainingLeaders(st *inputContext) []metadata.Record {
+func (s *Shard) electRemainingLeaders(st *requestOrTimerContext) []metadata.Record {
 	recs, done := s.updateLeadersAndISRs(emptyBrokerStateChange(), isLeaderless)
 	if !done {
 		st.setTimer(electionTimerKey{}, st.Now)
@@ -208,7 +208,7 @@ const (
 
 // electLeaders handles ElectLeaders. A request without topics applies to all partitions; the
 // response then omits the partitions that need no election.
-func (s *Shard) electLeaders(_ *inputContext, req *kmsg.ElectLeadersRequest) ([]metadata.Record, *kmsg.ElectLeadersResponse) {
+func (s *Shard) electLeaders(_ *requestOrTimerContext, req *kmsg.ElectLeadersRequest) ([]metadata.Record, *kmsg.ElectLeadersResponse) {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	unknown := req.ElectionType != preferredElection && req.ElectionType != uncleanElection
 	topics := req.Topics

@@ -44,11 +44,11 @@ func TestCreatePartitionsErrors(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 1)
 			c.create(newTopic("t", 5, 1))
-			end := c.Log.End()
+			end := c.Log.LogEndOffset()
 			if got := c.grow("t", tc.count, tc.assignment...); got != tc.want {
 				t.Errorf("got %v, want %v", got, tc.want)
 			}
-			if c.Log.End() != end {
+			if c.Log.LogEndOffset() != end {
 				t.Error("a refused change left records")
 			}
 		})

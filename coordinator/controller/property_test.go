@@ -152,7 +152,7 @@ func (w *world) brokerRequest(o op) kmsg.Request {
 	}
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = 1
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = b.ID, b.Epoch, w.Log.End()-1
+	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = b.ID, b.Epoch, w.Log.LogEndOffset()-1
 	req.WantFence, req.WantShutdown = o.kind == "fence", o.kind == "stop"
 	return req
 }
@@ -333,7 +333,7 @@ func TestHistories(t *testing.T) {
 				w.play(o)
 				w.check()
 			}
-			ends = append(ends, fmt.Sprintf("%d records\n%s", w.Log.End(), w.end()))
+			ends = append(ends, fmt.Sprintf("%d records\n%s", w.Log.LogEndOffset(), w.end()))
 		}
 		if ends[0] != ends[1] {
 			rt.Fatalf("the second run ended otherwise\n%s", cmp.Diff(ends[0], ends[1]))

@@ -16,8 +16,8 @@ import (
 // controller_mutation_rate quota (KIP-599).
 var errMutationQuota = newAPIError(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 
-// chargeMutations counts created or deleted partitions against the client's quota.
-func (st *inputContext) chargeMutations(partitions int) *APIError {
+// chargeMutationQuota counts created or deleted partitions against the client's quota.
+func (st *requestOrTimerContext) chargeMutationQuota(partitions int) *APIError {
 	if st.allowMutations != nil && !st.allowMutations(partitions) {
 		return errMutationQuota
 	}
@@ -39,7 +39,7 @@ func (s *Shard) alterClientQuotas(req *kmsg.AlterClientQuotasRequest) ([]metadat
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	var recs []metadata.Record
 	for i, e := range req.Entries {
-		changes, refusal := s.quotaRecords(entities[i], e.Ops)
+		changes, refusal := s.quotaChangeRecords(entities[i], e.Ops)
 		switch n := times[keys[i]]; {
 		case n == 0:
 			continue // The response has each entity once.
@@ -50,13 +50,13 @@ func (s *Shard) alterClientQuotas(req *kmsg.AlterClientQuotasRequest) ([]metadat
 		case !req.ValidateOnly:
 			recs = append(recs, changes...)
 		}
-		resp.Entries = append(resp.Entries, QuotaResult(e, refusal.code(), refusal.messageOrNil()))
+		resp.Entries = append(resp.Entries, NewAlterQuotaResponseEntry(e, refusal.code(), refusal.messageOrNil()))
 	}
 	return recs, resp
 }
 
-// QuotaResult returns the result for one entity of an AlterClientQuotas request.
-func QuotaResult(e kmsg.AlterClientQuotasRequestEntry, code int16, message *string) kmsg.AlterClientQuotasResponseEntry {
+// NewAlterQuotaResponseEntry returns the result for one entity of an AlterClientQuotas request.
+func NewAlterQuotaResponseEntry(e kmsg.AlterClientQuotasRequestEntry, code int16, message *string) kmsg.AlterClientQuotasResponseEntry {
 	result := kmsg.AlterClientQuotasResponseEntry{ErrorCode: code, ErrorMessage: message}
 	for _, part := range e.Entity {
 		result.Entity = append(result.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
@@ -64,8 +64,8 @@ func QuotaResult(e kmsg.AlterClientQuotasRequestEntry, code int16, message *stri
 	return result
 }
 
-// quotaRecords returns the records for those operations that change a quota of the entity.
-func (s *Shard) quotaRecords(entity []metadata.QuotaEntity, ops []kmsg.AlterClientQuotasRequestEntryOp) ([]metadata.Record, *APIError) {
+// quotaChangeRecords returns the records for those operations that change a quota of the entity.
+func (s *Shard) quotaChangeRecords(entity []metadata.QuotaEntity, ops []kmsg.AlterClientQuotasRequestEntryOp) ([]metadata.Record, *APIError) {
 	if refusal := checkQuotaEntity(entity); refusal != nil {
 		return nil, refusal
 	}

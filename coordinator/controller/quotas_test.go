@@ -67,8 +67,8 @@ func TestAlterClientQuotas(t *testing.T) {
 	} {
 		c := newCluster(t, 0)
 		alter := func(e kmsg.AlterClientQuotasRequestEntry, validateOnly bool) (code int16, records int64) {
-			end, req := c.Log.End(), &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{e}, ValidateOnly: validateOnly}
-			return ask[*kmsg.AlterClientQuotasResponse](c, req).Entries[0].ErrorCode, c.Log.End() - end
+			end, req := c.Log.LogEndOffset(), &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{e}, ValidateOnly: validateOnly}
+			return ask[*kmsg.AlterClientQuotasResponse](c, req).Entries[0].ErrorCode, c.Log.LogEndOffset() - end
 		}
 		alter(quotaChange("user=a,client-id", produce, 5), false)
 		if code, records := alter(tc.change, true); code != tc.code || records != 0 {
@@ -93,14 +93,14 @@ func TestMutationQuota(t *testing.T) {
 		c := newCluster(t, 1)
 		c.create(newTopic("t", 3, 1))
 		for _, allowed := range []bool{false, true} {
-			end, charged := c.Log.End(), 0
+			end, charged := c.Log.LogEndOffset(), 0
 			resp := askAs[kmsg.Response](c, Request{Body: tc.body, AllowMutations: func(n int) bool {
 				charged += n
 				return allowed
 			}})
 			throttled := strings.Contains(fmt.Sprintf("%+v", resp), fmt.Sprintf("ErrorCode:%d ", kerr.ThrottlingQuotaExceeded.Code))
-			if charged != tc.want || throttled == allowed || (c.Log.End() > end) != allowed {
-				t.Errorf("%s, allowed %v: charged %d, want %d; %d records; %+v", name, allowed, charged, tc.want, c.Log.End()-end, resp)
+			if charged != tc.want || throttled == allowed || (c.Log.LogEndOffset() > end) != allowed {
+				t.Errorf("%s, allowed %v: charged %d, want %d; %d records; %+v", name, allowed, charged, tc.want, c.Log.LogEndOffset()-end, resp)
 			}
 		}
 	}

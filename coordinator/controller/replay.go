@@ -48,35 +48,35 @@ func (j *metadataReplayer) replay(offset int64, value []byte) error {
 		return err
 	}
 	j.end = offset + 1
-	if err := j.apply(r); err != nil {
+	if err := j.applyRecord(r); err != nil {
 		return fmt.Errorf("%s: %w", r.RecordType(), err)
 	}
 	return nil
 }
 
-func (j *metadataReplayer) apply(r metadata.Record) error {
+func (j *metadataReplayer) applyRecord(r metadata.Record) error {
 	switch r := r.(type) {
 	case *metadata.TopicRecord:
-		return j.applyTopic(r)
+		return j.applyTopicRecord(r)
 	case *metadata.PartitionRecord:
-		return j.applyPartition(r)
+		return j.applyPartitionRecord(r)
 	case *metadata.PartitionChangeRecord:
-		return j.applyPartitionChange(r)
+		return j.applyPartitionChangeRecord(r)
 	case *metadata.RemoveTopicRecord:
-		return j.applyRemoveTopic(r)
+		return j.applyRemoveTopicRecord(r)
 	case *metadata.ClearELRRecord:
-		return j.applyClearELR(r)
+		return j.applyClearELRRecord(r)
 	case *metadata.ConfigRecord:
-		j.applyConfig(r)
+		j.applyConfigRecord(r)
 	case *metadata.FeatureLevelRecord:
-		return j.applyFeature(r)
+		return j.applyFeatureLevelRecord(r)
 	case *metadata.ProducerIDsRecord:
 		if r.NextProducerID <= j.producerID {
 			return fmt.Errorf("next producer id falls from %d to %d", j.producerID, r.NextProducerID)
 		}
 		j.producerID = r.NextProducerID
 	case *metadata.BeginTransactionRecord, *metadata.EndTransactionRecord, *metadata.AbortTransactionRecord:
-		return j.applyTransaction(r)
+		return j.applyMetadataTransactionRecord(r)
 	case *metadata.NoOpRecord, *metadata.ZkMigrationStateRecord:
 	default:
 		return j.applyNodeOrSecurityRecord(r)
@@ -115,10 +115,10 @@ func (j *metadataReplayer) applySecurityRecord(r metadata.Record) error {
 		j.removeACL(r.ID)
 		j.changes.markSecurityChanged()
 	case *metadata.UserScramCredentialRecord:
-		j.credentials.Set(credentialKey(r.Mechanism, r.Name), r)
+		j.credentials.Set(scramCredentialKey(r.Mechanism, r.Name), r)
 		j.changes.markSecurityChanged()
 	case *metadata.RemoveUserScramCredential:
-		j.credentials.Delete(credentialKey(r.Mechanism, r.Name))
+		j.credentials.Delete(scramCredentialKey(r.Mechanism, r.Name))
 		j.changes.markSecurityChanged()
 	case *metadata.DelegationTokenRecord:
 		j.tokens.Set(r.TokenID, r)
@@ -139,7 +139,7 @@ func (j *metadataReplayer) applySecurityRecord(r metadata.Record) error {
 	return nil
 }
 
-func credentialKey(mechanism int8, user string) string { return string(byte(mechanism)) + user }
+func scramCredentialKey(mechanism int8, user string) string { return string(byte(mechanism)) + user }
 
 // quotaKey returns the map key of a quota. Keys sort by entity and then by quota name. The
 // order of the entity's components does not affect the key.
@@ -158,7 +158,7 @@ func quotaKey(r *metadata.ClientQuotaRecord) string {
 	return key.String() + "\x00" + r.Name
 }
 
-func (j *metadataReplayer) applyTopic(r *metadata.TopicRecord) error {
+func (j *metadataReplayer) applyTopicRecord(r *metadata.TopicRecord) error {
 	if old, ok := j.topics.Get(r.Name); ok {
 		return fmt.Errorf("topic %s exists, with id %x", r.Name, old.ID)
 	}
@@ -173,7 +173,7 @@ func (j *metadataReplayer) applyTopic(r *metadata.TopicRecord) error {
 	return nil
 }
 
-func (j *metadataReplayer) applyPartition(r *metadata.PartitionRecord) error {
+func (j *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) error {
 	t, ok := j.topicByID(r.TopicID)
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
@@ -181,7 +181,7 @@ func (j *metadataReplayer) applyPartition(r *metadata.PartitionRecord) error {
 	if r.PartitionID < 0 || int(r.PartitionID) > len(t.Partitions) {
 		return fmt.Errorf("partition %d of %s, which has %d", r.PartitionID, t.Name, len(t.Partitions))
 	}
-	dirs, err := replicaDirs(r.Directories, len(r.Replicas))
+	dirs, err := replicaDirsOrDefault(r.Directories, len(r.Replicas))
 	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, r.PartitionID, err)
 	}
@@ -195,9 +195,9 @@ func (j *metadataReplayer) applyPartition(r *metadata.PartitionRecord) error {
 	return nil
 }
 
-// replicaDirs returns one directory for each replica. Records from before KIP-858 have
+// replicaDirsOrDefault returns one directory for each replica. Records from before KIP-858 have
 // none.
-func replicaDirs(dirs [][16]byte, replicas int) ([][16]byte, error) {
+func replicaDirsOrDefault(dirs [][16]byte, replicas int) ([][16]byte, error) {
 	if !slices.ContainsFunc(dirs, func(d [16]byte) bool { return d != dirMigrating }) {
 		return make([][16]byte, replicas), nil
 	}
@@ -216,7 +216,7 @@ func nilIfEmpty[T any](v []T) []T {
 	return v
 }
 
-func (j *metadataReplayer) applyPartitionChange(r *metadata.PartitionChangeRecord) error {
+func (j *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChangeRecord) error {
 	t, ok := j.topicByID(r.TopicID)
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
@@ -253,7 +253,7 @@ func (p *Partition) withChangeApplied(r *metadata.PartitionChangeRecord) (*Parti
 		n.Recovering = r.LeaderRecoveryState == metadata.Recovering
 	}
 	var err error
-	n.Directories, err = replicaDirs(n.Directories, len(n.Replicas))
+	n.Directories, err = replicaDirsOrDefault(n.Directories, len(n.Replicas))
 	return &n, err
 }
 
@@ -263,7 +263,7 @@ func replaceIfSet[T any](v *[]T, with []T) {
 	}
 }
 
-func (j *metadataReplayer) applyRemoveTopic(r *metadata.RemoveTopicRecord) error {
+func (j *metadataReplayer) applyRemoveTopicRecord(r *metadata.RemoveTopicRecord) error {
 	t, ok := j.topicIDs.Delete(string(r.TopicID[:]))
 	if !ok {
 		return fmt.Errorf("no topic has the id %x", r.TopicID)
@@ -280,7 +280,7 @@ func (j *metadataReplayer) applyRemoveTopic(r *metadata.RemoveTopicRecord) error
 	return nil
 }
 
-func (j *metadataReplayer) applyClearELR(r *metadata.ClearELRRecord) error {
+func (j *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) error {
 	var topics []*Topic
 	if r.TopicName == "" {
 		topics = j.topics.Values()
@@ -307,7 +307,7 @@ func (j *metadataReplayer) applyClearELR(r *metadata.ClearELRRecord) error {
 	return nil
 }
 
-func (j *metadataReplayer) applyConfig(r *metadata.ConfigRecord) {
+func (j *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
 	resource := ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}
 	// Copy the map, because a published metadata image may still use it.
 	next := maps.Clone(j.config(resource))
@@ -327,7 +327,7 @@ func (j *metadataReplayer) applyConfig(r *metadata.ConfigRecord) {
 	j.changes.markConfigChanged(resource)
 }
 
-func (j *metadataReplayer) applyFeature(r *metadata.FeatureLevelRecord) error {
+func (j *metadataReplayer) applyFeatureLevelRecord(r *metadata.FeatureLevelRecord) error {
 	if r.Name == metadata.FeatureKRaftVersion {
 		return nil // Kafka wrote it by mistake (KAFKA-18979); control records hold this level.
 	}
@@ -347,7 +347,7 @@ func (j *metadataReplayer) applyFeature(r *metadata.FeatureLevelRecord) error {
 	return nil
 }
 
-func (j *metadataReplayer) applyTransaction(r metadata.Record) error {
+func (j *metadataReplayer) applyMetadataTransactionRecord(r metadata.Record) error {
 	_, begin := r.(*metadata.BeginTransactionRecord)
 	if begin == (j.before != nil) {
 		return fmt.Errorf("a metadata transaction is open: %v", j.before != nil)

@@ -26,11 +26,11 @@ func (j *metadataReplayer) applyBrokerRecord(r metadata.Record) error {
 		j.changes.markBrokerChanged(r.BrokerID)
 		return nil
 	case *metadata.FenceBrokerRecord:
-		return j.applyRegistrationChange(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Fence})
+		return j.applyRegistrationChangeRecord(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Fence})
 	case *metadata.UnfenceBrokerRecord:
-		return j.applyRegistrationChange(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Unfence})
+		return j.applyRegistrationChangeRecord(&metadata.BrokerRegistrationChangeRecord{BrokerID: r.ID, BrokerEpoch: r.Epoch, Fenced: metadata.Unfence})
 	case *metadata.BrokerRegistrationChangeRecord:
-		return j.applyRegistrationChange(r)
+		return j.applyRegistrationChangeRecord(r)
 	}
 	panic(fmt.Sprintf("BUG: %s is not about brokers", r.RecordType()))
 }
@@ -53,7 +53,7 @@ func (j *metadataReplayer) brokerWithEpoch(id int32, epoch int64) (*Broker, erro
 	return b, nil
 }
 
-func (j *metadataReplayer) applyRegistrationChange(r *metadata.BrokerRegistrationChangeRecord) error {
+func (j *metadataReplayer) applyRegistrationChangeRecord(r *metadata.BrokerRegistrationChangeRecord) error {
 	b, err := j.brokerWithEpoch(r.BrokerID, r.BrokerEpoch)
 	if err != nil {
 		return err

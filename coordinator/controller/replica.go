@@ -47,14 +47,14 @@ func (r *ImageBuilder) Image(offset int64, controllerID, epoch int32) (*Image, b
 	return im, true
 }
 
-// StateSnapshot is a point-in-time copy of an ImageBuilder's state. A newly elected controller
+// ClusterStateSnapshot is a point-in-time copy of an ImageBuilder's state. A newly elected controller
 // starts from this copy. Creating the copy takes constant time regardless of the cluster size.
-type StateSnapshot struct{ state, before *clusterState }
+type ClusterStateSnapshot struct{ state, before *clusterState }
 
 // SnapshotState returns a copy of the builder's cluster state. A newly elected controller passes it
 // to NewFromSnapshot as its initial state.
-func (r *ImageBuilder) SnapshotState() *StateSnapshot {
-	s := &StateSnapshot{state: r.journal.writableCopy()}
+func (r *ImageBuilder) SnapshotState() *ClusterStateSnapshot {
+	s := &ClusterStateSnapshot{state: r.journal.writableCopy()}
 	if r.journal.before != nil {
 		s.before = r.journal.before.writableCopy()
 	}
@@ -71,7 +71,7 @@ func (s *clusterState) writableCopy() *clusterState {
 
 // NewFromSnapshot returns a controller whose initial state is a copy of the given metadata
 // snapshot. It must not be called concurrently with the same snapshot.
-func NewFromSnapshot(cfg Config, seed *StateSnapshot) *Shard {
+func NewFromSnapshot(cfg Config, seed *ClusterStateSnapshot) *Shard {
 	s := New(cfg)
 	s.clusterState = *seed.state.writableCopy()
 	if seed.before != nil {

@@ -32,7 +32,7 @@ func (s KafkaConfigSchema) Check(r ConfigResource, before, after map[string]stri
 	case KindGroup:
 		return s.checkGroupConfigs(after)
 	case KindClientMetrics:
-		return checkClientMetrics(r.Name, after)
+		return checkClientMetricsConfigs(r.Name, after)
 	}
 	return checkBrokerConfigs(r.Name != "", before, after)
 }
@@ -152,7 +152,7 @@ const (
 // matchable lists the client properties by which a client metrics subscription can select clients.
 var matchable = []string{"client_instance_id", "client_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"}
 
-func checkClientMetrics(name string, after map[string]string) error {
+func checkClientMetricsConfigs(name string, after map[string]string) error {
 	if name == "" {
 		return newAPIError(kerr.InvalidRequest, "Subscription name can't be empty")
 	}

@@ -58,9 +58,9 @@ func New(cfg Config) *Shard {
 	}
 }
 
-// inputContext is the context for handling one request or one timer. It also collects the timers
+// requestOrTimerContext is the context for handling one request or one timer. It also collects the timers
 // that the handler sets.
-type inputContext struct {
+type requestOrTimerContext struct {
 	coordinator.ShardCallContext
 	describable    func(topic string) bool
 	allowMutations func(partitions int) bool
@@ -69,7 +69,7 @@ type inputContext struct {
 	timers         []coordinator.Timer
 }
 
-func (st *inputContext) setTimer(key any, at time.Time) {
+func (st *requestOrTimerContext) setTimer(key any, at time.Time) {
 	st.timers = append(st.timers, coordinator.Timer{Key: key, At: at})
 }
 
@@ -85,7 +85,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 		// append.
 		return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: coordinator.ErrLoading}}}
 	}
-	st := &inputContext{ShardCallContext: m, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
+	st := &requestOrTimerContext{ShardCallContext: m, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	if r, ok := req.Body.(*kmsg.BrokerRegistrationRequest); ok {
@@ -102,7 +102,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 
 // handleRequest returns the response to a request, and the records that must be committed before
 // it is sent.
-func (s *Shard) handleRequest(st *inputContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
+func (s *Shard) handleRequest(st *requestOrTimerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.CreateTopicsRequest:
 		return asResponse(s.createTopics(st, req))
@@ -131,18 +131,18 @@ func (s *Shard) handleRequest(st *inputContext, body kmsg.Request) ([]metadata.R
 	case *kmsg.AlterClientQuotasRequest:
 		return asResponse(s.alterClientQuotas(req))
 	case *kmsg.CreateDelegationTokenRequest:
-		return asResponse(s.createToken(st, req))
+		return asResponse(s.createDelegationToken(st, req))
 	case *kmsg.RenewDelegationTokenRequest:
-		return asResponse(s.renewToken(st, req))
+		return asResponse(s.renewDelegationToken(st, req))
 	case *kmsg.ExpireDelegationTokenRequest:
-		return asResponse(s.expireToken(st, req))
+		return asResponse(s.expireDelegationToken(st, req))
 	}
 	return s.handleNodeRequest(st, body)
 }
 
 // handleNodeRequest handles the requests that brokers and controllers send, and admin requests about
 // these nodes.
-func (s *Shard) handleNodeRequest(st *inputContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
+func (s *Shard) handleNodeRequest(st *requestOrTimerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
 		return asResponse(s.handleBrokerHeartbeat(st, req))
@@ -167,7 +167,7 @@ func asResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Rec
 
 // buildEffects returns instructions for the coordinator runtime: append the given records to the
 // metadata log, and set the timers in st.timers.
-func (s *Shard) buildEffects(st *inputContext, recs []metadata.Record) coordinator.Effects {
+func (s *Shard) buildEffects(st *requestOrTimerContext, recs []metadata.Record) coordinator.Effects {
 	eff := coordinator.Effects{Timers: st.timers}
 	for _, r := range recs {
 		eff.Records = append(eff.Records, coordinator.Record{Value: metadata.Encode(r, s.level.RecordVersion(r))})
@@ -201,7 +201,7 @@ type (
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
 	s.queueImageForPublishing()
-	st := &inputContext{ShardCallContext: m}
+	st := &requestOrTimerContext{ShardCallContext: m}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	switch key := key.(type) {
@@ -243,7 +243,7 @@ func (s *Shard) ReplayMarker(int64, int16, bool) {}
 // Every unfenced broker gets a new session, because brokers could not send heartbeats while
 // there was no controller.
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	st := &inputContext{ShardCallContext: m}
+	st := &requestOrTimerContext{ShardCallContext: m}
 	for b := range btreeValues(s.brokers) {
 		if !b.Fenced {
 			s.sessionForBroker(b).contact = m.Now

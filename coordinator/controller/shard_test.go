@@ -91,7 +91,7 @@ func (c *cluster) beat(id int32, adjust ...func(*kmsg.BrokerHeartbeatRequest)) *
 	c.t.Helper()
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = 1
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = id, c.epochs[id], c.Log.End()-1
+	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset = id, c.epochs[id], c.Log.LogEndOffset()-1
 	for _, f := range adjust {
 		f(req)
 	}
@@ -252,11 +252,11 @@ func TestBootstrap(t *testing.T) {
 	if got := show(&c.image().state); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
-	if got := c.Log.End(); got != 9 { // With the transaction around them.
+	if got := c.Log.LogEndOffset(); got != 9 { // With the transaction around them.
 		t.Errorf("the log ends at %d, want 9", got)
 	}
 	c.Failover()
-	if got := c.Log.End(); got != 9 {
+	if got := c.Log.LogEndOffset(); got != 9 {
 		t.Errorf("after failover the log ends at %d: it was bootstrapped twice", got)
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// TokenConfig configures delegation tokens (KIP-48). If Secret is set, the durations must be positive.
-type TokenConfig struct {
+// DelegationTokenConfig configures delegation tokens (KIP-48). If Secret is set, the durations must be positive.
+type DelegationTokenConfig struct {
 	Secret        string        // Empty disables tokens. Kafka's delegation.token.secret.key.
 	MaxLifetime   time.Duration // Kafka's delegation.token.max.lifetime.ms.
 	RenewPeriod   time.Duration // Kafka's delegation.token.expiry.time.ms.
@@ -26,8 +26,8 @@ type TokenConfig struct {
 // tokenExpiryTimerKey is the key of the timer that removes expired tokens.
 type tokenExpiryTimerKey struct{}
 
-// TokenOwner returns the principal that will own a new token (KIP-373).
-func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) string {
+// DelegationTokenOwner returns the principal that will own a new token (KIP-373).
+func DelegationTokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) string {
 	switch {
 	case req.OwnerPrincipalName == nil || *req.OwnerPrincipalName == "":
 		return requester
@@ -37,21 +37,21 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester string) string
 	return *req.OwnerPrincipalType + ":" + *req.OwnerPrincipalName
 }
 
-// NewTokenResponse returns a CreateDelegationToken response in which only the error code, the token
+// NewCreateDelegationTokenResponse returns a CreateDelegationToken response in which only the error code, the token
 // owner and the requester are set.
-func NewTokenResponse(req *kmsg.CreateDelegationTokenRequest, requester string, code int16) *kmsg.CreateDelegationTokenResponse {
+func NewCreateDelegationTokenResponse(req *kmsg.CreateDelegationTokenRequest, requester string, code int16) *kmsg.CreateDelegationTokenResponse {
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
 	resp.ErrorCode = code
-	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(TokenOwner(req, requester), ":")
+	resp.PrincipalType, resp.PrincipalName, _ = strings.Cut(DelegationTokenOwner(req, requester), ":")
 	resp.TokenRequesterPrincipalType, resp.TokenRequesterPrincipalName, _ = strings.Cut(requester, ":")
 	return resp
 }
 
-func (s *Shard) createToken(st *inputContext, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
-	resp := NewTokenResponse(req, st.principal, s.tokensDisabledCode())
+func (s *Shard) createDelegationToken(st *requestOrTimerContext, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
+	resp := NewCreateDelegationTokenResponse(req, st.principal, s.errorCodeIfTokensDisabled())
 	now, id := st.Now.UnixMilli(), newUUID(st.Rand)
 	t := &metadata.DelegationTokenRecord{
-		TokenID: base64.RawURLEncoding.EncodeToString(id[:]), Owner: TokenOwner(req, st.principal), Requester: st.principal,
+		TokenID: base64.RawURLEncoding.EncodeToString(id[:]), Owner: DelegationTokenOwner(req, st.principal), Requester: st.principal,
 		IssueTimestamp: now, MaxTimestamp: now + clampTokenPeriodMs(req.MaxLifetimeMillis, s.cfg.Tokens.MaxLifetime),
 	}
 	t.ExpirationTimestamp = min(t.MaxTimestamp, now+s.cfg.Tokens.RenewPeriod.Milliseconds())
@@ -82,9 +82,9 @@ func clampTokenPeriodMs(requestedMs int64, limit time.Duration) int64 {
 	return min(requestedMs, limit.Milliseconds())
 }
 
-func (s *Shard) renewToken(st *inputContext, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
+func (s *Shard) renewDelegationToken(st *requestOrTimerContext, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
-	t, code := s.findToken(req.HMAC)
+	t, code := s.findDelegationToken(req.HMAC)
 	switch now := st.Now.UnixMilli(); {
 	case code != 0:
 		resp.ErrorCode = code
@@ -100,11 +100,11 @@ func (s *Shard) renewToken(st *inputContext, req *kmsg.RenewDelegationTokenReque
 	return nil, resp
 }
 
-// expireToken handles ExpireDelegationToken. It sets the token's expiry time, or removes the token
+// expireDelegationToken handles ExpireDelegationToken. It sets the token's expiry time, or removes the token
 // if ExpiryPeriodMillis is negative.
-func (s *Shard) expireToken(st *inputContext, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
+func (s *Shard) expireDelegationToken(st *requestOrTimerContext, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
-	t, code := s.findToken(req.HMAC)
+	t, code := s.findDelegationToken(req.HMAC)
 	switch now := st.Now.UnixMilli(); {
 	case code != 0:
 		resp.ErrorCode = code
@@ -127,8 +127,8 @@ func mayRenewToken(t *metadata.DelegationTokenRecord, principal string) bool {
 	return t.Owner == principal || slices.Contains(t.Renewers, principal)
 }
 
-// tokensDisabledCode returns the error code for all token requests, or 0 if tokens are enabled.
-func (s *Shard) tokensDisabledCode() int16 {
+// errorCodeIfTokensDisabled returns the error code for all token requests, or 0 if tokens are enabled.
+func (s *Shard) errorCodeIfTokensDisabled() int16 {
 	switch {
 	case s.cfg.Tokens.Secret == "":
 		return kerr.DelegationTokenAuthDisabled.Code
@@ -138,9 +138,9 @@ func (s *Shard) tokensDisabledCode() int16 {
 	return 0
 }
 
-// findToken returns a copy of the token with the given HMAC, or an error code.
-func (s *Shard) findToken(mac []byte) (metadata.DelegationTokenRecord, int16) {
-	if code := s.tokensDisabledCode(); code != 0 {
+// findDelegationToken returns a copy of the token with the given HMAC, or an error code.
+func (s *Shard) findDelegationToken(mac []byte) (metadata.DelegationTokenRecord, int16) {
+	if code := s.errorCodeIfTokensDisabled(); code != 0 {
 		return metadata.DelegationTokenRecord{}, code
 	}
 	if t, ok := s.tokens.Get(s.tokenIDsByHMAC()[sha256.Sum256(mac)]); ok {
@@ -163,7 +163,7 @@ func (s *Shard) tokenIDsByHMAC() map[[sha256.Size]byte]string {
 }
 
 // removeExpiredTokens returns the records that remove expired tokens, and schedules the next check.
-func (s *Shard) removeExpiredTokens(st *inputContext) []metadata.Record {
+func (s *Shard) removeExpiredTokens(st *requestOrTimerContext) []metadata.Record {
 	var recs []metadata.Record
 	next := st.Now.Add(s.cfg.Tokens.CheckInterval)
 	for t := range btreeValues(s.tokens) {

@@ -15,7 +15,7 @@ import (
 )
 
 func withTokens(cfg *Config) {
-	cfg.Tokens = TokenConfig{Secret: "secret", MaxLifetime: 1500 * time.Millisecond, RenewPeriod: time.Second, CheckInterval: 2 * time.Second}
+	cfg.Tokens = DelegationTokenConfig{Secret: "secret", MaxLifetime: 1500 * time.Millisecond, RenewPeriod: time.Second, CheckInterval: 2 * time.Second}
 }
 
 // createToken lets User:requester create a token for User:owner.

@@ -23,7 +23,7 @@ func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest
 	}
 	for _, d := range req.Deletions {
 		refusal := s.checkSCRAMUser(d.Name, d.Mechanism)
-		if _, exists := s.credentials.Get(credentialKey(d.Mechanism, d.Name)); refusal == nil && !exists {
+		if _, exists := s.credentials.Get(scramCredentialKey(d.Mechanism, d.Name)); refusal == nil && !exists {
 			refusal = newAPIError(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
 		add(d.Name, &metadata.RemoveUserScramCredential{Name: d.Name, Mechanism: d.Mechanism}, refusal)
@@ -73,7 +73,7 @@ func (s *Shard) checkSCRAMUser(user string, mechanism int8) *APIError {
 	return checkStringLengths(user)
 }
 
-func (s *Shard) appendFirstUsers(recs []metadata.Record) []metadata.Record {
+func (s *Shard) appendBootstrapUserRecords(recs []metadata.Record) []metadata.Record {
 	for _, credential := range s.cfg.FirstUsers {
 		recs = append(recs, credential)
 	}

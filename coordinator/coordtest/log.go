@@ -116,8 +116,8 @@ func (l *Log) runCommitCallback() {
 	}
 }
 
-// End implements coordinator.Log.
-func (l *Log) End() int64 {
+// LogEndOffset implements coordinator.Log.
+func (l *Log) LogEndOffset() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.end
@@ -180,7 +180,7 @@ func (l *Log) ResumeCommits() {
 }
 
 // Commit commits everything appended so far.
-func (l *Log) Commit() { l.CommitTo(l.End()) }
+func (l *Log) Commit() { l.CommitTo(l.LogEndOffset()) }
 
 // CommitTo commits all records before the given offset.
 func (l *Log) CommitTo(offset int64) {

@@ -88,7 +88,7 @@ func (m *ShardSimulator) SubmitInput(in any) coordinator.RequestID {
 		m.appendMarker(t, marker)
 		return t
 	}
-	m.step(t, in, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.Step(at, t, in) })
+	m.runStateTransition(t, in, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.Step(at, t, in) })
 	return t
 }
 
@@ -112,7 +112,7 @@ func (m *ShardSimulator) AdvanceClock(d time.Duration) {
 			m.now = at
 		}
 		m.emitEvent(ShardEvent{Due: key})
-		m.step(0, key, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
+		m.runStateTransition(0, key, func(at coordinator.ShardCallContext) coordinator.Effects { return m.shard.OnTimer(at, key) })
 	}
 	m.now = until
 }
@@ -156,14 +156,14 @@ func (m *ShardSimulator) loadShard() {
 	m.timers = make(map[any]timer)
 	m.published = -1
 	m.sendCommittedOutputs()
-	m.step(0, nil, m.shard.OnLoaded)
+	m.runStateTransition(0, nil, m.shard.OnLoaded)
 }
 
 func (m *ShardSimulator) newCallContext() coordinator.ShardCallContext {
-	return coordinator.ShardCallContext{Now: m.now, Rand: m.rand, NextOffset: m.Log.End()}
+	return coordinator.ShardCallContext{Now: m.now, Rand: m.rand, NextOffset: m.Log.LogEndOffset()}
 }
 
-func (m *ShardSimulator) step(t coordinator.RequestID, in any, decide func(coordinator.ShardCallContext) coordinator.Effects) {
+func (m *ShardSimulator) runStateTransition(t coordinator.RequestID, in any, decide func(coordinator.ShardCallContext) coordinator.Effects) {
 	eff := decide(m.newCallContext())
 	if len(eff.Records) > 0 {
 		base, err := m.appendRecords(eff)
@@ -190,11 +190,11 @@ func (m *ShardSimulator) step(t coordinator.RequestID, in any, decide func(coord
 	}
 	for _, r := range eff.Replies {
 		if r.To != 0 {
-			m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.End(), reply: r})
+			m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.LogEndOffset(), reply: r})
 		}
 	}
 	for _, message := range eff.Sends {
-		m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.End(), send: message})
+		m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.LogEndOffset(), send: message})
 	}
 	for _, t := range eff.Timers {
 		if delete(m.timers, t.Key); !t.At.IsZero() {
@@ -224,7 +224,7 @@ func (m *ShardSimulator) appendMarker(t coordinator.RequestID, marker coordinato
 	} else {
 		m.shard.ReplayMarker(marker.ProducerID, marker.Epoch, marker.Commit)
 	}
-	m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.End(), reply: reply})
+	m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.LogEndOffset(), reply: reply})
 	m.sendCommittedOutputs()
 }
 

@@ -24,7 +24,7 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	wantsState, wantsType := newNameFilter(req.StatesFilter), newNameFilter(req.TypesFilter)
 	for _, id := range sortedKeys(s.groups) {
-		g := s.findGroupForRead(id)
+		g := s.findGroupForReadOnlyRequest(id)
 		if g == nil {
 			continue
 		}
@@ -58,7 +58,7 @@ func (s *Shard) describeGroups(t coordinator.RequestID, req *kmsg.DescribeGroups
 	for _, id := range req.Groups {
 		og := kmsg.NewDescribeGroupsResponseGroup()
 		og.Group = id
-		g := s.findGroupForRead(id)
+		g := s.findGroupForReadOnlyRequest(id)
 		if g == nil || g.consumers != nil {
 			og.State = "Dead"
 			if req.Version >= describeNotFound {

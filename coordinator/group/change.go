@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// consumerInMemoryState is the part of a consumer group's state that is not persisted in the log.
-type consumerInMemoryState struct {
+// consumerGroupTransientState is the part of a consumer group's state that is not persisted in the log.
+type consumerGroupTransientState struct {
 	// hashedAt is the ClusterMetadata.Version at which the group last checked its subscribed topics
 	// for changes. It is 0 if there was no check since the shard was loaded.
 	hashedAt int64
@@ -46,8 +46,8 @@ type consumerGroupUpdate struct {
 	noAssign bool
 }
 
-// newGroupUpdate returns an empty consumerGroupUpdate, which collects updates to g.
-func (s *Shard) newGroupUpdate(g *group) *consumerGroupUpdate {
+// newConsumerGroupUpdate returns an empty consumerGroupUpdate, which collects updates to g.
+func (s *Shard) newConsumerGroupUpdate(g *group) *consumerGroupUpdate {
 	now := g.consumers
 	if now == nil {
 		now = newConsumerGroup()
@@ -63,15 +63,15 @@ func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupU
 	case g == nil && !joins:
 		return nil, newAPIError(kerr.GroupIDNotFound, "Consumer group %s not found.", id)
 	case g == nil:
-		return s.newGroupUpdate(newGroup(id, s.nowMs())), nil
+		return s.newConsumerGroupUpdate(newGroup(id, s.nowMs())), nil
 	case g.consumers != nil:
-		return s.newGroupUpdate(g), nil
+		return s.newConsumerGroupUpdate(g), nil
 	case !joins:
 		return nil, newAPIError(kerr.GroupIDNotFound, "Group %s is not a consumer group.", id)
 	case g.state != empty:
 		return s.upgradeToConsumerGroup(g)
 	}
-	ch := s.newGroupUpdate(g)
+	ch := s.newConsumerGroupUpdate(g)
 	ch.addRecords(groupTombstone(id))
 	ch.cancelClassicTimers()
 	return ch, nil
@@ -169,7 +169,7 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
 	if d.oldMetadata {
 		d.oldMetadata = false
-		ch.addRecords(consumerTombstone(keyOldMetadata, ch.g.id))
+		ch.addRecords(consumerGroupTombstone(keyOldMetadata, ch.g.id))
 	}
 }
 
@@ -270,9 +270,9 @@ func (ch *consumerGroupUpdate) replaceStaticMember(old *consumerMember, id strin
 	d.putMember(&m)
 	d.target[id] = target
 	ch.addRecords(
-		consumerTombstone(keyCurrent, ch.g.id, old.id),
-		consumerTombstone(keyTarget, ch.g.id, old.id),
-		consumerTombstone(keyMember, ch.g.id, old.id),
+		consumerGroupTombstone(keyCurrent, ch.g.id, old.id),
+		consumerGroupTombstone(keyTarget, ch.g.id, old.id),
+		consumerGroupTombstone(keyMember, ch.g.id, old.id),
 		memberRecord(ch.g.id, &m),
 		targetAssignmentRecord(ch.g.id, id, target),
 		currentAssignmentRecord(ch.g.id, &m),
@@ -311,9 +311,9 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 	d := ch.mutableState()
 	for _, m := range members {
 		ch.addRecords(
-			consumerTombstone(keyCurrent, ch.g.id, m.id),
-			consumerTombstone(keyTarget, ch.g.id, m.id),
-			consumerTombstone(keyMember, ch.g.id, m.id),
+			consumerGroupTombstone(keyCurrent, ch.g.id, m.id),
+			consumerGroupTombstone(keyTarget, ch.g.id, m.id),
+			consumerGroupTombstone(keyMember, ch.g.id, m.id),
 		)
 		d.removeMember(m.id)
 		delete(d.target, m.id)
@@ -333,14 +333,14 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 func (c *consumerGroup) tombstones(group string) (out []coordinator.Record) {
 	for _, typ := range []int16{keyCurrent, keyTarget, keyMember} {
 		for _, id := range sortedKeys(c.members) {
-			out = append(out, consumerTombstone(typ, group, id))
+			out = append(out, consumerGroupTombstone(typ, group, id))
 		}
 		if typ == keyTarget {
-			out = append(out, consumerTombstone(keyTargetEpoch, group))
+			out = append(out, consumerGroupTombstone(keyTargetEpoch, group))
 		}
 	}
 	for _, regex := range sortedKeys(c.regexes) {
-		out = append(out, consumerTombstone(keyRegex, group, regex))
+		out = append(out, consumerGroupTombstone(keyRegex, group, regex))
 	}
-	return append(out, consumerTombstone(keyOldMetadata, group), consumerTombstone(keyEpoch, group))
+	return append(out, consumerGroupTombstone(keyOldMetadata, group), consumerGroupTombstone(keyEpoch, group))
 }

@@ -40,7 +40,7 @@ type group struct {
 	// consumers is the state of a KIP-848 consumer group, or nil for a classic group. It is
 	// persisted in the log.
 	consumers *consumerGroup
-	memory    consumerInMemoryState
+	memory    consumerGroupTransientState
 
 	// stored is the last GroupMetadata record; nil if there is none.
 	stored *kmsg.GroupMetadataValue
@@ -74,8 +74,8 @@ type classicGroup struct {
 	protocolType    string // Empty if the group only stores offsets.
 	protocol        *string
 	leader          string
-	members         []*member // In the order in which they joined.
-	byID            map[string]*member
+	members         []*classicGroupMember // In the order in which they joined.
+	byID            map[string]*classicGroupMember
 	statics         map[string]string   // Member ids by instance id.
 	pendingJoin     map[string]struct{} // Ids that were given to clients that have not joined yet.
 	pendingSync     map[string]struct{} // Members of this generation that have not sent SyncGroup.
@@ -93,8 +93,8 @@ type initialRebalanceDelay struct {
 	grew             bool // A member has joined since the delay was last extended.
 }
 
-// member is one member of a classic group.
-type member struct {
+// classicGroupMember is one member of a classic group.
+type classicGroupMember struct {
 	id          string
 	instance    *string // Nil unless the member is static.
 	clientID    string
@@ -103,18 +103,18 @@ type member struct {
 	sessionMs   int32
 	protocols   []kmsg.JoinGroupRequestProtocol // In order of preference.
 	assignment  []byte
-	join, sync  waitingJoinOrSync
+	join, sync  waitingJoinOrSyncRequest
 	isNew       bool // The member waits for its first rebalance.
 }
 
-// waitingJoinOrSync is a JoinGroup or SyncGroup request that has not been answered yet. The zero
+// waitingJoinOrSyncRequest is a JoinGroup or SyncGroup request that has not been answered yet. The zero
 // value means that no request is waiting.
-type waitingJoinOrSync struct {
+type waitingJoinOrSyncRequest struct {
 	ticket  coordinator.RequestID
 	version int16
 }
 
-func (w waitingJoinOrSync) isWaiting() bool { return w.ticket != 0 }
+func (w waitingJoinOrSyncRequest) isWaiting() bool { return w.ticket != 0 }
 
 func newGroup(id string, nowMs int64) *group {
 	return &group{id: id, classicGroup: classicGroup{sinceMs: nowMs}}
@@ -146,9 +146,9 @@ func (g *classicGroup) transitionTo(st classicGroupState, nowMs int64) {
 func (g *classicGroup) canRebalance() bool { return g.state != preparing }
 
 // addMember adds a member.
-func (g *classicGroup) addMember(m *member, protocolType string) {
+func (g *classicGroup) addMember(m *classicGroupMember, protocolType string) {
 	if g.byID == nil {
-		g.byID = make(map[string]*member)
+		g.byID = make(map[string]*classicGroupMember)
 		g.statics = make(map[string]string)
 		g.supports = make(map[string]int)
 	}
@@ -182,7 +182,7 @@ func (g *classicGroup) removeMember(id string) {
 			panic(fmt.Sprintf("BUG: member %q is removed while it waits", id))
 		}
 		delete(g.byID, id)
-		g.members = slices.DeleteFunc(g.members, func(x *member) bool { return x == m })
+		g.members = slices.DeleteFunc(g.members, func(x *classicGroupMember) bool { return x == m })
 		g.adjustProtocolCounts(m, -1)
 		if m.instance != nil {
 			delete(g.statics, *m.instance)
@@ -198,7 +198,7 @@ func (g *classicGroup) removeMember(id string) {
 }
 
 // changeMemberID changes the id of a static member. Its waiting requests must have been answered.
-func (g *classicGroup) changeMemberID(m *member, id string) {
+func (g *classicGroup) changeMemberID(m *classicGroupMember, id string) {
 	delete(g.byID, m.id)
 	if g.leader == m.id {
 		g.leader = id
@@ -213,7 +213,7 @@ func (g *classicGroup) changeMemberID(m *member, id string) {
 }
 
 // updateMember stores the protocols and timeouts of a member that joins again.
-func (g *classicGroup) updateMember(m *member, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
+func (g *classicGroup) updateMember(m *classicGroupMember, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
 	g.adjustProtocolCounts(m, -1)
 	m.protocols, m.rebalanceMs, m.sessionMs = protocols, rebalanceMs, sessionMs
 	g.adjustProtocolCounts(m, 1)
@@ -221,7 +221,7 @@ func (g *classicGroup) updateMember(m *member, protocols []kmsg.JoinGroupRequest
 
 // adjustProtocolCounts updates how many members support each protocol: it adds n for each protocol
 // of m. Duplicate protocol names count once.
-func (g *classicGroup) adjustProtocolCounts(m *member, n int) {
+func (g *classicGroup) adjustProtocolCounts(m *classicGroupMember, n int) {
 	for name := range protocolNames(m.protocols) {
 		if g.supports[name] += n; g.supports[name] == 0 {
 			delete(g.supports, name)
@@ -231,7 +231,7 @@ func (g *classicGroup) adjustProtocolCounts(m *member, n int) {
 
 // storeWaitingJoin stores w as the member's waiting JoinGroup request. It returns the request that
 // was waiting before, if any.
-func (g *classicGroup) storeWaitingJoin(m *member, w waitingJoinOrSync) (before waitingJoinOrSync) {
+func (g *classicGroup) storeWaitingJoin(m *classicGroupMember, w waitingJoinOrSyncRequest) (before waitingJoinOrSyncRequest) {
 	before, m.join = m.join, w
 	if !before.isWaiting() {
 		g.joining++
@@ -241,10 +241,10 @@ func (g *classicGroup) storeWaitingJoin(m *member, w waitingJoinOrSync) (before 
 
 // takeWaitingJoin removes and returns the member's waiting JoinGroup request, so that the caller can
 // answer it.
-func (g *classicGroup) takeWaitingJoin(m *member) waitingJoinOrSync {
+func (g *classicGroup) takeWaitingJoin(m *classicGroupMember) waitingJoinOrSyncRequest {
 	w := m.join
 	if w.isWaiting() {
-		m.join = waitingJoinOrSync{}
+		m.join = waitingJoinOrSyncRequest{}
 		g.joining--
 	}
 	return w
@@ -335,7 +335,7 @@ func (g *classicGroup) rebalanceTimeout() time.Duration {
 }
 
 // memberProtocolMetadata returns m's metadata for the group's protocol.
-func (g *classicGroup) memberProtocolMetadata(m *member) []byte {
+func (g *classicGroup) memberProtocolMetadata(m *classicGroupMember) []byte {
 	if g.protocol != nil {
 		for _, p := range m.protocols {
 			if p.Name == *g.protocol {
@@ -349,7 +349,7 @@ func (g *classicGroup) memberProtocolMetadata(m *member) []byte {
 // isAwaitingJoinOrSync reports whether m is waiting for a JoinGroup or SyncGroup response. Such a member
 // cannot send heartbeats, so its session must not expire. isAwaitingJoinOrSync always returns false for a
 // new member, whose session may expire while it waits.
-func (m *member) isAwaitingJoinOrSync() bool {
+func (m *classicGroupMember) isAwaitingJoinOrSync() bool {
 	return !m.isNew && (m.join.isWaiting() || m.sync.isWaiting())
 }
 
@@ -389,7 +389,7 @@ func (g *classicGroup) subscriptions() map[string]struct{} {
 		return nil
 	}
 	for _, m := range g.members {
-		topics, ok := subscribedTopics(g.memberProtocolMetadata(m))
+		topics, ok := decodeSubscribedTopics(g.memberProtocolMetadata(m))
 		if !ok {
 			return nil
 		}
@@ -410,7 +410,7 @@ func classicGroupFromRecord(v *kmsg.GroupMetadataValue) classicGroup {
 	}
 	for i := range v.Members {
 		vm := &v.Members[i]
-		m := &member{
+		m := &classicGroupMember{
 			id:          vm.MemberID,
 			instance:    vm.InstanceID,
 			clientID:    vm.ClientID,

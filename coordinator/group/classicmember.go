@@ -35,9 +35,9 @@ func readSubscription(metadata []byte) (s classicSubscription, ok bool) {
 	return s, true
 }
 
-// classicJoinToConsumerGroup handles a classic JoinGroup request for a KIP-848 consumer group.
-func (s *Shard) classicJoinToConsumerGroup(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
-	ch := s.newGroupUpdate(g)
+// handleJoinInConsumerGroup handles a classic JoinGroup request for a KIP-848 consumer group.
+func (s *Shard) handleJoinInConsumerGroup(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+	ch := s.newConsumerGroupUpdate(g)
 	resp, code := ch.joinClassicMember(rq, req)
 	if code != 0 {
 		s.queueReply(t, joinErrorResponse(req, "", code))
@@ -52,7 +52,7 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq Request, req *kmsg.JoinGroup
 	c, isNew := ch.s.cfg.Consumer, req.MemberID == ""
 	id := req.MemberID
 	if isNew {
-		id = ch.s.newConsumerID()
+		id = ch.s.newConsumerMemberID()
 	}
 	switch {
 	case !c.Upgrade && !c.Downgrade:
@@ -78,8 +78,8 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq Request, req *kmsg.JoinGroup
 		InstanceID: req.InstanceID, RackID: said.rack, RebalanceTimeoutMillis: req.RebalanceTimeoutMillis,
 		SubscribedTopicNames: said.topics, SubscribedTopicRegex: new(""),
 	})
-	m.classic = &classicMember{sessionMs: req.SessionTimeoutMillis, protocols: req.Protocols}
-	next, downgraded, code := ch.assignAfterJoin(was, &m, rq, ch.s.ownedPartitions(said), replaced)
+	m.classic = &classicMemberMetadata{sessionMs: req.SessionTimeoutMillis, protocols: req.Protocols}
+	next, downgraded, code := ch.updateAssignmentAfterJoin(was, &m, rq, ch.s.ownedPartitionsFromSubscription(said), replaced)
 	if code != 0 {
 		return nil, code
 	}
@@ -95,10 +95,10 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq Request, req *kmsg.JoinGroup
 	return resp, 0
 }
 
-// assignAfterJoin computes a new target assignment that includes the joining member, and
+// updateAssignmentAfterJoin computes a new target assignment that includes the joining member, and
 // advances that member towards its target. If the member replaces the last member that used
 // the consumer protocol, the group is downgraded to a classic group.
-func (ch *consumerGroupUpdate) assignAfterJoin(was, m *consumerMember, rq Request, owned assign.PartitionSet, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
+func (ch *consumerGroupUpdate) updateAssignmentAfterJoin(was, m *consumerMember, rq Request, owned assign.PartitionSet, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
 	downgraded = replaced != nil && replaced.classic == nil && ch.shouldDowngradeToClassic(1, m)
 	ch.noAssign = downgraded
 	if err := ch.updateMember(was, m, rq); err != nil {
@@ -165,9 +165,9 @@ func protocolNames(protocols []kmsg.JoinGroupRequestProtocol) map[string]bool {
 	return names
 }
 
-// ownedPartitions returns the partitions that a classic member reports as owned in its
+// ownedPartitionsFromSubscription returns the partitions that a classic member reports as owned in its
 // subscription metadata.
-func (s *Shard) ownedPartitions(said classicSubscription) assign.PartitionSet {
+func (s *Shard) ownedPartitionsFromSubscription(said classicSubscription) assign.PartitionSet {
 	p := make(assign.PartitionSet)
 	for _, o := range said.owned {
 		if t, ok := s.cluster.Topic(o.Topic); ok {
@@ -197,9 +197,9 @@ func (c *consumerGroup) findClassicMember(id string, instance *string, generatio
 	return m, 0
 }
 
-// classicSyncInConsumerGroup handles a classic SyncGroup request for a KIP-848 consumer group.
-func (s *Shard) classicSyncInConsumerGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequest, g *group) {
-	w := waitingJoinOrSync{t, req.Version}
+// handleSyncInConsumerGroup handles a classic SyncGroup request for a KIP-848 consumer group.
+func (s *Shard) handleSyncInConsumerGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequest, g *group) {
+	w := waitingJoinOrSyncRequest{t, req.Version}
 	m, code := g.consumers.findClassicMember(req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case code != 0:
@@ -217,13 +217,13 @@ func (s *Shard) classicSyncInConsumerGroup(t coordinator.RequestID, req *kmsg.Sy
 		s.cancelTimer(timerKey{syncTimer, g.id, m.id})
 		s.setTimer(timerKey{sessionTimer, g.id, m.id}, millisToDuration(m.classic.sessionMs))
 		resp.ProtocolType, resp.Protocol = req.ProtocolType, req.Protocol
-		resp.MemberAssignment = s.newGroupUpdate(g).encodeClassicAssignment(m.classic.protocols[0].Metadata, m.assigned)
+		resp.MemberAssignment = s.newConsumerGroupUpdate(g).encodeClassicAssignment(m.classic.protocols[0].Metadata, m.assigned)
 	}
 	s.queueReply(t, resp)
 }
 
-// classicHeartbeatInConsumerGroup handles a Heartbeat request to a consumer group.
-func (s *Shard) classicHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatRequest) int16 {
+// handleHeartbeatInConsumerGroup handles a Heartbeat request to a consumer group.
+func (s *Shard) handleHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatRequest) int16 {
 	c := g.consumers
 	m, code := c.findClassicMember(req.MemberID, req.InstanceID, req.Generation)
 	if code != 0 {
@@ -263,8 +263,8 @@ func (s *Shard) startRejoinTimer(g *group, m *consumerMember) {
 	s.setTimer(timerKey{joinTimer, g.id, m.id}, millisToDuration(m.rebalanceMs))
 }
 
-// classicLeaveFromConsumerGroup handles a classic LeaveGroup request for a KIP-848 consumer group.
-func (s *Shard) classicLeaveFromConsumerGroup(g *group, leaving []kmsg.LeaveGroupRequestMember) (codes []int16) {
+// handleLeaveInConsumerGroup handles a classic LeaveGroup request for a KIP-848 consumer group.
+func (s *Shard) handleLeaveInConsumerGroup(g *group, leaving []kmsg.LeaveGroupRequestMember) (codes []int16) {
 	var gone []*consumerMember
 	for _, l := range leaving {
 		m, code := g.consumers.members[l.MemberID], int16(0)

@@ -32,12 +32,12 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 		return
 	}
 	if g != nil && g.consumers != nil {
-		if code := g.consumers.validateCommit(req.MemberID, req.Generation, req.Version); code != 0 {
+		if code := g.consumers.validateOffsetCommit(req.MemberID, req.Generation, req.Version); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
 	} else if g != nil {
-		if code := g.validateCommit(req.MemberID, req.InstanceID, req.Generation); code != 0 {
+		if code := g.validateOffsetCommit(req.MemberID, req.InstanceID, req.Generation); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
@@ -78,18 +78,18 @@ func (s *Shard) keepNewGroupInMemory(id string) {
 	s.groups[id] = g
 }
 
-// findGroupForRead looks up a group for a read-only request. It returns nil if the group does not
+// findGroupForReadOnlyRequest looks up a group for a read-only request. It returns nil if the group does not
 // exist or is not yet visible to such requests.
-func (s *Shard) findGroupForRead(id string) *group {
+func (s *Shard) findGroupForReadOnlyRequest(id string) *group {
 	if g := s.groups[id]; g != nil && g.shownFrom <= s.replayed {
 		return g
 	}
 	return nil
 }
 
-// validateCommit returns an error code unless this member may commit offsets in this
+// validateOffsetCommit returns an error code unless this member may commit offsets in this
 // generation.
-func (g *classicGroup) validateCommit(id string, instance *string, generation int32) int16 {
+func (g *classicGroup) validateOffsetCommit(id string, instance *string, generation int32) int16 {
 	switch {
 	case generation < 0 && g.state == empty:
 		return 0 // The client is a tool, or a consumer without group management.

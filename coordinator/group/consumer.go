@@ -51,14 +51,14 @@ type resolvedRegex struct {
 	atMs    int64
 }
 
-// memberState is the progress of a member towards its target assignment.
-type memberState int8
+// memberReconciliationState is the progress of a member towards its target assignment.
+type memberReconciliationState int8
 
 const (
-	settled    memberState = 0 // The member owns its whole target assignment.
-	unrevoked  memberState = 1 // The member must still revoke some partitions.
-	unreleased memberState = 2 // The member waits for other members to release partitions.
-	unknown    memberState = 127
+	settled    memberReconciliationState = 0 // The member owns its whole target assignment.
+	unrevoked  memberReconciliationState = 1 // The member must still revoke some partitions.
+	unreleased memberReconciliationState = 2 // The member waits for other members to release partitions.
+	unknown    memberReconciliationState = 127
 )
 
 // consumerMember is a member of a KIP-848 consumer group. It is immutable: an update creates a
@@ -72,18 +72,18 @@ type consumerMember struct {
 	topics      []string // Topics subscribed to by name; sorted, without duplicates.
 	regex       string   // The pattern subscribed to; empty if none.
 	rebalanceMs int32
-	assignor    *string        // The assignor that the member chooses.
-	classic     *classicMember // Nil unless the member uses the classic protocol.
+	assignor    *string                // The assignor that the member chooses.
+	classic     *classicMemberMetadata // Nil unless the member uses the classic protocol.
 
 	epoch, previousEpoch int32
-	state                memberState
+	state                memberReconciliationState
 	assigned             assign.PartitionSet
 	revoking             assign.PartitionSet // Partitions pending revocation; the member may still read them.
 }
 
-// classicMember holds the session timeout and protocols that a classic-protocol member sent in
+// classicMemberMetadata holds the session timeout and protocols that a classic-protocol member sent in
 // JoinGroup.
-type classicMember struct {
+type classicMemberMetadata struct {
 	sessionMs int32
 	protocols []kmsg.JoinGroupRequestProtocol
 }
@@ -297,7 +297,7 @@ func (m *consumerMember) sameAssignment(o *consumerMember) bool {
 		m.assigned.Equal(o.assigned) && m.revoking.Equal(o.revoking)
 }
 
-func (c *classicMember) equal(o *classicMember) bool {
+func (c *classicMemberMetadata) equal(o *classicMemberMetadata) bool {
 	if c == nil || o == nil {
 		return c == o
 	}

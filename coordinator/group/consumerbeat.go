@@ -30,10 +30,10 @@ func newAPIError(err *kerr.Error, format string, args ...any) *apiError {
 // coordinator, generates the member id.
 const beatMakesNoID = 1
 
-// consumerGroupHeartbeat handles ConsumerGroupHeartbeat (68), versions 0 and 1. Members use it to
+// handleConsumerGroupHeartbeat handles ConsumerGroupHeartbeat (68), versions 0 and 1. Members use it to
 // join, to leave, to report their subscription and partitions, and to receive their
 // assignment.
-func (s *Shard) consumerGroupHeartbeat(t coordinator.RequestID, rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
+func (s *Shard) handleConsumerGroupHeartbeat(t coordinator.RequestID, rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	err := s.validateConsumerHeartbeat(req)
 	switch {
@@ -89,7 +89,7 @@ func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatReques
 // or a regular heartbeat.
 func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *apiError {
 	if req.MemberID == "" {
-		req.MemberID = s.newConsumerID()
+		req.MemberID = s.newConsumerMemberID()
 	}
 	joins := req.MemberEpoch == epochJoins
 	ch, err := s.startConsumerGroupUpdate(req.Group, joins)
@@ -99,7 +99,7 @@ func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbea
 	if err := ch.checkGroupCapacity(req.MemberID, req.InstanceID); err != nil {
 		return err
 	}
-	owned := ownedPartitions(req.Topics)
+	owned := ownedPartitionsFromHeartbeat(req.Topics)
 	was, err := ch.getOrCreateMember(req, joins, owned)
 	if err != nil {
 		return err
@@ -254,7 +254,7 @@ func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, res
 
 // fenceMembers removes members from a consumer group and releases their partitions.
 func (s *Shard) fenceMembers(g *group, members ...*consumerMember) {
-	ch := s.newGroupUpdate(g)
+	ch := s.newConsumerGroupUpdate(g)
 	if ch.shouldDowngradeToClassic(0, members...) {
 		ch.downgradeToClassic("the last member of the consumer protocol is gone", members...)
 		return
@@ -357,9 +357,9 @@ func (s *Shard) groupConfigDuration(group, name string, unset time.Duration) tim
 	return unset
 }
 
-// ownedPartitions converts the list of owned partitions in a heartbeat. It returns nil if the
+// ownedPartitionsFromHeartbeat converts the list of owned partitions in a heartbeat. It returns nil if the
 // list is null.
-func ownedPartitions(list []kmsg.ConsumerGroupHeartbeatRequestTopic) assign.PartitionSet {
+func ownedPartitionsFromHeartbeat(list []kmsg.ConsumerGroupHeartbeatRequestTopic) assign.PartitionSet {
 	if list == nil {
 		return nil
 	}

@@ -21,7 +21,7 @@ func (s *Shard) handleConsumerGroupDescribe(t coordinator.RequestID, req *kmsg.C
 	for _, id := range req.Groups {
 		og := kmsg.NewConsumerGroupDescribeResponseGroup()
 		og.Group = id
-		switch g := s.findGroupForRead(id); {
+		switch g := s.findGroupForReadOnlyRequest(id); {
 		case id == "":
 			og.ErrorCode = kerr.InvalidGroupID.Code
 		case g == nil:

@@ -31,7 +31,7 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 	case keyCurrent:
 		return currentAssignmentRecord(g.id, c.members[about])
 	}
-	return regexRecord(g.id, about, c.regexes[about])
+	return resolvedRegexRecord(g.id, about, c.regexes[about])
 }
 
 // keyAbout is what a key names after the group.

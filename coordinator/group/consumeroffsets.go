@@ -8,10 +8,10 @@ import (
 // commitKnowsEpochs is the first OffsetCommit version with the error STALE_MEMBER_EPOCH.
 const commitKnowsEpochs = 9
 
-// validateCommit returns an error code unless this member may commit offsets with the given
+// validateOffsetCommit returns an error code unless this member may commit offsets with the given
 // epoch. The epoch must be the member's current epoch, because a member with a stale epoch may
 // no longer own the partition.
-func (c *consumerGroup) validateCommit(id string, epoch int32, version int16) int16 {
+func (c *consumerGroup) validateOffsetCommit(id string, epoch int32, version int16) int16 {
 	if epoch < 0 && len(c.members) == 0 {
 		return 0 // The client is a tool, or a consumer without group management.
 	}
@@ -25,10 +25,10 @@ func (c *consumerGroup) validateCommit(id string, epoch int32, version int16) in
 	return m.checkCurrentEpoch(epoch)
 }
 
-// validateTxnCommit checks the member id and member epoch of a TxnOffsetCommit request, and returns
+// validateTxnOffsetCommit checks the member id and member epoch of a TxnOffsetCommit request, and returns
 // an error code or 0. It accepts a request that has no member information. A wrong epoch gives
 // ILLEGAL_GENERATION, not STALE_MEMBER_EPOCH.
-func (c *consumerGroup) validateTxnCommit(id string, instance *string, epoch int32) int16 {
+func (c *consumerGroup) validateTxnOffsetCommit(id string, instance *string, epoch int32) int16 {
 	if epoch == -1 && id == "" && instance == nil || epoch < 0 && len(c.members) == 0 {
 		return 0
 	}

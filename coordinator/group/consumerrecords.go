@@ -39,7 +39,7 @@ func consumerGroupRecordKey(typ int16, parts ...string) []byte {
 	return key
 }
 
-func consumerTombstone(typ int16, parts ...string) coordinator.Record {
+func consumerGroupTombstone(typ int16, parts ...string) coordinator.Record {
 	return coordinator.Record{Key: consumerGroupRecordKey(typ, parts...)}
 }
 
@@ -109,7 +109,7 @@ func currentAssignmentRecord(group string, m *consumerMember) coordinator.Record
 	return coordinator.Record{Key: consumerGroupRecordKey(keyCurrent, group, m.id), Value: v}
 }
 
-func regexRecord(group, regex string, r resolvedRegex) coordinator.Record {
+func resolvedRegexRecord(group, regex string, r resolvedRegex) coordinator.Record {
 	v := appendStrings(newRecordValue(), r.topics)
 	v = kbin.AppendInt64(v, r.version)
 	v = appendEmptyTaggedFields(kbin.AppendInt64(v, r.atMs))
@@ -181,11 +181,11 @@ func (r *recordValueReader) readPartitions() assign.PartitionSet {
 	return p
 }
 
-func (r *recordValueReader) readClassicMember() *classicMember {
+func (r *recordValueReader) readClassicMemberMetadata() *classicMemberMetadata {
 	if r.Int8() <= 0 {
 		return nil
 	}
-	c := &classicMember{sessionMs: r.Int32()}
+	c := &classicMemberMetadata{sessionMs: r.Int32()}
 	r.readArray(func() {
 		p := kmsg.JoinGroupRequestProtocol{Name: r.CompactString(), Metadata: r.CompactBytes()}
 		r.readTaggedFields(nil)
@@ -206,14 +206,14 @@ func (r *recordValueReader) readMember(m *consumerMember) {
 	m.rebalanceMs, m.assignor, m.classic = r.Int32(), r.CompactNullableString(), nil
 	r.readTaggedFields(func(tag uint32, field *recordValueReader) {
 		if tag == tagClassic {
-			m.classic = field.readClassicMember()
+			m.classic = field.readClassicMemberMetadata()
 		}
 	})
 }
 
 // readCurrentAssignment decodes a current-assignment record into m.
 func (r *recordValueReader) readCurrentAssignment(m *consumerMember) {
-	m.epoch, m.previousEpoch, m.state = r.Int32(), r.Int32(), memberState(r.Int8())
+	m.epoch, m.previousEpoch, m.state = r.Int32(), r.Int32(), memberReconciliationState(r.Int8())
 	if m.state < settled || m.state > unreleased {
 		m.state = unknown // A newer release wrote a state that this one does not know.
 	}
@@ -234,7 +234,7 @@ func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int
 	g := s.groups[id]
 	if r.Value == nil {
 		if g != nil && g.consumers != nil {
-			s.replayConsumerTombstone(g, typ, about)
+			s.replayConsumerGroupTombstone(g, typ, about)
 		}
 		return nil
 	}
@@ -249,14 +249,14 @@ func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int
 	if version := v.Int16(); version != consumerValue {
 		return fmt.Errorf("record of type %d of consumer group %q at offset %d has version %d; a newer release wrote it", typ, id, at.Offset, version)
 	}
-	g.consumers.replay(typ, about, v)
+	g.consumers.replayRecord(typ, about, v)
 	if !v.Ok() || len(v.Src) > 0 {
 		return fmt.Errorf("record of type %d of consumer group %q at offset %d has the wrong length", typ, id, at.Offset)
 	}
 	return nil
 }
 
-func (c *consumerGroup) replay(typ int16, about string, v *recordValueReader) {
+func (c *consumerGroup) replayRecord(typ int16, about string, v *recordValueReader) {
 	switch typ {
 	case keyEpoch:
 		c.epoch, c.hash = v.Int32(), 0
@@ -291,13 +291,13 @@ func (c *consumerGroup) replay(typ int16, about string, v *recordValueReader) {
 	}
 }
 
-// replayConsumerTombstone applies the tombstone of a consumer group record. When a whole group
+// replayConsumerGroupTombstone applies the tombstone of a consumer group record. When a whole group
 // is deleted, the tombstone of its epoch record comes last.
-func (s *Shard) replayConsumerTombstone(g *group, typ int16, about string) {
+func (s *Shard) replayConsumerGroupTombstone(g *group, typ int16, about string) {
 	c := g.consumers
 	switch typ {
 	case keyEpoch:
-		g.consumers, g.memory = nil, consumerInMemoryState{}
+		g.consumers, g.memory = nil, consumerGroupTransientState{}
 		// Delete the group only if it has no offsets, members or other state. It may still have a member,
 		// because a classic JoinGroup request can replace a consumer group with a classic group.
 		if len(g.offsets) == 0 && len(g.open) == 0 && g.stored == nil && len(g.members)+len(g.pendingJoin) == 0 {

@@ -180,7 +180,7 @@ func showPartitions(p assign.PartitionSet) string {
 	return strings.Join(parts, ",")
 }
 
-var stateNames = map[memberState]string{settled: "settled", unrevoked: "unrevoked", unreleased: "unreleased", unknown: "unknown"}
+var stateNames = map[memberReconciliationState]string{settled: "settled", unrevoked: "unrevoked", unreleased: "unreleased", unknown: "unknown"}
 
 func showConsumerRecord(typ int16, r coordinator.Record) string {
 	key := recordValueReader{kbin.Reader{Src: r.Key[2:]}}
@@ -198,7 +198,7 @@ func showConsumerRecord(typ int16, r coordinator.Record) string {
 	}
 	c := newConsumerGroup()
 	v := &recordValueReader{kbin.Reader{Src: r.Value[2:]}}
-	c.replay(typ, about, v)
+	c.replayRecord(typ, about, v)
 	must(v.Complete())
 	return name + " " + map[int16]func() string{
 		keyEpoch:       func() string { return fmt.Sprintf("%d hash=%x", c.epoch, uint64(c.hash)) },

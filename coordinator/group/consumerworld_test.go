@@ -336,11 +336,11 @@ func (w *consumerWorld) actions() map[string]func(*rapid.T) {
 		"failover": seldom(func(*rapid.T) { w.do((*coordtest.ShardSimulator).Failover) }),
 		"refuse": func(t *rapid.T) {
 			hard := w.machine.Shard().(*Shard).hard()
-			end := w.machine.Log.End()
+			end := w.machine.Log.LogEndOffset()
 			w.do(refuseNext)
 			beat(t)
 			w.do(refuseNone)
-			if w.machine.Log.End() == end && w.machine.Shard().(*Shard).hard() != hard {
+			if w.machine.Log.LogEndOffset() == end && w.machine.Shard().(*Shard).hard() != hard {
 				t.Fatal("nothing was written, and the hard state changed")
 			}
 		},

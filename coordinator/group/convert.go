@@ -22,7 +22,7 @@ func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *apiErro
 	if err := s.checkGroupUpgradeAllowed(g); err != nil {
 		return nil, err
 	}
-	ch := s.newGroupUpdate(g)
+	ch := s.newConsumerGroupUpdate(g)
 	c := ch.now
 	c.epoch, c.assignmentEpoch = g.generation, g.generation
 	for _, m := range g.members {
@@ -75,7 +75,7 @@ func (s *Shard) checkGroupUpgradeAllowed(g *group) *apiError {
 }
 
 // toConsumerMember converts a member of a classic group to a member of a consumer group.
-func (s *Shard) toConsumerMember(g *group, m *member) (*consumerMember, *apiError) {
+func (s *Shard) toConsumerMember(g *group, m *classicGroupMember) (*consumerMember, *apiError) {
 	const malformed = "the embedded consumer protocol is malformed"
 	name := ""
 	if g.protocol != nil {
@@ -90,7 +90,7 @@ func (s *Shard) toConsumerMember(g *group, m *member) (*consumerMember, *apiErro
 	cm := &consumerMember{
 		id: m.id, instance: m.instance, rack: said.rack, clientID: m.clientID, clientHost: m.clientHost,
 		topics: said.topics, rebalanceMs: m.rebalanceMs,
-		classic: &classicMember{sessionMs: m.sessionMs, protocols: m.protocols},
+		classic: &classicMemberMetadata{sessionMs: m.sessionMs, protocols: m.protocols},
 		epoch:   g.generation, previousEpoch: g.generation, assigned: make(assign.PartitionSet),
 	}
 	if len(m.assignment) == 0 {
@@ -115,7 +115,7 @@ func (s *Shard) toConsumerMember(g *group, m *member) (*consumerMember, *apiErro
 }
 
 // metadataForProtocol returns m's metadata for a protocol.
-func (m *member) metadataForProtocol(protocol string) []byte {
+func (m *classicGroupMember) metadataForProtocol(protocol string) []byte {
 	for _, p := range m.protocols {
 		if p.Name == protocol {
 			return p.Metadata
@@ -196,7 +196,7 @@ func (ch *consumerGroupUpdate) downgradeToClassic(rebalance string, gone ...*con
 		if isMemberInList(m, gone) {
 			continue
 		}
-		made.addMember(&member{
+		made.addMember(&classicGroupMember{
 			id: id, instance: m.instance, clientID: m.clientID, clientHost: m.clientHost,
 			rebalanceMs: m.rebalanceMs, sessionMs: m.classic.sessionMs, protocols: m.classic.protocols,
 		}, consumerProtocol)

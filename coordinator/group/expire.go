@@ -19,12 +19,12 @@ const cleanupBytes = 128 << 10
 // broker resends TopicsDeletedEvent if it got no reply.
 type offsetCleanupProgress struct {
 	expired string // The last group that the current cleanup has finished.
-	topics  []deletedTopicsCleanup
+	topics  []deletedTopicsOffsetCleanup
 }
 
-// deletedTopicsCleanup tracks the unfinished deletion of committed offsets for one
+// deletedTopicsOffsetCleanup tracks the unfinished deletion of committed offsets for one
 // TopicsDeletedEvent.
-type deletedTopicsCleanup struct {
+type deletedTopicsOffsetCleanup struct {
 	TopicsDeletedEvent
 	ticket coordinator.RequestID
 	after  string
@@ -32,7 +32,7 @@ type deletedTopicsCleanup struct {
 
 // onTopicsDeleted deletes the offsets of deleted topics.
 func (s *Shard) onTopicsDeleted(t coordinator.RequestID, in TopicsDeletedEvent) {
-	s.cleanup.topics = append(s.cleanup.topics, deletedTopicsCleanup{TopicsDeletedEvent: in, ticket: t})
+	s.cleanup.topics = append(s.cleanup.topics, deletedTopicsOffsetCleanup{TopicsDeletedEvent: in, ticket: t})
 	if len(s.cleanup.topics) == 1 {
 		s.cleanUpDeletedTopicOffsets()
 	}

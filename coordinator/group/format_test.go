@@ -163,5 +163,5 @@ func againRegex(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	n.Add("value.metadataVersion", r.version)
 	n.Add("value.timestamp", r.atMs)
 	n.Add("value.tags", 0)
-	return regexRecord(g.id, "^o", r)
+	return resolvedRegexRecord(g.id, "^o", r)
 }

@@ -39,7 +39,7 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.J
 	}
 	g := s.groups[req.Group]
 	if g != nil && g.consumers != nil && !g.isEmpty() {
-		s.classicJoinToConsumerGroup(t, rq, req, g)
+		s.handleJoinInConsumerGroup(t, rq, req, g)
 		return
 	}
 	isNew := g == nil || g.consumers != nil
@@ -174,7 +174,7 @@ func (g *classicGroup) validateMember(id string, instance *string) (code int16) 
 
 // addMember adds a new member and starts a rebalance.
 func (s *Shard) addMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group, id string) {
-	m := &member{
+	m := &classicGroupMember{
 		id:          id,
 		instance:    req.InstanceID,
 		clientID:    rq.ClientID,
@@ -183,7 +183,7 @@ func (s *Shard) addMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGro
 		sessionMs:   req.SessionTimeoutMillis,
 		protocols:   req.Protocols,
 		assignment:  []byte{},
-		join:        waitingJoinOrSync{t, req.Version},
+		join:        waitingJoinOrSyncRequest{t, req.Version},
 		isNew:       true,
 	}
 	if g.state == preparing && g.previous == empty {
@@ -195,16 +195,16 @@ func (s *Shard) addMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGro
 }
 
 // updateMember updates a member that joins again and starts a rebalance.
-func (s *Shard) updateMember(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *member, reason string) {
+func (s *Shard) updateMember(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *classicGroupMember, reason string) {
 	g.updateMember(m, req.Protocols, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis)
-	s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
+	s.storeWaitingJoin(g, m, waitingJoinOrSyncRequest{t, req.Version})
 	s.startRebalanceOrCompleteJoin(g, reason+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
 }
 
 // storeWaitingJoin stores w as the member's waiting JoinGroup request. If an earlier JoinGroup of the
 // member is still waiting, the client has abandoned it, and it is answered with
 // REBALANCE_IN_PROGRESS. Kafka never answers the earlier request.
-func (s *Shard) storeWaitingJoin(g *group, m *member, w waitingJoinOrSync) {
+func (s *Shard) storeWaitingJoin(g *group, m *classicGroupMember, w waitingJoinOrSyncRequest) {
 	if before := g.storeWaitingJoin(m, w); before.isWaiting() {
 		s.queueReply(before.ticket, joinErrorResponseForVersion(before.version, m.id, kerr.RebalanceInProgress.Code))
 	}
@@ -212,7 +212,7 @@ func (s *Shard) storeWaitingJoin(g *group, m *member, w waitingJoinOrSync) {
 
 // replaceStaticMember gives a static member a new id, because it has lost the old one, for
 // example in a restart. The old id is fenced.
-func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *member, id string) {
+func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *classicGroupMember, id string) {
 	oldID, oldLeader := m.id, g.leader
 	old := *m
 	s.failWaitingJoin(g, m, oldID, kerr.FencedInstanceID.Code)
@@ -230,22 +230,22 @@ func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroup
 		s.persistNewStaticMemberID(t, req, g, m, old, oldLeader)
 		return
 	case g.state == stable:
-		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
+		s.storeWaitingJoin(g, m, waitingJoinOrSyncRequest{t, req.Version})
 		s.startRebalanceOrCompleteJoin(g, "a static member changed the group's protocol")
 	case g.state == completing:
 		// Start a new rebalance, because the leader may be computing an assignment for the old
 		// member id.
-		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
+		s.storeWaitingJoin(g, m, waitingJoinOrSyncRequest{t, req.Version})
 		s.prepareRebalance(g, "a static member was replaced while the assignment was awaited")
 	default:
-		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
+		s.storeWaitingJoin(g, m, waitingJoinOrSyncRequest{t, req.Version})
 		s.completeJoinIfAllJoined(g)
 	}
 }
 
 // persistNewStaticMemberID finishes replacing a static member when no rebalance is needed. It writes
 // the new member id to the log, because otherwise a failover would restore the old id.
-func (s *Shard) persistNewStaticMemberID(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *member, old member, oldLeader string) {
+func (s *Shard) persistNewStaticMemberID(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *classicGroupMember, old classicGroupMember, oldLeader string) {
 	resp := s.joinResponse(g, m, req.Version)
 	if leads := g.leader == m.id; req.Version >= joinSkipsAssignment {
 		resp.SkipAssignment = leads
@@ -269,7 +269,7 @@ func (s *Shard) persistNewStaticMemberID(t coordinator.RequestID, req *kmsg.Join
 
 // joinResponse returns a member's JoinGroup response for the current generation. Only the
 // leader gets the list of members.
-func (s *Shard) joinResponse(g *group, m *member, version int16) *kmsg.JoinGroupResponse {
+func (s *Shard) joinResponse(g *group, m *classicGroupMember, version int16) *kmsg.JoinGroupResponse {
 	resp := joinErrorResponseForVersion(version, m.id, 0)
 	resp.Generation = g.generation
 	resp.ProtocolType = new(g.protocolType)
@@ -288,7 +288,7 @@ func (s *Shard) joinResponse(g *group, m *member, version int16) *kmsg.JoinGroup
 }
 
 // failWaitingJoin answers the member's waiting JoinGroup request, if there is one, with an error.
-func (s *Shard) failWaitingJoin(g *group, m *member, id string, code int16) {
+func (s *Shard) failWaitingJoin(g *group, m *classicGroupMember, id string, code int16) {
 	if w := g.takeWaitingJoin(m); w.isWaiting() {
 		s.queueReply(w.ticket, joinErrorResponseForVersion(w.version, id, code))
 	}
@@ -316,7 +316,7 @@ func formatJoinOrLeaveReason(version, since int16, reason *string) string {
 }
 
 // memberIDs returns the members' ids for a log line.
-func memberIDs(members []*member) []string {
+func memberIDs(members []*classicGroupMember) []string {
 	ids := make([]string, 0, len(members))
 	for _, m := range members {
 		ids = append(ids, m.id)

@@ -125,7 +125,7 @@ func TestCleaningIsCutUp(t *testing.T) {
 		for n := range int64(5000) {
 			b.run(fmt.Sprintf("save %s-%d t/0=1", strings.Repeat("g", 50), n))
 		}
-		return b.Log.End()
+		return b.Log.LogEndOffset()
 	}
 	one := func(b *bench) (offsets int64) {
 		command := []byte("save " + strings.Repeat("g", 50))
@@ -133,7 +133,7 @@ func TestCleaningIsCutUp(t *testing.T) {
 			command = fmt.Appendf(command, " t/%d=1", n)
 		}
 		b.run(string(command))
-		return b.Log.End()
+		return b.Log.LogEndOffset()
 	}
 	for name, tc := range map[string]struct {
 		fill  func(*bench) int64
@@ -160,7 +160,7 @@ func TestCleaningIsCutUp(t *testing.T) {
 				}
 			}
 			tc.start(b)
-			if wrote := b.Log.End() - offsets; wrote < offsets {
+			if wrote := b.Log.LogEndOffset() - offsets; wrote < offsets {
 				t.Errorf("%d tombstones for %d offsets", wrote, offsets)
 			}
 			if limit := cleanupBytes + 1000; largest == 0 || largest > limit {
@@ -210,7 +210,7 @@ func TestRefusedCleaning(t *testing.T) {
 				command = fmt.Appendf(command, " t/%d=1", n)
 			}
 			b.run(string(command))
-			end, tries := b.Log.End(), 0
+			end, tries := b.Log.LogEndOffset(), 0
 			b.OnEvent = func(e coordtest.ShardEvent) {
 				if e.Due != nil {
 					tries++
@@ -222,8 +222,8 @@ func TestRefusedCleaning(t *testing.T) {
 				b.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("no replicas")})
 			}
 			b.AdvanceClock(3 * cfg.RetentionCheckInterval)
-			if tries != 3 || b.Log.End() != end {
-				t.Errorf("tried %d times in three intervals, and wrote %d records", tries, b.Log.End()-end)
+			if tries != 3 || b.Log.LogEndOffset() != end {
+				t.Errorf("tried %d times in three intervals, and wrote %d records", tries, b.Log.LogEndOffset()-end)
 			}
 			b.Log.FailNextAppend(nil)
 			b.AdvanceClock(cfg.RetentionCheckInterval)

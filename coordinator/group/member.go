@@ -24,14 +24,14 @@ func (s *Shard) handleHeartbeat(t coordinator.RequestID, req *kmsg.HeartbeatRequ
 	case g == nil:
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 	case g.consumers != nil:
-		resp.ErrorCode = s.classicHeartbeatInConsumerGroup(g, req)
+		resp.ErrorCode = s.handleHeartbeatInConsumerGroup(g, req)
 	default:
-		resp.ErrorCode = s.classicGroupHeartbeat(g, req)
+		resp.ErrorCode = s.handleHeartbeatInClassicGroup(g, req)
 	}
 	s.queueReply(t, resp)
 }
 
-func (s *Shard) classicGroupHeartbeat(g *group, req *kmsg.HeartbeatRequest) int16 {
+func (s *Shard) handleHeartbeatInClassicGroup(g *group, req *kmsg.HeartbeatRequest) int16 {
 	if code := g.validateMember(req.MemberID, req.InstanceID); code != 0 {
 		return code
 	}
@@ -61,7 +61,7 @@ func (s *Shard) handleLeaveGroup(t coordinator.RequestID, req *kmsg.LeaveGroupRe
 	g := s.groups[req.Group]
 	var codes []int16
 	if g != nil && g.consumers != nil {
-		codes = s.classicLeaveFromConsumerGroup(g, leaving)
+		codes = s.handleLeaveInConsumerGroup(g, leaving)
 	}
 	left := false
 	for i, l := range leaving {

@@ -253,9 +253,9 @@ func (w *world) txnCommit(t *rapid.T) {
 // marker ends a transaction, or one that is not open.
 func (w *world) marker(t *rapid.T) {
 	in := coordinator.TxnMarker{ProducerID: rapid.Int64Range(1, 3).Draw(t, "producer"), Epoch: 3, Commit: rapid.Bool().Draw(t, "commit")}
-	end := w.machine.Log.End()
+	end := w.machine.Log.LogEndOffset()
 	w.do(func(m *coordtest.ShardSimulator) { w.last = m.SubmitInput(in) })
-	if w.machine.Log.End() == end {
+	if w.machine.Log.LogEndOffset() == end {
 		return // The log refused it.
 	}
 	w.ledger.marker(in.ProducerID, in.Commit)
@@ -354,12 +354,12 @@ func (w *world) settle(t *rapid.T) {
 		w.join(t)
 		return
 	}
-	var members []member
+	var members []classicGroupMember
 	for _, m := range g.members {
 		members = append(members, *m)
 	}
 	for _, pending := range sortedKeys(g.pendingJoin) {
-		members = append(members, member{
+		members = append(members, classicGroupMember{
 			id: pending, sessionMs: 10000, rebalanceMs: 20000,
 			protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription("t")}},
 		})
@@ -421,11 +421,11 @@ func (w *world) refuse(t *rapid.T, more ...func(*rapid.T)) {
 	shard := w.machine.Shard().(*Shard)
 	before := shard.hard()
 	w.do(refuseNext)
-	end := w.machine.Log.End()
+	end := w.machine.Log.LogEndOffset()
 	inputs := []func(*rapid.T){w.join, w.sync, w.leave, w.commit, w.txnCommit, w.marker, w.tools, w.tick}
 	pick(t, "input", append(inputs, more...)...)(t)
 	w.do(refuseNone)
-	if w.machine.Log.End() == end && shard.hard() != before {
+	if w.machine.Log.LogEndOffset() == end && shard.hard() != before {
 		t.Fatalf("nothing was written, and the hard state changed:\n%s\nwas\n%s", shard.hard(), before)
 	}
 }

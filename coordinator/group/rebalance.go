@@ -112,7 +112,7 @@ func (s *Shard) completeJoin(g *group) {
 }
 
 // resetSessionTimer restarts a member's session timeout.
-func (s *Shard) resetSessionTimer(g *group, m *member) {
+func (s *Shard) resetSessionTimer(g *group, m *classicGroupMember) {
 	s.setTimer(timerKey{sessionTimer, g.id, m.id}, millisToDuration(m.sessionMs))
 }
 

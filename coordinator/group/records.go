@@ -159,10 +159,10 @@ func (s *Shard) clearGroupMetadata(g *group, nowMs int64) {
 	}
 }
 
-// subscribedTopics returns the topics in a consumer's encoded subscription. It works for every
+// decodeSubscribedTopics returns the topics in a consumer's encoded subscription. It works for every
 // version of the format, because all versions start with the version number and the topic
 // list.
-func subscribedTopics(metadata []byte) (topics []string, ok bool) {
+func decodeSubscribedTopics(metadata []byte) (topics []string, ok bool) {
 	if len(metadata) < 6 {
 		return nil, false
 	}

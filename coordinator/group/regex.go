@@ -126,7 +126,7 @@ func (ch *consumerGroupUpdate) deleteResolvedRegex(regex string) {
 		return
 	}
 	delete(ch.mutableState().regexes, regex)
-	ch.addRecords(consumerTombstone(keyRegex, ch.g.id, regex))
+	ch.addRecords(consumerGroupTombstone(keyRegex, ch.g.id, regex))
 }
 
 // refreshRegexes asks the broker to match the group's subscription regexes against the topics. It
@@ -165,7 +165,7 @@ func (s *Shard) storeResolvedRegexes(t coordinator.RequestID, in ResolveRegexRes
 	}
 	now := s.nowMs()
 	g.memory.regexes = regexResolutionState{version: in.Version, atMs: now}
-	ch, differs := s.newGroupUpdate(g), false
+	ch, differs := s.newConsumerGroupUpdate(g), false
 	for _, regex := range sortedKeys(in.Topics) {
 		if ch.now.patterns[regex] == 0 {
 			continue
@@ -178,7 +178,7 @@ func (s *Shard) storeResolvedRegexes(t coordinator.RequestID, in ResolveRegexRes
 		differs = differs || !same
 		r := resolvedRegex{topics: in.Topics[regex], version: in.Version, atMs: now}
 		ch.mutableState().regexes[regex] = r
-		ch.addRecords(regexRecord(g.id, regex, r))
+		ch.addRecords(resolvedRegexRecord(g.id, regex, r))
 	}
 	// Force maybeBumpGroupEpoch to recompute the hash of the subscribed topics, because the topics that
 	// match a new regex were not known until now.

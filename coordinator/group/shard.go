@@ -121,7 +121,7 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq Request) {
 	s.updateClusterMetadata(rq.Cluster)
 	switch req := rq.Body.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
-		s.consumerGroupHeartbeat(t, rq, req)
+		s.handleConsumerGroupHeartbeat(t, rq, req)
 	case *kmsg.ConsumerGroupDescribeRequest:
 		s.handleConsumerGroupDescribe(t, req)
 	case *kmsg.JoinGroupRequest:
@@ -295,20 +295,20 @@ func (s *Shard) cancelTimer(key timerKey) {
 }
 
 // newMemberID returns a member id as Kafka generates it: a prefix and a random UUID.
-func (s *Shard) newMemberID(prefix string) string { return prefix + "-" + s.newUUID() }
+func (s *Shard) newMemberID(prefix string) string { return prefix + "-" + s.randomUUIDString() }
 
-// newUUID returns a random UUID.
-func (s *Shard) newUUID() string {
-	hi, lo := s.randomUUID()
+// randomUUIDString returns a random UUID.
+func (s *Shard) randomUUIDString() string {
+	hi, lo := s.randomUUIDBits()
 	return fmt.Sprintf("%08x-%04x-%04x-%04x-%012x",
 		hi>>32, hi>>16&0xffff, hi&0xffff, lo>>48, lo&(1<<48-1))
 }
 
-// newConsumerID generates a member id for a consumer that did not send one. The id is a random UUID
+// newConsumerMemberID generates a member id for a consumer that did not send one. The id is a random UUID
 // in Kafka's base64 form, and never contains a dash.
-func (s *Shard) newConsumerID() string {
+func (s *Shard) newConsumerMemberID() string {
 	for {
-		hi, lo := s.randomUUID()
+		hi, lo := s.randomUUIDBits()
 		id := base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, hi), lo))
 		if !strings.Contains(id, "-") {
 			return id
@@ -316,7 +316,7 @@ func (s *Shard) newConsumerID() string {
 	}
 }
 
-func (s *Shard) randomUUID() (hi, lo uint64) {
+func (s *Shard) randomUUIDBits() (hi, lo uint64) {
 	hi, lo = s.rand.Uint64(), s.rand.Uint64()
 	hi = hi&^0xf000 | 0x4000         // UUID version 4.
 	lo = lo&^(3<<62) | uint64(1)<<63 // UUID variant 1.

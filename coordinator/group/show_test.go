@@ -153,7 +153,7 @@ func showTopics(metadata []byte) string {
 	if len(metadata) == 0 {
 		return "-"
 	}
-	topics, ok := subscribedTopics(metadata)
+	topics, ok := decodeSubscribedTopics(metadata)
 	if !ok {
 		return "!"
 	}

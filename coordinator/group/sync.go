@@ -16,7 +16,7 @@ const syncNamesProtocol = 5
 // handleSyncGroup handles SyncGroup (14), versions 0 to 5. The leader sends the assignment, and
 // every member gets its part.
 func (s *Shard) handleSyncGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequest) {
-	w := waitingJoinOrSync{t, req.Version}
+	w := waitingJoinOrSyncRequest{t, req.Version}
 	g := s.groups[req.Group]
 	switch {
 	case req.Version >= syncNamesProtocol && (req.ProtocolType == nil || req.Protocol == nil):
@@ -30,7 +30,7 @@ func (s *Shard) handleSyncGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequ
 		return
 	}
 	if g.consumers != nil {
-		s.classicSyncInConsumerGroup(t, req, g)
+		s.handleSyncInConsumerGroup(t, req, g)
 		return
 	}
 	if code := g.validateSync(req); code != 0 {
@@ -83,12 +83,12 @@ func (s *Shard) storeLeaderAssignment(g *group, req *kmsg.SyncGroupRequest) {
 		// point into the request's network buffer.
 		m.assignment = append([]byte{}, parts[m.id]...)
 	}
-	waiting := make(map[*member]waitingJoinOrSync, len(g.members))
+	waiting := make(map[*classicGroupMember]waitingJoinOrSyncRequest, len(g.members))
 	for _, m := range g.members {
 		if m.sync.isWaiting() {
 			waiting[m] = m.sync
 			s.queueReply(m.sync.ticket, syncResponse(g, m, m.sync))
-			m.sync = waitingJoinOrSync{}
+			m.sync = waitingJoinOrSyncRequest{}
 			s.resetSessionTimer(g, m)
 		}
 	}
@@ -133,22 +133,22 @@ func (s *Shard) onSyncTimeout(g *group) {
 }
 
 // failWaitingSync fails the member's waiting SyncGroup request, if any, with the error code.
-func (s *Shard) failWaitingSync(m *member, code int16) {
+func (s *Shard) failWaitingSync(m *classicGroupMember, code int16) {
 	if m.sync.isWaiting() {
 		s.queueReply(m.sync.ticket, syncErrorResponse(m.sync, code))
-		m.sync = waitingJoinOrSync{}
+		m.sync = waitingJoinOrSyncRequest{}
 	}
 }
 
 // syncResponse returns the response with a member's assignment.
-func syncResponse(g *group, m *member, w waitingJoinOrSync) *kmsg.SyncGroupResponse {
+func syncResponse(g *group, m *classicGroupMember, w waitingJoinOrSyncRequest) *kmsg.SyncGroupResponse {
 	resp := syncErrorResponse(w, 0)
 	resp.ProtocolType, resp.Protocol = new(g.protocolType), g.protocol
 	resp.MemberAssignment = m.assignment
 	return resp
 }
 
-func syncErrorResponse(w waitingJoinOrSync, code int16) *kmsg.SyncGroupResponse {
+func syncErrorResponse(w waitingJoinOrSyncRequest, code int16) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.Version, resp.ErrorCode = w.version, code
 	resp.MemberAssignment = []byte{} // The field cannot be null.

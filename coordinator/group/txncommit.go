@@ -21,9 +21,9 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 	code := kerr.IllegalGeneration.Code
 	switch {
 	case g != nil && g.consumers != nil:
-		code = g.consumers.validateTxnCommit(req.MemberID, req.InstanceID, req.Generation)
+		code = g.consumers.validateTxnOffsetCommit(req.MemberID, req.InstanceID, req.Generation)
 	case g != nil:
-		code = g.validateTxnCommit(req.MemberID, req.InstanceID, req.Generation)
+		code = g.validateTxnOffsetCommit(req.MemberID, req.InstanceID, req.Generation)
 	case req.Generation < 0:
 		code = 0 // A consumer without group management.
 	}
@@ -48,11 +48,11 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 	s.queueReply(t, resp)
 }
 
-// validateTxnCommit returns an error code unless the member may commit transactional offsets
+// validateTxnOffsetCommit returns an error code unless the member may commit transactional offsets
 // in this generation. A request without a member id (versions 0 to 2 never have one) is
 // accepted, because the producer epoch fences stale clients. Unlike a regular commit, a
 // transactional commit is also accepted while the group waits for its assignment.
-func (g *classicGroup) validateTxnCommit(id string, instance *string, generation int32) int16 {
+func (g *classicGroup) validateTxnOffsetCommit(id string, instance *string, generation int32) int16 {
 	switch {
 	case generation < 0 && g.state == empty:
 		return 0

@@ -44,7 +44,7 @@ func (e *txnIDState) validateAddPartitions(in AddPartitionsRequest) int16 {
 		return kerr.InvalidRequest.Code
 	case e == nil:
 		return kerr.InvalidProducerIDMapping.Code
-	case e.isPreparing():
+	case e.isPreparingCommitOrAbort():
 		return kerr.ConcurrentTransactions.Code
 	case e.producerID != in.ProducerID:
 		return kerr.InvalidProducerIDMapping.Code
@@ -78,7 +78,7 @@ func (s *Shard) verifyPartitions(in AddPartitionsRequest) *kmsg.AddPartitionsToT
 		code = kerr.InvalidProducerIDMapping.Code
 	case e.epoch != in.ProducerEpoch:
 		code = kerr.ProducerFenced.Code
-	case e.isPreparing():
+	case e.isPreparingCommitOrAbort():
 		code = kerr.ConcurrentTransactions.Code
 	}
 	return addPartitionsResponse(in, func(topic string, partition int32) int16 {

@@ -18,9 +18,9 @@ func (s *Shard) check() error {
 			return fmt.Errorf("%q is %v, and in ongoing: %v", id, e.status, open)
 		case e.producerID < 0 || e.epoch < 0:
 			return fmt.Errorf("%q has producer %d epoch %d", id, e.producerID, e.epoch)
-		case len(e.topics) > 0 && !e.isPreparing() && e.status != ongoing:
+		case len(e.topics) > 0 && !e.isPreparingCommitOrAbort() && e.status != ongoing:
 			return fmt.Errorf("%q has partitions in state %v", id, e.status)
-		case e.nextProducerID != noID && !e.isPreparing():
+		case e.nextProducerID != noID && !e.isPreparingCommitOrAbort():
 			return fmt.Errorf("%q has next producer id %d in state %v", id, e.nextProducerID, e.status)
 		case e.last >= e.epoch && e.prevProducerID == noID && e.last != noEpoch && e.status == empty:
 			return fmt.Errorf("%q has epoch %d after %d", id, e.epoch, e.last)

@@ -9,9 +9,9 @@ import (
 // transaction. The producer has to wait for the retry.
 const completeRetry = 100 * time.Millisecond
 
-// writeMarkersRequest returns the request to write commit or abort markers to the transaction's
+// newWriteMarkersRequest returns the request to write commit or abort markers to the transaction's
 // partitions.
-func (t *transaction) writeMarkersRequest() WriteMarkersRequest {
+func (t *transaction) newWriteMarkersRequest() WriteMarkersRequest {
 	return WriteMarkersRequest{
 		TransactionalID: t.id,
 		ProducerID:      t.producerID,
@@ -26,7 +26,7 @@ func (t *transaction) writeMarkersRequest() WriteMarkersRequest {
 // current transaction of its transactional id.
 func (s *Shard) onMarkersWritten(in MarkersWrittenEvent) {
 	e := s.ids[in.TransactionalID]
-	if e == nil || !e.isPreparing() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
+	if e == nil || !e.isPreparingCommitOrAbort() || e.producerID != in.ProducerID || e.epoch != in.Epoch {
 		return
 	}
 	e.written = true

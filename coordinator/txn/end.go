@@ -62,7 +62,7 @@ func (e *txnIDState) decideEndTxnV1(ask endTxnRequest) endTxnDecision {
 		return endTxnDecision{code: kerr.InvalidProducerIDMapping.Code}
 	case ask.epoch != e.epoch:
 		return endTxnDecision{code: kerr.ProducerFenced.Code}
-	case e.isPreparing():
+	case e.isPreparingCommitOrAbort():
 		return endTxnDecision{code: kerr.ConcurrentTransactions.Code}
 	case e.status == ongoing:
 		return endTxnDecision{end: true}
@@ -79,7 +79,7 @@ func (e *txnIDState) decideEndTxnV2(ask endTxnRequest) endTxnDecision {
 	bumped := int(ask.epoch)+1 == int(e.epoch) && e.epoch != maxEpoch // maxEpoch comes from fencing, not from EndTxn.
 	rotated := ask.id == e.prevProducerID && ask.epoch == lastEpoch && e.epoch == 0
 	switch {
-	case e.isPreparing():
+	case e.isPreparingCommitOrAbort():
 		return endTxnDecision{code: kerr.ConcurrentTransactions.Code}
 	case ask.id != e.producerID && !rotated:
 		return endTxnDecision{code: kerr.InvalidProducerIDMapping.Code}
@@ -125,7 +125,7 @@ func (s *Shard) prepareCommitOrAbort(e *txnIDState, commit bool, version int16) 
 	if len(next.topics) == 0 {
 		return s.completeTxn(&next), true
 	}
-	s.eff.Sends = append(s.eff.Sends, next.writeMarkersRequest())
+	s.eff.Sends = append(s.eff.Sends, next.newWriteMarkersRequest())
 	return next.completedState(s.nowMs()), true
 }
 

@@ -76,7 +76,7 @@ func (s *Shard) expiredTxnIDs() []string {
 	limit := s.now.Add(-s.cfg.IDExpiration).UnixMilli()
 	var ids []string
 	for id, e := range s.ids {
-		if e.status != ongoing && !e.isPreparing() && e.updateMs <= limit {
+		if e.status != ongoing && !e.isPreparingCommitOrAbort() && e.updateMs <= limit {
 			ids = append(ids, id)
 		}
 	}

@@ -34,10 +34,10 @@ func (s *Shard) requestProducerIDs() {
 	s.eff.Sends = append(s.eff.Sends, ProducerIDBlockRequest{Count: int32(max(idBatch, len(s.waiting)))})
 }
 
-// addProducerIDs stores new producer ids and handles the requests that waited for them. If no ids were
+// onProducerIDBlock stores new producer ids and handles the requests that waited for them. If no ids were
 // allocated, the clients get COORDINATOR_LOAD_IN_PROGRESS and retry. Kafka chose this code
 // because old clients do not treat it as fatal.
-func (s *Shard) addProducerIDs(in ProducerIDBlock) {
+func (s *Shard) onProducerIDBlock(in ProducerIDBlock) {
 	waiting := s.waiting
 	s.waiting, s.flags.requestedIDs = nil, false
 	if in.Count <= 0 {

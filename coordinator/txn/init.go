@@ -59,7 +59,7 @@ func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerI
 			transaction: transaction{id: id, producerID: pid, prevProducerID: noID, nextProducerID: noID},
 			last:        noEpoch,
 		}, 0, ok
-	case e.isPreparing():
+	case e.isPreparingCommitOrAbort():
 		// This case must come before the acceptsProducer check. If the producer epoch overflowed when the
 		// transaction ended, the client already uses a new producer id. acceptsProducer would wrongly
 		// reject that id until the transaction is complete.
@@ -74,7 +74,7 @@ func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerI
 		// then gets a higher epoch than the abort used.
 		return nil, kerr.ConcurrentTransactions.Code, true
 	case e.isEpochExhausted() && (was.id == noID || was.epoch == e.epoch):
-		next, ok = s.withNewProducerID(e, was)
+		next, ok = s.stateWithNewProducerID(e, was)
 		return next, 0, ok
 	}
 	next, code = e.withNextEpoch(was)
@@ -88,9 +88,9 @@ func (e *txnIDState) acceptsProducer(was producerIDAndEpoch) bool {
 	return was.id == noID || was.id == e.producerID || was.id == e.prevProducerID && was.epoch >= lastEpoch
 }
 
-// withNewProducerID returns a copy of a transactional id's state with a new producer id and epoch
+// stateWithNewProducerID returns a copy of a transactional id's state with a new producer id and epoch
 // 0. It is used when the old producer id has run out of epochs.
-func (s *Shard) withNewProducerID(e *txnIDState, was producerIDAndEpoch) (*txnIDState, bool) {
+func (s *Shard) stateWithNewProducerID(e *txnIDState, was producerIDAndEpoch) (*txnIDState, bool) {
 	pid, ok := s.allocateProducerID()
 	if !ok {
 		return nil, false

@@ -127,7 +127,7 @@ func (w *world) record(r coordinator.Record) {
 	must(key.ReadFrom(r.Key))
 	id, was := key.TransactionalID, w.newest[key.TransactionalID]
 	if r.Value == nil {
-		if was.isPreparing() || was.status == ongoing {
+		if was.isPreparingCommitOrAbort() || was.status == ongoing {
 			w.fail("%s was forgotten while %v", id, was.status)
 		}
 		delete(w.newest, id)
@@ -148,15 +148,15 @@ func (w *world) record(r coordinator.Record) {
 	if is.producerID == was.producerID && is.epoch < was.epoch {
 		w.fail("the epoch of %s fell from %d to %d", id, was.epoch, is.epoch)
 	}
-	if was.isPreparing() {
+	if was.isPreparingCommitOrAbort() {
 		switch {
-		case is.isPreparing(), is.willCommit() != was.willCommit():
+		case is.isPreparingCommitOrAbort(), is.willCommit() != was.willCommit():
 			w.fail("%s became %v after %v", id, is.status, was.status)
 		case len(was.topics) > 0 && !w.acked[MarkersWrittenEvent{id, was.producerID, was.epoch}]:
 			w.fail("%s is complete before its markers are written", id)
 		}
 	}
-	if is.isPreparing() && is.clientVersion >= epochBump && is.epoch <= was.epoch && was.epoch != maxEpoch {
+	if is.isPreparingCommitOrAbort() && is.clientVersion >= epochBump && is.epoch <= was.epoch && was.epoch != maxEpoch {
 		w.fail("%s ended with epoch %d, not above %d", id, is.epoch, was.epoch)
 	}
 }
@@ -311,13 +311,13 @@ func (w *world) failover(*rapid.T) {
 // as it is.
 func (w *world) refuse(t *rapid.T) {
 	shard := w.machine.Shard().(*Shard)
-	before, end := shard.hard(), w.machine.Log.End()
+	before, end := shard.hard(), w.machine.Log.LogEndOffset()
 	w.do(func(m *coordtest.ShardSimulator) {
 		m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("refused")})
 	})
 	pick(t, "input", w.init, w.add, w.end, w.written, w.ids, w.tick)(t)
 	w.do(func(m *coordtest.ShardSimulator) { m.Log.FailNextAppend(nil) })
-	if w.machine.Log.End() == end && shard.hard() != before {
+	if w.machine.Log.LogEndOffset() == end && shard.hard() != before {
 		t.Fatalf("nothing was written, and the hard state changed:\n%s\nwas\n%s", shard.hard(), before)
 	}
 }
@@ -409,7 +409,7 @@ func TestWorld(t *testing.T) {
 			}
 		}
 		for id, e := range w.machine.Shard().(*Shard).ids {
-			if e.status == ongoing || e.isPreparing() {
+			if e.status == ongoing || e.isPreparingCommitOrAbort() {
 				t.Fatalf("%s is %v in the end\n%s", id, e.status, w.log.String())
 			}
 		}

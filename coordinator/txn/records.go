@@ -102,7 +102,7 @@ func transactionFromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, er
 	if v.State < empty || v.State > completeAbort {
 		return t, fmt.Errorf("state %d (%v) is never written to the log", int8(v.State), v.State)
 	}
-	if v.Topics == nil && t.isPreparing() {
+	if v.Topics == nil && t.isPreparingCommitOrAbort() {
 		return t, fmt.Errorf("state %v without the transaction's partitions", t.status)
 	}
 	if t.prevProducerID == t.producerID {

@@ -139,7 +139,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 		s.onMarkersWritten(in)
 		s.reply(t, nil)
 	case ProducerIDBlock:
-		s.addProducerIDs(in)
+		s.onProducerIDBlock(in)
 		s.reply(t, nil)
 	default:
 		s.handleRequest(pendingRequest{t, in})
@@ -245,7 +245,7 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	case expireTimer:
 		s.deleteExpiredTxnIDs()
 	case completeTimer:
-		if e := s.ids[k.id]; e != nil && e.isPreparing() && e.written {
+		if e := s.ids[k.id]; e != nil && e.isPreparingCommitOrAbort() && e.written {
 			s.completeTxn(e)
 		}
 	}
@@ -257,8 +257,8 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	s.beginStep(m)
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
-		if e := s.ids[id]; e.isPreparing() {
-			s.eff.Sends = append(s.eff.Sends, e.writeMarkersRequest())
+		if e := s.ids[id]; e.isPreparingCommitOrAbort() {
+			s.eff.Sends = append(s.eff.Sends, e.newWriteMarkersRequest())
 		}
 	}
 	if len(s.ongoing) > 0 {

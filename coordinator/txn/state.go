@@ -78,9 +78,9 @@ type TopicPartitions struct {
 	Partitions []int32
 }
 
-// isPreparing reports whether the state is PrepareCommit or PrepareAbort: the outcome is decided,
+// isPreparingCommitOrAbort reports whether the state is PrepareCommit or PrepareAbort: the outcome is decided,
 // but the transaction is not complete yet.
-func (t *transaction) isPreparing() bool {
+func (t *transaction) isPreparingCommitOrAbort() bool {
 	return t.status == prepareCommit || t.status == prepareAbort
 }
 

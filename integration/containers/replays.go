@@ -27,8 +27,8 @@ type startupSequence struct {
 	prints string // Expected output of the tools that the script calls, or empty.
 }
 
-// waitForScriptCommand returns a command that waits for a script and runs it.
-func waitForScriptCommand(test, script, runs string) string {
+// commandToAwaitAndRunScript returns a command that waits for a script and runs it.
+func commandToAwaitAndRunScript(test, script, runs string) string {
 	return fmt.Sprintf("while [ ! %s %s ]; do sleep 0.1; done; %s", test, script, runs)
 }
 
@@ -107,7 +107,7 @@ func exportAdvertisedListeners(mapped, broker string) string {
 // for Apache's image, and a current and an older one for Confluent's image.
 func javaStartupSequences() map[string]startupSequence {
 	const script = "/tmp/testcontainers_start.sh"
-	wait := []string{"sh", "-c", waitForScriptCommand("-f", script, script)}
+	wait := []string{"sh", "-c", commandToAwaitAndRunScript("-f", script, script)}
 	modern := func(run string) startupSequence {
 		return startupSequence{
 			env: kraftEnv("9092", "9093"), command: wait, port: "9092/tcp", script: script, mode: 0o777, waits: kraftReady,
@@ -141,7 +141,7 @@ func pythonStartupSequences() map[string]startupSequence {
 	const script = "/tc-start.sh"
 	of := func(env map[string]string, waits, first, prints string) startupSequence {
 		return startupSequence{
-			env: env, command: []string{"sh", "-c", waitForScriptCommand("-f", script, "sh "+script)}, port: "9093/tcp",
+			env: env, command: []string{"sh", "-c", commandToAwaitAndRunScript("-f", script, "sh "+script)}, port: "9093/tcp",
 			script: script, mode: 0o644, waits: waits, prints: prints,
 			body: func(mapped, _, _ string) string {
 				return "#!/bin/bash\n" + first + exportAdvertisedListeners(mapped, "$(hostname -i):9092") +
@@ -163,7 +163,7 @@ func dotnetStartupSequences() map[string]startupSequence {
 	const script = "/testcontainers.sh"
 	of := func(run string) startupSequence {
 		return startupSequence{
-			env: kraftEnv("9092", "9093"), entrypoint: []string{"/bin/sh", "-c"}, command: []string{waitForScriptCommand("-f", script, script)},
+			env: kraftEnv("9092", "9093"), entrypoint: []string{"/bin/sh", "-c"}, command: []string{commandToAwaitAndRunScript("-f", script, script)},
 			port: "9092/tcp", script: script, mode: 0o755, waits: kraftReady,
 			body: func(mapped, _, ip string) string {
 				return "#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + mapped + ",BROKER://" + ip + ":9093,\nexec " + run + "\n"
@@ -182,7 +182,7 @@ func rustStartupSequences() map[string]startupSequence {
 	const script = "/opt/kafka/testcontainers_start.sh"
 	return map[string]startupSequence{"rust apache/kafka": {
 		env: kraftEnv("9092", "9093"), entrypoint: []string{"bash"},
-		command: []string{"-c", waitForScriptCommand("-f", script, "chmod 755 "+script+" && "+script)},
+		command: []string{"-c", commandToAwaitAndRunScript("-f", script, "chmod 755 "+script+" && "+script)},
 		port:    "9092/tcp", script: script, byUser: true, waits: started,
 		body: func(mapped, _, _ string) string {
 			return "#!/usr/bin/env bash\n" + exportAdvertisedListeners(mapped, "localhost:9093") + "/etc/kafka/docker/run \n"
@@ -197,7 +197,7 @@ func rustStartupSequences() map[string]startupSequence {
 func strimziStartupSequences() map[string]startupSequence {
 	const script = "/testcontainers_start.sh"
 	return map[string]startupSequence{"strimzi": {
-		command: []string{"sh", "-c", waitForScriptCommand("-x", script, script)},
+		command: []string{"sh", "-c", commandToAwaitAndRunScript("-x", script, script)},
 		port:    "9092/tcp", script: script, mode: 700, waits: kraftReady, prints: formatted,
 		body: func(mapped, hostname, _ string) string {
 			const file = "/opt/kafka/config/kraft/server.properties"

@@ -17,7 +17,7 @@ func (a Anomaly) String() string { return a.Name + ": " + a.Text }
 
 // FindAnomalies returns the anomalies of a history.
 func FindAnomalies(h *History) []Anomaly {
-	c := newChecker(h)
+	c := newAnomalyChecker(h)
 	c.checkOffsetValueConflicts()
 	c.checkOffsetGaps()
 	c.checkForbiddenReads()
@@ -41,14 +41,14 @@ type recordPosition struct {
 type anomalyChecker struct {
 	*History
 	found  []Anomaly
-	ops    []*Op               // Grouped by process, in execution order.
-	writer map[string]*Op      // The operation that wrote a value.
-	read   map[string]Record   // The polled records by value.
-	final  map[string]struct{} // All record values present at the end of the run.
+	ops    []*ClientOperation          // Grouped by process, in execution order.
+	writer map[string]*ClientOperation // The operation that wrote a value.
+	read   map[string]Record           // The polled records by value.
+	final  map[string]struct{}         // All record values present at the end of the run.
 }
 
-func newChecker(h *History) *anomalyChecker {
-	c := &anomalyChecker{History: h, writer: make(map[string]*Op), read: make(map[string]Record), final: make(map[string]struct{})}
+func newAnomalyChecker(h *History) *anomalyChecker {
+	c := &anomalyChecker{History: h, writer: make(map[string]*ClientOperation), read: make(map[string]Record), final: make(map[string]struct{})}
 	for n := range h.Ops {
 		op := &h.Ops[n]
 		c.ops = append(c.ops, op)
@@ -59,7 +59,7 @@ func newChecker(h *History) *anomalyChecker {
 			c.read[r.Value] = r
 		}
 	}
-	slices.SortStableFunc(c.ops, func(a, b *Op) int {
+	slices.SortStableFunc(c.ops, func(a, b *ClientOperation) int {
 		return cmp.Or(cmp.Compare(a.Process, b.Process), cmp.Compare(a.Begin, b.Begin))
 	})
 	for _, records := range h.Final {
@@ -133,7 +133,7 @@ func (c *anomalyChecker) checkOffsetValueConflicts() {
 // (G1a), records that nobody sent (phantom), and records of the client's own open transaction
 // (precommitted-read).
 func (c *anomalyChecker) checkForbiddenReads() {
-	look := func(reader *Op, r Record) {
+	look := func(reader *ClientOperation, r Record) {
 		switch w := c.writer[r.Value]; {
 		case w == nil:
 			c.addAnomaly("phantom", "%s at offset %d of %s was never sent", r.Value, r.Offset, r.Partition)
@@ -193,16 +193,16 @@ func (c *anomalyChecker) checkLostWrites() {
 	}
 }
 
-// forEachConsecutivePair calls f for each pair of consecutive records with the same client and
+// forEachConsecutiveRecordPair calls f for each pair of consecutive records with the same client and
 // partition. The first callback selects the records of an operation, such as the polled or the sent
 // records.
 //
 // f receives the previous record, the current record, and whether both belong to the same
 // operation. The previous record is nil at the start and after a reset of the consumer's position.
-func (c *anomalyChecker) forEachConsecutivePair(of func(*Op) []Record, f func(before *Record, r *Record, within bool)) {
+func (c *anomalyChecker) forEachConsecutiveRecordPair(of func(*ClientOperation) []Record, f func(before *Record, r *Record, within bool)) {
 	type step struct {
 		record *Record
-		op     *Op
+		op     *ClientOperation
 	}
 	var steps map[Partition]step
 	process := -1
@@ -235,7 +235,7 @@ func anomalyName(name string, one bool) string {
 // checkPollOrder finds consumers that go backwards (nonmonotonic-poll) or skip records that existed at
 // that time (poll-skip).
 func (c *anomalyChecker) checkPollOrder() {
-	c.forEachConsecutivePair(func(op *Op) []Record { return op.Polls }, func(before, r *Record, one bool) {
+	c.forEachConsecutiveRecordPair(func(op *ClientOperation) []Record { return op.Polls }, func(before, r *Record, one bool) {
 		if before == nil {
 			return
 		}
@@ -256,7 +256,7 @@ func (c *anomalyChecker) checkPollOrder() {
 // (nonmonotonic-send). Records of other producers may be interleaved, because Kafka does not
 // isolate writes.
 func (c *anomalyChecker) checkSendOrder() {
-	c.forEachConsecutivePair(func(op *Op) []Record { return op.Sends }, func(before, r *Record, one bool) {
+	c.forEachConsecutiveRecordPair(func(op *ClientOperation) []Record { return op.Sends }, func(before, r *Record, one bool) {
 		if before != nil && r.Offset <= before.Offset {
 			c.addAnomaly(anomalyName("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
 				r.Partition, r.Value, r.Offset, before.Value, before.Offset)
@@ -294,7 +294,7 @@ func (c *anomalyChecker) checkExactlyOnceProcessing() {
 }
 
 // inputValueForOutput returns the value of the input record from which op derived the given output value.
-func inputValueForOutput(op *Op, value string) string {
+func inputValueForOutput(op *ClientOperation, value string) string {
 	for _, r := range op.Sends {
 		if r.Value == value {
 			return r.Of

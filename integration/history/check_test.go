@@ -21,7 +21,7 @@ func run() *History {
 		return Record{Partition: out, Offset: offset, Value: "d" + of, Of: of}
 	}
 	return &History{
-		Ops: []Op{
+		Ops: []ClientOperation{
 			{Process: 1, Begin: 10, End: 20, Outcome: Committed, Sends: []Record{at(0, "a1"), at(1, "a2")}},
 			{Process: 1, Begin: 20, End: 30, Outcome: Aborted, Sends: []Record{at(3, "b1")}},
 			{Process: 1, Begin: 30, End: 40, Outcome: Unknown, Sends: []Record{at(5, "c1"), at(-1, "c2")}},
@@ -107,7 +107,7 @@ func TestCorrectBroker(t *testing.T) {
 		positions := make(map[int]map[Partition]int)
 		for n := range rapid.IntRange(0, 60).Draw(t, "operations") {
 			clock += 2
-			op := Op{Begin: clock, End: clock + 1}
+			op := ClientOperation{Begin: clock, End: clock + 1}
 			if rapid.Bool().Draw(t, "write") {
 				op.Process = rapid.IntRange(0, 2).Draw(t, "writer")
 				op.Outcome = rapid.SampledFrom([]OperationOutcome{Unknown, Committed, Aborted}).Draw(t, "outcome")

@@ -20,7 +20,7 @@ func (c *anomalyChecker) checkDependencyCycles() {
 	for n := range c.ops {
 		reads.AddNode(simple.Node(n))
 	}
-	number := make(map[*Op]int64, len(c.ops))
+	number := make(map[*ClientOperation]int64, len(c.ops))
 	for n, op := range c.ops {
 		number[op] = int64(n)
 	}

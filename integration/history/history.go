@@ -34,8 +34,8 @@ const (
 	Aborted                           // Aborted, or the client never asked to commit.
 )
 
-// Op is one operation of a client: a transaction, a non-transactional send, or a poll.
-type Op struct {
+// ClientOperation is one operation of a client: a transaction, a non-transactional send, or a poll.
+type ClientOperation struct {
 	Process    int // Identifies the client; a recreated client gets a new number.
 	Begin, End time.Duration
 	Outcome    OperationOutcome
@@ -73,7 +73,7 @@ type ExactlyOncePipeline struct {
 // History holds everything that clients observed during a test run. Its methods are safe for
 // concurrent use; its fields may be used only after the run.
 type History struct {
-	Ops       []Op
+	Ops       []ClientOperation
 	Marks     []WatermarkSample       // In the order in which they were seen.
 	Commits   []CommittedOffsetSample // In the order in which they were seen.
 	Processed []ExactlyOncePipeline
@@ -89,7 +89,7 @@ type History struct {
 }
 
 // AddOperation records an operation.
-func (h *History) AddOperation(op Op) {
+func (h *History) AddOperation(op ClientOperation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.Ops = append(h.Ops, op)

@@ -106,7 +106,7 @@ func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []p
 		}
 		keys.SkipToOffset(b.NextOffset())
 	}
-	f := NewFilter(keys, now, time.Hour, producers, hw)
+	f := NewRecordFilter(keys, now, time.Hour, producers, hw)
 	f.AddAbortedTxns(aborted)
 	for _, b := range log {
 		r, err := f.CompactBatch(b)
@@ -247,7 +247,7 @@ func TestFilterKeepsHeader(t *testing.T) {
 				t.Fatalf("%d batches", len(kept))
 			}
 			b := kept[0]
-			if b.Codec() != c || b.LogAppendTime() != appendTime || b.LeaderEpoch() != 3 || b.ProducerID() != 9 || b.ProducerEpoch() != 2 ||
+			if b.Codec() != c || b.UsesLogAppendTime() != appendTime || b.LeaderEpoch() != 3 || b.ProducerID() != 9 || b.ProducerEpoch() != 2 ||
 				b.BaseSequence() != 40 || b.LastSequence() != 42 || !b.IsTransactional() || b.IsControl() || b.BaseOffset() != 7 || b.LastOffset() != 9 {
 				t.Errorf("%v: header %x became %x", c, in[:batch.HeaderLen], b[:batch.HeaderLen])
 			}
@@ -326,8 +326,8 @@ func TestMap(t *testing.T) {
 			t.Fatal(next, ok, err)
 		}
 	}
-	if m.Len() != 2000 || m.End() != 5000 || m.IsFull() {
-		t.Errorf("%d keys below %d, full %v", m.Len(), m.End(), m.IsFull())
+	if m.Len() != 2000 || m.LogEndOffset() != 5000 || m.IsFull() {
+		t.Errorf("%d keys below %d, full %v", m.Len(), m.LogEndOffset(), m.IsFull())
 	}
 	for i := range int64(2000) {
 		want := 4000 + i
@@ -345,7 +345,7 @@ func TestMap(t *testing.T) {
 
 // lastOf is the offset that m has for a key.
 func lastOf(m *OffsetMap, key string) int64 {
-	s := at(0, 0, rec{key, "x"}).Scan()
+	s := at(0, 0, rec{key, "x"}).NewRecordScanner()
 	m.scanNextKey(s)
 	return m.lastOffsetOf(m.currentKeyHash())
 }
@@ -363,19 +363,19 @@ func TestMapFull(t *testing.T) {
 	if ok, err := m.AddBatch(at(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
 		t.Fatal(ok, err, m.Len()) // Those below 100 do not count.
 	}
-	if ok, err := m.AddBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.End() != 108 || !m.IsFull() || m.Len() != 5 {
-		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.End())
+	if ok, err := m.AddBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.LogEndOffset() != 108 || !m.IsFull() || m.Len() != 5 {
+		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.LogEndOffset())
 	}
 	// However small the map is, a round gets further than the one before.
 	m = NewOffsetMap(0, 1, 0.1, [16]byte{1}, heap)
-	if ok, err := m.AddBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.End() != 1 || m.Len() != 1 {
-		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.End())
+	if ok, err := m.AddBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.LogEndOffset() != 1 || m.Len() != 1 {
+		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.LogEndOffset())
 	}
 }
 
 func TestMake(t *testing.T) {
 	ago := func(h int) int64 { return t0.Add(-time.Duration(h) * time.Hour).UnixMilli() }
-	segs := []Segment{
+	segs := []SegmentInfo{
 		{Base: 0, End: 10, SizeBytes: 100, NewestMs: ago(9), FirstMs: ago(9)},
 		{Base: 10, End: 20, SizeBytes: 200, NewestMs: ago(5), FirstMs: ago(6)},
 		{Base: 20, End: 30, SizeBytes: 300, NewestMs: ago(1), FirstMs: ago(2)},
@@ -412,20 +412,20 @@ func TestMake(t *testing.T) {
 }
 
 func TestGroups(t *testing.T) {
-	seg := func(base, end, size int64) Segment {
-		return Segment{Base: base, End: end, SizeBytes: size, IndexBytes: 8, TimesBytes: 12}
+	seg := func(base, end, size int64) SegmentInfo {
+		return SegmentInfo{Base: base, End: end, SizeBytes: size, IndexBytes: 8, TimesBytes: 12}
 	}
 	l := SegmentSizeLimits{SizeBytes: 100, IndexBytes: 36}
 	for name, tc := range map[string]struct {
-		segs []Segment
+		segs []SegmentInfo
 		want []int
 	}{
 		"none":                {nil, nil},
-		"as many as fit":      {[]Segment{seg(0, 1, 50), seg(1, 2, 50), seg(2, 3, 1)}, []int{2, 3}},
-		"one is too large":    {[]Segment{seg(0, 1, 500), seg(1, 2, 50), seg(2, 3, 50)}, []int{1, 3}},
-		"the index is full":   {[]Segment{seg(0, 1, 1), seg(1, 2, 1), seg(2, 3, 1), seg(3, 4, 1)}, []int{3, 4}},
-		"offsets just fit":    {[]Segment{seg(5, 6, 1), seg(6, 1<<31+5, 1)}, []int{2}},
-		"offsets are too far": {[]Segment{seg(5, 6, 1), seg(6, 1<<31+6, 1)}, []int{1, 2}},
+		"as many as fit":      {[]SegmentInfo{seg(0, 1, 50), seg(1, 2, 50), seg(2, 3, 1)}, []int{2, 3}},
+		"one is too large":    {[]SegmentInfo{seg(0, 1, 500), seg(1, 2, 50), seg(2, 3, 50)}, []int{1, 3}},
+		"the index is full":   {[]SegmentInfo{seg(0, 1, 1), seg(1, 2, 1), seg(2, 3, 1), seg(3, 4, 1)}, []int{3, 4}},
+		"offsets just fit":    {[]SegmentInfo{seg(5, 6, 1), seg(6, 1<<31+5, 1)}, []int{2}},
+		"offsets are too far": {[]SegmentInfo{seg(5, 6, 1), seg(6, 1<<31+6, 1)}, []int{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if diff := cmp.Diff(tc.want, GroupSegmentsBySize(tc.segs, l)); diff != "" {

@@ -5,7 +5,7 @@
 // A compaction round covers the log from its first segment up to some offset, in two passes.
 // The first pass adds the uncompacted batches to a OffsetMap, which stores the last offset of each
 // key. If the map fills up, the round covers the log only up to that point. The second pass
-// gives every batch to a Filter, which returns the part to keep. Plan describes a possible
+// gives every batch to a RecordFilter, which returns the part to keep. Plan describes a possible
 // round, and GroupSegmentsBySize decides which segments are merged.
 //
 // The rules are Kafka's (Cleaner, CleanedTransactionMetadata and LogCleanerManager; KIP-58,

@@ -7,9 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Filter decides which records of each batch survive compaction. Batches must be passed to it
+// RecordFilter decides which records of each batch survive compaction. Batches must be passed to it
 // in offset order.
-type Filter struct {
+type RecordFilter struct {
 	keys      *OffsetMap
 	nowMs     int64
 	retainMs  int64 // Kafka's delete.retention.ms.
@@ -34,11 +34,11 @@ type BatchResult struct {
 	Aborted *producer.AbortedTxn // New entry of the transaction index, if the marker needs one.
 }
 
-// NewFilter returns a filter that decides which records one compaction round keeps. The filter
+// NewRecordFilter returns a filter that decides which records one compaction round keeps. The filter
 // keeps the batches needed to restore the sequence numbers of the given producers. It also keeps
 // the batch that ends at the high watermark, even if that batch becomes empty.
-func NewFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, producers []producer.StateEntry, highWatermark int64) *Filter {
-	f := &Filter{
+func NewRecordFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, producers []producer.StateEntry, highWatermark int64) *RecordFilter {
+	f := &RecordFilter{
 		keys: keys, nowMs: now.UnixMilli(), retainMs: deleteRetention.Milliseconds(), hw: highWatermark,
 		producers: make(map[int64]producer.StateEntry, len(producers)),
 	}
@@ -49,13 +49,13 @@ func NewFilter(keys *OffsetMap, now time.Time, deleteRetention time.Duration, pr
 }
 
 // AddAbortedTxns registers the aborted transactions of the upcoming batches; see TxnTracker.
-func (f *Filter) AddAbortedTxns(list []producer.AbortedTxn) { f.txns.AddAbortedTxns(list) }
+func (f *RecordFilter) AddAbortedTxns(list []producer.AbortedTxn) { f.txns.AddAbortedTxns(list) }
 
 // Stats returns the statistics so far.
-func (f *Filter) Stats() Stats { return f.stats }
+func (f *RecordFilter) Stats() Stats { return f.stats }
 
 // CompactBatch compacts the next batch and returns the part to keep.
-func (f *Filter) CompactBatch(b batch.Batch) (BatchResult, error) {
+func (f *RecordFilter) CompactBatch(b batch.Batch) (BatchResult, error) {
 	f.stats.Batches++
 	f.stats.Records += int64(b.RecordCount())
 	f.stats.Bytes += int64(len(b))
@@ -68,7 +68,7 @@ func (f *Filter) CompactBatch(b batch.Batch) (BatchResult, error) {
 	return r, err
 }
 
-func (f *Filter) filterBatch(b batch.Batch) (BatchResult, error) {
+func (f *RecordFilter) filterBatch(b batch.Batch) (BatchResult, error) {
 	var discard, needless bool
 	var entry *producer.AbortedTxn
 	if b.IsControl() {
@@ -110,7 +110,7 @@ func (f *Filter) filterBatch(b batch.Batch) (BatchResult, error) {
 // mustKeepEmptyBatch reports whether a batch must be kept even though compaction removed all its
 // records. Empty batches are kept only when necessary, because librdkafka reports a "message too
 // large" error if a fetch returns only empty batches.
-func (f *Filter) mustKeepEmptyBatch(b batch.Batch) bool {
+func (f *RecordFilter) mustKeepEmptyBatch(b batch.Batch) bool {
 	// Keep the batch that ends at the high watermark. Consumers and followers fetch from the
 	// end of the last batch that they received, so without this batch they would never reach
 	// the high watermark.
@@ -120,7 +120,7 @@ func (f *Filter) mustKeepEmptyBatch(b batch.Batch) bool {
 // neededForProducerSequence reports whether this batch is needed to restore a producer's sequence
 // number or epoch. That is the producer's last data batch or, if it has none, a control batch of
 // its current epoch.
-func (f *Filter) neededForProducerSequence(b batch.Batch) bool {
+func (f *RecordFilter) neededForProducerSequence(b batch.Batch) bool {
 	e, ok := f.producers[b.ProducerID()]
 	switch {
 	case !ok || b.ProducerID() < 0:
@@ -134,9 +134,9 @@ func (f *Filter) neededForProducerSequence(b batch.Batch) bool {
 
 // chooseRecordsToKeep sets f.keep for each record of b. It returns the number of kept records, and
 // whether any of them is a tombstone.
-func (f *Filter) chooseRecordsToKeep(b batch.Batch) (kept int32, tombstones bool, err error) {
+func (f *RecordFilter) chooseRecordsToKeep(b batch.Batch) (kept int32, tombstones bool, err error) {
 	f.keep = f.keep[:0]
-	s := b.Scan()
+	s := b.NewRecordScanner()
 	defer s.Close()
 	for f.keys.scanNextKey(s) {
 		stays := b.IsControl() || f.keepsRecord(b, s)
@@ -151,9 +151,9 @@ func (f *Filter) chooseRecordsToKeep(b batch.Batch) (kept int32, tombstones bool
 
 // keepsRecord reports whether compaction keeps the scanner's current record, which belongs to
 // batch b.
-func (f *Filter) keepsRecord(b batch.Batch, s *batch.Scanner) bool {
+func (f *RecordFilter) keepsRecord(b batch.Batch, s *batch.RecordScanner) bool {
 	switch {
-	case s.Offset() >= f.keys.End():
+	case s.Offset() >= f.keys.LogEndOffset():
 		return true // The key map does not cover this offset.
 	case !s.HasKey():
 		return false
@@ -167,7 +167,7 @@ func (f *Filter) keepsRecord(b batch.Batch, s *batch.Scanner) bool {
 // records.
 func preservedHeaderFields(b batch.Batch) batch.HeaderFields {
 	return batch.HeaderFields{
-		BaseOffset: b.BaseOffset(), LeaderEpoch: b.LeaderEpoch(), LogAppendTime: b.LogAppendTime(),
+		BaseOffset: b.BaseOffset(), LeaderEpoch: b.LeaderEpoch(), LogAppendTime: b.UsesLogAppendTime(),
 		ProducerID: b.ProducerID(), ProducerEpoch: b.ProducerEpoch(), BaseSequence: b.BaseSequence(),
 		Transactional: b.IsTransactional(), Control: b.IsControl(),
 	}

@@ -71,8 +71,8 @@ func (m *OffsetMap) Close() {
 	m.table, m.free = nil, func() {}
 }
 
-// End returns the offset of the first record that has not been scanned into the map yet.
-func (m *OffsetMap) End() int64 { return m.end }
+// LogEndOffset returns the offset of the first record that has not been scanned into the map yet.
+func (m *OffsetMap) LogEndOffset() int64 { return m.end }
 
 // Len returns the number of keys.
 func (m *OffsetMap) Len() int { return m.used }
@@ -92,7 +92,7 @@ func (m *OffsetMap) SkipToOffset(offset int64) { m.end = max(m.end, offset) }
 // returns false if the map runs out of space. m.End() is then the offset of the first record that
 // did not fit.
 func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
-	s := b.Scan()
+	s := b.NewRecordScanner()
 	defer s.Close()
 	start := m.end
 	for m.scanNextKey(s) {
@@ -113,7 +113,7 @@ func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
 }
 
 // scanNextKey reads the next record of s and hashes its key.
-func (m *OffsetMap) scanNextKey(s *batch.Scanner) bool {
+func (m *OffsetMap) scanNextKey(s *batch.RecordScanner) bool {
 	m.digest.Reset()
 	m.digest.Write(m.secret[:])
 	return s.Next(m.digest)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Segment describes a closed segment.
-type Segment struct {
+// SegmentInfo describes a closed segment.
+type SegmentInfo struct {
 	Base, End              int64 // Offsets; End is the base offset of the next segment.
 	SizeBytes              int64
 	IndexBytes, TimesBytes int64
@@ -56,7 +56,7 @@ func (p Plan) ShouldRun(r Settings) bool {
 // The parameter "checkpoint" is the offset up to which the log is already compacted, or 0 if
 // unknown. The parameter "decided" is the last stable offset. Compaction stays below the last
 // stable offset, because later records are not committed or may still be aborted.
-func NewPlan(segs []Segment, r Settings, now time.Time, checkpoint, start, end, decided int64) Plan {
+func NewPlan(segs []SegmentInfo, r Settings, now time.Time, checkpoint, start, end, decided int64) Plan {
 	p := Plan{From: max(checkpoint, start)}
 	if checkpoint > end {
 		p.From = start // A truncation made the checkpoint invalid, so start over.
@@ -89,7 +89,7 @@ type SegmentSizeLimits struct {
 
 // GroupSegmentsBySize splits segs into runs of consecutive segments that compaction merges, and returns the
 // end index of each run. It uses the segment sizes before compaction.
-func GroupSegmentsBySize(segs []Segment, l SegmentSizeLimits) (ends []int) {
+func GroupSegmentsBySize(segs []SegmentInfo, l SegmentSizeLimits) (ends []int) {
 	for i := 0; i < len(segs); {
 		first := segs[i]
 		size, index, times := first.SizeBytes, first.IndexBytes, first.TimesBytes

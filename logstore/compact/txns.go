@@ -33,9 +33,9 @@ func (t *TxnTracker) AddAbortedTxns(list []producer.AbortedTxn) {
 	t.ahead = slices.Compact(t.ahead)
 }
 
-// trackAbortedUpTo moves the aborted transactions that begin at or below offset from the queue of
+// trackAbortedTxnsUpTo moves the aborted transactions that begin at or below offset from the queue of
 // upcoming transactions to the map of tracked transactions.
-func (t *TxnTracker) trackAbortedUpTo(offset int64) {
+func (t *TxnTracker) trackAbortedTxnsUpTo(offset int64) {
 	for len(t.ahead) > 0 && t.ahead[0].First <= offset {
 		a := t.ahead[0]
 		t.ahead = t.ahead[1:]
@@ -50,7 +50,7 @@ func (t *TxnTracker) trackAbortedUpTo(offset int64) {
 
 // OnDataBatch reports whether a batch belongs to an aborted transaction.
 func (t *TxnTracker) OnDataBatch(b batch.Batch) (aborted bool) {
-	t.trackAbortedUpTo(b.LastOffset())
+	t.trackAbortedTxnsUpTo(b.LastOffset())
 	if !b.IsTransactional() {
 		return false
 	}
@@ -69,7 +69,7 @@ func (t *TxnTracker) OnDataBatch(b batch.Batch) (aborted bool) {
 // compaction has left no records of the marker's transaction. The second result, if not nil, is an
 // aborted transaction that must be added to the transaction index.
 func (t *TxnTracker) OnControlBatch(b batch.Batch) (needless bool, entry *producer.AbortedTxn, err error) {
-	t.trackAbortedUpTo(b.LastOffset())
+	t.trackAbortedTxnsUpTo(b.LastOffset())
 	kind, ok, err := controlBatchType(b)
 	switch {
 	case err != nil:

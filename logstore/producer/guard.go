@@ -78,10 +78,12 @@ func (s *State) nextVerificationGuard() VerificationGuard {
 	return s.lastGuard
 }
 
-// InheritGuardCounter copies the counter that generates transaction verification tokens
+// InheritVerificationGuardCounter copies the counter that generates transaction verification tokens
 // (VerificationGuard) from the old State. This keeps the tokens unique when a log replaces its
 // producer state.
-func (s *State) InheritGuardCounter(old *State) { s.lastGuard = max(s.lastGuard, old.lastGuard) }
+func (s *State) InheritVerificationGuardCounter(old *State) {
+	s.lastGuard = max(s.lastGuard, old.lastGuard)
+}
 
 // clearTxnVerification forgets that the producer's transaction was verified (KIP-890), because the
 // marker ends that transaction. It keeps a verification for the producer's next transaction, which

@@ -162,7 +162,7 @@ func TestGuardOfReplacedState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	replaced.InheritGuardCounter(old)
+	replaced.InheritVerificationGuardCounter(old)
 	after, err := replaced.StartTxnVerification(v, 0)
 	if err != nil {
 		t.Fatal(err)

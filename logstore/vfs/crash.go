@@ -70,13 +70,13 @@ func (m *Mem) SimulateCrash(rng *rand.Rand, mode CrashMode) *Mem {
 	}
 	after := NewMemFS()
 	after.mu.now = m.mu.now
-	after.mu.root = copyAfterCrash(m.mu.root, entries, content)
+	after.mu.root = copySurvivingTree(m.mu.root, entries, content)
 	return after
 }
 
-// copyAfterCrash copies a file or directory tree as it would be after the crash. It visits
+// copySurvivingTree copies a file or directory tree as it would be after the crash. It visits
 // entries sorted by name, so that the result depends only on the random seed.
-func copyAfterCrash(n *inode, entries func(*inode) map[string]*inode, content func(*inode) []byte) *inode {
+func copySurvivingTree(n *inode, entries func(*inode) map[string]*inode, content func(*inode) []byte) *inode {
 	if !n.isDir() {
 		data := content(n)
 		return &inode{data: data, durable: slices.Clone(data), modTime: n.modTime}
@@ -84,7 +84,7 @@ func copyAfterCrash(n *inode, entries func(*inode) map[string]*inode, content fu
 	cp := newDir(n.modTime)
 	children := entries(n)
 	for _, name := range slices.Sorted(maps.Keys(children)) {
-		child := copyAfterCrash(children[name], entries, content)
+		child := copySurvivingTree(children[name], entries, content)
 		cp.entries[name], cp.synced[name] = child, child
 	}
 	return cp
@@ -110,7 +110,7 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 		return before(m.mu.seq + 1)
 	case CrashPrefix:
 		if rng.IntN(2) == 0 {
-			return before(randomCrashPoint(rng, m.unsyncedChangeSeqsLocked()))
+			return before(randomCrashPoint(rng, m.unsyncedChangeSeqNumbersLocked()))
 		}
 		var nameSeqs []uint64
 		for _, op := range m.mu.names {
@@ -118,7 +118,7 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 		}
 		cut := randomCrashPoint(rng, nameSeqs)
 		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *inode) []byte {
-			return replayEditsBefore(n, randomCrashPoint(rng, unsyncedEditSeqs(n)))
+			return replayEditsBefore(n, randomCrashPoint(rng, unsyncedEditSeqNumbers(n)))
 		}
 	case CrashSubset:
 		blockBytes := []int64{512, 4096}[rng.IntN(2)]
@@ -128,11 +128,11 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 	case CrashTorn:
 		victim, ok := m.chooseTornWriteLocked(rng)
 		if !ok {
-			return before(randomCrashPoint(rng, m.unsyncedChangeSeqsLocked()))
+			return before(randomCrashPoint(rng, m.unsyncedChangeSeqNumbersLocked()))
 		}
 		keepNames, content := before(victim.seq)
 		return keepNames, func(n *inode) []byte {
-			if slices.ContainsFunc(n.pending, func(e unsyncedEdit) bool { return e.seq == victim.seq }) {
+			if slices.ContainsFunc(n.pending, func(e unsyncedFileEdit) bool { return e.seq == victim.seq }) {
 				return applyTornWrite(rng, content(n), victim)
 			}
 			return content(n)
@@ -141,20 +141,20 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 	panic("BUG: unknown crash mode " + mode.String())
 }
 
-// unsyncedChangeSeqsLocked returns the sorted sequence numbers of all unsynced changes.
-func (m *Mem) unsyncedChangeSeqsLocked() []uint64 {
+// unsyncedChangeSeqNumbersLocked returns the sorted sequence numbers of all unsynced changes.
+func (m *Mem) unsyncedChangeSeqNumbersLocked() []uint64 {
 	var seqs []uint64
 	for _, op := range m.mu.names {
 		seqs = append(seqs, op.seq)
 	}
 	for _, n := range m.mu.dirty {
-		seqs = append(seqs, unsyncedEditSeqs(n)...)
+		seqs = append(seqs, unsyncedEditSeqNumbers(n)...)
 	}
 	slices.Sort(seqs)
 	return seqs
 }
 
-func unsyncedEditSeqs(n *inode) []uint64 {
+func unsyncedEditSeqNumbers(n *inode) []uint64 {
 	var seqs []uint64
 	for _, e := range n.pending {
 		seqs = append(seqs, e.seq)
@@ -222,8 +222,8 @@ func applyRandomUnsyncedBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byt
 
 // chooseTornWriteLocked picks a random unsynced write that the simulated crash will apply only in
 // part. The write has at least two bytes.
-func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (unsyncedEdit, bool) {
-	var writes []unsyncedEdit
+func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (unsyncedFileEdit, bool) {
+	var writes []unsyncedFileEdit
 	for _, n := range m.mu.dirty {
 		for _, e := range n.pending {
 			if len(e.data) >= 2 {
@@ -232,15 +232,15 @@ func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (unsyncedEdit, bool) {
 		}
 	}
 	if len(writes) == 0 {
-		return unsyncedEdit{}, false
+		return unsyncedFileEdit{}, false
 	}
-	slices.SortFunc(writes, func(a, b unsyncedEdit) int { return int(int64(a.seq) - int64(b.seq)) })
+	slices.SortFunc(writes, func(a, b unsyncedFileEdit) int { return int(int64(a.seq) - int64(b.seq)) })
 	return writes[rng.IntN(len(writes))], true
 }
 
 // applyTornWrite copies a part of a write to buf: its beginning, or its end, because a disk may write
 // sectors in any order.
-func applyTornWrite(rng *rand.Rand, buf []byte, e unsyncedEdit) []byte {
+func applyTornWrite(rng *rand.Rand, buf []byte, e unsyncedFileEdit) []byte {
 	at := 1 + rng.Int64N(int64(len(e.data))-1)
 	switch rng.IntN(3) {
 	case 0:

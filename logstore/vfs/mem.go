@@ -39,17 +39,17 @@ type inode struct {
 	entries map[string]*inode // Current entries of a directory; nil for a file.
 	synced  map[string]*inode // Durable entries of a directory.
 
-	data    []byte         // Current content of a file.
-	durable []byte         // Durable content of a file, without the pending edits.
-	pending []unsyncedEdit // Changes since the last sync, oldest first.
+	data    []byte             // Current content of a file.
+	durable []byte             // Durable content of a file, without the pending edits.
+	pending []unsyncedFileEdit // Changes since the last sync, oldest first.
 
 	modTime time.Time
 }
 
 func (n *inode) isDir() bool { return n.entries != nil }
 
-// unsyncedEdit is an unsynced change of a file's content.
-type unsyncedEdit struct {
+// unsyncedFileEdit is an unsynced change of a file's content.
+type unsyncedFileEdit struct {
 	seq      uint64
 	off      int64
 	data     []byte
@@ -57,7 +57,7 @@ type unsyncedEdit struct {
 }
 
 // apply applies the edit to buf and returns the result. It fills any gap with zeros.
-func (e unsyncedEdit) apply(buf []byte) []byte {
+func (e unsyncedFileEdit) apply(buf []byte) []byte {
 	if e.truncate {
 		return resize(buf, e.off)
 	}
@@ -115,8 +115,8 @@ func splitPath(name string) []string {
 	return strings.FieldsFunc(path.Clean("/"+filepath.ToSlash(clean)), func(r rune) bool { return r == '/' })
 }
 
-// findLocked returns the file or directory at the given path.
-func (m *Mem) findLocked(name string) (*inode, error) {
+// findInodeLocked returns the file or directory at the given path.
+func (m *Mem) findInodeLocked(name string) (*inode, error) {
 	n := m.mu.root
 	for _, elem := range splitPath(name) {
 		if !n.isDir() {
@@ -139,7 +139,7 @@ func (m *Mem) resolveParentLocked(name string) (dirEntryKey, error) {
 		return dirEntryKey{}, fs.ErrInvalid // The root has no parent directory.
 	}
 	last := len(elems) - 1
-	dir, err := m.findLocked(strings.Join(elems[:last], "/"))
+	dir, err := m.findInodeLocked(strings.Join(elems[:last], "/"))
 	if err != nil {
 		return dirEntryKey{}, err
 	}
@@ -179,7 +179,7 @@ func (m *Mem) openLocked(name string, flag int) (*inode, error) {
 	if flag&os.O_APPEND != 0 {
 		return nil, errAppend
 	}
-	n, err := m.findLocked(name)
+	n, err := m.findInodeLocked(name)
 	switch {
 	case err == nil && flag&(os.O_CREATE|os.O_EXCL) == os.O_CREATE|os.O_EXCL:
 		return nil, fs.ErrExist
@@ -187,7 +187,7 @@ func (m *Mem) openLocked(name string, flag int) (*inode, error) {
 		return nil, syscall.EISDIR
 	case err == nil:
 		if flag&os.O_TRUNC != 0 && len(n.data) > 0 {
-			m.editFileLocked(n, unsyncedEdit{truncate: true})
+			m.editFileLocked(n, unsyncedFileEdit{truncate: true})
 		}
 		return n, nil
 	case !errors.Is(err, fs.ErrNotExist) || flag&os.O_CREATE == 0:
@@ -327,7 +327,7 @@ func (m *Mem) MkdirAll(name string, _ fs.FileMode) error {
 func (m *Mem) ReadDir(name string) ([]fs.DirEntry, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	n, err := m.findLocked(name)
+	n, err := m.findInodeLocked(name)
 	if err == nil && !n.isDir() {
 		err = syscall.ENOTDIR
 	}
@@ -345,7 +345,7 @@ func (m *Mem) ReadDir(name string) ([]fs.DirEntry, error) {
 func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	n, err := m.findLocked(name)
+	n, err := m.findInodeLocked(name)
 	if err != nil {
 		return nil, &fs.PathError{Op: "stat", Path: name, Err: err}
 	}
@@ -357,7 +357,7 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 func (m *Mem) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n, err := m.findLocked(name)
+	n, err := m.findInodeLocked(name)
 	if err == nil && !n.isDir() {
 		err = syscall.ENOTDIR
 	}

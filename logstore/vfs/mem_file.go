@@ -21,7 +21,7 @@ type memFile struct {
 }
 
 // editFileLocked changes a file's content and remembers the change until the next sync.
-func (m *Mem) editFileLocked(n *inode, e unsyncedEdit) {
+func (m *Mem) editFileLocked(n *inode, e unsyncedFileEdit) {
 	m.mu.seq++
 	e.seq = m.mu.seq
 	n.data = e.apply(n.data)
@@ -32,8 +32,8 @@ func (m *Mem) editFileLocked(n *inode, e unsyncedEdit) {
 	n.modTime = m.mu.now()
 }
 
-// clearPendingEditsLocked forgets the unsynced changes of a file.
-func (m *Mem) clearPendingEditsLocked(n *inode) {
+// clearUnsyncedEditsLocked forgets the unsynced changes of a file.
+func (m *Mem) clearUnsyncedEditsLocked(n *inode) {
 	n.pending = nil
 	m.mu.dirty = slices.DeleteFunc(m.mu.dirty, func(d *inode) bool { return d == n })
 }
@@ -86,7 +86,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
-	f.m.editFileLocked(f.n, unsyncedEdit{off: off, data: slices.Clone(p)})
+	f.m.editFileLocked(f.n, unsyncedFileEdit{off: off, data: slices.Clone(p)})
 	return len(p), nil
 }
 
@@ -99,7 +99,7 @@ func (f *memFile) Truncate(size int64) error {
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
-	f.m.editFileLocked(f.n, unsyncedEdit{off: size, truncate: true})
+	f.m.editFileLocked(f.n, unsyncedFileEdit{off: size, truncate: true})
 	return nil
 }
 
@@ -113,7 +113,7 @@ func (f *memFile) Sync() error {
 	for _, e := range f.n.pending {
 		f.n.durable = e.apply(f.n.durable)
 	}
-	f.m.clearPendingEditsLocked(f.n)
+	f.m.clearUnsyncedEditsLocked(f.n)
 	return nil
 }
 
@@ -122,7 +122,7 @@ func (f *memFile) Sync() error {
 func (f *memFile) discardUnsyncedWrites() {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
-	f.m.clearPendingEditsLocked(f.n)
+	f.m.clearUnsyncedEditsLocked(f.n)
 }
 
 func (f *memFile) Stat() (fs.FileInfo, error) {

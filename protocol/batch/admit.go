@@ -158,7 +158,7 @@ func checkHeader(b Batch, r *ValidationRules) error {
 // are in the allowed range. The header does not have the smallest timestamp. So if the oldest
 // allowed timestamp is above 0, the caller must check each record.
 func headerTimestampsInRange(b Batch, r *ValidationRules) bool {
-	if b.LogAppendTime() {
+	if b.UsesLogAppendTime() {
 		return false
 	}
 	lo, hi := r.timestampBounds()

@@ -268,8 +268,8 @@ func TestAdmitRecords(t *testing.T) {
 					if err := b.CheckCRC(); err != nil {
 						t.Error(err)
 					}
-					if b.MaxTimestamp() != tc.max || b.LogAppendTime() != r.LogAppendTime {
-						t.Errorf("max timestamp %d, append time %v; want %d, %v", b.MaxTimestamp(), b.LogAppendTime(), tc.max, r.LogAppendTime)
+					if b.MaxTimestamp() != tc.max || b.UsesLogAppendTime() != r.LogAppendTime {
+						t.Errorf("max timestamp %d, append time %v; want %d, %v", b.MaxTimestamp(), b.UsesLogAppendTime(), tc.max, r.LogAppendTime)
 					}
 				})
 			}

@@ -4,7 +4,7 @@
 // A Batch is a byte slice in wire format. Its methods read the header in place, the leader
 // writes the offset and epoch into it, and the records stay as the client compressed them.
 // Copying or decoding the records would take most of a broker's time. Admit checks a client's
-// batch as Kafka's LogValidator does. Records and Scan read the records. Builder creates new
+// batch as Kafka's LogValidator does. Records and NewRecordScanner read the records. Builder creates new
 // batches. Begin with ParseNext and ValidateForAppend.
 //
 // Batches come from untrusted clients. This package never panics on malformed input, and never
@@ -75,7 +75,7 @@ const smallestLegacyLength = 14
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Batch is one record batch, including its header. Methods that access header fields need only the
-// first HeaderLen bytes; Payload, CheckCRC, UpdateCRC, Records and Scan need the whole batch.
+// first HeaderLen bytes; Payload, CheckCRC, UpdateCRC, Records and NewRecordScanner need the whole batch.
 // ParseNext returns whole batches.
 type Batch []byte
 
@@ -147,9 +147,9 @@ func (b Batch) setAttributes(a int16) { binary.BigEndian.PutUint16(b[atAttribute
 // Codec returns the compression codec. It may be unknown in a batch from a client.
 func (b Batch) Codec() codec.Codec { return codec.Codec(b.Attributes() & attrCodec) }
 
-// LogAppendTime reports whether the batch's timestamp type is LogAppendTime. If so, MaxTimestamp is
+// UsesLogAppendTime reports whether the batch's timestamp type is LogAppendTime. If so, MaxTimestamp is
 // the time of the append and applies to all records.
-func (b Batch) LogAppendTime() bool { return b.Attributes()&attrLogAppendTime != 0 }
+func (b Batch) UsesLogAppendTime() bool { return b.Attributes()&attrLogAppendTime != 0 }
 
 // IsTransactional reports whether the batch belongs to a transaction.
 func (b Batch) IsTransactional() bool { return b.Attributes()&attrTransactional != 0 }

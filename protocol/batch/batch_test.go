@@ -113,7 +113,7 @@ func TestHeader(t *testing.T) {
 		}
 		want := HeaderFields{
 			BaseOffset: k.FirstOffset, LeaderEpoch: k.PartitionLeaderEpoch, ProducerID: k.ProducerID,
-			ProducerEpoch: k.ProducerEpoch, BaseSequence: k.FirstSequence, LogAppendTime: b.LogAppendTime(),
+			ProducerEpoch: k.ProducerEpoch, BaseSequence: k.FirstSequence, LogAppendTime: b.UsesLogAppendTime(),
 			Transactional: b.IsTransactional(), Control: b.IsControl(), Codec: b.Codec(),
 		}
 		if want != m {
@@ -139,7 +139,7 @@ func TestDeleteHorizon(t *testing.T) {
 		t.Error("a fresh batch has a delete horizon")
 	}
 	b.setAttributes(b.Attributes() | 64)
-	if !b.HasDeleteHorizon() || b.LogAppendTime() || b.IsTransactional() || b.IsControl() || b.Codec() != codec.None {
+	if !b.HasDeleteHorizon() || b.UsesLogAppendTime() || b.IsTransactional() || b.IsControl() || b.Codec() != codec.None {
 		t.Errorf("attributes %07b read wrong", b.Attributes())
 	}
 }

@@ -68,7 +68,7 @@ func TestRetain(t *testing.T) {
 		}
 		if kept.RecordCount() != int32(len(want)) || kept.LastOffset() != b.LastOffset() || kept.MaxTimestamp() != newest ||
 			kept.HasDeleteHorizon() != (horizon != NoTimestamp) || kept.HasDeleteHorizon() && kept.BaseTimestamp() != horizon ||
-			kept.Codec() != m.Codec || kept.LogAppendTime() != m.LogAppendTime || kept.LeaderEpoch() != 3 ||
+			kept.Codec() != m.Codec || kept.UsesLogAppendTime() != m.LogAppendTime || kept.LeaderEpoch() != 3 ||
 			kept.ProducerID() != 9 || kept.LastSequence() != b.LastSequence() || !kept.IsTransactional() {
 			t.Fatalf("header %x became %x", b[:HeaderLen], kept[:HeaderLen])
 		}

@@ -35,7 +35,7 @@ type recordValidator struct {
 func checkRecords(b Batch, r *ValidationRules) (newest int64, dense bool, err error) {
 	c := recordValidator{rules: *r, batch: b, newest: NoTimestamp}
 	c.lo, c.hi = r.timestampBounds()
-	if b.LogAppendTime() {
+	if b.UsesLogAppendTime() {
 		c.lo, c.hi = math.MaxInt64, math.MinInt64
 	}
 	if b.Codec() == codec.None {
@@ -52,7 +52,7 @@ func checkRecords(b Batch, r *ValidationRules) (newest int64, dense bool, err er
 // checkUncompressed checks uncompressed records in place.
 func (c *recordValidator) checkUncompressed(p []byte) error {
 	base, count := c.batch.BaseTimestamp(), c.batch.RecordCount()
-	needKey, fixed := c.rules.Compacted, c.batch.LogAppendTime()
+	needKey, fixed := c.rules.Compacted, c.batch.UsesLogAppendTime()
 	if fixed {
 		base = c.batch.MaxTimestamp()
 	}
@@ -90,7 +90,7 @@ func (c *recordValidator) checkUncompressed(p []byte) error {
 // scanNextRecord checks the record at the start of p, and returns its length including the
 // length field.
 func scanNextRecord(p []byte) (s scannedRecord, n int, err error) {
-	size, at := varint32(p)
+	size, at := decodeVarint32(p)
 	if at == 0 || size < 0 || int(size) > len(p)-at {
 		return s, 0, errRecordCut
 	}
@@ -107,13 +107,13 @@ func (c *recordValidator) checkCompressed() error {
 		return recordParseError(0, err)
 	}
 	defer w.close()
-	base, fixed := c.batch.BaseTimestamp(), c.batch.LogAppendTime()
+	base, fixed := c.batch.BaseTimestamp(), c.batch.UsesLogAppendTime()
 	if fixed {
 		base = c.batch.MaxTimestamp()
 	}
 	count, maxBytes := c.batch.RecordCount(), cmp.Or(c.rules.MaxRecordBytes, math.MaxInt32)
 	for index := range count {
-		s, err := w.scan(maxBytes)
+		s, err := w.scanRecord(maxBytes)
 		if _, ok := errors.AsType[*recordSizeError](err); ok {
 			return recordParseError(index, fmt.Errorf("%w (max.decompressed.message.bytes)", err))
 		}
@@ -153,7 +153,7 @@ func (c *recordValidator) checkKeyAndTimestamp(index int32, ts int64, hasKey boo
 			c.timestamp = true
 			c.addRecordError(index, fmt.Sprintf("timestamp %d is out of range, it should be within [%d, %d]", ts, lo, hi))
 		}
-	case c.batch.LogAppendTime():
+	case c.batch.UsesLogAppendTime():
 		c.timestamp = true
 		c.addRecordError(index, "a producer may not set the timestamp type to LogAppendTime")
 	}

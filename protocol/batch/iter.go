@@ -72,7 +72,7 @@ func (it *RecordIterator) Next() bool {
 // readRecordBody reads the next record's length and bytes.
 func (it *RecordIterator) readRecordBody() ([]byte, error) {
 	if it.win == nil {
-		size, n := varint32(it.flat)
+		size, n := decodeVarint32(it.flat)
 		if n == 0 || size < 0 || int(size) > len(it.flat)-n {
 			return nil, errRecordCut
 		}
@@ -80,12 +80,12 @@ func (it *RecordIterator) readRecordBody() ([]byte, error) {
 		it.flat = it.flat[n+int(size):]
 		return body, nil
 	}
-	size, ok := it.win.varint32()
+	size, ok := it.win.readVarint32()
 	if ok && int64(size) > it.maxRecordBytes {
 		return nil, &recordSizeError{int64(size), it.maxRecordBytes}
 	}
-	if !ok || size < 0 || !it.win.grow(int(size)) {
-		return nil, it.win.streamErrorOrFallback(errRecordCut)
+	if !ok || size < 0 || !it.win.growBuffer(int(size)) {
+		return nil, it.win.decompressErrorOrFallback(errRecordCut)
 	}
 	body := it.win.unreadBytes()[:size]
 	it.win.advance(int(size))
@@ -106,7 +106,7 @@ func (it *RecordIterator) checkNoTrailingBytes() error {
 				return errRecordsRemain
 			}
 		}
-		return it.win.streamErrorOrFallback(nil)
+		return it.win.decompressErrorOrFallback(nil)
 	}
 	if len(it.flat) > 0 {
 		return errRecordsRemain

@@ -135,7 +135,7 @@ func kmsgEntries(t *rapid.T, b Batch) []entry {
 	raw := unpack(t, b)
 	var out []entry
 	for len(raw) > 0 {
-		size, n := varint32(raw)
+		size, n := decodeVarint32(raw)
 		var r kmsg.Record
 		if err := r.ReadFrom(raw[:n+int(size)]); err != nil {
 			t.Fatal(err)
@@ -396,7 +396,7 @@ func TestScans(t *testing.T) {
 		}
 		taken++
 		var r Record
-		size, at := varint32(p)
+		size, at := decodeVarint32(p)
 		if err := r.parse(p[at:n]); err != nil || n != at+int(size) {
 			t.Fatalf("%x: took %d bytes, %v", p, n, err)
 		}
@@ -416,15 +416,15 @@ func TestVarints(t *testing.T) {
 		v := rapid.Int64().Draw(t, "v")
 		p := appendVarint(nil, v)
 		want, _ := binary.Varint(p)
-		if got, n := varint64(p); got != v || want != v || n != len(p) || varintLen(v) != n {
+		if got, n := decodeVarint64(p); got != v || want != v || n != len(p) || varintLen(v) != n {
 			t.Fatalf("%d: read %d, %d bytes of %d", v, got, n, len(p))
 		}
 		p = appendVarint(nil, int64(int32(v)))
-		if got, n := varint32(p); got != int32(v) || n != len(p) {
+		if got, n := decodeVarint32(p); got != int32(v) || n != len(p) {
 			t.Fatalf("%d: read %d, %d bytes of %d", int32(v), got, n, len(p))
 		}
-		if u, at := readUvarint32(p, 0); unzigzag32(u) != int32(v) || at != len(p) {
-			t.Fatalf("%d: read %d, %d bytes of %d", int32(v), unzigzag32(u), at, len(p))
+		if u, at := readUvarint32(p, 0); decodeZigzag32(u) != int32(v) || at != len(p) {
+			t.Fatalf("%d: read %d, %d bytes of %d", int32(v), decodeZigzag32(u), at, len(p))
 		}
 	})
 }

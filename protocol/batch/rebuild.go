@@ -119,19 +119,19 @@ func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(ind
 // and offset deltas, or return false to drop the record. copyRecord returns the scratch buffer for
 // reuse.
 func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*recordDeltas) bool) ([]byte, error) {
-	size, ok := w.varint32()
+	size, ok := w.readVarint32()
 	end := w.consumed + int64(size)
 	ok = ok && w.skip(1) // Skip the unused record attributes.
-	timestampDelta, okTimestamp := w.varint64()
-	offsetDelta, okOffset := w.varint32()
+	timestampDelta, okTimestamp := w.readVarint64()
+	offsetDelta, okOffset := w.readVarint32()
 	rest := end - w.consumed
 	if !ok || !okTimestamp || !okOffset || rest < 0 {
-		return scratch, w.streamErrorOrFallback(errRecordCut)
+		return scratch, w.decompressErrorOrFallback(errRecordCut)
 	}
 	rec := recordDeltas{timestampDelta, offsetDelta}
 	if !edit(&rec) {
 		if !w.skip(rest) {
-			return scratch, w.streamErrorOrFallback(errRecordCut)
+			return scratch, w.decompressErrorOrFallback(errRecordCut)
 		}
 		return scratch, nil
 	}
@@ -142,7 +142,7 @@ func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*reco
 	scratch = append(appendVarint(scratch[:0], length), 0)
 	scratch = appendVarint(scratch, rec.timestampDelta)
 	scratch = appendVarint(scratch, int64(rec.offsetDelta))
-	if rest <= int64(len(w.buf)) && w.fill(int(rest)) {
+	if rest <= int64(len(w.buf)) && w.fillBuffer(int(rest)) {
 		// If the whole record is buffered, write it in one call, because many short writes
 		// slow down the compressor.
 		scratch = append(scratch, w.unreadBytes()[:rest]...)
@@ -153,7 +153,7 @@ func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*reco
 		return scratch, err
 	}
 	if !w.copyTo(dst, rest) {
-		return scratch, w.streamErrorOrFallback(errRecordCut)
+		return scratch, w.decompressErrorOrFallback(errRecordCut)
 	}
 	return scratch, nil
 }

@@ -43,30 +43,30 @@ func (e *recordSizeError) Error() string {
 // minRecordLen is the length of the smallest record: seven fields of one byte.
 const minRecordLen = 7
 
-// fieldReader reads the fields of a record. If a field extends past the end of the data, c.bad is
+// recordFieldReader reads the fields of a record. If a field extends past the end of the data, c.bad is
 // set, and that field and all later ones read as zero. The caller therefore needs to check
 // c.bad only once, at the end.
-type fieldReader struct {
+type recordFieldReader struct {
 	p   []byte
 	bad bool
 }
 
-func (c *fieldReader) varint32() int32 {
-	v, n := varint32(c.p)
+func (c *recordFieldReader) readVarint32() int32 {
+	v, n := decodeVarint32(c.p)
 	c.bad = c.bad || n == 0
 	c.p = c.p[n:]
 	return v
 }
 
-func (c *fieldReader) varint64() int64 {
-	v, n := varint64(c.p)
+func (c *recordFieldReader) readVarint64() int64 {
+	v, n := decodeVarint64(c.p)
 	c.bad = c.bad || n == 0
 	c.p = c.p[n:]
 	return v
 }
 
-// bytes reads n bytes. Like Kafka it returns null for any negative n.
-func (c *fieldReader) bytes(n int32) []byte {
+// readBytes reads n bytes. Like Kafka it returns null for any negative n.
+func (c *recordFieldReader) readBytes(n int32) []byte {
 	if n < 0 || c.bad {
 		return nil
 	}
@@ -85,12 +85,12 @@ func (r *Record) parse(body []byte) error {
 	if len(body) == 0 {
 		return errRecordFields
 	}
-	c := fieldReader{p: body[1:]} // Skip the attributes, which have no meaning yet.
-	r.TimestampDelta = c.varint64()
-	r.OffsetDelta = c.varint32()
-	r.Key = c.bytes(c.varint32())
-	r.Value = c.bytes(c.varint32())
-	n := c.varint32()
+	c := recordFieldReader{p: body[1:]} // Skip the attributes, which have no meaning yet.
+	r.TimestampDelta = c.readVarint64()
+	r.OffsetDelta = c.readVarint32()
+	r.Key = c.readBytes(c.readVarint32())
+	r.Value = c.readBytes(c.readVarint32())
+	n := c.readVarint32()
 	if c.bad {
 		return errRecordFields
 	}
@@ -99,12 +99,12 @@ func (r *Record) parse(body []byte) error {
 	}
 	r.Headers = r.Headers[:0]
 	for range n {
-		keyLen := c.varint32()
+		keyLen := c.readVarint32()
 		if keyLen < 0 {
 			return errHeaderKey
 		}
-		key := c.bytes(keyLen)
-		value := c.bytes(c.varint32())
+		key := c.readBytes(keyLen)
+		value := c.readBytes(c.readVarint32())
 		if c.bad {
 			return errRecordFields
 		}
@@ -138,7 +138,7 @@ func (r *Record) appendTo(dst []byte) []byte {
 	return dst
 }
 
-func appendVarint(dst []byte, v int64) []byte { return binary.AppendUvarint(dst, zigzag(v)) }
+func appendVarint(dst []byte, v int64) []byte { return binary.AppendUvarint(dst, encodeZigzag(v)) }
 
 // appendBytes appends the length of p as a varint, and then p. A nil p has the length -1.
 func appendBytes(dst, p []byte) []byte {

@@ -21,15 +21,15 @@ func readUvarint32Slow(p []byte, i int) (uint32, int) {
 	if uint(i) >= uint(len(p)) {
 		return 0, -1
 	}
-	v, n := varint32(p[i:])
+	v, n := decodeVarint32(p[i:])
 	if n == 0 {
 		return 0, -1
 	}
-	return uint32(zigzag(int64(v))), i + n
+	return uint32(encodeZigzag(int64(v))), i + n
 }
 
-// unzigzag32 decodes a zigzag-encoded number into a signed integer.
-func unzigzag32(u uint32) int32 { return int32(u>>1) ^ -int32(u&1) }
+// decodeZigzag32 decodes a zigzag-encoded number into a signed integer.
+func decodeZigzag32(u uint32) int32 { return int32(u>>1) ^ -int32(u&1) }
 
 // skipField returns the index just past a field of n bytes that starts at index i. A null field (n
 // < 0) has no bytes.
@@ -80,8 +80,8 @@ func scanRecordFast(p []byte) (s scannedRecord, n int) {
 	}
 	return scannedRecord{
 		timestampDelta: int64(ts>>1) ^ -int64(ts&1),
-		offsetDelta:    unzigzag32(offset),
-		keyLen:         unzigzag32(key),
+		offsetDelta:    decodeZigzag32(offset),
+		keyLen:         decodeZigzag32(key),
 	}, end
 }
 
@@ -97,28 +97,28 @@ func scanRecord(p []byte) (s scannedRecord, err error) {
 		s.timestampDelta = int64(c>>1) ^ -int64(c&1)
 	} else {
 		var n int
-		if s.timestampDelta, n = varint64(p[1:]); n == 0 {
+		if s.timestampDelta, n = decodeVarint64(p[1:]); n == 0 {
 			return s, errRecordFields
 		}
 		i = 1 + n
 	}
 	u, i := readUvarint32(p, i)
-	s.offsetDelta = unzigzag32(u)
+	s.offsetDelta = decodeZigzag32(u)
 	u, i = readUvarint32(p, i)
-	s.keyLen = unzigzag32(u)
+	s.keyLen = decodeZigzag32(u)
 	u, i = readUvarint32(p, skipField(i, s.keyLen))
-	u, i = readUvarint32(p, skipField(i, unzigzag32(u)))
+	u, i = readUvarint32(p, skipField(i, decodeZigzag32(u)))
 	switch {
 	case i < 0:
 		return s, errRecordFields
 	case u == 0 && i == len(p): // No headers, as in most records.
 		return s, nil
 	}
-	return s, scanHeaders(p[i:], unzigzag32(u))
+	return s, scanRecordHeaders(p[i:], decodeZigzag32(u))
 }
 
-// scanHeaders checks n record headers, which must fill p exactly.
-func scanHeaders(p []byte, n int32) error {
+// scanRecordHeaders checks n record headers, which must fill p exactly.
+func scanRecordHeaders(p []byte, n int32) error {
 	if n < 0 || int(n) > len(p) {
 		return errHeaderCount
 	}
@@ -126,12 +126,12 @@ func scanHeaders(p []byte, n int32) error {
 	for range n {
 		var u uint32
 		u, i = readUvarint32(p, i)
-		keyLen := unzigzag32(u)
+		keyLen := decodeZigzag32(u)
 		if keyLen < 0 {
 			return errHeaderKey
 		}
 		u, i = readUvarint32(p, skipField(i, keyLen))
-		if i = skipField(i, unzigzag32(u)); i < 0 || i > len(p) {
+		if i = skipField(i, decodeZigzag32(u)); i < 0 || i > len(p) {
 			return errRecordFields
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"io"
 )
 
-// Scanner iterates over the records of a batch without needing a whole record in memory, so it
+// RecordScanner iterates over the records of a batch without needing a whole record in memory, so it
 // uses little memory regardless of the decompressed size. It validates every record as Records
 // does. Only one goroutine may use it. Use it like this:
 //
@@ -15,7 +15,7 @@ import (
 //		use(s.Offset(), s.Timestamp())
 //	}
 //	if err := s.Err(); err != nil {
-type Scanner struct {
+type RecordScanner struct {
 	batch    Batch // Only the batch header.
 	win      *recordStream
 	left     int32 // Records not yet read.
@@ -24,10 +24,10 @@ type Scanner struct {
 	err      error
 }
 
-// Scan returns a Scanner over the records of b, which must be a complete batch and not only a
+// NewRecordScanner returns a RecordScanner over the records of b, which must be a complete batch and not only a
 // header.
-func (b Batch) Scan() *Scanner {
-	s := &Scanner{batch: b[:HeaderLen], left: b.RecordCount()}
+func (b Batch) NewRecordScanner() *RecordScanner {
+	s := &RecordScanner{batch: b[:HeaderLen], left: b.RecordCount()}
 	if s.left < 0 {
 		s.fail(errCount)
 	}
@@ -43,12 +43,12 @@ func (b Batch) Scan() *Scanner {
 
 // Next advances to the next record and writes the record's key to the given writer. It returns
 // false at the end and after an error; see Err.
-func (s *Scanner) Next(key io.Writer) bool {
+func (s *RecordScanner) Next(key io.Writer) bool {
 	if s.left <= 0 || s.err != nil {
 		return false
 	}
 	var err error
-	s.record, s.hasValue, err = s.win.scanWithKey(key)
+	s.record, s.hasValue, err = s.win.scanRecordWithKey(key)
 	s.left--
 	if err == nil && s.left == 0 {
 		err = s.win.checkNoTrailingBytes()
@@ -60,26 +60,26 @@ func (s *Scanner) Next(key io.Writer) bool {
 	return true
 }
 
-func (s *Scanner) fail(err error) { s.err = unreadableRecordError(s.batch, s.left, err) }
+func (s *RecordScanner) fail(err error) { s.err = unreadableRecordError(s.batch, s.left, err) }
 
 // Offset is the current record's offset.
-func (s *Scanner) Offset() int64 { return s.batch.BaseOffset() + int64(s.record.offsetDelta) }
+func (s *RecordScanner) Offset() int64 { return s.batch.BaseOffset() + int64(s.record.offsetDelta) }
 
 // Timestamp returns the current record's timestamp in ms: its create time, or the log append
 // time if the batch uses LogAppendTime.
-func (s *Scanner) Timestamp() int64 { return s.batch.recordTimestamp(s.record.timestampDelta) }
+func (s *RecordScanner) Timestamp() int64 { return s.batch.recordTimestamp(s.record.timestampDelta) }
 
 // HasKey reports whether the current record's key is not null.
-func (s *Scanner) HasKey() bool { return s.record.keyLen >= 0 }
+func (s *RecordScanner) HasKey() bool { return s.record.keyLen >= 0 }
 
 // HasValue reports whether the current record's value is not null.
-func (s *Scanner) HasValue() bool { return s.hasValue }
+func (s *RecordScanner) HasValue() bool { return s.hasValue }
 
 // Err returns the *CorruptError that ended the scan, or nil.
-func (s *Scanner) Err() error { return s.err }
+func (s *RecordScanner) Err() error { return s.err }
 
 // Close returns the decompressor to its pool. It may be called more than once.
-func (s *Scanner) Close() {
+func (s *RecordScanner) Close() {
 	if s.win != nil {
 		s.win.close()
 		s.win, s.left = nil, 0
@@ -88,7 +88,7 @@ func (s *Scanner) Close() {
 
 // recordTimestamp is the time in ms of a record with the given timestamp delta.
 func (b Batch) recordTimestamp(delta int64) int64 {
-	if b.LogAppendTime() {
+	if b.UsesLogAppendTime() {
 		return b.MaxTimestamp()
 	}
 	return b.BaseTimestamp() + delta

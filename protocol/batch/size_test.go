@@ -92,7 +92,7 @@ func TestBombs(t *testing.T) {
 			"admit":      func() error { _, err := ValidateForAppend(in, defaults); return err },
 			"recompress": func() error { _, err := ValidateForAppend(in, recompress); return err },
 			"scan": func() error {
-				s := in.Scan()
+				s := in.NewRecordScanner()
 				defer s.Close()
 				for s.Next(io.Discard) {
 				}

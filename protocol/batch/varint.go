@@ -9,9 +9,9 @@ const (
 	maxVarint64Len = 10
 )
 
-// varint32 decodes a signed 32-bit varint and returns its value and its length in bytes. The
+// decodeVarint32 decodes a signed 32-bit varint and returns its value and its length in bytes. The
 // length is 0 if the varint is truncated or too long.
-func varint32(p []byte) (int32, int) {
+func decodeVarint32(p []byte) (int32, int) {
 	var u uint32
 	for i := range min(len(p), maxVarint32Len) {
 		c := p[i]
@@ -23,9 +23,9 @@ func varint32(p []byte) (int32, int) {
 	return 0, 0
 }
 
-// varint64 decodes a signed 64-bit varint and returns its value and its length in bytes. The length
+// decodeVarint64 decodes a signed 64-bit varint and returns its value and its length in bytes. The length
 // is 0 if the varint is truncated or too long.
-func varint64(p []byte) (int64, int) {
+func decodeVarint64(p []byte) (int64, int) {
 	var u uint64
 	for i := range min(len(p), maxVarint64Len) {
 		c := p[i]
@@ -37,9 +37,9 @@ func varint64(p []byte) (int64, int) {
 	return 0, 0
 }
 
-// zigzag encodes a signed integer as an unsigned one, with the sign in the lowest bit. It also
+// encodeZigzag encodes a signed integer as an unsigned one, with the sign in the lowest bit. It also
 // works for 32-bit values.
-func zigzag(v int64) uint64 { return uint64(v<<1) ^ uint64(v>>63) }
+func encodeZigzag(v int64) uint64 { return uint64(v<<1) ^ uint64(v>>63) }
 
 // uvarintLen returns the size in bytes of u as an unsigned varint.
 func uvarintLen(u uint64) int {
@@ -51,4 +51,4 @@ func uvarintLen(u uint64) int {
 }
 
 // varintLen returns the encoded length of a signed number.
-func varintLen(v int64) int { return uvarintLen(zigzag(v)) }
+func varintLen(v int64) int { return uvarintLen(encodeZigzag(v)) }

@@ -63,9 +63,9 @@ func (w *recordStream) advance(n int) {
 	w.consumed += int64(n)
 }
 
-// fill decompresses until at least n unread bytes are buffered, and reports whether it
+// fillBuffer decompresses until at least n unread bytes are buffered, and reports whether it
 // succeeded. n must be at most len(w.buf).
-func (w *recordStream) fill(n int) bool {
+func (w *recordStream) fillBuffer(n int) bool {
 	for w.end-w.pos < n && w.err == nil {
 		if len(w.buf)-w.pos < n {
 			w.end = copy(w.buf, w.buf[w.pos:w.end])
@@ -78,11 +78,11 @@ func (w *recordStream) fill(n int) bool {
 	return w.end-w.pos >= n
 }
 
-// grow decompresses until n unread bytes are buffered, and enlarges the buffer if necessary. The
+// growBuffer decompresses until n unread bytes are buffered, and enlarges the buffer if necessary. The
 // buffer doubles only when it is full, so a wrong length field cannot make it more than twice as
 // large as the actual data.
-func (w *recordStream) grow(n int) bool {
-	for !w.fill(min(n, len(w.buf))) || n > len(w.buf) {
+func (w *recordStream) growBuffer(n int) bool {
+	for !w.fillBuffer(min(n, len(w.buf))) || n > len(w.buf) {
 		if w.err != nil {
 			return false
 		}
@@ -93,18 +93,18 @@ func (w *recordStream) grow(n int) bool {
 	return true
 }
 
-// varint32 reads a signed 32-bit varint. It returns false if the varint is missing or invalid.
-func (w *recordStream) varint32() (int32, bool) {
-	w.fill(maxVarint32Len)
-	v, n := varint32(w.unreadBytes())
+// readVarint32 reads a signed 32-bit varint. It returns false if the varint is missing or invalid.
+func (w *recordStream) readVarint32() (int32, bool) {
+	w.fillBuffer(maxVarint32Len)
+	v, n := decodeVarint32(w.unreadBytes())
 	w.advance(n)
 	return v, n > 0
 }
 
-// varint64 reads a signed 64-bit varint. It returns false if the varint is missing or invalid.
-func (w *recordStream) varint64() (int64, bool) {
-	w.fill(maxVarint64Len)
-	v, n := varint64(w.unreadBytes())
+// readVarint64 reads a signed 64-bit varint. It returns false if the varint is missing or invalid.
+func (w *recordStream) readVarint64() (int64, bool) {
+	w.fillBuffer(maxVarint64Len)
+	v, n := decodeVarint64(w.unreadBytes())
 	w.advance(n)
 	return v, n > 0
 }
@@ -117,7 +117,7 @@ func (w *recordStream) skip(n int64) bool { return w.copyTo(nil, n) }
 // it stores the error in w.err and returns false.
 func (w *recordStream) copyTo(dst io.Writer, n int64) bool {
 	for n > 0 {
-		if !w.fill(1) {
+		if !w.fillBuffer(1) {
 			return false
 		}
 		part := w.unreadBytes()
@@ -134,9 +134,9 @@ func (w *recordStream) copyTo(dst io.Writer, n int64) bool {
 	return true
 }
 
-// streamErrorOrFallback returns the error of the decompressor if there is one, and otherwise the given
+// decompressErrorOrFallback returns the error of the decompressor if there is one, and otherwise the given
 // fallback error.
-func (w *recordStream) streamErrorOrFallback(cut error) error {
+func (w *recordStream) decompressErrorOrFallback(cut error) error {
 	if w.err != nil && !errors.Is(w.err, io.EOF) {
 		return w.err
 	}
@@ -145,22 +145,22 @@ func (w *recordStream) streamErrorOrFallback(cut error) error {
 
 // checkNoTrailingBytes returns nil if no bytes are left and the decompressor reports no error.
 func (w *recordStream) checkNoTrailingBytes() error {
-	if w.fill(1) {
+	if w.fillBuffer(1) {
 		return errRecordsRemain
 	}
-	return w.streamErrorOrFallback(nil)
+	return w.decompressErrorOrFallback(nil)
 }
 
-// scan consumes one record and checks that it is well-formed. maxBytes limits the record's size,
+// scanRecord consumes one record and checks that it is well-formed. maxBytes limits the record's size,
 // excluding its length field.
-func (w *recordStream) scan(maxBytes int64) (scannedRecord, error) {
+func (w *recordStream) scanRecord(maxBytes int64) (scannedRecord, error) {
 	if s, n := scanRecordFast(w.unreadBytes()); n > 0 && int64(n) <= maxBytes {
 		w.advance(n)
 		return s, nil
 	}
-	size, ok := w.varint32()
+	size, ok := w.readVarint32()
 	if !ok || size < 0 {
-		return scannedRecord{}, w.streamErrorOrFallback(errRecordCut)
+		return scannedRecord{}, w.decompressErrorOrFallback(errRecordCut)
 	}
 	if int64(size) > maxBytes {
 		return scannedRecord{}, &recordSizeError{int64(size), maxBytes}
@@ -169,39 +169,39 @@ func (w *recordStream) scan(maxBytes int64) (scannedRecord, error) {
 		s, _, err := w.scanLargeRecord(int64(size), nil)
 		return s, err
 	}
-	if !w.fill(int(size)) {
-		return scannedRecord{}, w.streamErrorOrFallback(errRecordCut)
+	if !w.fillBuffer(int(size)) {
+		return scannedRecord{}, w.decompressErrorOrFallback(errRecordCut)
 	}
 	s, err := scanRecord(w.unreadBytes()[:size])
 	w.advance(int(size))
 	return s, err
 }
 
-// scanWithKey consumes and validates one record of any size. It writes the record's key to the
+// scanRecordWithKey consumes and validates one record of any size. It writes the record's key to the
 // given writer and reports whether the record has a value.
-func (w *recordStream) scanWithKey(key io.Writer) (s scannedRecord, hasValue bool, err error) {
-	size, ok := w.varint32()
+func (w *recordStream) scanRecordWithKey(key io.Writer) (s scannedRecord, hasValue bool, err error) {
+	size, ok := w.readVarint32()
 	if !ok || size < 0 {
-		return s, false, w.streamErrorOrFallback(errRecordCut)
+		return s, false, w.decompressErrorOrFallback(errRecordCut)
 	}
 	if int(size) > len(w.buf) {
 		return w.scanLargeRecord(int64(size), key)
 	}
-	if !w.fill(int(size)) {
-		return s, false, w.streamErrorOrFallback(errRecordCut)
+	if !w.fillBuffer(int(size)) {
+		return s, false, w.decompressErrorOrFallback(errRecordCut)
 	}
 	body := w.unreadBytes()[:size]
 	w.advance(int(size))
 	if s, err = scanRecord(body); err != nil {
 		return s, false, err
 	}
-	c := fieldReader{p: body[1:]}
-	c.varint64()
-	c.varint32()
-	if _, err := key.Write(c.bytes(c.varint32())); err != nil {
+	c := recordFieldReader{p: body[1:]}
+	c.readVarint64()
+	c.readVarint32()
+	if _, err := key.Write(c.readBytes(c.readVarint32())); err != nil {
 		return s, false, err
 	}
-	return s, c.varint32() >= 0, nil
+	return s, c.readVarint32() >= 0, nil
 }
 
 // scanLargeRecord scans, field by field, a record that is too large for the buffer. It writes the
@@ -209,11 +209,11 @@ func (w *recordStream) scanWithKey(key io.Writer) (s scannedRecord, hasValue boo
 func (w *recordStream) scanLargeRecord(size int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	end := w.consumed + size
 	s, hasValue, err = w.scanFields(end, key)
-	if err != nil && w.consumed < end && !w.fill(1) {
+	if err != nil && w.consumed < end && !w.fillBuffer(1) {
 		err = errRecordCut // The data ended in the middle of the record.
 	}
 	if err != nil {
-		err = w.streamErrorOrFallback(err)
+		err = w.decompressErrorOrFallback(err)
 	}
 	return s, hasValue, err
 }
@@ -224,16 +224,16 @@ func (w *recordStream) scanFields(end int64, key io.Writer) (s scannedRecord, ha
 	var ok [5]bool
 	var valueLen, headers int32
 	ok[0] = w.skip(1)
-	s.timestampDelta, ok[1] = w.varint64()
-	s.offsetDelta, ok[2] = w.varint32()
-	s.keyLen, ok[3] = w.varint32()
+	s.timestampDelta, ok[1] = w.readVarint64()
+	s.offsetDelta, ok[2] = w.readVarint32()
+	s.keyLen, ok[3] = w.readVarint32()
 	if ok[0] && ok[1] && ok[2] && ok[3] && w.consumed+int64(s.keyLen) <= end && w.copyTo(key, int64(s.keyLen)) {
-		valueLen, ok[4] = w.varint32()
+		valueLen, ok[4] = w.readVarint32()
 	}
 	if !ok[4] || !w.skipWithinRecord(valueLen, end) {
 		return s, false, errRecordFields
 	}
-	headers, okHeaders := w.varint32()
+	headers, okHeaders := w.readVarint32()
 	if !okHeaders || w.consumed > end {
 		return s, false, errRecordFields
 	}
@@ -241,7 +241,7 @@ func (w *recordStream) scanFields(end int64, key io.Writer) (s scannedRecord, ha
 		return s, false, errHeaderCount
 	}
 	for range headers {
-		if err := w.scanHeader(end); err != nil {
+		if err := w.scanRecordHeader(end); err != nil {
 			return s, false, err
 		}
 	}
@@ -251,17 +251,17 @@ func (w *recordStream) scanFields(end int64, key io.Writer) (s scannedRecord, ha
 	return s, valueLen >= 0, nil
 }
 
-// scanHeader consumes one record header. end is the record's end position in the decompressed
+// scanRecordHeader consumes one record header. end is the record's end position in the decompressed
 // stream.
-func (w *recordStream) scanHeader(end int64) error {
-	keyLen, ok := w.varint32()
+func (w *recordStream) scanRecordHeader(end int64) error {
+	keyLen, ok := w.readVarint32()
 	if ok && keyLen < 0 {
 		return errHeaderKey
 	}
 	if !ok || !w.skipWithinRecord(keyLen, end) {
 		return errRecordFields
 	}
-	valueLen, ok := w.varint32()
+	valueLen, ok := w.readVarint32()
 	if !ok || !w.skipWithinRecord(valueLen, end) {
 		return errRecordFields
 	}

@@ -78,7 +78,7 @@ func (d *zstdDecoder) reset(src []byte) error {
 			return err
 		}
 	}
-	return d.zr.Reset(zstdInput{d})
+	return d.zr.Reset(zstdInputReader{d})
 }
 
 // limitWindow reduces the window size in the frame header to zstdWindowBytes if it is larger.
@@ -156,11 +156,11 @@ func (d *zstdDecoder) release() bool {
 	return true
 }
 
-// zstdInput feeds the zstd library: first the rewritten frame header, if there is one, then
+// zstdInputReader feeds the zstd library: first the rewritten frame header, if there is one, then
 // the rest of the input.
-type zstdInput struct{ *zstdDecoder }
+type zstdInputReader struct{ *zstdDecoder }
 
-func (in zstdInput) Read(p []byte) (int, error) {
+func (in zstdInputReader) Read(p []byte) (int, error) {
 	if in.at < len(in.head) {
 		n := copy(p, in.head[in.at:])
 		in.at += n

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-var brokerDefs = documentTopicDefaults(newSettingsTable(slices.Concat(
+var brokerDefs = copyTopicDocsToBrokerSettings(newSettingsTable(slices.Concat(
 	networkSettings(), logSettings(), coordinatorSettings(), clusterSettings(), securitySettings(), miscBrokerSettings(), moldauOnlySettings(),
 )), topicDefs)
 
@@ -160,9 +160,9 @@ func newSettingsTable(defs []*Definition) settingsTable {
 
 func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
 
-// documentTopicDefaults copies the documentation of each topic setting to the broker settings that
+// copyTopicDocsToBrokerSettings copies the documentation of each topic setting to the broker settings that
 // provide its default. It skips broker settings that are already documented.
-func documentTopicDefaults(brokers, topics settingsTable) settingsTable {
+func copyTopicDocsToBrokerSettings(brokers, topics settingsTable) settingsTable {
 	for _, t := range topics.byName {
 		for _, syn := range t.Synonyms {
 			d := brokers.byName[syn.Name]

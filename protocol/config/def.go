@@ -145,7 +145,7 @@ func (d *Definition) Normalize(value string) (string, error) {
 		}
 		v = formatJavaDouble(f)
 	case List:
-		items := distinct(SplitList(v))
+		items := removeDuplicates(SplitList(v))
 		if d.check.list != nil {
 			if why := d.check.list(items); why != "" {
 				err = &ListValueError{d.Name, why}
@@ -235,8 +235,8 @@ func SplitList(v string) []string {
 	return items
 }
 
-// distinct removes duplicate items. Kafka does the same, and logs a warning.
-func distinct(items []string) []string {
+// removeDuplicates removes duplicate items. Kafka does the same, and logs a warning.
+func removeDuplicates(items []string) []string {
 	var out []string
 	seen := map[string]bool{}
 	for _, item := range items {

@@ -42,7 +42,7 @@ type ValueWithSource struct {
 // list starts at the requested setting itself, so it omits equivalent settings with a higher
 // precedence.
 func (l LayeredSettings) BrokerSynonyms(name string) []ValueWithSource {
-	all := l.entries(brokerSynonyms(name))
+	all := l.valuesWithSources(brokerSynonyms(name))
 	for i, e := range all {
 		if e.Name == name {
 			return all[i:]
@@ -65,7 +65,7 @@ func (l LayeredSettings) TopicSynonyms(d *Definition) []ValueWithSource {
 	return out
 }
 
-func (l LayeredSettings) entries(names []string) []ValueWithSource {
+func (l LayeredSettings) valuesWithSources(names []string) []ValueWithSource {
 	var out []ValueWithSource
 	add := func(layer map[string]string, source Source) {
 		for _, name := range names {
@@ -95,7 +95,7 @@ func (l LayeredSettings) TopicValue(d *Definition) string {
 	for i, syn := range d.Synonyms {
 		names[i] = syn.Name
 	}
-	entries := l.entries(names)
+	entries := l.valuesWithSources(names)
 	if len(entries) == 0 {
 		return d.Default
 	}
@@ -122,7 +122,7 @@ func (l LayeredSettings) BrokerValue(d *Definition) string {
 }
 
 // TopicValues returns a function that looks up the effective value of a topic setting by name.
-func (l LayeredSettings) TopicValues() Values {
+func (l LayeredSettings) TopicValues() ValueLookup {
 	return func(name string) string {
 		d, ok := LookupTopicSetting(name)
 		if !ok {
@@ -133,7 +133,7 @@ func (l LayeredSettings) TopicValues() Values {
 }
 
 // BrokerValues returns a function that looks up the effective value of a broker setting by name.
-func (l LayeredSettings) BrokerValues() Values {
+func (l LayeredSettings) BrokerValues() ValueLookup {
 	return func(name string) string {
 		d, ok := LookupBrokerSetting(name)
 		if !ok {
@@ -165,12 +165,12 @@ func brokerSynonyms(name string) []string {
 	return []string{name}
 }
 
-// Values is a function that looks up a setting's value by name. Its methods panic if they cannot
+// ValueLookup is a function that looks up a setting's value by name. Its methods panic if they cannot
 // parse a value, because every value was validated when it was set.
-type Values func(name string) string
+type ValueLookup func(name string) string
 
 // Int returns the named setting as an integer.
-func (v Values) Int(name string) int64 {
+func (v ValueLookup) Int(name string) int64 {
 	n, err := strconv.ParseInt(v(name), 10, 64)
 	if err != nil {
 		panic(fmt.Sprintf("BUG: setting %s has the value %q: %v", name, v(name), err))
@@ -179,7 +179,7 @@ func (v Values) Int(name string) int64 {
 }
 
 // Float returns the named setting as a floating-point number.
-func (v Values) Float(name string) float64 {
+func (v ValueLookup) Float(name string) float64 {
 	n, err := strconv.ParseFloat(v(name), 64)
 	if err != nil {
 		panic(fmt.Sprintf("BUG: setting %s has the value %q: %v", name, v(name), err))
@@ -188,11 +188,11 @@ func (v Values) Float(name string) float64 {
 }
 
 // Bool returns the named setting as a boolean.
-func (v Values) Bool(name string) bool { return v(name) == "true" }
+func (v ValueLookup) Bool(name string) bool { return v(name) == "true" }
 
 // DurationFromMillis converts the named setting from milliseconds to a Duration, capped at the maximum
 // Duration.
-func (v Values) DurationFromMillis(name string) time.Duration {
+func (v ValueLookup) DurationFromMillis(name string) time.Duration {
 	n := v.Int(name)
 	const most = int64(1<<63-1) / int64(time.Millisecond)
 	if n > most {

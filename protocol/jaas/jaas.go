@@ -19,16 +19,16 @@ const (
 	OAuthBearerModule = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
 )
 
-// Module is one JAAS login module, written as `CLASS required NAME="VALUE" ...;`.
-type Module struct {
+// LoginModule is one JAAS login module, written as `CLASS required NAME="VALUE" ...;`.
+type LoginModule struct {
 	Class   string
 	Options map[string]string
 }
 
-// ParseModule parses the value of sasl.jaas.config, which has exactly one module.
-func ParseModule(text string) (Module, error) {
+// ParseLoginModule parses the value of sasl.jaas.config, which has exactly one module.
+func ParseLoginModule(text string) (LoginModule, error) {
 	p := newParser(text)
-	m := p.readModule()
+	m := p.readLoginModule()
 	if p.rest != "" {
 		p.fail("the end after one login module")
 	}
@@ -36,14 +36,14 @@ func ParseModule(text string) (Module, error) {
 }
 
 // ParseFile parses a JAAS file. It returns the modules by section name, such as KafkaServer.
-func ParseFile(text string) (map[string][]Module, error) {
+func ParseFile(text string) (map[string][]LoginModule, error) {
 	p := newParser(text)
-	sections := map[string][]Module{}
+	sections := map[string][]LoginModule{}
 	for p.rest != "" {
 		name := p.readValue("a section name")
 		p.expect("{")
 		for p.err == nil && !p.consumeIfNext("}") {
-			sections[name] = append(sections[name], p.readModule())
+			sections[name] = append(sections[name], p.readLoginModule())
 		}
 		p.expect(";")
 	}
@@ -65,12 +65,12 @@ type parser struct {
 
 func newParser(text string) *parser {
 	p := &parser{text: text, rest: text}
-	p.skip(0)
+	p.advanceToNextToken(0)
 	return p
 }
 
-// skip drops n bytes, and the space and comments after them.
-func (p *parser) skip(n int) {
+// advanceToNextToken drops n bytes, and the space and comments after them.
+func (p *parser) advanceToNextToken(n int) {
 	p.rest = p.rest[n:]
 	p.rest = p.rest[len(spaceOrComment.FindString(p.rest)):]
 }
@@ -87,7 +87,7 @@ func (p *parser) fail(expected string) {
 func (p *parser) consumeIfNext(symbol string) bool {
 	found := strings.HasPrefix(p.rest, symbol)
 	if found {
-		p.skip(len(symbol))
+		p.advanceToNextToken(len(symbol))
 	}
 	return found
 }
@@ -102,14 +102,14 @@ func (p *parser) expect(symbol string) {
 // message.
 func (p *parser) readValue(expected string) string {
 	if quoted := quotedString.FindString(p.rest); quoted != "" {
-		p.skip(len(quoted))
+		p.advanceToNextToken(len(quoted))
 		return escapeSequence.ReplaceAllStringFunc(quoted[1:len(quoted)-1], unescape)
 	}
 	word := bareWord.FindString(p.rest)
 	if word == "" {
 		p.fail(expected)
 	}
-	p.skip(len(word))
+	p.advanceToNextToken(len(word))
 	return word
 }
 
@@ -124,11 +124,11 @@ func unescape(sequence string) string {
 	return sequence[1:]
 }
 
-func (p *parser) readModule() Module {
-	m := Module{Class: p.readValue("the class of a login module"), Options: map[string]string{}}
+func (p *parser) readLoginModule() LoginModule {
+	m := LoginModule{Class: p.readValue("the class of a login module"), Options: map[string]string{}}
 	flag := bareWord.FindString(p.rest)
 	if slices.Contains([]string{"required", "requisite", "sufficient", "optional"}, strings.ToLower(flag)) {
-		p.skip(len(flag))
+		p.advanceToNextToken(len(flag))
 	} else {
 		p.fail("a flag such as 'required'")
 	}

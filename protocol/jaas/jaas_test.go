@@ -30,8 +30,8 @@ var validModules = map[string]struct {
 
 func TestParseModule(t *testing.T) {
 	for name, tc := range validModules {
-		got, err := ParseModule(tc.text)
-		if diff := cmp.Diff(Module{"a.B", tc.want}, got); diff != "" || err != nil {
+		got, err := ParseLoginModule(tc.text)
+		if diff := cmp.Diff(LoginModule{"a.B", tc.want}, got); diff != "" || err != nil {
 			t.Errorf("%s: error %v (-want +got)\n%s", name, err, diff)
 		}
 	}
@@ -48,7 +48,7 @@ func TestParseModuleErrors(t *testing.T) {
 		"a comment that does not end": {"a.B required\n/* hunter2;", "line 2, column 1"},
 		"two modules":                 {"a.B required;\nhunter2 required;", "line 2, column 1"},
 	} {
-		_, err := ParseModule(tc.text)
+		_, err := ParseLoginModule(tc.text)
 		if err == nil || !strings.HasSuffix(err.Error(), tc.position) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: error %v, want one in %s without the password", name, err, tc.position)
 		}
@@ -59,7 +59,7 @@ const exampleFile = `KafkaServer{a.B required k="};"; /* }; */ c.D optional;};`
 
 func TestParseFile(t *testing.T) {
 	got, err := ParseFile(exampleFile + "\n// Client {\nsasl_ssl.KafkaServer {\n e.F required;\n};\n")
-	want := map[string][]Module{
+	want := map[string][]LoginModule{
 		"KafkaServer":          {{"a.B", options{"k": "};"}}, {"c.D", options{}}},
 		"sasl_ssl.KafkaServer": {{"e.F", options{}}},
 	}
@@ -83,10 +83,10 @@ func FuzzParse(f *testing.F) {
 	escapes := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 	f.Fuzz(func(t *testing.T, text string) {
 		sections, fileErr := ParseFile("S {" + text + "\n};")
-		if m, err := ParseModule(text); err == nil && (fileErr != nil || !cmp.Equal(sections["S"], []Module{m})) {
+		if m, err := ParseLoginModule(text); err == nil && (fileErr != nil || !cmp.Equal(sections["S"], []LoginModule{m})) {
 			t.Errorf("the module is %v, but in a file %v, error %v", m, sections, fileErr)
 		}
-		if m, err := ParseModule(`a.B required k="` + escapes.Replace(text) + `";`); err != nil || m.Options["k"] != text {
+		if m, err := ParseLoginModule(`a.B required k="` + escapes.Replace(text) + `";`); err != nil || m.Options["k"] != text {
 			t.Errorf("the password %q became %q, error %v", text, m.Options["k"], err)
 		}
 	})

@@ -18,7 +18,7 @@ import (
 	"software.sslmate.com/src/go-pkcs12"
 )
 
-func (s store) parseKeystore(keyPassword string) (*tls.Certificate, error) {
+func (s unparsedStore) parseKeystore(keyPassword string) (*tls.Certificate, error) {
 	key, certs, err := s.decode(true, keyPassword)
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (s store) parseKeystore(keyPassword string) (*tls.Certificate, error) {
 	return out, nil
 }
 
-func (s store) parseTruststore() (*x509.CertPool, error) {
+func (s unparsedStore) parseTruststore() (*x509.CertPool, error) {
 	_, certs, err := s.decode(false, "")
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (s store) parseTruststore() (*x509.CertPool, error) {
 }
 
 // decode returns the certificates of a store and, if withKey is set, its first private key.
-func (s store) decode(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
+func (s unparsedStore) decode(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
 	defer func() {
 		if recover() != nil { // Package pkcs8 panics if the encrypted data has a wrong length.
 			err = errors.New("the content is damaged")
@@ -84,7 +84,7 @@ func (s store) decode(withKey bool, keyPassword string) (key any, certs []*x509.
 // block, and encoding/pem cannot read the result.
 var pemBlock = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END`)
 
-func (s store) decodePEM(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
+func (s unparsedStore) decodePEM(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
 	blocks := pemBlock.FindAllStringSubmatch(s.content, -1)
 	if len(blocks) != strings.Count(s.content, "-----BEGIN") {
 		return nil, nil, errors.New("a PEM block has no end; the file may be incomplete")
@@ -130,7 +130,7 @@ func encodeJKSPassword(password string) (latin1 []byte) {
 	return latin1
 }
 
-func (s store) decodeJKS(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
+func (s unparsedStore) decodeJKS(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
 	ks := jks.New(jks.WithOrderedAliases(), jks.WithCaseExactAliases())
 	// Without a password, Java reads a truststore without checking its digest.
 	if err := ks.Load(strings.NewReader(s.content), encodeJKSPassword(s.password)); err != nil &&
@@ -165,7 +165,7 @@ func (s store) decodeJKS(withKey bool, keyPassword string) (key any, certs []*x5
 	return key, certs, nil
 }
 
-func (s store) decodePKCS12(withKey bool) (key any, certs []*x509.Certificate, err error) {
+func (s unparsedStore) decodePKCS12(withKey bool) (key any, certs []*x509.Certificate, err error) {
 	if !withKey {
 		if certs, err = pkcs12.DecodeTrustStore([]byte(s.content), s.password); err == nil {
 			return nil, certs, nil

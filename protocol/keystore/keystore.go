@@ -2,7 +2,7 @@
 // keystores and truststores in the formats PEM, JKS and PKCS12, from files or from the settings.
 // The format is detected from the content, because keytool writes PKCS12 even to a file named .jks.
 //
-// Begin with Read. Errors name the setting and the file, but never a password or key.
+// Begin with ReadUnparsed. Errors name the setting and the file, but never a password or key.
 package keystore
 
 import (
@@ -20,24 +20,24 @@ type Settings func(name string) string
 // UnparsedStores holds a keystore and a truststore before they are parsed. It is comparable, so that
 // a caller can detect changes without the cost of parsing.
 type UnparsedStores struct {
-	keys, trusted store
+	keys, trusted unparsedStore
 	keyPassword   string
 }
 
-// store is the content of a keystore or truststore.
-type store struct {
+// unparsedStore is the content of a keystore or truststore.
+type unparsedStore struct {
 	origin            string // The setting and file, for errors. Empty if the store is not configured.
 	content, password string
 }
 
-// Stores holds a parsed keystore and truststore. A field is nil if its store is not configured.
-type Stores struct {
+// KeyAndTrustStores holds a parsed keystore and truststore. A field is nil if its store is not configured.
+type KeyAndTrustStores struct {
 	Certificate *tls.Certificate
 	Trusted     *x509.CertPool
 }
 
-// Read loads the keystore and the truststore that the ssl.* settings specify, without parsing them.
-func Read(get Settings) (s UnparsedStores, err error) {
+// ReadUnparsed loads the keystore and the truststore that the ssl.* settings specify, without parsing them.
+func ReadUnparsed(get Settings) (s UnparsedStores, err error) {
 	inline := get("ssl.keystore.key") + get("ssl.keystore.certificate.chain")
 	if s.keys, err = readStore(get, "ssl.keystore", "ssl.keystore.key", inline); err != nil {
 		return s, err
@@ -47,21 +47,21 @@ func Read(get Settings) (s UnparsedStores, err error) {
 	return s, err
 }
 
-func readStore(get Settings, prefix, inlineSetting, inline string) (store, error) {
+func readStore(get Settings, prefix, inlineSetting, inline string) (unparsedStore, error) {
 	path := get(prefix + ".location")
 	switch {
 	case path != "" && inline != "":
-		return store{}, fmt.Errorf("%s.location and %s are both set; remove one of them", prefix, inlineSetting)
+		return unparsedStore{}, fmt.Errorf("%s.location and %s are both set; remove one of them", prefix, inlineSetting)
 	case inline != "":
-		return store{origin: inlineSetting, content: inline}, nil
+		return unparsedStore{origin: inlineSetting, content: inline}, nil
 	case path == "":
-		return store{}, nil
+		return unparsedStore{}, nil
 	}
 	content, err := readSmallFile(path)
 	if err != nil {
-		return store{}, fmt.Errorf("%s.location: %w", prefix, err)
+		return unparsedStore{}, fmt.Errorf("%s.location: %w", prefix, err)
 	}
-	return store{origin: prefix + ".location " + path, content: string(content), password: get(prefix + ".password")}, nil
+	return unparsedStore{origin: prefix + ".location " + path, content: string(content), password: get(prefix + ".password")}, nil
 }
 
 // maxStoreBytes limits the size of a keystore or truststore file. Even the truststore of an
@@ -87,25 +87,25 @@ func readSmallFile(path string) ([]byte, error) {
 }
 
 // Parse decrypts and parses the stores.
-func (s UnparsedStores) Parse() (out Stores, err error) {
+func (s UnparsedStores) Parse() (out KeyAndTrustStores, err error) {
 	if s.keys.origin != "" {
 		if out.Certificate, err = s.keys.parseKeystore(s.keyPassword); err != nil {
-			return Stores{}, fmt.Errorf("%s: %w", s.keys.origin, err)
+			return KeyAndTrustStores{}, fmt.Errorf("%s: %w", s.keys.origin, err)
 		}
 	}
 	if s.trusted.origin != "" {
 		if out.Trusted, err = s.trusted.parseTruststore(); err != nil {
-			return Stores{}, fmt.Errorf("%s: %w", s.trusted.origin, err)
+			return KeyAndTrustStores{}, fmt.Errorf("%s: %w", s.trusted.origin, err)
 		}
 	}
 	return out, nil
 }
 
 // Load reads and parses the stores that the settings name.
-func Load(get Settings) (Stores, error) {
-	source, err := Read(get)
+func Load(get Settings) (KeyAndTrustStores, error) {
+	source, err := ReadUnparsed(get)
 	if err != nil {
-		return Stores{}, err
+		return KeyAndTrustStores{}, err
 	}
 	return source.Parse()
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// ServerConfig returns the configuration of a listener. It applies ssl.enabled.protocols,
+// ServerTLSConfig returns the configuration of a listener. It applies ssl.enabled.protocols,
 // ssl.cipher.suites and ssl.client.auth. Without a keystore, the caller must add a certificate.
-func (s Stores) ServerConfig(get Settings) (*tls.Config, error) {
+func (s KeyAndTrustStores) ServerTLSConfig(get Settings) (*tls.Config, error) {
 	c, err := s.baseTLSConfig(get)
 	if err != nil {
 		return nil, err
@@ -50,12 +50,12 @@ func ClientSettings(values map[string]string) Settings {
 	}
 }
 
-// ClientConfig returns the TLS configuration for a connection to host. Without a truststore, the
+// ClientTLSConfig returns the TLS configuration for a connection to host. Without a truststore, the
 // certificate authorities of the operating system are trusted.
 //
 // An empty ssl.endpoint.identification.algorithm disables the host name check. So if the user did
 // not configure that setting, the Settings callback must return Kafka's default, "https".
-func (s Stores) ClientConfig(get Settings, host string) (*tls.Config, error) {
+func (s KeyAndTrustStores) ClientTLSConfig(get Settings, host string) (*tls.Config, error) {
 	c, err := s.baseTLSConfig(get)
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (s Stores) ClientConfig(get Settings, host string) (*tls.Config, error) {
 	return c, nil
 }
 
-func (s Stores) baseTLSConfig(get Settings) (*tls.Config, error) {
+func (s KeyAndTrustStores) baseTLSConfig(get Settings) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS13}
 	if s.Certificate != nil {
 		c.Certificates = []tls.Certificate{*s.Certificate}

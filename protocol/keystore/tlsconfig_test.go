@@ -24,7 +24,7 @@ func TestClientVerifiesServer(t *testing.T) {
 		"alternative names hide the common name":   {server, "server", "https", false},
 		"the common name never matches an address": {issue(rootCA, "10.0.0.1"), "10.0.0.1", "https", false},
 	} {
-		c := must(Stores{Trusted: poolOf(rootCA)}.ClientConfig(settings{"ssl.endpoint.identification.algorithm": tc.algorithm}.get, tc.host))
+		c := must(KeyAndTrustStores{Trusted: poolOf(rootCA)}.ClientTLSConfig(settings{"ssl.endpoint.identification.algorithm": tc.algorithm}.get, tc.host))
 		err := c.VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{tc.peer.cert, middleCA.cert, stranger.cert}})
 		if (err == nil) != tc.want {
 			t.Errorf("%s: error %v, want success: %v", name, err, tc.want)
@@ -51,7 +51,7 @@ func TestServerConfig(t *testing.T) {
 		"requested without a truststore": {"ssl.client.auth", "requested", nil, "NoClientCert"},
 		"a misspelled value":             {"ssl.client.auth", "require", poolOf(rootCA), `cannot be "require"`},
 	} {
-		c, err := Stores{Trusted: tc.trusted}.ServerConfig(settings{tc.setting: tc.value}.get)
+		c, err := KeyAndTrustStores{Trusted: tc.trusted}.ServerTLSConfig(settings{tc.setting: tc.value}.get)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprintf("%s to %s %x %v", tls.VersionName(c.MinVersion), tls.VersionName(c.MaxVersion), c.CipherSuites, c.ClientAuth)

@@ -29,10 +29,10 @@ type tokenCache struct {
 	rejected atomic.Bool
 	// state is a channel used as a lock: a caller receives the only value, uses it and sends it back.
 	// Unlike with a mutex, other callers can stop waiting when their context ends.
-	state chan cacheState
+	state chan tokenCacheState
 }
 
-type cacheState struct {
+type tokenCacheState struct {
 	token            string
 	renewAt, expires time.Time
 	lastRequest      time.Time // When the last request ended.
@@ -40,8 +40,8 @@ type cacheState struct {
 }
 
 func newTokenCache(request func(context.Context) (string, error)) *tokenCache {
-	c := &tokenCache{request: request, state: make(chan cacheState, 1)}
-	c.state <- cacheState{}
+	c := &tokenCache{request: request, state: make(chan tokenCacheState, 1)}
+	c.state <- tokenCacheState{}
 	return c
 }
 
@@ -52,7 +52,7 @@ func (c *tokenCache) markRejected() { c.rejected.Store(true) }
 // get returns the token. Like Kafka, it renews the token after 80% of its lifetime. If the renewal
 // fails, get returns the old token until that token expires.
 func (c *tokenCache) get(ctx context.Context) (string, error) {
-	var s cacheState
+	var s tokenCacheState
 	select {
 	case s = <-c.state:
 	case <-ctx.Done():
@@ -78,7 +78,7 @@ func (c *tokenCache) get(ctx context.Context) (string, error) {
 }
 
 // renewIfDue requests a new token if the cached token is old or was rejected.
-func (c *tokenCache) renewIfDue(ctx context.Context, s *cacheState) {
+func (c *tokenCache) renewIfDue(ctx context.Context, s *tokenCacheState) {
 	now := time.Now()
 	if c.rejected.Swap(false) {
 		s.renewAt, s.expires = now, now
@@ -92,14 +92,14 @@ func (c *tokenCache) renewIfDue(ctx context.Context, s *cacheState) {
 		defer cancel()
 		token, err := c.request(ctx)
 		if s.lastRequest, s.lastErr = time.Now(), err; err == nil {
-			s.token, s.expires = token, expiryOf(token)
+			s.token, s.expires = token, tokenExpiryTime(token)
 			s.renewAt = now.Add(s.expires.Sub(now) / 5 * 4)
 		}
 	}
 }
 
-// expiryOf returns the claim "exp" of a JSON Web Token, or a time in the past if there is none.
-func expiryOf(token string) time.Time {
+// tokenExpiryTime returns the claim "exp" of a JSON Web Token, or a time in the past if there is none.
+func tokenExpiryTime(token string) time.Time {
 	_, rest, _ := strings.Cut(token, ".")
 	payload, _, _ := strings.Cut(rest, ".")
 	var claims struct{ Exp float64 }

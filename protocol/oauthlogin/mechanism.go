@@ -32,8 +32,8 @@ var builtInClasses = []string{
 	"DefaultJwtRetriever", "ClientCredentialsJwtRetriever", "FileJwtRetriever",
 }
 
-// mechanism implements sasl.Mechanism. It is safe for concurrent use.
-type mechanism struct {
+// saslMechanism implements sasl.Mechanism. It is safe for concurrent use.
+type saslMechanism struct {
 	token      func(context.Context) (string, error)
 	onRejected func()
 	extensions map[string]string // KIP-342.
@@ -52,7 +52,7 @@ func NewMechanism(get keystore.Settings, jaasOptions map[string]string) (sasl.Me
 	if err != nil || !slices.Contains([]string{"https", "http", "file"}, endpoint.Scheme) {
 		return nil, errors.New("a login with OAUTHBEARER needs an https, http or file URL in " + endpointSetting)
 	}
-	m := &mechanism{onRejected: func() {}, extensions: map[string]string{}}
+	m := &saslMechanism{onRejected: func() {}, extensions: map[string]string{}}
 	for option, value := range jaasOptions {
 		if name, ok := strings.CutPrefix(option, "extension_"); ok {
 			m.extensions[name] = value
@@ -65,7 +65,7 @@ func NewMechanism(get keystore.Settings, jaasOptions map[string]string) (sasl.Me
 		}
 		return m, nil
 	}
-	p, err := newProvider(endpoint, get, jaasOptions)
+	p, err := newTokenEndpointClient(endpoint, get, jaasOptions)
 	if err != nil {
 		return nil, err
 	}
@@ -74,26 +74,26 @@ func NewMechanism(get keystore.Settings, jaasOptions map[string]string) (sasl.Me
 	return m, nil
 }
 
-func (*mechanism) Name() string { return "OAUTHBEARER" }
+func (*saslMechanism) Name() string { return "OAUTHBEARER" }
 
-func (m *mechanism) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
+func (m *saslMechanism) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
 	token, err := m.token(ctx)
 	if err != nil {
 		// Do not wrap the cause, because callers would mistake it for a network error of the broker.
 		return nil, nil, fmt.Errorf("%w: %s", ErrNoToken, err.Error())
 	}
 	_, message, err := oauth.Auth{Token: token, Extensions: m.extensions}.AsMechanism().Authenticate(ctx, host)
-	return &session{onRejected: m.onRejected}, message, err
+	return &saslSession{onRejected: m.onRejected}, message, err
 }
 
-// session is one login. Unlike the session of franz-go, it acknowledges a rejection (RFC 7628,
+// saslSession is one login. Unlike the session of franz-go, it acknowledges a rejection (RFC 7628,
 // section 3.2.3). Only then does the broker send its error code and its reason.
-type session struct {
+type saslSession struct {
 	onRejected func()
 	rejected   bool
 }
 
-func (s *session) Challenge(reply []byte) (done bool, message []byte, err error) {
+func (s *saslSession) Challenge(reply []byte) (done bool, message []byte, err error) {
 	switch {
 	case s.rejected:
 		return false, nil, errors.New("the broker rejected the token, but did not end the login")

@@ -25,7 +25,7 @@ func NewHTTPClient(host string, jaasOptions map[string]string) (*http.Client, er
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
 	stores, err := keystore.Load(get)
 	if err == nil {
-		transport.TLSClientConfig, err = stores.ClientConfig(get, host)
+		transport.TLSClientConfig, err = stores.ClientTLSConfig(get, host)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("login module of OAUTHBEARER: %w", err)
@@ -33,23 +33,23 @@ func NewHTTPClient(host string, jaasOptions map[string]string) (*http.Client, er
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}, nil
 }
 
-// provider requests tokens with the client credentials grant (RFC 6749, section 4.4). It is immutable.
-type provider struct {
+// tokenEndpointClient requests tokens with the client credentials grant (RFC 6749, section 4.4). It is immutable.
+type tokenEndpointClient struct {
 	client                        *http.Client
 	endpoint                      *url.URL
 	clientID, clientSecret, scope string
 }
 
-func newProvider(endpoint *url.URL, get keystore.Settings, jaasOptions map[string]string) (p provider, err error) {
+func newTokenEndpointClient(endpoint *url.URL, get keystore.Settings, jaasOptions map[string]string) (p tokenEndpointClient, err error) {
 	const prefix = "sasl.oauthbearer.client.credentials.client."
-	p = provider{
+	p = tokenEndpointClient{
 		endpoint:     endpoint,
 		clientID:     cmp.Or(get(prefix+"id"), jaasOptions["clientId"]),
 		clientSecret: cmp.Or(get(prefix+"secret"), jaasOptions["clientSecret"]),
 		scope:        cmp.Or(get("sasl.oauthbearer.scope"), jaasOptions["scope"]),
 	}
 	if p.clientID == "" || p.clientSecret == "" {
-		return provider{}, errors.New("a login with OAUTHBEARER needs " + prefix + "id and " + prefix + "secret")
+		return tokenEndpointClient{}, errors.New("a login with OAUTHBEARER needs " + prefix + "id and " + prefix + "secret")
 	}
 	if strings.EqualFold(get("sasl.oauthbearer.header.urlencode"), "true") {
 		p.clientID, p.clientSecret = url.QueryEscape(p.clientID), url.QueryEscape(p.clientSecret)
@@ -58,7 +58,7 @@ func newProvider(endpoint *url.URL, get keystore.Settings, jaasOptions map[strin
 	return p, err
 }
 
-func (p provider) requestToken(ctx context.Context) (string, error) {
+func (p tokenEndpointClient) requestToken(ctx context.Context) (string, error) {
 	form := url.Values{"grant_type": {"client_credentials"}}
 	if p.scope != "" {
 		form.Set("scope", p.scope)

@@ -89,8 +89,8 @@ func (m Mechanism) SaltPassword(password string, salt []byte, iterations int32) 
 	return salted, nil
 }
 
-// Credential returns what a broker stores to verify a user's password.
-func (m Mechanism) Credential(user, password string, salt []byte, iterations int32) (*metadata.UserScramCredentialRecord, error) {
+// CredentialFromPassword returns what a broker stores to verify a user's password.
+func (m Mechanism) CredentialFromPassword(user, password string, salt []byte, iterations int32) (*metadata.UserScramCredentialRecord, error) {
 	salted, err := m.SaltPassword(password, salt, iterations)
 	if err != nil {
 		return nil, err

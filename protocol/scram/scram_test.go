@@ -32,7 +32,7 @@ func TestCredential(t *testing.T) {
 			"jZHbYjC1aHh0/hKbxyBuGFjDrgjgKTT1esA7awWiKcRZ0o/0b1yWEebBeSVkkCFewf91nLDfKF24mvD5nmE6rA==",
 		},
 	} {
-		got, err := Mechanism(tc.mechanism).Credential("user", tc.password, salt, 4096)
+		got, err := Mechanism(tc.mechanism).CredentialFromPassword("user", tc.password, salt, 4096)
 		want := &metadata.UserScramCredentialRecord{
 			Name: "user", Mechanism: tc.mechanism, Salt: salt, Iterations: 4096, StoredKey: decode(tc.storedKey), ServerKey: decode(tc.serverKey),
 		}

@@ -43,38 +43,40 @@ const maxConcurrentScrapes = 4
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxConcurrentScrapes}))
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeTextResponse(w, http.StatusOK, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if waiting := o.Ready(); waiting != "" {
-			writeText(w, http.StatusServiceUnavailable, waiting)
+			writeTextResponse(w, http.StatusServiceUnavailable, waiting)
 			return
 		}
-		writeText(w, http.StatusOK, "ok")
+		writeTextResponse(w, http.StatusOK, "ok")
 	})
 	if o.CACertificate != nil {
-		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, string(o.CACertificate)) })
+		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) {
+			writeTextResponse(w, http.StatusOK, string(o.CACertificate))
+		})
 	}
 	// pprof.Cmdline is not served, because the command line may contain passwords.
-	mux.HandleFunc("GET /debug/pprof/", loopbackOnly(pprof.Index))
-	mux.HandleFunc("GET /debug/pprof/profile", loopbackOnly(pprof.Profile))
-	mux.HandleFunc("GET /debug/pprof/symbol", loopbackOnly(pprof.Symbol))
-	mux.HandleFunc("GET /debug/pprof/trace", loopbackOnly(pprof.Trace))
+	mux.HandleFunc("GET /debug/pprof/", requireLoopbackClient(pprof.Index))
+	mux.HandleFunc("GET /debug/pprof/profile", requireLoopbackClient(pprof.Profile))
+	mux.HandleFunc("GET /debug/pprof/symbol", requireLoopbackClient(pprof.Symbol))
+	mux.HandleFunc("GET /debug/pprof/trace", requireLoopbackClient(pprof.Trace))
 	return mux
 }
 
-// loopbackOnly refuses clients on other machines. Profiles reveal the broker's internals and slow it
+// requireLoopbackClient refuses clients on other machines. Profiles reveal the broker's internals and slow it
 // down, but the listener often has to be reachable for metrics or /ca.pem.
-func loopbackOnly(serve http.HandlerFunc) http.HandlerFunc {
+func requireLoopbackClient(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if client, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !client.Addr().IsLoopback() {
-			writeText(w, http.StatusForbidden, "profiles are served only over loopback; connect to localhost on the broker's machine or in its container")
+			writeTextResponse(w, http.StatusForbidden, "profiles are served only over loopback; connect to localhost on the broker's machine or in its container")
 			return
 		}
 		serve(w, r)
 	}
 }
 
-func writeText(w http.ResponseWriter, status int, text string) {
+func writeTextResponse(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
 	_, _ = fmt.Fprintln(w, text) // An error means that the client is gone.

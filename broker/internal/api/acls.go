@@ -24,7 +24,7 @@ func describeACLs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeACL
 	}
 	resp.ErrorMessage = new("")
 	var last *kmsg.DescribeACLsResponseResource
-	for b := range env.Image().ACLIndex().Select(&acl.Filter{
+	for b := range env.Image().ACLIndex().MatchingBindings(&acl.Filter{
 		ResourceType: req.ResourceType, ResourceName: req.ResourceName, ResourcePatternType: req.ResourcePatternType,
 		Principal: req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
 	}) {

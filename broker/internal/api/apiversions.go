@@ -43,14 +43,14 @@ func apiVersions(_ context.Context, env *Env, call *Call, req *kmsg.ApiVersionsR
 	for _, key := range slices.Sorted(maps.Keys(call.table)) {
 		resp.ApiKeys = append(resp.ApiKeys, call.table[key].advertisedVersions(key))
 	}
-	addFeatures(resp, env.features(), req.Version >= 4)
+	addFeaturesToResponse(resp, env.features(), req.Version >= 4)
 	return resp, nil
 }
 
 // softwareName matches valid names and versions of client software.
 var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
-func addFeatures(resp *kmsg.ApiVersionsResponse, f Features, withZero bool) {
+func addFeaturesToResponse(resp *kmsg.ApiVersionsResponse, f Features, withZero bool) {
 	for _, name := range slices.Sorted(maps.Keys(f.Supported)) {
 		if f.Supported[name].Min == 0 && !withZero {
 			continue

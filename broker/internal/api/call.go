@@ -87,10 +87,10 @@ type Call struct {
 	// AllowLater is true if the handler may return a delayed response in EncodedResponse.Later.
 	AllowLater bool
 
-	table     map[int16]route // The routes of the listener, for ApiVersions.
-	meter     *requestMeter   // Nil if no quota applies.
-	forwarded bool            // The request came in an Envelope.
-	charged   int64           // Bytes counted but not yet passed to Reserve.
+	table     map[int16]route    // The routes of the listener, for ApiVersions.
+	meter     *requestQuotaMeter // Nil if no quota applies.
+	forwarded bool               // The request came in an Envelope.
+	charged   int64              // Bytes counted but not yet passed to Reserve.
 }
 
 // RequestBodyStream is the body of a request that is still being received.

@@ -27,36 +27,36 @@ func init() {
 
 // betweenNodes are the APIs that only nodes of the cluster use.
 var betweenNodes = map[kmsg.Key]route{
-	kmsg.Fetch:            routeWithDecoding(4, 18, clusterAction, serveRaftRequest[*kmsg.FetchRequest, *kmsg.FetchResponse]),
-	kmsg.FetchSnapshot:    routeWithDecoding(0, 1, clusterAction, serveRaftRequest[*kmsg.FetchSnapshotRequest, *kmsg.FetchSnapshotResponse]),
-	kmsg.Vote:             routeWithDecoding(0, 2, clusterAction, serveRaftRequest[*kmsg.VoteRequest, *kmsg.VoteResponse]),
-	kmsg.BeginQuorumEpoch: routeWithDecoding(0, 1, clusterAction, serveRaftRequest[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
-	kmsg.EndQuorumEpoch:   routeWithDecoding(0, 1, clusterAction, serveRaftRequest[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
+	kmsg.Fetch:            newDecodedRequestRoute(4, 18, clusterAction, serveRaftRequest[*kmsg.FetchRequest, *kmsg.FetchResponse]),
+	kmsg.FetchSnapshot:    newDecodedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.FetchSnapshotRequest, *kmsg.FetchSnapshotResponse]),
+	kmsg.Vote:             newDecodedRequestRoute(0, 2, clusterAction, serveRaftRequest[*kmsg.VoteRequest, *kmsg.VoteResponse]),
+	kmsg.BeginQuorumEpoch: newDecodedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
+	kmsg.EndQuorumEpoch:   newDecodedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
 
-	kmsg.BrokerRegistration: routeWithDecoding(0, 4, clusterAction, controllerHandler[*kmsg.BrokerRegistrationRequest](
+	kmsg.BrokerRegistration: newDecodedRequestRoute(0, 4, clusterAction, newControllerRequestHandler[*kmsg.BrokerRegistrationRequest](
 		func(r *kmsg.BrokerRegistrationResponse) *int16 { return &r.ErrorCode })),
-	kmsg.BrokerHeartbeat: routeWithDecoding(0, 1, clusterAction, controllerHandler[*kmsg.BrokerHeartbeatRequest](
+	kmsg.BrokerHeartbeat: newDecodedRequestRoute(0, 1, clusterAction, newControllerRequestHandler[*kmsg.BrokerHeartbeatRequest](
 		func(r *kmsg.BrokerHeartbeatResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AlterPartition: routeWithDecoding(2, 3, clusterAction, controllerHandler[*kmsg.AlterPartitionRequest](
+	kmsg.AlterPartition: newDecodedRequestRoute(2, 3, clusterAction, newControllerRequestHandler[*kmsg.AlterPartitionRequest](
 		func(r *kmsg.AlterPartitionResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AllocateProducerIDs: routeWithDecoding(0, 0, clusterAction, controllerHandler[*kmsg.AllocateProducerIDsRequest](
+	kmsg.AllocateProducerIDs: newDecodedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.AllocateProducerIDsRequest](
 		func(r *kmsg.AllocateProducerIDsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AssignReplicasToDirs: routeWithDecoding(0, 0, clusterAction, controllerHandler[*kmsg.AssignReplicasToDirsRequest](
+	kmsg.AssignReplicasToDirs: newDecodedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.AssignReplicasToDirsRequest](
 		func(r *kmsg.AssignReplicasToDirsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.ControllerRegistration: routeWithDecoding(0, 0, clusterAction, controllerHandler[*kmsg.ControllerRegistrationRequest](
+	kmsg.ControllerRegistration: newDecodedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.ControllerRegistrationRequest](
 		func(r *kmsg.ControllerRegistrationResponse) *int16 { return &r.ErrorCode })),
 
-	kmsg.Envelope: routeWithDecoding(0, 0, clusterAction, envelope),
+	kmsg.Envelope: newDecodedRequestRoute(0, 0, clusterAction, serveEnvelope),
 }
 
 // clusterAction is the permission that cluster nodes need to send requests to each other.
 var clusterAction = requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}
 
-// controllerHandler returns a handler that passes another node's request to the active controller.
+// newControllerRequestHandler returns a handler that passes another node's request to the active controller.
 // The controller responds once the resulting records are committed. errorCode returns a
 // pointer to the response's top-level error code, which is used for errors such as
 // NOT_CONTROLLER.
-func controllerHandler[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16) func(context.Context, *Env, *Call, Q) (R, error) {
+func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16) func(context.Context, *Env, *Call, Q) (R, error) {
 	return func(ctx context.Context, env *Env, call *Call, req Q) (R, error) {
 		resp := req.ResponseKind().(R)
 		if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {

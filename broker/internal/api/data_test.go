@@ -51,7 +51,7 @@ func newNode(t *testing.T, brokers int) *node1 {
 	n.Env = &Env{
 		NodeID: 1, ClusterID: "cluster", Buffers: new(protocol.BufferPool),
 		Image: n.image, Replicas: n.manager, Transactions: newTxns(),
-		Settings: func() config.Values { return config.LayeredSettings{}.BrokerValues() },
+		Settings: func() config.ValueLookup { return config.LayeredSettings{}.BrokerValues() },
 		Fetches:  NewFetchSessions(session.Config{}, rand.New(rand.NewPCG(3, 4))),
 		Audit: func(_ *Call, resp kmsg.Response) {
 			if found := UnknownServerErrorFields(resp); found != nil {

@@ -338,7 +338,7 @@ func listConfigResources(_ context.Context, env *Env, call *Call, req *kmsg.List
 		if len(req.ResourceTypes) > 0 && !slices.Contains(req.ResourceTypes, int8(kind)) {
 			continue
 		}
-		for _, name := range env.resourceNames(call.Conn, im, kind) {
+		for _, name := range env.configResourceNames(call.Conn, im, kind) {
 			r := kmsg.NewListConfigResourcesResponseConfigResource()
 			r.Type, r.Name = int8(kind), name
 			if err := call.reserveResponseMemory(&r); err != nil {
@@ -350,8 +350,8 @@ func listConfigResources(_ context.Context, env *Env, call *Call, req *kmsg.List
 	return resp, nil
 }
 
-// resourceNames lists the resources of one kind.
-func (e *Env) resourceNames(c *Conn, im *controller.Image, kind kmsg.ConfigResourceType) (names []string) {
+// configResourceNames lists the resources of one kind.
+func (e *Env) configResourceNames(c *Conn, im *controller.Image, kind kmsg.ConfigResourceType) (names []string) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		for t := range im.Topics() {

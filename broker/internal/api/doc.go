@@ -31,8 +31,8 @@
 // server stops reading from the connection for that time. Env holds the handlers' dependencies
 // on other packages.
 //
-// An API that must not use kmsg for its request or response (Produce, Fetch) uses routeWithoutDecoding
-// instead of routeWithDecoding, and builds its own EncodedResponse.
+// An API that must not use kmsg for its request or response (Produce, Fetch) uses newRawRequestRoute
+// instead of newDecodedRequestRoute, and builds its own EncodedResponse.
 //
 // Start reading at table.go, then call.go. Other packages handle sockets (server), partitions
 // (replica), and groups and transactions (coordinator).

@@ -58,7 +58,7 @@ type Env struct {
 	// machine.
 	Misled func(conn *Conn, host string)
 	// Settings returns the current settings of this broker.
-	Settings func() config.Values
+	Settings func() config.ValueLookup
 	// Layers returns the settings of this broker, grouped by their source.
 	Layers func(*controller.Image) config.LayeredSettings
 	// Control sends a request to the controller and waits until its changes are

@@ -50,7 +50,7 @@ func (e *Env) sendToControllerAsClient(ctx context.Context, call *Call, req kmsg
 			return decodeForwardedResponse(&changed, answer)
 		}
 	}
-	return e.Control(ctx, controller.Request{Body: req, Principal: call.Conn.Principal, AllowMutations: call.meter.allowImplicitMutations})
+	return e.Control(ctx, controller.Request{Body: req, Principal: call.Conn.Principal, AllowMutations: call.meter.allowTopicAutoCreation})
 }
 
 func decodeForwardedResponse(call *Call, answer EncodedResponse) (kmsg.Response, error) {
@@ -88,13 +88,13 @@ func clientIPBytes(c *Conn) []byte {
 	return cmp.Or(c.IP(), netip.IPv4Unspecified()).AsSlice()
 }
 
-// envelope serves Envelope (58), version 0, with which a broker forwards a client's request.
+// serveEnvelope serves Envelope (58), version 0, with which a broker forwards a client's request.
 // The inner request is served with the client's permissions, and its response is wrapped in
 // the Envelope response.
 //
 // If the Envelope request itself fails, the error code is set in the Envelope response. The
 // forwarding broker then retries, or closes the client's connection.
-func envelope(ctx context.Context, env *Env, call *Call, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+func serveEnvelope(ctx context.Context, env *Env, call *Call, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 	resp := kmsg.NewPtrEnvelopeResponse()
 	refuse := func(err *kerr.Error) (*kmsg.EnvelopeResponse, error) {
 		resp.ErrorCode = err.Code

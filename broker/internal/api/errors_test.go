@@ -83,7 +83,7 @@ func TestCodesOfCoordinators(t *testing.T) {
 		error(&replica.NotLeaderError{}):          {kerr.CoordinatorNotAvailable, kerr.RequestTimedOut, kerr.NotLeaderForPartition, kerr.NotLeaderForPartition},
 		error(&producer.CoordinatorFencedError{}): {kerr.CoordinatorNotAvailable, kerr.RequestTimedOut, kerr.TransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
 	} {
-		got := [4]int16{coordinatorErrorCode(err), controllerErrorCode(err), groupMarkerErrorCode(err), txnCommitErrorCode(err)}
+		got := [4]int16{coordinatorErrorCode(err), controllerErrorCode(err), groupTxnMarkerErrorCode(err), txnOffsetCommitErrorCode(err)}
 		if want := [4]int16{want.coordinator.Code, want.control.Code, want.mark.Code, want.commit.Code}; got != want {
 			t.Errorf("%v: %d, want %d", err, got, want)
 		}
@@ -100,25 +100,25 @@ func TestCodesByVersion(t *testing.T) {
 		"fenced before 2, in 1":       {downgradeProducerFencedCode(2, 1, fenced), epoch},
 		"fenced before 2, in 2":       {downgradeProducerFencedCode(2, 2, fenced), fenced},
 		"another before 2, in 1":      {downgradeProducerFencedCode(2, 1, kerr.InvalidTxnState.Code), kerr.InvalidTxnState.Code},
-		"loading, in 1":               {txnCommitCodeForClient(kerr.CoordinatorLoadInProgress.Code, 1), kerr.CoordinatorNotAvailable.Code},
-		"loading, in 2":               {txnCommitCodeForClient(kerr.CoordinatorLoadInProgress.Code, 2), kerr.CoordinatorLoadInProgress.Code},
-		"unknown partition":           {txnCommitCodeForClient(kerr.UnknownTopicOrPartition.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not enough replicas":         {txnCommitCodeForClient(kerr.NotEnoughReplicas.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not enough replicas, after":  {txnCommitCodeForClient(kerr.NotEnoughReplicasAfterAppend.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"timed out":                   {txnCommitCodeForClient(kerr.RequestTimedOut.Code, 3), kerr.CoordinatorNotAvailable.Code},
-		"not the leader":              {txnCommitCodeForClient(kerr.NotLeaderForPartition.Code, 3), kerr.NotCoordinator.Code},
-		"the disk failed":             {txnCommitCodeForClient(kerr.KafkaStorageError.Code, 3), kerr.NotCoordinator.Code},
-		"message too large":           {txnCommitCodeForClient(kerr.MessageTooLarge.Code, 3), kerr.UnknownServerError.Code},
-		"record list too large":       {txnCommitCodeForClient(kerr.RecordListTooLarge.Code, 3), kerr.UnknownServerError.Code},
-		"what a coordinator says":     {txnCommitCodeForClient(kerr.InvalidTxnState.Code, 0), kerr.InvalidTxnState.Code},
+		"loading, in 1":               {txnOffsetCommitCodeForClient(kerr.CoordinatorLoadInProgress.Code, 1), kerr.CoordinatorNotAvailable.Code},
+		"loading, in 2":               {txnOffsetCommitCodeForClient(kerr.CoordinatorLoadInProgress.Code, 2), kerr.CoordinatorLoadInProgress.Code},
+		"unknown partition":           {txnOffsetCommitCodeForClient(kerr.UnknownTopicOrPartition.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not enough replicas":         {txnOffsetCommitCodeForClient(kerr.NotEnoughReplicas.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not enough replicas, after":  {txnOffsetCommitCodeForClient(kerr.NotEnoughReplicasAfterAppend.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"timed out":                   {txnOffsetCommitCodeForClient(kerr.RequestTimedOut.Code, 3), kerr.CoordinatorNotAvailable.Code},
+		"not the leader":              {txnOffsetCommitCodeForClient(kerr.NotLeaderForPartition.Code, 3), kerr.NotCoordinator.Code},
+		"the disk failed":             {txnOffsetCommitCodeForClient(kerr.KafkaStorageError.Code, 3), kerr.NotCoordinator.Code},
+		"message too large":           {txnOffsetCommitCodeForClient(kerr.MessageTooLarge.Code, 3), kerr.UnknownServerError.Code},
+		"record list too large":       {txnOffsetCommitCodeForClient(kerr.RecordListTooLarge.Code, 3), kerr.UnknownServerError.Code},
+		"what a coordinator says":     {txnOffsetCommitCodeForClient(kerr.InvalidTxnState.Code, 0), kerr.InvalidTxnState.Code},
 		"offset not available, in 4":  {listOffsetsErrorCode(&replica.OffsetNotAvailableError{}, 4), kerr.LeaderNotAvailable.Code},
 		"offset not available, in 5":  {listOffsetsErrorCode(&replica.OffsetNotAvailableError{}, 5), kerr.OffsetNotAvailable.Code},
 		"not the leader, in 4":        {listOffsetsErrorCode(&replica.NotLeaderError{}, 4), kerr.NotLeaderForPartition.Code},
-		"admission: fenced":           {addToTxnCodeForProducer(fenced, verifyAbortable), epoch},
-		"admission: abortable, plain": {addToTxnCodeForProducer(kerr.TransactionAbortable.Code, verifyPlain), kerr.InvalidTxnState.Code},
-		"admission: abortable":        {addToTxnCodeForProducer(kerr.TransactionAbortable.Code, verifyAbortable), kerr.TransactionAbortable.Code},
-		"admission: abortable, added": {addToTxnCodeForProducer(kerr.TransactionAbortable.Code, addPartitions), kerr.TransactionAbortable.Code},
-		"admission: another, plain":   {addToTxnCodeForProducer(kerr.InvalidProducerIDMapping.Code, verifyPlain), kerr.InvalidProducerIDMapping.Code},
+		"admission: fenced":           {txnErrorCodeForProducer(fenced, verifyAbortable), epoch},
+		"admission: abortable, plain": {txnErrorCodeForProducer(kerr.TransactionAbortable.Code, verifyPlain), kerr.InvalidTxnState.Code},
+		"admission: abortable":        {txnErrorCodeForProducer(kerr.TransactionAbortable.Code, verifyAbortable), kerr.TransactionAbortable.Code},
+		"admission: abortable, added": {txnErrorCodeForProducer(kerr.TransactionAbortable.Code, addPartitions), kerr.TransactionAbortable.Code},
+		"admission: another, plain":   {txnErrorCodeForProducer(kerr.InvalidProducerIDMapping.Code, verifyPlain), kerr.InvalidProducerIDMapping.Code},
 	} {
 		if got[0] != got[1] {
 			t.Errorf("%s: %v, want %v", name, kerr.TypedErrorForCode(got[0]), kerr.TypedErrorForCode(got[1]))
@@ -129,15 +129,15 @@ func TestCodesByVersion(t *testing.T) {
 // TestAdmissionOf: the versions in which a request changes how it comes into a
 // transaction, each at its bound.
 func TestAdmissionOf(t *testing.T) {
-	for version, want := range map[int16]addToTxnMode{
+	for version, want := range map[int16]txnVerificationMode{
 		3: verifyPlain, 10: verifyPlain, 11: verifyAbortable, 12: addPartitions, 13: addPartitions,
 	} {
-		if got := addToTxnModeForVersion(version, produceAbortable, produceAdd); got != want {
+		if got := txnVerificationModeForVersion(version, produceAbortable, produceAdd); got != want {
 			t.Errorf("Produce version %d: %d, want %d", version, got, want)
 		}
 	}
-	for version, want := range map[int16]addToTxnMode{0: verifyPlain, 3: verifyPlain, 4: verifyAbortable, 5: addPartitions} {
-		if got := addToTxnModeForVersion(version, txnOffsetsAbortable, txnOffsetsAdd); got != want {
+	for version, want := range map[int16]txnVerificationMode{0: verifyPlain, 3: verifyPlain, 4: verifyAbortable, 5: addPartitions} {
+		if got := txnVerificationModeForVersion(version, txnOffsetsAbortable, txnOffsetsAdd); got != want {
 			t.Errorf("TxnOffsetCommit version %d: %d, want %d", version, got, want)
 		}
 	}
@@ -149,7 +149,7 @@ func TestNotEntered(t *testing.T) {
 	again := "the coordinator of the transaction did not confirm the partition: "
 	for _, tc := range []struct {
 		code    *kerr.Error
-		how     addToTxnMode
+		how     txnVerificationMode
 		want    *kerr.Error
 		message string
 	}{
@@ -162,7 +162,7 @@ func TestNotEntered(t *testing.T) {
 		{kerr.InvalidTxnState, verifyPlain, kerr.InvalidTxnState, "the partition is not in the transaction"},
 		{kerr.InvalidProducerEpoch, verifyPlain, kerr.InvalidProducerEpoch, ""},
 	} {
-		got := resultForAddToTxnFailure(tc.code.Code, tc.how)
+		got := txnVerificationErrorResult(tc.code.Code, tc.how)
 		message := ""
 		if got.message != nil {
 			message = *got.message

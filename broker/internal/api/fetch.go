@@ -39,7 +39,7 @@ func fetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
 		return f.encodeResponse(errorCodeOf(err), session.NoSession), nil
 	}
 	f.poll = poll
-	if err := f.run(ctx); err != nil {
+	if err := f.readUntilMinBytesOrTimeout(ctx); err != nil {
 		f.releaseRecords()
 		f.fetches.cancelFetch(poll)
 		return EncodedResponse{}, err
@@ -143,9 +143,9 @@ func (f *fetchCall) toSessionRequest() session.FetchRequest {
 	return s
 }
 
-// run reads the partitions until there are enough records or the request's maximum wait time has
+// readUntilMinBytesOrTimeout reads the partitions until there are enough records or the request's maximum wait time has
 // passed.
-func (f *fetchCall) run(ctx context.Context) error {
+func (f *fetchCall) readUntilMinBytesOrTimeout(ctx context.Context) error {
 	if f.readPartitions(false, !f.isSessionless()) {
 		return nil
 	}
@@ -158,7 +158,7 @@ func (f *fetchCall) run(ctx context.Context) error {
 		}
 	}
 	deadline := f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond)
-	if expires := f.call.Conn.SASL.Expires(); !expires.IsZero() && expires.Before(deadline) {
+	if expires := f.call.Conn.SASL.ExpiryTime(); !expires.IsZero() && expires.Before(deadline) {
 		deadline = expires // The client must not get records that are written after its session.
 	}
 	timer := time.NewTimer(time.Until(deadline))
@@ -208,7 +208,7 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 		f.fetches.watchPartitions(f.poll, f.reads)
 	}
 
-	allowed := f.call.meter.fetchableBytes()
+	allowed := f.call.meter.remainingFetchQuotaBytes()
 	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
 	readable := of - len(f.reads) // Starts with the session's unchanged partitions.
 	enough = f.req.MaxWaitMillis <= 0

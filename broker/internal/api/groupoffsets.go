@@ -41,7 +41,7 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 			refuseAll([]kmsg.OffsetCommitRequestTopic{t}, missing)
 		default:
 			t.TopicID = topic.ID
-			there, gone := splitExistingPartitions(t, int32(len(topic.Partitions)))
+			there, gone := splitPartitionsByExistence(t, int32(len(topic.Partitions)))
 			if len(gone.Partitions) > 0 {
 				refuseAll([]kmsg.OffsetCommitRequestTopic{gone}, kerr.UnknownTopicOrPartition.Code)
 			}
@@ -66,15 +66,15 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 		for i, t := range known {
 			more[i] = offsetCommitErrorResult(t, coordinatorErrorCode(err))
 		}
-		resp.Topics = mergeCommitResults(resp.Topics, more)
+		resp.Topics = mergeOffsetCommitResults(resp.Topics, more)
 	} else {
-		resp.Topics = mergeCommitResults(resp.Topics, out.(*kmsg.OffsetCommitResponse).Topics)
+		resp.Topics = mergeOffsetCommitResults(resp.Topics, out.(*kmsg.OffsetCommitResponse).Topics)
 	}
 	return resp, nil
 }
 
-// splitExistingPartitions splits the partitions of a topic into existing and missing ones.
-func splitExistingPartitions(t kmsg.OffsetCommitRequestTopic, count int32) (there, gone kmsg.OffsetCommitRequestTopic) {
+// splitPartitionsByExistence splits the partitions of a topic into existing and missing ones.
+func splitPartitionsByExistence(t kmsg.OffsetCommitRequestTopic, count int32) (there, gone kmsg.OffsetCommitRequestTopic) {
 	there, gone = t, t
 	there.Partitions, gone.Partitions = nil, nil
 	for _, p := range t.Partitions {
@@ -87,8 +87,8 @@ func splitExistingPartitions(t kmsg.OffsetCommitRequestTopic, count int32) (ther
 	return there, gone
 }
 
-// mergeCommitResults merges two lists of commit results, keeping one entry per topic.
-func mergeCommitResults(to, more []kmsg.OffsetCommitResponseTopic) []kmsg.OffsetCommitResponseTopic {
+// mergeOffsetCommitResults merges two lists of commit results, keeping one entry per topic.
+func mergeOffsetCommitResults(to, more []kmsg.OffsetCommitResponseTopic) []kmsg.OffsetCommitResponseTopic {
 	type key struct {
 		name string
 		id   [16]byte

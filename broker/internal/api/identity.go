@@ -11,7 +11,7 @@ import (
 // ControllerIdentity is what a controller reports about itself in DescribeCluster before it has
 // read any metadata. It holds the cluster id. If the data directory is still empty, it holds the
 // node id, directory id and address instead.
-type ControllerIdentity formation.ProbeResponse
+type ControllerIdentity formation.ClusterIDProbeResponse
 
 // directoryTag is the number of the tagged field that carries a node's directory id in a
 // DescribeCluster response. Kafka has no such field, because Kafka nodes cannot run before their

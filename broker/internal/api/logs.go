@@ -311,14 +311,14 @@ func describeLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 	if dir.Err != nil {
 		d.ErrorCode = kerr.KafkaStorageError.Code
 	} else {
-		d.Topics = env.logDirTopics(req)
+		d.Topics = env.describeLogDirTopics(req)
 	}
 	resp.Dirs = append(resp.Dirs, d)
 	return resp, nil
 }
 
-// logDirTopics returns the requested partitions that this broker has, by topic.
-func (e *Env) logDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.DescribeLogDirsResponseDirTopic) {
+// describeLogDirTopics returns the requested partitions that this broker has, by topic.
+func (e *Env) describeLogDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.DescribeLogDirsResponseDirTopic) {
 	for _, p := range e.requestedReplicas(req) {
 		if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic() {
 			t := kmsg.NewDescribeLogDirsResponseDirTopic()
@@ -327,7 +327,7 @@ func (e *Env) logDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.Desc
 		}
 		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		rp.Partition, rp.Size = p.Number(), p.SizeBytes()
-		rp.OffsetLag = max(0, p.HighWatermark()-p.End())
+		rp.OffsetLag = max(0, p.HighWatermark()-p.LogEndOffset())
 		t := &topics[len(topics)-1]
 		t.Partitions = append(t.Partitions, rp)
 	}

@@ -46,10 +46,10 @@ func produce(ctx context.Context, env *Env, call *Call) (EncodedResponse, error)
 		p.q.returnToPool()
 		return EncodedResponse{}, err
 	}
-	if call.AllowLater && p.throttle == 0 && !p.allCommitted() && p.needsNoMemoryReservation() {
-		return EncodedResponse{Later: p.copyForDelayedResponse().awaitCommits}, nil
+	if call.AllowLater && p.throttle == 0 && !p.allBatchesCommitted() && p.needsNoMemoryReservation() {
+		return EncodedResponse{Later: p.copyForDelayedResponse().waitUntilBatchesCommitted}, nil
 	}
-	return p.awaitCommits(ctx), nil
+	return p.waitUntilBatchesCommitted(ctx), nil
 }
 
 var produceRequests = sync.Pool{New: func() any { return new(produceRequest) }}
@@ -88,7 +88,7 @@ type produceCall struct {
 func (p *produceCall) appendBatches(ctx context.Context) error {
 	in := p.call.Stream
 	if in == nil || p.isTransactional(in) {
-		body := memoryStream(p.call.Body)
+		body := inMemoryRequestBody(p.call.Body)
 		if in != nil {
 			var err error
 			if body, err = in.Peek(in.RemainingFrameBytes()); err != nil {
@@ -106,7 +106,7 @@ func (p *produceCall) appendBatches(ctx context.Context) error {
 		}
 		in = &body
 	}
-	r := newProduceReader(in, p.call.Version)
+	r := newProduceRequestReader(in, p.call.Version)
 	topics := r.readHeader(p.q)
 	p.elements = topics
 	p.now = time.Now()
@@ -129,9 +129,9 @@ func (p *produceCall) isTransactional(in RequestBodyStream) bool {
 }
 
 // checkRequest checks the whole request before the first append.
-func (p *produceCall) checkRequest(body memoryStream) error {
+func (p *produceCall) checkRequest(body inMemoryRequestBody) error {
 	head := body
-	r := newProduceReader(&head, p.call.Version)
+	r := newProduceRequestReader(&head, p.call.Version)
 	r.readHeader(p.q)
 	_, _, err := validateProduceEncoding(body, p.call.Version, func(_ int32, records []byte) { p.authorizeTransactionalBatch(records) })
 	p.whole = true
@@ -190,7 +190,7 @@ func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batc
 const minBatchBytes = 26
 
 // appendNextTopicBatches reads the next topic from the request and appends its batches to their partitions.
-func (p *produceCall) appendNextTopicBatches(r *produceReader) {
+func (p *produceCall) appendNextTopicBatches(r *produceRequestReader) {
 	t := r.readTopic()
 	if p.elements += t.parts; p.elements > maxElements {
 		r.err = cmp.Or(r.err, errTooMany)
@@ -280,7 +280,7 @@ func (p *produceCall) appendToPartition(topic *controller.Topic, part *producePa
 	var guard producer.VerificationGuard
 	if e := p.txnPartitions[topicPartition{topic.Name, part.index}]; e != nil {
 		if e.code != 0 {
-			part.produceResult = resultForAddToTxnFailure(e.code, addToTxnModeForVersion(p.q.version, produceAbortable, produceAdd))
+			part.produceResult = txnVerificationErrorResult(e.code, txnVerificationModeForVersion(p.q.version, produceAbortable, produceAdd))
 			return
 		}
 		guard = e.guard

@@ -179,7 +179,7 @@ func TestIdempotentProduce(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", name, got, tc.want)
 		}
 	}
-	if end := n.partition("t", 0).End(); end != 7 {
+	if end := n.partition("t", 0).LogEndOffset(); end != 7 {
 		t.Errorf("log ends at %d", end)
 	}
 	if got := send(3, 0); got != (produced{0, 7}) {
@@ -251,7 +251,7 @@ func TestProduceNeedsTheRight(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	if end := n.partition("t", 0).End(); end != 0 {
+	if end := n.partition("t", 0).LogEndOffset(); end != 0 {
 		t.Errorf("%d records were written", end)
 	}
 }
@@ -265,7 +265,7 @@ func TestProduceWithoutAcks(t *testing.T) {
 	if err != nil || !answer.None || answer.Close || len(answer.Parts) != 0 {
 		t.Errorf("%+v, %v", answer, err)
 	}
-	if end := n.partition("t", 0).End(); end != 1 {
+	if end := n.partition("t", 0).LogEndOffset(); end != 1 {
 		t.Errorf("log ends at %d", end)
 	}
 	answer, err = n.Serve(t.Context(), callOf(produceOf(9, 0, "nope", id, batchOf("a"))))
@@ -289,7 +289,7 @@ func TestProduceWaitsForReplicas(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" || time.Since(began) != time.Second {
 			t.Errorf("acks=all after %v: %s", time.Since(began), diff)
 		}
-		if end := n.partition("t", 0).End(); end != 2 {
+		if end := n.partition("t", 0).LogEndOffset(); end != 2 {
 			t.Errorf("log ends at %d", end)
 		}
 	})
@@ -306,7 +306,7 @@ func TestProduceRefusesMalformedRequests(t *testing.T) {
 			t.Fatalf("%d of %d bytes: %v", i, len(call.Body), err)
 		}
 	}
-	if end := n.partition("t", 0).End(); end != 0 {
+	if end := n.partition("t", 0).LogEndOffset(); end != 0 {
 		t.Errorf("%d records of malformed requests were written", end)
 	}
 }
@@ -381,7 +381,7 @@ func TestProduceWhileItArrives(t *testing.T) {
 	id := n.topic("t", 1, 3)
 	ends := func() (ends [3]int64) {
 		for i := range ends {
-			ends[i] = n.partition("t", int32(i)).End()
+			ends[i] = n.partition("t", int32(i)).LogEndOffset()
 		}
 		return ends
 	}

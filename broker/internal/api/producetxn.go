@@ -25,12 +25,12 @@ const (
 //
 // Adding fails while the coordinator is still completing the previous transaction. The broker then
 // retries for a while, which is faster than making the client send the records again.
-func (p *produceCall) ensurePartitionsInTxn(ctx context.Context, body memoryStream) error {
+func (p *produceCall) ensurePartitionsInTxn(ctx context.Context, body inMemoryRequestBody) error {
 	verify, parts := p.findTransactionalBatches(body)
 	if len(parts) == 0 {
 		return nil
 	}
-	mode := addToTxnModeForVersion(p.q.version, produceAbortable, produceAdd)
+	mode := txnVerificationModeForVersion(p.q.version, produceAbortable, produceAdd)
 	var until time.Time
 	var backoff time.Duration
 	for {
@@ -73,8 +73,8 @@ func hasConcurrentTransactionsError(parts []txnPartition) bool {
 // findTransactionalBatches scans the request for valid transactional batches. It returns their
 // producer and their local partitions. It rejects the request if the batches have different
 // producer ids or epochs.
-func (p *produceCall) findTransactionalBatches(body memoryStream) (verify producer.TxnVerificationRequest, parts []txnPartition) {
-	r := newProduceReader(&body, p.call.Version)
+func (p *produceCall) findTransactionalBatches(body inMemoryRequestBody) (verify producer.TxnVerificationRequest, parts []txnPartition) {
+	r := newProduceRequestReader(&body, p.call.Version)
 	var q produceRequest
 	first := true
 	for topics := r.readHeader(&q); topics > 0 && r.err == nil; topics-- {
@@ -109,10 +109,10 @@ func (p *produceCall) findTransactionalBatches(body memoryStream) (verify produc
 	return verify, parts
 }
 
-// resultForAddToTxnFailure returns the result for a batch whose partition could not be added to the
+// txnVerificationErrorResult returns the result for a batch whose partition could not be added to the
 // transaction. For retriable failures, it picks an error code that makes the client retry
 // without refreshing its metadata.
-func resultForAddToTxnFailure(c int16, mode addToTxnMode) produceResult {
+func txnVerificationErrorResult(c int16, mode txnVerificationMode) produceResult {
 	say := func(code int16, text string) produceResult {
 		res := produceErrorResult(code)
 		res.message = &text
@@ -134,14 +134,14 @@ func resultForAddToTxnFailure(c int16, mode addToTxnMode) produceResult {
 	return produceErrorResult(c)
 }
 
-// addToTxnMode says whether the broker adds partitions to a transaction or only verifies that the
+// txnVerificationMode says whether the broker adds partitions to a transaction or only verifies that the
 // producer has added them (KIP-890). The request version determines the mode.
-type addToTxnMode int8
+type txnVerificationMode int8
 
 const (
 	// verifyPlain only verifies that the producer has added the partitions to the transaction.
 	// It is for producers that do not support TRANSACTION_ABORTABLE.
-	verifyPlain addToTxnMode = iota
+	verifyPlain txnVerificationMode = iota
 	// verifyAbortable only verifies that the producer has added the partitions to the transaction. It
 	// is for producers that support TRANSACTION_ABORTABLE.
 	verifyAbortable
@@ -149,10 +149,10 @@ const (
 	addPartitions
 )
 
-// addToTxnModeForVersion decides from the request version whether the broker adds partitions to a
+// txnVerificationModeForVersion decides from the request version whether the broker adds partitions to a
 // transaction or only verifies them. The second argument is the first version that supports
 // TRANSACTION_ABORTABLE. The third is the first version in which the broker adds the partitions.
-func addToTxnModeForVersion(version, abortable, add int16) addToTxnMode {
+func txnVerificationModeForVersion(version, abortable, add int16) txnVerificationMode {
 	switch {
 	case version >= add:
 		return addPartitions
@@ -178,7 +178,7 @@ type txnPartition struct {
 // ensurePartitionsInTxn asks the transaction coordinator to add or verify each partition that the
 // transaction writes to for the first time. It stores each result in the partition's txnPartition.
 // The only possible error is ctx.Err().
-func (e *Env) ensurePartitionsInTxn(ctx context.Context, id string, verify producer.TxnVerificationRequest, mode addToTxnMode, parts []txnPartition) error {
+func (e *Env) ensurePartitionsInTxn(ctx context.Context, id string, verify producer.TxnVerificationRequest, mode txnVerificationMode, parts []txnPartition) error {
 	if mode != addPartitions && !e.Settings().Bool("transaction.partition.verification.enable") {
 		for i := range parts {
 			parts[i].guard = producer.Trusted
@@ -210,7 +210,7 @@ func (e *Env) ensurePartitionsInTxn(ctx context.Context, id string, verify produ
 	if len(in.Topics) == 0 {
 		return nil // The transaction is open in all partitions already.
 	}
-	out, err := e.addToTxnLocalOrRemote(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in, ClientVersion: 2})
+	out, err := e.addTxnPartitionsLocalOrRemote(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in, ClientVersion: 2})
 	if err != nil {
 		return err
 	}
@@ -223,16 +223,16 @@ func (e *Env) ensurePartitionsInTxn(ctx context.Context, id string, verify produ
 	for i := range parts {
 		p := &parts[i]
 		if p.code == 0 && p.guard != producer.NoGuard {
-			p.code = addToTxnCodeForProducer(codes[topicPartition{p.topic, p.n}], mode)
+			p.code = txnErrorCodeForProducer(codes[topicPartition{p.topic, p.n}], mode)
 		}
 	}
 	return nil
 }
 
-// addToTxnCodeForProducer converts the coordinator's error code to the code sent to the producer.
+// txnErrorCodeForProducer converts the coordinator's error code to the code sent to the producer.
 // PRODUCER_FENCED becomes INVALID_PRODUCER_EPOCH, from which the producer can recover. Codes
 // that the request version does not support are replaced.
-func addToTxnCodeForProducer(c int16, mode addToTxnMode) int16 {
+func txnErrorCodeForProducer(c int16, mode txnVerificationMode) int16 {
 	switch {
 	case c == kerr.ProducerFenced.Code:
 		return kerr.InvalidProducerEpoch.Code

@@ -36,11 +36,11 @@ func (b *busyTxns) CallShard(ctx context.Context, _ string, in any) (any, error)
 	if n := len(b.asked); n <= len(b.codes) {
 		code = b.codes[n-1]
 	}
-	return buildAddToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
+	return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return code }), nil
 }
 
-func settingsOf(values map[string]string) func() config.Values {
-	return func() config.Values { return config.LayeredSettings{Static: values}.BrokerValues() }
+func settingsOf(values map[string]string) func() config.ValueLookup {
+	return func() config.ValueLookup { return config.LayeredSettings{Static: values}.BrokerValues() }
 }
 
 func inTransaction(version int16) *kmsg.ProduceRequest {

@@ -15,8 +15,8 @@ type uncommittedBatch struct {
 	batch   replica.AppendResult
 }
 
-// allCommitted reports whether every appended batch is below the high watermark of its partition.
-func (p *produceCall) allCommitted() bool {
+// allBatchesCommitted reports whether every appended batch is below the high watermark of its partition.
+func (p *produceCall) allBatchesCommitted() bool {
 	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }
 
@@ -38,12 +38,12 @@ func (p *produceCall) copyForDelayedResponse() *produceCall {
 	return &produceCall{partitionLookup: p.env.newPartitionLookup(call), q: p.q, waiting: p.waiting}
 }
 
-// awaitCommits waits until all batches are committed, or until the timeout of the request, and
+// waitUntilBatchesCommitted waits until all batches are committed, or until the timeout of the request, and
 // returns the response. Batches that are not committed by then stay in the log, and the
 // client gets REQUEST_TIMED_OUT.
-func (p *produceCall) awaitCommits(ctx context.Context) EncodedResponse {
+func (p *produceCall) waitUntilBatchesCommitted(ctx context.Context) EncodedResponse {
 	defer p.q.returnToPool()
-	if !p.allCommitted() { // Partitions without followers need no timer.
+	if !p.allBatchesCommitted() { // Partitions without followers need no timer.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(max(p.q.timeoutMs, 0))*time.Millisecond)
 		defer cancel()

@@ -51,19 +51,19 @@ const (
 	produceTopicMemory   = 64
 )
 
-// produceReader reads a Produce request field by field. Call readHeader first. Then, for each
+// produceRequestReader reads a Produce request field by field. Call readHeader first. Then, for each
 // topic, call readTopic once and readPartition for each of its partitions.
-type produceReader struct {
+type produceRequestReader struct {
 	wireReader
 	version int16
 }
 
-func newProduceReader(in RequestBodyStream, version int16) produceReader {
-	return produceReader{wireReader{in: in, flex: version >= 9}, version}
+func newProduceRequestReader(in RequestBodyStream, version int16) produceRequestReader {
+	return produceRequestReader{wireReader{in: in, flex: version >= 9}, version}
 }
 
 // readHeader reads the fields before the topics into q and returns the number of topics.
-func (r *produceReader) readHeader(q *produceRequest) (topics int) {
+func (r *produceRequestReader) readHeader(q *produceRequest) (topics int) {
 	q.version = r.version
 	q.txnID = r.readNullableString()
 	q.acks = r.readInt16()
@@ -72,7 +72,7 @@ func (r *produceReader) readHeader(q *produceRequest) (topics int) {
 }
 
 // readTopic reads the fields of a topic before its partitions.
-func (r *produceReader) readTopic() (t produceRequestTopic) {
+func (r *produceRequestReader) readTopic() (t produceRequestTopic) {
 	if r.version >= 13 {
 		t.id = r.readUUID()
 	} else {
@@ -84,7 +84,7 @@ func (r *produceReader) readTopic() (t produceRequestTopic) {
 
 // readPartition reads one partition and passes its records to the callback, which may modify them.
 // The callback is not called if the request is truncated.
-func (r *produceReader) readPartition(use func(index int32, records []byte)) {
+func (r *produceRequestReader) readPartition(use func(index int32, records []byte)) {
 	index := r.readInt32()
 	records := r.peekBytesField()
 	if r.err == nil {
@@ -101,8 +101,8 @@ func validateProduceEncoding(body []byte, version int16, use func(index int32, r
 	if use == nil {
 		use = func(int32, []byte) {}
 	}
-	m := memoryStream(body)
-	r := newProduceReader(&m, version)
+	m := inMemoryRequestBody(body)
+	r := newProduceRequestReader(&m, version)
 	var q produceRequest
 	topics = r.readHeader(&q)
 	for i := 0; i < topics && r.err == nil; i++ {

@@ -48,7 +48,7 @@ func drawProduce(t *rapid.T) *kmsg.ProduceRequest {
 
 // readProduce reads a request as the handler does, and makes kmsg's of it.
 func readProduce(in RequestBodyStream, version int16) (*kmsg.ProduceRequest, error) {
-	r := newProduceReader(in, version)
+	r := newProduceRequestReader(in, version)
 	var q produceRequest
 	topics := r.readHeader(&q)
 	req := kmsg.NewPtrProduceRequest()
@@ -81,7 +81,7 @@ func TestProduceReaderAgreesWithKmsg(t *testing.T) {
 		if err != nil || topics != len(req.Topics) {
 			t.Fatalf("scanned %d topics, %v", topics, err)
 		}
-		m := memoryStream(body)
+		m := inMemoryRequestBody(body)
 		for name, in := range map[string]RequestBodyStream{"in memory": &m, "arriving": arriving(body)} {
 			got, err := readProduce(in, req.Version)
 			if err != nil || in.RemainingFrameBytes() != 0 {
@@ -212,7 +212,7 @@ func FuzzProduceReader(f *testing.F) {
 		if topics*minProduceTopicBytes > len(body) || parts*minProducePartBytes > len(body) {
 			t.Fatalf("%d topics and %d partitions in %d bytes", topics, parts, len(body))
 		}
-		m := memoryStream(body)
+		m := inMemoryRequestBody(body)
 		got, readErr := readProduce(&m, version)
 		if (err == nil) != (readErr == nil) {
 			t.Fatalf("scanned: %v; read: %v", err, readErr)

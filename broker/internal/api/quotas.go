@@ -81,7 +81,7 @@ func alterClientQuotas(ctx context.Context, env *Env, call *Call, req *kmsg.Alte
 	return env.callControllerIfAllowed(ctx, call, kmsg.ACLOperationAlterConfigs, req, func(code int16, message *string) kmsg.Response {
 		resp := kmsg.NewPtrAlterClientQuotasResponse()
 		for _, e := range req.Entries {
-			resp.Entries = append(resp.Entries, controller.QuotaResult(e, code, message))
+			resp.Entries = append(resp.Entries, controller.NewAlterQuotaResponseEntry(e, code, message))
 		}
 		return resp
 	})

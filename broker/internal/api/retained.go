@@ -8,12 +8,12 @@ import (
 // deepSizeBytes returns how many bytes a decoded request or response takes in memory. It uses
 // reflection, which is slow, so it is called only for large requests.
 func deepSizeBytes(v any) int64 {
-	return int64(reflect.TypeOf(v).Elem().Size()) + referencedBytes(reflect.ValueOf(v).Elem())
+	return int64(reflect.TypeOf(v).Elem().Size()) + referencedMemoryBytes(reflect.ValueOf(v).Elem())
 }
 
-// referencedBytes returns the size of the memory that v references, for example through pointers,
+// referencedMemoryBytes returns the size of the memory that v references, for example through pointers,
 // slices and strings. The size of v itself is not included.
-func referencedBytes(v reflect.Value) (n int64) {
+func referencedMemoryBytes(v reflect.Value) (n int64) {
 	switch v.Kind() {
 	case reflect.String:
 		return int64(v.Len())
@@ -21,18 +21,18 @@ func referencedBytes(v reflect.Value) (n int64) {
 		if v.IsNil() {
 			return 0
 		}
-		return int64(v.Type().Elem().Size()) + referencedBytes(v.Elem())
+		return int64(v.Type().Elem().Size()) + referencedMemoryBytes(v.Elem())
 	case reflect.Slice:
 		n = int64(v.Cap()) * int64(v.Type().Elem().Size())
 		if hasNoPointers(v.Type().Elem()) {
 			return n
 		}
 		for i := range v.Len() {
-			n += referencedBytes(v.Index(i))
+			n += referencedMemoryBytes(v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			n += referencedBytes(v.Field(i))
+			n += referencedMemoryBytes(v.Field(i))
 		}
 	case reflect.Map: // Unknown tagged fields are rare, so an estimate is enough.
 		n = int64(v.Len()) * 64
@@ -58,12 +58,12 @@ const maxElements = 250_000
 
 var errTooMany = fmt.Errorf("its arrays have more than the %d elements allowed", maxElements)
 
-// countElements returns the number of elements in all arrays of v.
-func countElements(v reflect.Value) (n int) {
+// countArrayElements returns the number of elements in all arrays of v.
+func countArrayElements(v reflect.Value) (n int) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			return countElements(v.Elem())
+			return countArrayElements(v.Elem())
 		}
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Uint8 {
@@ -74,11 +74,11 @@ func countElements(v reflect.Value) (n int) {
 			return n
 		}
 		for i := range v.Len() {
-			n += countElements(v.Index(i))
+			n += countArrayElements(v.Index(i))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			n += countElements(v.Field(i))
+			n += countArrayElements(v.Field(i))
 		}
 	}
 	return n

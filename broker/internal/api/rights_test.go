@@ -520,7 +520,7 @@ func (obligingTxns) CallAllShards(context.Context, func() any) ([]any, error) {
 
 func (obligingTxns) CallShard(_ context.Context, id string, in any) (any, error) {
 	if add, ok := in.(txn.AddPartitionsRequest); ok {
-		return buildAddToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return 0 }), nil
+		return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return 0 }), nil
 	}
 	switch resp := in.(txn.Request).Body.ResponseKind().(type) {
 	case *kmsg.InitProducerIDResponse:
@@ -556,10 +556,10 @@ func obligingControl(_ context.Context, rq controller.Request) (kmsg.Response, e
 	case *kmsg.DeleteTopicsRequest:
 		resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 		for _, name := range req.TopicNames {
-			resp.Topics = append(resp.Topics, deleteTopicError(&name, [16]byte{}, 0))
+			resp.Topics = append(resp.Topics, deleteTopicErrorResult(&name, [16]byte{}, 0))
 		}
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, deleteTopicError(t.Topic, t.TopicID, 0))
+			resp.Topics = append(resp.Topics, deleteTopicErrorResult(t.Topic, t.TopicID, 0))
 		}
 		return resp, nil
 	case *kmsg.CreatePartitionsRequest:

@@ -20,7 +20,7 @@ func (c *Call) checkAuthenticated() error {
 	if !c.Conn.Authenticated {
 		return &notAuthenticatedError{Key: c.Key, Listener: c.Conn.Listener, Protocol: c.Conn.Protocol}
 	}
-	if expires := c.Conn.SASL.Expires(); !expires.IsZero() && c.Received.After(expires) {
+	if expires := c.Conn.SASL.ExpiryTime(); !expires.IsZero() && c.Received.After(expires) {
 		return errSessionExpired
 	}
 	return nil
@@ -61,7 +61,7 @@ func saslAuthenticate(ctx context.Context, env *Env, call *Call) (EncodedRespons
 	case conn.Authenticated:
 		resp.ErrorCode, resp.ErrorMessage = kerr.IllegalSaslState.Code, new("SaslAuthenticate request received after successful authentication")
 		return env.serializeResponse(call, call.Version, resp), nil
-	case !conn.SASL.ExpectsMessage():
+	case !conn.SASL.ExpectsAuthMessage():
 		return EncodedResponse{}, errors.New("the client sent SaslAuthenticate before SaslHandshake")
 	}
 	var failure *sasl.Failure
@@ -69,7 +69,7 @@ func saslAuthenticate(ctx context.Context, env *Env, call *Call) (EncodedRespons
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &failure.Message
 		return conn.failLogin(ctx, env.serializeResponse(call, call.Version, resp), failure), nil
 	}
-	if expires := conn.SASL.Expires(); conn.Authenticated && !expires.IsZero() {
+	if expires := conn.SASL.ExpiryTime(); conn.Authenticated && !expires.IsZero() {
 		resp.SessionLifetimeMillis = max(1, time.Until(expires).Round(time.Millisecond).Milliseconds()) // 0 would mean no limit.
 	}
 	return env.serializeResponse(call, call.Version, resp), nil

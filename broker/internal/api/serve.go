@@ -99,7 +99,7 @@ func decodeRequest(call *Call) (req kmsg.Request, err error) {
 	if err := req.ReadFrom(bytes.Clone(call.Body)); err != nil {
 		return nil, &decodeError{Key: call.Key, Version: call.Version, Reason: err.Error()}
 	}
-	if len(call.Body) > maxElements && countElements(reflect.ValueOf(req)) > maxElements {
+	if len(call.Body) > maxElements && countArrayElements(reflect.ValueOf(req)) > maxElements {
 		return nil, &decodeError{Key: call.Key, Version: call.Version, Reason: errTooMany.Error()}
 	}
 	if call.Retain != nil {

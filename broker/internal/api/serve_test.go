@@ -107,7 +107,7 @@ func TestServeRefuses(t *testing.T) {
 // testRoute runs a handler through all that Serve does, under a key that is
 // taken for the test.
 func testRoute(h func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)) route {
-	return routeWithDecoding(0, 9, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
+	return newDecodedRequestRoute(0, 9, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
 }
 
 // TestDecodedRequestIsTheHandlersOwn overwrites the connection's buffer after
@@ -115,7 +115,7 @@ func testRoute(h func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kms
 // kept unharmed.
 func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	var kept *kmsg.SyncGroupRequest
-	r := routeWithDecoding(0, 5, nothing, func(_ context.Context, _ *Env, _ *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+	r := newDecodedRequestRoute(0, 5, nothing, func(_ context.Context, _ *Env, _ *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 		kept = req
 		return kmsg.NewPtrSyncGroupResponse(), nil
 	})

@@ -12,82 +12,82 @@ import (
 // The highest version of each API matches Kafka 4.2, although kmsg supports newer versions. The
 // broker also serves old versions that Kafka 4 has removed, where kmsg can still decode them.
 var routes = newRouteTable(map[kmsg.Key]route{
-	kmsg.ApiVersions: routeWithDecoding(0, 4, nothing, apiVersions).servedOnAllListeners().allowedBeforeAuthentication(),
+	kmsg.ApiVersions: newDecodedRequestRoute(0, 4, nothing, apiVersions).servedOnAllListeners().allowedBeforeAuthentication(),
 
-	kmsg.Produce: routeWithoutDecoding(3, 13, requiredPermission{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, produce).withAdvertisedMinVersion(0),
-	kmsg.Fetch:   routeWithoutDecoding(4, 18, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, fetch),
+	kmsg.Produce: newRawRequestRoute(3, 13, requiredPermission{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, produce).withAdvertisedMinVersion(0),
+	kmsg.Fetch:   newRawRequestRoute(4, 18, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, fetch),
 
-	kmsg.ListOffsets:          routeWithDecoding(1, 11, describeTopic, listOffsets),
-	kmsg.OffsetForLeaderEpoch: routeWithDecoding(0, 4, describeTopic, offsetForLeaderEpoch),
-	kmsg.DeleteRecords:        routeWithDecoding(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
-	kmsg.DescribeProducers:    routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, describeProducers),
-	kmsg.DescribeLogDirs:      routeWithDecoding(0, 4, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeLogDirs),
-	kmsg.InitProducerID:       routeWithDecoding(0, 5, requiredPermission{kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster}, initProducerID),
+	kmsg.ListOffsets:          newDecodedRequestRoute(1, 11, describeTopic, listOffsets),
+	kmsg.OffsetForLeaderEpoch: newDecodedRequestRoute(0, 4, describeTopic, offsetForLeaderEpoch),
+	kmsg.DeleteRecords:        newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
+	kmsg.DescribeProducers:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, describeProducers),
+	kmsg.DescribeLogDirs:      newDecodedRequestRoute(0, 4, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeLogDirs),
+	kmsg.InitProducerID:       newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster}, initProducerID),
 
-	kmsg.Metadata:                routeWithDecoding(0, 13, describeTopic, metadata),
-	kmsg.DescribeCluster:         routeWithDecoding(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeCluster).servedOnAllListeners(),
-	kmsg.DescribeTopicPartitions: routeWithDecoding(0, 0, describeTopic, describeTopicPartitions),
-	kmsg.DescribeQuorum:          routeWithDecoding(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).forwardedToController(),
-	kmsg.UpdateFeatures:          routeWithDecoding(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).forwardedToController(),
-	kmsg.UnregisterBroker:        routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).forwardedToController(),
-	kmsg.AddRaftVoter:            routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).forwardedToController(),
-	kmsg.RemoveRaftVoter:         routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).forwardedToController(),
+	kmsg.Metadata:                newDecodedRequestRoute(0, 13, describeTopic, metadata),
+	kmsg.DescribeCluster:         newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeCluster).servedOnAllListeners(),
+	kmsg.DescribeTopicPartitions: newDecodedRequestRoute(0, 0, describeTopic, describeTopicPartitions),
+	kmsg.DescribeQuorum:          newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).forwardedToController(),
+	kmsg.UpdateFeatures:          newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).forwardedToController(),
+	kmsg.UnregisterBroker:        newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).forwardedToController(),
+	kmsg.AddRaftVoter:            newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).forwardedToController(),
+	kmsg.RemoveRaftVoter:         newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).forwardedToController(),
 
-	kmsg.CreateTopics:     routeWithDecoding(0, 7, requiredPermission{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).forwardedToController(),
-	kmsg.DeleteTopics:     routeWithDecoding(0, 6, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteTopics).forwardedToController(),
-	kmsg.CreatePartitions: routeWithDecoding(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeTopic}, createPartitions).forwardedToController(),
+	kmsg.CreateTopics:     newDecodedRequestRoute(0, 7, requiredPermission{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).forwardedToController(),
+	kmsg.DeleteTopics:     newDecodedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteTopics).forwardedToController(),
+	kmsg.CreatePartitions: newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeTopic}, createPartitions).forwardedToController(),
 
-	kmsg.ElectLeaders:               routeWithDecoding(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, electLeaders).forwardedToController(),
-	kmsg.AlterPartitionAssignments:  routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReassignments).forwardedToController(),
-	kmsg.ListPartitionReassignments: routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, listReassignments).forwardedToController(),
+	kmsg.ElectLeaders:               newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, electLeaders).forwardedToController(),
+	kmsg.AlterPartitionAssignments:  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReassignments).forwardedToController(),
+	kmsg.ListPartitionReassignments: newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, listReassignments).forwardedToController(),
 
-	kmsg.ListConfigResources:     routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, listConfigResources),
-	kmsg.DescribeConfigs:         routeWithDecoding(0, 4, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic}, describeConfigs).servedOnAllListeners(),
-	kmsg.AlterConfigs:            routeWithDecoding(0, 2, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).forwardedToController().validatedBeforeForwarding(),
-	kmsg.IncrementalAlterConfigs: routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).forwardedToController().validatedBeforeForwarding(),
+	kmsg.ListConfigResources:     newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, listConfigResources),
+	kmsg.DescribeConfigs:         newDecodedRequestRoute(0, 4, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic}, describeConfigs).servedOnAllListeners(),
+	kmsg.AlterConfigs:            newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).forwardedToController().validatedBeforeForwarding(),
+	kmsg.IncrementalAlterConfigs: newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).forwardedToController().validatedBeforeForwarding(),
 
-	kmsg.AddPartitionsToTxn:   routeWithDecoding(0, 5, writeTransactionalID, addPartitionsToTxn),
-	kmsg.AddOffsetsToTxn:      routeWithDecoding(0, 4, writeTransactionalID, addOffsetsToTxn),
-	kmsg.EndTxn:               routeWithDecoding(0, 5, writeTransactionalID, endTxn),
-	kmsg.WriteTxnMarkers:      routeWithDecoding(1, 2, requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}, writeTxnMarkers),
-	kmsg.TxnOffsetCommit:      routeWithDecoding(0, 5, writeTransactionalID, txnOffsetCommit),
-	kmsg.DescribeTransactions: routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, describeTransactions),
-	kmsg.ListTransactions:     routeWithDecoding(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, listTransactions),
+	kmsg.AddPartitionsToTxn:   newDecodedRequestRoute(0, 5, writeTransactionalID, addPartitionsToTxn),
+	kmsg.AddOffsetsToTxn:      newDecodedRequestRoute(0, 4, writeTransactionalID, addOffsetsToTxn),
+	kmsg.EndTxn:               newDecodedRequestRoute(0, 5, writeTransactionalID, endTxn),
+	kmsg.WriteTxnMarkers:      newDecodedRequestRoute(1, 2, requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}, writeTxnMarkers),
+	kmsg.TxnOffsetCommit:      newDecodedRequestRoute(0, 5, writeTransactionalID, txnOffsetCommit),
+	kmsg.DescribeTransactions: newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, describeTransactions),
+	kmsg.ListTransactions:     newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, listTransactions),
 
-	kmsg.FindCoordinator: routeWithDecoding(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, findCoordinator),
-	kmsg.JoinGroup:       routeWithDecoding(0, 9, readGroup, joinGroup),
-	kmsg.SyncGroup:       routeWithDecoding(0, 5, readGroup, syncGroup),
-	kmsg.Heartbeat:       routeWithDecoding(0, 4, readGroup, heartbeat),
-	kmsg.LeaveGroup:      routeWithDecoding(0, 5, readGroup, leaveGroup),
-	kmsg.OffsetCommit:    routeWithDecoding(0, 10, readGroup, offsetCommit),
-	kmsg.OffsetFetch:     routeWithDecoding(0, 10, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, offsetFetch),
-	kmsg.OffsetDelete:    routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, offsetDelete),
-	kmsg.ListGroups:      routeWithDecoding(0, 5, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, listGroups),
-	kmsg.DescribeGroups:  routeWithDecoding(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, describeGroups),
-	kmsg.DeleteGroups:    routeWithDecoding(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteGroups),
+	kmsg.FindCoordinator: newDecodedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, findCoordinator),
+	kmsg.JoinGroup:       newDecodedRequestRoute(0, 9, readGroup, joinGroup),
+	kmsg.SyncGroup:       newDecodedRequestRoute(0, 5, readGroup, syncGroup),
+	kmsg.Heartbeat:       newDecodedRequestRoute(0, 4, readGroup, heartbeat),
+	kmsg.LeaveGroup:      newDecodedRequestRoute(0, 5, readGroup, leaveGroup),
+	kmsg.OffsetCommit:    newDecodedRequestRoute(0, 10, readGroup, offsetCommit),
+	kmsg.OffsetFetch:     newDecodedRequestRoute(0, 10, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, offsetFetch),
+	kmsg.OffsetDelete:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, offsetDelete),
+	kmsg.ListGroups:      newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, listGroups),
+	kmsg.DescribeGroups:  newDecodedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, describeGroups),
+	kmsg.DeleteGroups:    newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteGroups),
 
-	kmsg.ConsumerGroupHeartbeat: routeWithDecoding(0, 1, readGroup, consumerGroupHeartbeat),
-	kmsg.ConsumerGroupDescribe:  routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
+	kmsg.ConsumerGroupHeartbeat: newDecodedRequestRoute(0, 1, readGroup, consumerGroupHeartbeat),
+	kmsg.ConsumerGroupDescribe:  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
 
-	kmsg.SASLHandshake:    routeWithoutDecoding(0, 1, nothing, saslHandshake).servedOnAllListeners().allowedBeforeAuthentication(),
-	kmsg.SASLAuthenticate: routeWithoutDecoding(0, 2, nothing, saslAuthenticate).servedOnAllListeners().allowedBeforeAuthentication(),
+	kmsg.SASLHandshake:    newRawRequestRoute(0, 1, nothing, saslHandshake).servedOnAllListeners().allowedBeforeAuthentication(),
+	kmsg.SASLAuthenticate: newRawRequestRoute(0, 2, nothing, saslAuthenticate).servedOnAllListeners().allowedBeforeAuthentication(),
 
-	kmsg.DescribeACLs: routeWithDecoding(0, 3, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).servedOnAllListeners(),
-	kmsg.CreateACLs:   routeWithDecoding(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, createACLs).forwardedToController(),
-	kmsg.DeleteACLs:   routeWithDecoding(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, deleteACLs).forwardedToController(),
+	kmsg.DescribeACLs: newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).servedOnAllListeners(),
+	kmsg.CreateACLs:   newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, createACLs).forwardedToController(),
+	kmsg.DeleteACLs:   newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, deleteACLs).forwardedToController(),
 
-	kmsg.DescribeUserSCRAMCredentials: routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeSCRAMCredentials).servedOnAllListeners(),
-	kmsg.AlterUserSCRAMCredentials:    routeWithDecoding(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterSCRAMCredentials).forwardedToController(),
-	kmsg.DescribeClientQuotas:         routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, describeClientQuotas),
-	kmsg.AlterClientQuotas:            routeWithDecoding(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeCluster}, alterClientQuotas).forwardedToController(),
+	kmsg.DescribeUserSCRAMCredentials: newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeSCRAMCredentials).servedOnAllListeners(),
+	kmsg.AlterUserSCRAMCredentials:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterSCRAMCredentials).forwardedToController(),
+	kmsg.DescribeClientQuotas:         newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, describeClientQuotas),
+	kmsg.AlterClientQuotas:            newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeCluster}, alterClientQuotas).forwardedToController(),
 
-	kmsg.CreateDelegationToken:   routeWithDecoding(0, 3, nothing, createToken).forwardedToController().validatedBeforeForwarding(),
-	kmsg.RenewDelegationToken:    routeWithDecoding(0, 2, nothing, renewToken).forwardedToController().validatedBeforeForwarding(),
-	kmsg.ExpireDelegationToken:   routeWithDecoding(0, 2, nothing, expireToken).forwardedToController().validatedBeforeForwarding(),
-	kmsg.DescribeDelegationToken: routeWithDecoding(0, 3, nothing, describeTokens).servedOnAllListeners(),
+	kmsg.CreateDelegationToken:   newDecodedRequestRoute(0, 3, nothing, createDelegationToken).forwardedToController().validatedBeforeForwarding(),
+	kmsg.RenewDelegationToken:    newDecodedRequestRoute(0, 2, nothing, renewDelegationToken).forwardedToController().validatedBeforeForwarding(),
+	kmsg.ExpireDelegationToken:   newDecodedRequestRoute(0, 2, nothing, expireDelegationToken).forwardedToController().validatedBeforeForwarding(),
+	kmsg.DescribeDelegationToken: newDecodedRequestRoute(0, 3, nothing, describeDelegationTokens).servedOnAllListeners(),
 
-	kmsg.GetTelemetrySubscriptions: routeWithDecoding(0, 0, nothing, getTelemetrySubscriptions),
-	kmsg.PushTelemetry:             routeWithDecoding(0, 0, nothing, pushTelemetry),
+	kmsg.GetTelemetrySubscriptions: newDecodedRequestRoute(0, 0, nothing, getTelemetrySubscriptions),
+	kmsg.PushTelemetry:             newDecodedRequestRoute(0, 0, nothing, pushTelemetry),
 })
 
 // requiredPermission is the minimum ACL permission for using an API: an operation on a resource
@@ -121,10 +121,10 @@ type route struct {
 	serve         func(context.Context, *Env, *Call) (EncodedResponse, error)
 }
 
-// routeWithDecoding returns an entry for the API table. The entry decodes the request, calls the
+// newDecodedRequestRoute returns an entry for the API table. The entry decodes the request, calls the
 // handler h, and encodes the response.
-func routeWithDecoding[Q kmsg.Request, R kmsg.Response](min, max int16, n requiredPermission, h func(context.Context, *Env, *Call, Q) (R, error)) route {
-	return routeWithoutDecoding(min, max, n, func(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+func newDecodedRequestRoute[Q kmsg.Request, R kmsg.Response](min, max int16, n requiredPermission, h func(context.Context, *Env, *Call, Q) (R, error)) route {
+	return newRawRequestRoute(min, max, n, func(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
 		req, err := decodeRequest(call)
 		if err != nil {
 			return EncodedResponse{}, err
@@ -137,9 +137,9 @@ func routeWithDecoding[Q kmsg.Request, R kmsg.Response](min, max int16, n requir
 	})
 }
 
-// routeWithoutDecoding returns the route of an API that decodes its request and encodes its response
+// newRawRequestRoute returns the route of an API that decodes its request and encodes its response
 // itself.
-func routeWithoutDecoding(min, max int16, n requiredPermission, serve func(context.Context, *Env, *Call) (EncodedResponse, error)) route {
+func newRawRequestRoute(min, max int16, n requiredPermission, serve func(context.Context, *Env, *Call) (EncodedResponse, error)) route {
 	return route{min: min, max: max, advertisedMin: min, need: n, serve: serve}
 }
 

@@ -22,12 +22,12 @@ var routesWithoutTelemetry = func() map[int16]route {
 
 // getTelemetrySubscriptions serves GetTelemetrySubscriptions (71), version 0 (KIP-714).
 func getTelemetrySubscriptions(_ context.Context, env *Env, call *Call, req *kmsg.GetTelemetrySubscriptionsRequest) (*kmsg.GetTelemetrySubscriptionsResponse, error) {
-	return env.Telemetry.Subscribe(call.telemetryClient(req.ClientInstanceID)), nil
+	return env.Telemetry.HandleGetSubscriptions(call.telemetryClient(req.ClientInstanceID)), nil
 }
 
 // pushTelemetry serves PushTelemetry (72), version 0 (KIP-714).
 func pushTelemetry(_ context.Context, env *Env, call *Call, req *kmsg.PushTelemetryRequest) (*kmsg.PushTelemetryResponse, error) {
-	return env.Telemetry.Push(call.telemetryClient(req.ClientInstanceID), req), nil
+	return env.Telemetry.HandlePushTelemetry(call.telemetryClient(req.ClientInstanceID), req), nil
 }
 
 func (c *Call) telemetryClient(id clients.InstanceID) clients.Client {

@@ -14,12 +14,12 @@ import (
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// requestMeter counts one request against the quotas of its client. If the cluster has no quotas,
+// requestQuotaMeter counts one request against the quotas of its client. If the cluster has no quotas,
 // the meter is nil, so all methods accept a nil receiver.
 //
 // Go cannot measure the CPU time of a goroutine. For request_percentage, the meter therefore
 // measures the time until the handler first waits, minus the time spent reading from the client.
-type requestMeter struct {
+type requestQuotaMeter struct {
 	quotas     *quota.Manager
 	client     quota.Client
 	began      time.Time
@@ -40,7 +40,7 @@ func (e *Env) startQuotaMeter(ctx context.Context, call *Call, r route) context.
 		return ctx
 	}
 	_, user, _ := strings.Cut(call.Conn.Principal, ":")
-	call.meter = &requestMeter{
+	call.meter = &requestQuotaMeter{
 		quotas: e.Quotas, client: quota.Client{User: user, ID: call.ClientIDOrEmpty()}, began: time.Now(), timeExempt: call.Conn.Controller,
 	}
 	if call.Stream != nil {
@@ -53,7 +53,7 @@ func (e *Env) startQuotaMeter(ctx context.Context, call *Call, r route) context.
 // first call to Done as the start of the wait, and records that time.
 type waitRecordingContext struct {
 	context.Context
-	meter *requestMeter
+	meter *requestQuotaMeter
 }
 
 func (c waitRecordingContext) Done() <-chan struct{} {
@@ -64,7 +64,7 @@ func (c waitRecordingContext) Done() <-chan struct{} {
 // waitTimingStream measures how long the handler waits for the bytes of its request.
 type waitTimingStream struct {
 	RequestBodyStream
-	meter *requestMeter
+	meter *requestQuotaMeter
 }
 
 func (s waitTimingStream) Peek(n int) ([]byte, error) {
@@ -74,7 +74,7 @@ func (s waitTimingStream) Peek(n int) ([]byte, error) {
 
 // finish counts the request's processing time against the request_percentage quota. It returns the
 // longer of the throttle times for request_percentage and controller_mutation_rate.
-func (m *requestMeter) finish() time.Duration {
+func (m *requestQuotaMeter) finish() time.Duration {
 	if m == nil {
 		return 0
 	}
@@ -89,43 +89,43 @@ func (m *requestMeter) finish() time.Duration {
 
 // finishProduce counts a Produce request against the quotas, and returns the throttle time. As in
 // Kafka, a request with acks=0 does not count against request_percentage.
-func (m *requestMeter) finishProduce(bytes int, acks int16) time.Duration {
+func (m *requestQuotaMeter) finishProduce(bytes int, acks int16) time.Duration {
 	if m != nil && acks == 0 {
 		m.timeExempt = true
 	}
 	return m.chargeTimeAndBytes(records.QuotaProducerBytes, bytes)
 }
 
-// fetchableBytes returns how many bytes of the client's consumer_byte_rate are left.
-func (m *requestMeter) fetchableBytes() int {
+// remainingFetchQuotaBytes returns how many bytes of the client's consumer_byte_rate are left.
+func (m *requestQuotaMeter) remainingFetchQuotaBytes() int {
 	if m == nil {
 		return math.MaxInt32
 	}
-	return m.quotas.FetchableBytes(time.Now(), m.client)
+	return m.quotas.RemainingFetchBytes(time.Now(), m.client)
 }
 
-func (m *requestMeter) finishFetch(bytes int) time.Duration {
+func (m *requestQuotaMeter) finishFetch(bytes int) time.Duration {
 	return m.chargeTimeAndBytes(records.QuotaConsumerBytes, bytes)
 }
 
 // chargeTimeAndBytes charges a finished request to two quotas: its bytes to the given quota, and its
 // processing time to request_percentage. It returns the longer throttle time.
-func (m *requestMeter) chargeTimeAndBytes(quotaName string, bytes int) time.Duration {
+func (m *requestQuotaMeter) chargeTimeAndBytes(quotaName string, bytes int) time.Duration {
 	if m == nil {
 		return 0
 	}
-	return max(m.finish(), m.quotas.Charge(time.Now(), quotaName, m.client, float64(bytes)))
+	return max(m.finish(), m.quotas.ChargeUsage(time.Now(), quotaName, m.client, float64(bytes)))
 }
 
 // mutationQuotaChecker returns the callback with which the controller checks controller_mutation_rate. If
 // strict is false, the callback allows every change and only sets a throttle time. This mode is for
 // old clients, which do not know THROTTLING_QUOTA_EXCEEDED.
-func (m *requestMeter) mutationQuotaChecker(strict bool) func(partitions int) bool {
+func (m *requestQuotaMeter) mutationQuotaChecker(strict bool) func(partitions int) bool {
 	if m == nil {
 		return nil
 	}
 	return func(partitions int) bool {
-		throttle := m.quotas.ChargeMutations(time.Now(), m.client, partitions, strict)
+		throttle := m.quotas.ChargePartitionMutations(time.Now(), m.client, partitions, strict)
 		if throttle > 0 {
 			m.mutationThrottle.Store(int64(throttle))
 		}
@@ -133,15 +133,15 @@ func (m *requestMeter) mutationQuotaChecker(strict bool) func(partitions int) bo
 	}
 }
 
-// allowImplicitMutations checks controller_mutation_rate for a topic that is created automatically.
+// allowTopicAutoCreation checks controller_mutation_rate for a topic that is created automatically.
 // As in Kafka, the Metadata response gets no throttle time.
-func (m *requestMeter) allowImplicitMutations(partitions int) bool {
-	return m == nil || m.quotas.ChargeMutations(time.Now(), m.client, partitions, true) == 0
+func (m *requestQuotaMeter) allowTopicAutoCreation(partitions int) bool {
+	return m == nil || m.quotas.ChargePartitionMutations(time.Now(), m.client, partitions, true) == 0
 }
 
 // applyThrottle writes the throttle time into a response, and returns that time. If the controller
 // has already put a longer throttle time into the response, the longer time is kept.
-func (m *requestMeter) applyThrottle(resp kmsg.Response) time.Duration {
+func (m *requestQuotaMeter) applyThrottle(resp kmsg.Response) time.Duration {
 	throttle := m.finish()
 	if r, ok := resp.(kmsg.ThrottleResponse); ok {
 		ms, _ := r.Throttle()

@@ -14,37 +14,37 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// mayManageTokens reports whether the client has authenticated without using a delegation token.
+// mayManageDelegationTokens reports whether the client has authenticated without using a delegation token.
 // Clients that used a token are excluded, because they could get new tokens forever.
-func (c *Conn) mayManageTokens() bool {
+func (c *Conn) mayManageDelegationTokens() bool {
 	return !c.ByToken && c.Principal != protocol.AnonymousPrincipal
 }
 
-// createToken serves CreateDelegationToken (38), versions 0 to 3 (KIP-48). Version 3 can create a
+// createDelegationToken serves CreateDelegationToken (38), versions 0 to 3 (KIP-48). Version 3 can create a
 // token for another user (KIP-373).
-func createToken(ctx context.Context, env *Env, call *Call, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
+func createDelegationToken(ctx context.Context, env *Env, call *Call, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
 	conn := call.Conn
 	fail := func(code int16) kmsg.Response {
-		resp := controller.NewTokenResponse(req, conn.Principal, code)
+		resp := controller.NewCreateDelegationTokenResponse(req, conn.Principal, code)
 		resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp = -1, -1, -1
 		return resp
 	}
-	owner := controller.TokenOwner(req, conn.Principal)
-	if conn.mayManageTokens() && owner != conn.Principal && !env.IsAuthorized(conn, kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, owner) {
+	owner := controller.DelegationTokenOwner(req, conn.Principal)
+	if conn.mayManageDelegationTokens() && owner != conn.Principal && !env.IsAuthorized(conn, kmsg.ACLOperationCreateTokens, kmsg.ACLResourceTypeUser, owner) {
 		return fail(kerr.DelegationTokenAuthorizationFailed.Code), nil
 	}
 	return env.serveDelegationTokenChange(ctx, call, req, fail)
 }
 
-// renewToken serves RenewDelegationToken (39), versions 0 to 2.
-func renewToken(ctx context.Context, env *Env, call *Call, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
+// renewDelegationToken serves RenewDelegationToken (39), versions 0 to 2.
+func renewDelegationToken(ctx context.Context, env *Env, call *Call, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
 	return env.serveDelegationTokenChange(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.RenewDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
 }
 
-// expireToken serves ExpireDelegationToken (40), versions 0 to 2.
-func expireToken(ctx context.Context, env *Env, call *Call, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
+// expireDelegationToken serves ExpireDelegationToken (40), versions 0 to 2.
+func expireDelegationToken(ctx context.Context, env *Env, call *Call, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
 	return env.serveDelegationTokenChange(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.ExpireDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
@@ -54,7 +54,7 @@ func expireToken(ctx context.Context, env *Env, call *Call, req *kmsg.ExpireDele
 // may manage tokens, because Apache Kafka's controller accepts forwarded requests even from
 // anonymous clients.
 func (e *Env) serveDelegationTokenChange(ctx context.Context, call *Call, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
-	if !call.Conn.mayManageTokens() {
+	if !call.Conn.mayManageDelegationTokens() {
 		return fail(kerr.DelegationTokenRequestNotAllowed.Code), nil
 	}
 	resp, err := e.sendToControllerAsClient(ctx, call, req)
@@ -64,12 +64,12 @@ func (e *Env) serveDelegationTokenChange(ctx context.Context, call *Call, req km
 	return resp, nil
 }
 
-// describeTokens serves DescribeDelegationToken (41), versions 0 to 3. It returns the tokens that the
+// describeDelegationTokens serves DescribeDelegationToken (41), versions 0 to 3. It returns the tokens that the
 // client owns, has requested, may renew or may describe.
-func describeTokens(_ context.Context, env *Env, call *Call, req *kmsg.DescribeDelegationTokenRequest) (*kmsg.DescribeDelegationTokenResponse, error) {
+func describeDelegationTokens(_ context.Context, env *Env, call *Call, req *kmsg.DescribeDelegationTokenRequest) (*kmsg.DescribeDelegationTokenResponse, error) {
 	resp, conn := kmsg.NewPtrDescribeDelegationTokenResponse(), call.Conn
 	switch {
-	case !conn.mayManageTokens():
+	case !conn.mayManageDelegationTokens():
 		resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
 		return resp, nil
 	case env.TokenSecret == "":
@@ -88,13 +88,13 @@ func describeTokens(_ context.Context, env *Env, call *Call, req *kmsg.DescribeD
 		if slices.Contains(involved, conn.Principal) ||
 			env.hasPermission(conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken, t.TokenID) ||
 			env.hasPermission(conn, kmsg.ACLOperationDescribeTokens, kmsg.ACLResourceTypeUser, t.Owner) {
-			resp.TokenDetails = append(resp.TokenDetails, describeToken(t, env.TokenSecret))
+			resp.TokenDetails = append(resp.TokenDetails, toDelegationTokenDetail(t, env.TokenSecret))
 		}
 	}
 	return resp, nil
 }
 
-func describeToken(t *records.DelegationTokenRecord, secret string) kmsg.DescribeDelegationTokenResponseTokenDetail {
+func toDelegationTokenDetail(t *records.DelegationTokenRecord, secret string) kmsg.DescribeDelegationTokenResponseTokenDetail {
 	d := kmsg.DescribeDelegationTokenResponseTokenDetail{
 		TokenID: t.TokenID, HMAC: scram.TokenHMAC(secret, t.TokenID),
 		IssueTimestamp: t.IssueTimestamp, ExpiryTimestamp: t.ExpirationTimestamp, MaxTimestamp: t.MaxTimestamp,

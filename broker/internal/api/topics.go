@@ -80,10 +80,10 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 5)})
 	if err != nil {
 		for _, name := range body.TopicNames {
-			resp.Topics = append(resp.Topics, deleteTopicError(&name, [16]byte{}, controllerErrorCode(err)))
+			resp.Topics = append(resp.Topics, deleteTopicErrorResult(&name, [16]byte{}, controllerErrorCode(err)))
 		}
 		for _, t := range body.Topics {
-			resp.Topics = append(resp.Topics, deleteTopicError(t.Topic, t.TopicID, controllerErrorCode(err)))
+			resp.Topics = append(resp.Topics, deleteTopicErrorResult(t.Topic, t.TopicID, controllerErrorCode(err)))
 		}
 		return resp, ctx.Err()
 	}
@@ -152,7 +152,7 @@ func (d *topicDeletionAuthorizer) authorizeByName(name string) *kmsg.DeleteTopic
 			err = kerr.UnknownTopicOrPartition
 		}
 	}
-	return deleteTopicErrorWithMessage(&name, [16]byte{}, err)
+	return deleteTopicResultWithMessage(&name, [16]byte{}, err)
 }
 
 // authorizeByID checks whether the client may delete the topic with this id. It returns nil if the
@@ -168,17 +168,17 @@ func (d *topicDeletionAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsR
 	t, ok := d.im.TopicByID(id)
 	switch {
 	case !ok:
-		return deleteTopicErrorWithMessage(nil, id, kerr.UnknownTopicID)
+		return deleteTopicResultWithMessage(nil, id, kerr.UnknownTopicID)
 	case d.isAllowed(kmsg.ACLOperationDelete, t.Name):
 		return nil
 	case d.isAllowed(kmsg.ACLOperationDescribe, t.Name):
-		return deleteTopicErrorWithMessage(&t.Name, id, kerr.TopicAuthorizationFailed)
+		return deleteTopicResultWithMessage(&t.Name, id, kerr.TopicAuthorizationFailed)
 	}
-	return deleteTopicErrorWithMessage(nil, id, kerr.TopicAuthorizationFailed)
+	return deleteTopicResultWithMessage(nil, id, kerr.TopicAuthorizationFailed)
 }
 
-func deleteTopicErrorWithMessage(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTopicsResponseTopic {
-	rt := deleteTopicError(name, id, err.Code)
+func deleteTopicResultWithMessage(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTopicsResponseTopic {
+	rt := deleteTopicErrorResult(name, id, err.Code)
 	rt.ErrorMessage = &err.Description
 	if err == kerr.TopicAuthorizationFailed {
 		rt.ErrorMessage = authorizationFailedMessage(err)
@@ -186,7 +186,7 @@ func deleteTopicErrorWithMessage(name *string, id [16]byte, err *kerr.Error) *km
 	return &rt
 }
 
-func deleteTopicError(name *string, id [16]byte, errorCode int16) kmsg.DeleteTopicsResponseTopic {
+func deleteTopicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.DeleteTopicsResponseTopic {
 	rt := kmsg.NewDeleteTopicsResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode = name, id, errorCode
 	return rt

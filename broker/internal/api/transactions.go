@@ -111,7 +111,7 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 			return resp, nil
 		}
 		for _, t := range req.Transactions {
-			out, err := env.addToTxnIfAllValid(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: t, ClientVersion: 2}, nil)
+			out, err := env.addTxnPartitionsIfAllValid(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: t, ClientVersion: 2}, nil)
 			if err != nil {
 				return resp, err
 			}
@@ -124,7 +124,7 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 	for _, t := range req.Topics {
 		in.Topics = append(in.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	out, err := env.addToTxnIfAuthorized(ctx, call, in)
+	out, err := env.addTxnPartitionsIfAuthorized(ctx, call, in)
 	if err != nil {
 		return resp, err
 	}
@@ -141,21 +141,21 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 	return resp, nil
 }
 
-// addToTxnIfAuthorized adds partitions to a transaction if the client may write to them. It always
+// addTxnPartitionsIfAuthorized adds partitions to a transaction if the client may write to them. It always
 // rejects internal topics.
-func (e *Env) addToTxnIfAuthorized(ctx context.Context, call *Call, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *Env) addTxnPartitionsIfAuthorized(ctx context.Context, call *Call, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, in.TransactionalID) {
-		return buildAddToTxnResult(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
+		return buildAddPartitionsToTxnResult(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
 	}
-	return e.addToTxnIfAllValid(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in}, func(topic string) bool {
+	return e.addTxnPartitionsIfAllValid(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in}, func(topic string) bool {
 		return !isInternalTopic(topic) && e.mayAccessTopic(call.Conn, kmsg.ACLOperationWrite, topic)
 	})
 }
 
-// addToTxnIfAllValid adds partitions to a transaction only if all of them exist and the client
+// addTxnPartitionsIfAllValid adds partitions to a transaction only if all of them exist and the client
 // may write to them. Otherwise it returns the specific error for each rejected partition, and
 // OPERATION_NOT_ATTEMPTED for the others.
-func (e *Env) addToTxnIfAllValid(ctx context.Context, in txn.AddPartitionsRequest, may func(topic string) bool) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *Env) addTxnPartitionsIfAllValid(ctx context.Context, in txn.AddPartitionsRequest, may func(topic string) bool) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	im, sound := e.Image(), true
 	wrong := func(topic string, n int32) int16 {
 		if may != nil && !may(topic) {
@@ -166,7 +166,7 @@ func (e *Env) addToTxnIfAllValid(ctx context.Context, in txn.AddPartitionsReques
 		}
 		return 0
 	}
-	out := buildAddToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(topic string, n int32) int16 {
+	out := buildAddPartitionsToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(topic string, n int32) int16 {
 		if c := wrong(topic, n); c != 0 {
 			sound = false
 			return c
@@ -176,44 +176,44 @@ func (e *Env) addToTxnIfAllValid(ctx context.Context, in txn.AddPartitionsReques
 	if !sound {
 		return out, nil
 	}
-	return e.addToTxn(ctx, in)
+	return e.addTxnPartitions(ctx, in)
 }
 
-// addToTxn asks the coordinator to add partitions to a transaction, or to check that they
+// addTxnPartitions asks the coordinator to add partitions to a transaction, or to check that they
 // are in it. If the coordinator does not answer, each partition gets an error code.
-func (e *Env) addToTxn(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *Env) addTxnPartitions(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	out, err := e.Transactions.CallShard(ctx, in.TransactionalID, in)
 	if err == nil {
 		return out.(*kmsg.AddPartitionsToTxnResponseTransaction), nil
 	}
-	return addToTxnErrorResult(ctx, in, err)
+	return addPartitionsToTxnErrorResult(ctx, in, err)
 }
 
-// addToTxnLocalOrRemote asks the coordinator to add partitions to a transaction, or to verify that
+// addTxnPartitionsLocalOrRemote asks the coordinator to add partitions to a transaction, or to verify that
 // they are in it. The coordinator may be on this broker or on another one.
-func (e *Env) addToTxnLocalOrRemote(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *Env) addTxnPartitionsLocalOrRemote(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if e.AddAtCoordinator == nil {
-		return e.addToTxn(ctx, in)
+		return e.addTxnPartitions(ctx, in)
 	}
 	out, err := e.AddAtCoordinator(ctx, in)
 	if err == nil {
 		return out, nil
 	}
-	return addToTxnErrorResult(ctx, in, err)
+	return addPartitionsToTxnErrorResult(ctx, in, err)
 }
 
-// addToTxnErrorResult converts a coordinator error to a result in which every partition has the matching
+// addPartitionsToTxnErrorResult converts a coordinator error to a result in which every partition has the matching
 // error code.
-func addToTxnErrorResult(ctx context.Context, in txn.AddPartitionsRequest, err error) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func addPartitionsToTxnErrorResult(ctx context.Context, in txn.AddPartitionsRequest, err error) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err() // The client is gone.
 	}
-	return buildAddToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return coordinatorErrorCode(err) }), nil
+	return buildAddPartitionsToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return coordinatorErrorCode(err) }), nil
 }
 
-// buildAddToTxnResult builds an AddPartitionsToTxn result. The callback provides the error code of
+// buildAddPartitionsToTxnResult builds an AddPartitionsToTxn result. The callback provides the error code of
 // each partition.
-func buildAddToTxnResult(in kmsg.AddPartitionsToTxnRequestTransaction, code func(topic string, n int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
+func buildAddPartitionsToTxnResult(in kmsg.AddPartitionsToTxnRequestTransaction, code func(topic string, n int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
 	out := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	out.TransactionalID = in.TransactionalID
 	for _, t := range in.Topics {
@@ -248,7 +248,7 @@ func addOffsetsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.AddOff
 	in.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{
 		Topic: consumerOffsets, Partitions: []int32{env.Groups.OffsetsPartition(req.Group)},
 	}}
-	out, err := env.addToTxn(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in})
+	out, err := env.addTxnPartitions(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in})
 	if err != nil {
 		return resp, err
 	}

@@ -41,7 +41,7 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 		refuse(req.Topics, kerr.GroupAuthorizationFailed.Code)
 		return resp, nil
 	}
-	known := env.filterTxnCommitPartitions(call, req, refuse)
+	known := env.filterTxnOffsetCommitPartitions(call, req, refuse)
 	if len(known) == 0 {
 		return resp, nil
 	}
@@ -56,7 +56,7 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 	case err != nil:
 		return resp, err
 	case errorCode != 0:
-		refuse(known, txnCommitCodeForClient(errorCode, req.Version))
+		refuse(known, txnOffsetCommitCodeForClient(errorCode, req.Version))
 	default:
 		for _, t := range out.Topics {
 			merged.add(t.Topic, t)
@@ -65,9 +65,9 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 	return resp, nil
 }
 
-// filterTxnCommitPartitions returns the partitions that exist and that the client may read. It
+// filterTxnOffsetCommitPartitions returns the partitions that exist and that the client may read. It
 // passes all other partitions to the callback, with an error code.
-func (e *Env) filterTxnCommitPartitions(call *Call, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
+func (e *Env) filterTxnOffsetCommitPartitions(call *Call, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
 	im := e.Image()
 	var known []kmsg.TxnOffsetCommitRequestTopic
 	for _, t := range req.Topics {
@@ -111,7 +111,7 @@ func (e *Env) commitOffsetsInTxn(ctx context.Context, call *Call, req *kmsg.TxnO
 	}
 	part := []txnPartition{{topic: consumerOffsets, n: n, replica: p, seq: -1}}
 	verify := producer.TxnVerificationRequest{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch}
-	mode := addToTxnModeForVersion(req.Version, txnOffsetsAbortable, txnOffsetsAdd)
+	mode := txnVerificationModeForVersion(req.Version, txnOffsetsAbortable, txnOffsetsAdd)
 	if err := e.ensurePartitionsInTxn(ctx, req.TransactionalID, verify, mode, part); err != nil || part[0].code != 0 {
 		return nil, part[0].code, err
 	}
@@ -124,22 +124,22 @@ func (e *Env) commitOffsetsInTxn(ctx context.Context, call *Call, req *kmsg.TxnO
 	case ctx.Err() != nil:
 		return nil, 0, ctx.Err() // The client is gone.
 	}
-	return nil, txnCommitErrorCode(err), nil
+	return nil, txnOffsetCommitErrorCode(err), nil
 }
 
-// txnCommitErrorCode returns the Kafka error code for a transactional offset commit that could not
+// txnOffsetCommitErrorCode returns the Kafka error code for a transactional offset commit that could not
 // be appended to the log.
-func txnCommitErrorCode(err error) int16 {
+func txnOffsetCommitErrorCode(err error) int16 {
 	if replicaOrBatch := errorCodeOf(err); replicaOrBatch != kerr.UnknownServerError.Code {
 		return replicaOrBatch
 	}
 	return coordinatorErrorCode(err)
 }
 
-// txnCommitCodeForClient converts an error code from the log to a code that clients expect from a
+// txnOffsetCommitCodeForClient converts an error code from the log to a code that clients expect from a
 // coordinator. Old clients never get COORDINATOR_LOAD_IN_PROGRESS, because they treat it as
 // fatal (KAFKA-7296).
-func txnCommitCodeForClient(c, version int16) int16 {
+func txnOffsetCommitCodeForClient(c, version int16) int16 {
 	switch c {
 	case kerr.UnknownTopicOrPartition.Code, kerr.NotEnoughReplicas.Code, kerr.NotEnoughReplicasAfterAppend.Code, kerr.RequestTimedOut.Code:
 		c = kerr.CoordinatorNotAvailable.Code

@@ -137,7 +137,7 @@ func nodeWithTxn(t *testing.T) (n *node1, logs func() int64) {
 	})
 	return n, func() (sum int64) {
 		for p := range n.manager.Partitions() {
-			sum += p.End()
+			sum += p.LogEndOffset()
 		}
 		return sum
 	}

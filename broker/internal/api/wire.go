@@ -145,11 +145,11 @@ func (r *wireReader) skipTaggedFields() {
 	}
 }
 
-// memoryStream is a RequestBodyStream of bytes in memory.
-type memoryStream []byte
+// inMemoryRequestBody is a RequestBodyStream of bytes in memory.
+type inMemoryRequestBody []byte
 
 // Peek implements RequestBodyStream.
-func (m *memoryStream) Peek(n int) ([]byte, error) {
+func (m *inMemoryRequestBody) Peek(n int) ([]byte, error) {
 	if n < 0 || n > len(*m) {
 		return nil, protocol.ErrFrameEnd
 	}
@@ -160,10 +160,10 @@ func (m *memoryStream) Peek(n int) ([]byte, error) {
 }
 
 // Skip implements RequestBodyStream.
-func (m *memoryStream) Skip(n int) { *m = (*m)[n:] }
+func (m *inMemoryRequestBody) Skip(n int) { *m = (*m)[n:] }
 
 // RemainingFrameBytes implements RequestBodyStream.
-func (m *memoryStream) RemainingFrameBytes() int { return len(*m) }
+func (m *inMemoryRequestBody) RemainingFrameBytes() int { return len(*m) }
 
 // wireWriter appends the fields of a response.
 type wireWriter struct {

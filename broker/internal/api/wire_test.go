@@ -89,7 +89,7 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 		"more tags than there are": {"\x02\x07\x02ab", true, tags, nil, errMalformed, 0},
 		"a tag without its size":   {"\x01\x07", true, tags, nil, errMalformed, 0},
 	} {
-		m := memoryStream(tc.in)
+		m := inMemoryRequestBody(tc.in)
 		r := wireReader{in: &m, flex: tc.flex}
 		if got := tc.read(&r); got != tc.want || !errors.Is(r.err, tc.err) || m.RemainingFrameBytes() != tc.left {
 			t.Errorf("%s: %#v, %v, with %d bytes left; want %#v, %v and %d", name, got, r.err, m.RemainingFrameBytes(), tc.want, tc.err, tc.left)
@@ -100,7 +100,7 @@ func TestWireReaderAtTheEnd(t *testing.T) {
 // TestWireReaderStopsAtAnError: what comes after a field that could not be read is empty,
 // and the first reason stays.
 func TestWireReaderStopsAtAnError(t *testing.T) {
-	m := memoryStream("\x00\x09\x00\x00\x00\x01\x00\x01a")
+	m := inMemoryRequestBody("\x00\x09\x00\x00\x00\x01\x00\x01a")
 	r := wireReader{in: &m}
 	if s := r.readNullableString(); s == nil || *s != "" {
 		t.Errorf("read %v", s)

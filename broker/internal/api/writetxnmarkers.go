@@ -40,7 +40,7 @@ const markersWait = 30 * time.Second
 func WriteMarkers(ctx context.Context, replicas ReplicaManager, groups GroupCoordinator, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	ctx, cancel := context.WithTimeout(ctx, markersWait)
 	defer cancel()
-	w := markerWriter{ctx: ctx, replicas: replicas, groups: groups, now: time.Now()}
+	w := txnMarkerWriter{ctx: ctx, replicas: replicas, groups: groups, now: time.Now()}
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	for _, m := range req.Markers {
 		resp.Markers = append(resp.Markers, buildTxnMarkerResult(m, func(string, int32) int16 { return 0 }))
@@ -59,18 +59,18 @@ func WriteMarkers(ctx context.Context, replicas ReplicaManager, groups GroupCoor
 	return resp
 }
 
-// markerWriter holds the state of one WriteTxnMarkers request.
-type markerWriter struct {
+// txnMarkerWriter holds the state of one WriteTxnMarkers request.
+type txnMarkerWriter struct {
 	ctx      context.Context
 	replicas ReplicaManager
 	groups   GroupCoordinator
 	now      time.Time
-	appended []pendingMarker
+	appended []uncommittedTxnMarker
 	marking  sync.WaitGroup // Waits for the markers that the group coordinator writes.
 }
 
-// pendingMarker is a marker that is appended but not known to be committed.
-type pendingMarker struct {
+// uncommittedTxnMarker is a marker that is appended but not known to be committed.
+type uncommittedTxnMarker struct {
 	replica *replica.Partition
 	batch   replica.AppendResult
 	code    *int16
@@ -78,7 +78,7 @@ type pendingMarker struct {
 
 // write starts writing one marker to a partition. The error code in result is valid only after
 // the caller has waited for all markers.
-func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, n int32, result *int16) {
+func (w *txnMarkerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, n int32, result *int16) {
 	p, err := w.replicas.Partition(topic, n)
 	if err != nil {
 		*result = kerr.UnknownTopicOrPartition.Code // Like Kafka, treat an offline partition as unknown.
@@ -86,7 +86,7 @@ func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, 
 	}
 	if topic == consumerOffsets {
 		w.marking.Go(func() {
-			*result = groupMarkerErrorCode(w.groups.WriteTxnMarker(w.ctx, n, coordinator.TxnMarker{
+			*result = groupTxnMarkerErrorCode(w.groups.WriteTxnMarker(w.ctx, n, coordinator.TxnMarker{
 				ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed,
 				CoordinatorEpoch: m.CoordinatorEpoch, Version: int16(m.TransactionVersion),
 			}))
@@ -103,13 +103,13 @@ func (w *markerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, 
 		*result = errorCodeOf(err)
 		return
 	}
-	w.appended = append(w.appended, pendingMarker{p, a, result})
+	w.appended = append(w.appended, uncommittedTxnMarker{p, a, result})
 }
 
-// groupMarkerErrorCode converts an error from GroupCoordinator.WriteTxnMarker to a Kafka error
+// groupTxnMarkerErrorCode converts an error from GroupCoordinator.WriteTxnMarker to a Kafka error
 // code. If the group coordinator shard is unavailable, the code is NOT_LEADER_OR_FOLLOWER, which
 // makes the transaction coordinator look up the leader again.
-func groupMarkerErrorCode(err error) int16 {
+func groupTxnMarkerErrorCode(err error) int16 {
 	switch {
 	case errors.Is(err, coordinator.ErrLoading), errors.Is(err, coordinator.ErrNotCoordinator), errors.Is(err, coordinator.ErrUnavailable),
 		errors.Is(err, coordinator.ErrNotCommitted):

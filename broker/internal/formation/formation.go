@@ -24,9 +24,9 @@ type UnformattedController struct {
 	Port      uint16
 }
 
-// ProbeResponse is a node's reply when it is asked which cluster it belongs to. A cluster member
+// ClusterIDProbeResponse is a node's reply when it is asked which cluster it belongs to. A cluster member
 // replies with the cluster id. A node without a cluster replies with its own identity.
-type ProbeResponse struct {
+type ClusterIDProbeResponse struct {
 	ClusterID string
 	Node      UnformattedController
 	HasLog    bool // The node has metadata records.
@@ -54,7 +54,7 @@ func (e *BootstrapConflictError) Error() string { return e.Reason + ": " + e.Men
 // ChooseBootstrapPlan decides whether a node with an empty data directory joins a cluster, creates
 // one or waits. The answers map is keyed by address and omits servers that did not respond. The
 // parameter self is nil if the node is not a controller; such a node cannot create a cluster.
-func ChooseBootstrapPlan(self *UnformattedController, servers []string, answers map[string]ProbeResponse) (BootstrapPlan, error) {
+func ChooseBootstrapPlan(self *UnformattedController, servers []string, answers map[string]ClusterIDProbeResponse) (BootstrapPlan, error) {
 	cluster, at := "", ""
 	for _, server := range servers {
 		switch a := answers[server]; {

@@ -19,22 +19,22 @@ func TestDecide(t *testing.T) {
 	servers := []string{"a", "b", "c"}
 	tests := map[string]struct {
 		self     *UnformattedController
-		answers  map[string]ProbeResponse
+		answers  map[string]ClusterIDProbeResponse
 		want     BootstrapPlan
 		conflict bool
 	}{
 		"nobody answers":           {&one, nil, BootstrapPlan{Wait: servers}, false},
-		"one controller is not up": {&one, map[string]ProbeResponse{"a": {Node: one}, "c": {Node: three}}, BootstrapPlan{Wait: []string{"b"}}, false},
-		"all are empty":            {&two, map[string]ProbeResponse{"a": {Node: three}, "b": {Node: two}, "c": {Node: one}}, BootstrapPlan{Found: []UnformattedController{one, two, three}}, false},
+		"one controller is not up": {&one, map[string]ClusterIDProbeResponse{"a": {Node: one}, "c": {Node: three}}, BootstrapPlan{Wait: []string{"b"}}, false},
+		"all are empty":            {&two, map[string]ClusterIDProbeResponse{"a": {Node: three}, "b": {Node: two}, "c": {Node: one}}, BootstrapPlan{Found: []UnformattedController{one, two, three}}, false},
 		"one address names a node twice": {
-			&two, map[string]ProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: one}}, BootstrapPlan{Found: []UnformattedController{one, two}}, false,
+			&two, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: one}}, BootstrapPlan{Found: []UnformattedController{one, two}}, false,
 		},
-		"a cluster exists, others are down":    {&one, map[string]ProbeResponse{"b": {ClusterID: "x"}}, BootstrapPlan{Join: "x"}, false},
-		"a cluster exists beside empty nodes":  {&one, map[string]ProbeResponse{"a": {Node: one}, "b": {ClusterID: "x"}, "c": {Node: three}}, BootstrapPlan{Join: "x"}, false},
-		"a node that is not in the list waits": {&UnformattedController{ID: 4, Directory: [16]byte{4}}, map[string]ProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: three}}, BootstrapPlan{Wait: servers}, false},
-		"a broker founds nothing":              {nil, map[string]ProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: three}}, BootstrapPlan{Wait: servers}, false},
-		"two clusters":                         {&one, map[string]ProbeResponse{"a": {ClusterID: "x"}, "b": {ClusterID: "y"}}, BootstrapPlan{}, true},
-		"two nodes with one id":                {&one, map[string]ProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: wiped}}, BootstrapPlan{}, true},
+		"a cluster exists, others are down":    {&one, map[string]ClusterIDProbeResponse{"b": {ClusterID: "x"}}, BootstrapPlan{Join: "x"}, false},
+		"a cluster exists beside empty nodes":  {&one, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {ClusterID: "x"}, "c": {Node: three}}, BootstrapPlan{Join: "x"}, false},
+		"a node that is not in the list waits": {&UnformattedController{ID: 4, Directory: [16]byte{4}}, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: three}}, BootstrapPlan{Wait: servers}, false},
+		"a broker founds nothing":              {nil, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: three}}, BootstrapPlan{Wait: servers}, false},
+		"two clusters":                         {&one, map[string]ClusterIDProbeResponse{"a": {ClusterID: "x"}, "b": {ClusterID: "y"}}, BootstrapPlan{}, true},
+		"two nodes with one id":                {&one, map[string]ClusterIDProbeResponse{"a": {Node: one}, "b": {Node: two}, "c": {Node: wiped}}, BootstrapPlan{}, true},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -62,19 +62,19 @@ func TestFoundersAgree(t *testing.T) {
 			nodes[string(rune('a'+i))] = node(int32(i))
 			servers = append(servers, string(rune('a'+i)))
 		}
-		clusters, heard, up := map[string]string{}, map[string]map[string]ProbeResponse{}, map[string]bool{}
+		clusters, heard, up := map[string]string{}, map[string]map[string]ClusterIDProbeResponse{}, map[string]bool{}
 		for len(clusters) < n {
 			who := rapid.SampledFrom(servers).Draw(rt, "who")
 			if clusters[who] != "" {
 				continue
 			}
 			if !up[who] || rapid.IntRange(0, 9).Draw(rt, "restart") == 0 {
-				up[who], heard[who] = true, map[string]ProbeResponse{} // The directory's id stays.
+				up[who], heard[who] = true, map[string]ClusterIDProbeResponse{} // The directory's id stays.
 			}
 			if whom := rapid.SampledFrom(servers).Draw(rt, "whom"); up[whom] {
-				heard[who][whom] = ProbeResponse{ClusterID: clusters[whom]}
+				heard[who][whom] = ClusterIDProbeResponse{ClusterID: clusters[whom]}
 				if clusters[whom] == "" {
-					heard[who][whom] = ProbeResponse{Node: nodes[whom]}
+					heard[who][whom] = ClusterIDProbeResponse{Node: nodes[whom]}
 				}
 			}
 			self := nodes[who]

@@ -27,10 +27,10 @@ type RequestGenerator struct {
 func NewRequestGenerator(rng *rand.Rand, topics, groups []string) *RequestGenerator {
 	f := &RequestGenerator{rng: rng, known: map[string][]reflect.Value{}}
 	for _, t := range topics {
-		f.rememberValue("Topic", reflect.ValueOf(t))
+		f.rememberFieldValue("Topic", reflect.ValueOf(t))
 	}
 	for _, g := range groups {
-		f.rememberValue("Group", reflect.ValueOf(g))
+		f.rememberFieldValue("Group", reflect.ValueOf(g))
 	}
 	return f
 }
@@ -62,7 +62,7 @@ func (f *RequestGenerator) RememberResponseIDs(resp kmsg.Response) {
 
 func (f *RequestGenerator) rememberIDFields(name string, v reflect.Value) {
 	if learned[name] {
-		f.rememberValue(name, v)
+		f.rememberFieldValue(name, v)
 		return
 	}
 	switch v.Kind() {
@@ -83,7 +83,7 @@ func (f *RequestGenerator) rememberIDFields(name string, v reflect.Value) {
 	}
 }
 
-func (f *RequestGenerator) rememberValue(name string, v reflect.Value) {
+func (f *RequestGenerator) rememberFieldValue(name string, v reflect.Value) {
 	for v.Kind() == reflect.Pointer {
 		if v.IsNil() {
 			return

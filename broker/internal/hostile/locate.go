@@ -66,7 +66,7 @@ func (l *fieldLocator) walk(path string, v reflect.Value) {
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		l.locateByChangingValue(v, reflect.ValueOf(^v.Int()).Convert(v.Type()), FieldPosition{Kind: Number, Width: v.Type().Bits() / 8, Path: path})
 	case reflect.String:
-		l.locateByChangingValue(v, reflect.ValueOf(v.String()+strings.Repeat("x", stretch)), l.lengthField(Text, v.Len(), path))
+		l.locateByChangingValue(v, reflect.ValueOf(v.String()+strings.Repeat("x", stretch)), l.describeLengthPrefix(Text, v.Len(), path))
 	case reflect.Array:
 		to := reflect.New(v.Type()).Elem()
 		for i := range v.Len() {
@@ -90,7 +90,7 @@ func (l *fieldLocator) walkPointer(path string, v reflect.Value) {
 	if !v.IsNil() {
 		if v.Elem().Kind() == reflect.String {
 			to := v.Elem().String() + strings.Repeat("x", stretch)
-			l.locateByChangingValue(v, reflect.ValueOf(&to), l.lengthField(Text, v.Elem().Len(), path))
+			l.locateByChangingValue(v, reflect.ValueOf(&to), l.describeLengthPrefix(Text, v.Elem().Len(), path))
 			return
 		}
 		l.walk(path, v.Elem())
@@ -98,7 +98,7 @@ func (l *fieldLocator) walkPointer(path string, v reflect.Value) {
 	}
 	if v.Type().Elem().Kind() == reflect.String {
 		to := strings.Repeat("x", stretch)
-		l.locateByChangingValue(v, reflect.ValueOf(&to), l.lengthField(Text, -1, path))
+		l.locateByChangingValue(v, reflect.ValueOf(&to), l.describeLengthPrefix(Text, -1, path))
 	}
 }
 
@@ -112,7 +112,7 @@ func (l *fieldLocator) walkSlice(path string, v reflect.Value) {
 	}
 	to := reflect.MakeSlice(v.Type(), v.Len()+stretch, v.Len()+stretch)
 	reflect.Copy(to, v)
-	l.locateByChangingValue(v, to, l.lengthField(kind, n, path))
+	l.locateByChangingValue(v, to, l.describeLengthPrefix(kind, n, path))
 	if kind == Blob {
 		return
 	}
@@ -121,9 +121,9 @@ func (l *fieldLocator) walkSlice(path string, v reflect.Value) {
 	}
 }
 
-// lengthField describes the length prefix of an encoded field that holds n bytes or n array
+// describeLengthPrefix describes the length prefix of an encoded field that holds n bytes or n array
 // elements.
-func (l *fieldLocator) lengthField(kind FieldKind, n int, path string) FieldPosition {
+func (l *fieldLocator) describeLengthPrefix(kind FieldKind, n int, path string) FieldPosition {
 	f := FieldPosition{Kind: kind, Width: 4, Path: path}
 	switch {
 	case l.req.IsFlexible():

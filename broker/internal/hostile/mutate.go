@@ -17,14 +17,14 @@ func MutateRequest(rng *rand.Rand, f, other EncodedRequest) (body []byte, how st
 		second := mutations[rng.IntN(len(mutations))]
 		g := f
 		g.Body = body
-		g.Fields = fieldsWithinLength(f.Fields, len(body))
+		g.Fields = fieldsWithinBodyLength(f.Fields, len(body))
 		return second.do(rng, g, other), m.name + ", " + second.name
 	}
 	return body, m.name
 }
 
-// fieldsWithinLength returns the fields that lie within a body of the given length.
-func fieldsWithinLength(fields []FieldPosition, length int) []FieldPosition {
+// fieldsWithinBodyLength returns the fields that lie within a body of the given length.
+func fieldsWithinBodyLength(fields []FieldPosition, length int) []FieldPosition {
 	var in []FieldPosition
 	for _, f := range fields {
 		if f.Offset+f.Width <= length {

@@ -85,7 +85,7 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 			m.onHeartbeatResponse(now, resp, &out)
 		}
 	}
-	m.checkDeadline(now, &out)
+	m.stopWaitingIfTimedOut(now, &out)
 	if m.state == Left || out.Failure != nil {
 		return out
 	}
@@ -241,9 +241,9 @@ func (m *StateMachine) beginControlledShutdown(now time.Time, alone bool) {
 	}
 }
 
-// checkDeadline stops waiting for the controller if the broker's registration or controlled
+// stopWaitingIfTimedOut stops waiting for the controller if the broker's registration or controlled
 // shutdown has timed out.
-func (m *StateMachine) checkDeadline(now time.Time, out *Effects) {
+func (m *StateMachine) stopWaitingIfTimedOut(now time.Time, out *Effects) {
 	if m.deadline.IsZero() || now.Before(m.deadline) || out.Failure != nil {
 		return
 	}

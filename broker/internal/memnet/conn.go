@@ -23,7 +23,7 @@ type Conn struct {
 
 // newConnPair returns the two ends of a new connection.
 func newConnPair(client, server net.Addr) (*Conn, *Conn) {
-	up, down := newStream(), newStream()
+	up, down := newOneWayPipe(), newOneWayPipe()
 	return &Conn{local: client, remote: server, in: down, out: up},
 		&Conn{local: server, remote: client, in: up, out: down}
 }
@@ -118,7 +118,7 @@ type oneWayPipe struct {
 	writeBy deadline
 }
 
-func newStream() *oneWayPipe {
+func newOneWayPipe() *oneWayPipe {
 	s := &oneWayPipe{}
 	s.changed = sync.NewCond(&s.mu)
 	s.readBy.stream, s.writeBy.stream = s, s

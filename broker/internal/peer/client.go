@@ -245,9 +245,9 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// interruptOnCancel makes reads and writes on the connection fail once ctx is done. The returned
+// interruptConnOnCancel makes reads and writes on the connection fail once ctx is done. The returned
 // function stops watching ctx and reports whether ctx was already done.
-func interruptOnCancel(ctx context.Context, stream net.Conn) (lift func() (ended bool)) {
+func interruptConnOnCancel(ctx context.Context, stream net.Conn) (lift func() (ended bool)) {
 	stop := context.AfterFunc(ctx, func() { _ = stream.SetDeadline(time.Unix(1, 0)) })
 	return func() bool { return !stop() }
 }

@@ -23,7 +23,7 @@ type conn struct {
 	clientID    []byte
 	maxResponse int
 	correlation int32
-	versions    supportedVersions
+	versions    supportedAPIVersions
 	reuse       bool   // Options.ReuseMemory.
 	kept        []byte // The last response's buffer, kept if reuse is true.
 	// replaceAt is the time to replace this connection with a newly authenticated one, shortly before
@@ -34,7 +34,7 @@ type conn struct {
 // roundTrip sends a request with the given API version and reads the response. It also reports
 // whether the whole request was written.
 func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (resp kmsg.Response, sent bool, err error) {
-	lift := interruptOnCancel(ctx, c.stream)
+	lift := interruptConnOnCancel(ctx, c.stream)
 	defer func() {
 		if ended := lift(); ended && err == nil {
 			err = context.Cause(ctx) // Cancellation set an expired deadline, so the connection is unusable.

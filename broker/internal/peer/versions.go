@@ -26,11 +26,11 @@ func (e *UnsupportedVersionError) Error() string {
 		kmsg.NameForKey(e.Key), e.Min, e.Max)
 }
 
-// supportedVersions are the versions that a node serves, by API.
-type supportedVersions map[int16]kmsg.ApiVersionsResponseApiKey
+// supportedAPIVersions are the versions that a node serves, by API.
+type supportedAPIVersions map[int16]kmsg.ApiVersionsResponseApiKey
 
 // highestInRange returns the highest version in the range [oldest, newest] that the node supports.
-func (v supportedVersions) highestInRange(key, oldest, newest int16) (int16, error) {
+func (v supportedAPIVersions) highestInRange(key, oldest, newest int16) (int16, error) {
 	served, ok := v[key]
 	if !ok {
 		return 0, &UnsupportedVersionError{Key: key, Version: newest, Max: -1}
@@ -42,7 +42,7 @@ func (v supportedVersions) highestInRange(key, oldest, newest int16) (int16, err
 }
 
 // fetchAPIVersions asks the node which versions it serves.
-func (c *conn) fetchAPIVersions(ctx context.Context) (supportedVersions, error) {
+func (c *conn) fetchAPIVersions(ctx context.Context) (supportedAPIVersions, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", "1"
 	for version := int16(4); ; {
@@ -51,7 +51,7 @@ func (c *conn) fetchAPIVersions(ctx context.Context) (supportedVersions, error) 
 			return nil, err
 		}
 		r := resp.(*kmsg.ApiVersionsResponse)
-		served := supportedVersions{}
+		served := supportedAPIVersions{}
 		for _, k := range r.ApiKeys {
 			served[k.ApiKey] = k
 		}

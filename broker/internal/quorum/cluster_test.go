@@ -200,7 +200,7 @@ func (c *cluster) agree(want ...int) {
 // agreeOn is agree for some of the nodes.
 func (c *cluster) agreeOn(ids []int32, want ...int) {
 	c.t.Helper()
-	to := c.leader().End()
+	to := c.leader().LogEndOffset()
 	for _, id := range ids {
 		n := c.nodes[id]
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
@@ -272,7 +272,7 @@ func TestCutOffLeaderIsOverwritten(t *testing.T) {
 		old := c.leader()
 		old.append(t, 1)
 		c.agree(1)
-		id, committed := old.node.opts.Quorum.Replica.ID, old.End()
+		id, committed := old.node.opts.Quorum.Replica.ID, old.LogEndOffset()
 		c.cutOff(id)
 		for range 3 {
 			if _, err := old.Append(time.Now(), []coordinator.Record{feature(99)}); err != nil {

@@ -23,15 +23,15 @@ import (
 // forget which records were committed and could delete their last copy.
 const conflictFile = "quorum-conflict"
 
-// writeConflictMarker writes the text of the given error to conflictFile. It returns that error,
+// writeLogConflictFile writes the text of the given error to conflictFile. It returns that error,
 // joined with any write error.
-func writeConflictMarker(fsys vfs.FS, dir string, reason error) error {
+func writeLogConflictFile(fsys vfs.FS, dir string, reason error) error {
 	return errors.Join(reason, vfs.WriteFileAtomic(fsys, filepath.Join(dir, conflictFile), []byte(reason.Error())))
 }
 
-// checkNoConflictMarker returns an error if the file quorum-conflict exists. A node writes this
+// checkNoLogConflictFile returns an error if the file quorum-conflict exists. A node writes this
 // file when it stops because the leader lacks committed records.
-func checkNoConflictMarker(fsys vfs.FS, dir string) error {
+func checkNoLogConflictFile(fsys vfs.FS, dir string) error {
 	path := filepath.Join(dir, conflictFile)
 	reason, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -76,8 +76,8 @@ func checkStoredVoters(fsys vfs.FS, dir string, voters []metadata.VoterNode) err
 // start can detect that the log was shortened in the meantime.
 const logEndFile = "quorum-log-end"
 
-// writeLogEndFile stores the end offset of the synced records, if this node shares the quorum with other voters.
-func (n *Node) writeLogEndFile() error {
+// writeLogEndOffsetFile stores the end offset of the synced records, if this node shares the quorum with other voters.
+func (n *Node) writeLogEndOffsetFile() error {
 	if n.failed != nil || !n.opts.Quorum.Controller || len(n.state.Voters().Voters) < 2 {
 		return nil
 	}

@@ -50,14 +50,14 @@ func (l *Leadership) ControllerLogFrom(offset int64) coordinator.Log {
 // Resign ends the leadership. The voters elect the next leader, which may be this node
 // again.
 func (l *Leadership) Resign(ctx context.Context) error {
-	return l.node.runOnLoop(ctx, func() { l.node.step(kraft.ResignRequested{Epoch: l.epoch}, eventPayload{}) })
+	return l.node.runOnEventLoop(ctx, func() { l.node.step(kraft.ResignRequested{Epoch: l.epoch}, leaderResponsePayload{}) })
 }
 
 // write appends a batch to the metadata log and returns its base offset. The callback receives that
 // offset and builds the batch. write does not wait until the batch is synced or committed.
 func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, err error) {
 	n := l.node
-	derr := n.runOnLoop(context.Background(), func() {
+	derr := n.runOnEventLoop(context.Background(), func() {
 		if n.leadership != l.Leadership {
 			err = errNotLeader
 			return
@@ -84,7 +84,7 @@ func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.VotersRecord) erro
 		return &coordinator.AppendRejectedError{Err: err}
 	}
 	n.failed = n.log.AppendAsFollower(time.Now(), b)
-	n.step(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, eventPayload{})
+	n.step(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, leaderResponsePayload{})
 	return n.failed
 }
 
@@ -119,8 +119,8 @@ func (l *controllerLog) Append(now time.Time, recs []coordinator.Record) (int64,
 	})
 }
 
-// End implements coordinator.Log.
-func (l *controllerLog) End() int64 {
+// LogEndOffset implements coordinator.Log.
+func (l *controllerLog) LogEndOffset() int64 {
 	end := l.node.Status().End
 	l.seenEnd.Store(end)
 	return end

@@ -138,7 +138,7 @@ func (e *LogOfOtherNodeError) Error() string {
 // Run is called.
 func Open(opts Options) (*Node, error) {
 	opts = opts.withDefaults()
-	if err := checkNoConflictMarker(opts.FS, opts.Log.Dir()); err != nil {
+	if err := checkNoLogConflictFile(opts.FS, opts.Log.Dir()); err != nil {
 		return nil, err
 	}
 	log, err := recoverLogState(opts.Log, opts.FS, opts.Logger)
@@ -225,11 +225,11 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		n.background.Wait()
 		n.abortSnapshotDownload()
-		if err := n.writeLogEndFile(); err != nil {
+		if err := n.writeLogEndOffsetFile(); err != nil {
 			n.opts.Logger.Warn("the end offset of the metadata log was not stored", slog.Any("err", err))
 		}
 	}()
-	n.failed = n.applyEffects(n.begin, eventPayload{})
+	n.failed = n.applyEffects(n.begin, leaderResponsePayload{})
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	stop := ctx.Done()
@@ -242,13 +242,13 @@ func (n *Node) Run(ctx context.Context) error {
 		select {
 		case <-stop:
 			stop, giveUp = nil, time.After(stopTimeout)
-			n.step(kraft.StopRequested{}, eventPayload{})
+			n.step(kraft.StopRequested{}, leaderResponsePayload{})
 		case <-giveUp:
 			return nil
 		case f := <-n.work:
 			f()
 		case <-tick.C:
-			n.step(kraft.Tick{}, eventPayload{})
+			n.step(kraft.Tick{}, leaderResponsePayload{})
 		}
 		if stop == nil && n.state.CanFinishShutdown() && n.failed == nil {
 			return nil
@@ -260,8 +260,8 @@ func (n *Node) Run(ctx context.Context) error {
 	return fmt.Errorf("metadata log %s: %w; the broker cannot go on without it", n.log.Dir(), n.failed)
 }
 
-// runOnLoop runs f on the node's event loop and waits until f returns.
-func (n *Node) runOnLoop(ctx context.Context, f func()) error {
+// runOnEventLoop runs f on the node's event loop and waits until f returns.
+func (n *Node) runOnEventLoop(ctx context.Context, f func()) error {
 	done := make(chan struct{})
 	select {
 	case n.work <- func() { f(); close(done) }:
@@ -274,18 +274,18 @@ func (n *Node) runOnLoop(ctx context.Context, f func()) error {
 	return nil
 }
 
-// postToLoop hands f to the node's event loop without waiting for the result. It drops f if
+// postToEventLoop hands f to the node's event loop without waiting for the result. It drops f if
 // the loop has exited.
-func (n *Node) postToLoop(f func()) {
+func (n *Node) postToEventLoop(f func()) {
 	select {
 	case n.work <- f:
 	case <-n.stopped:
 	}
 }
 
-// eventPayload holds the records or the snapshot chunk from a leader's response. The KRaft state
+// leaderResponsePayload holds the records or the snapshot chunk from a leader's response. The KRaft state
 // machine does not read these bytes.
-type eventPayload struct {
+type leaderResponsePayload struct {
 	records  []byte // The complete batches from a FetchResponse.
 	snapshot []byte // The snapshot chunk from a FetchSnapshotResponse.
 	position int64  // The byte position of the chunk within the snapshot.
@@ -293,7 +293,7 @@ type eventPayload struct {
 
 // step passes an event to the KRaft state machine and applies the resulting effects. It runs
 // on the event loop.
-func (n *Node) step(ev kraft.Event, in eventPayload) {
+func (n *Node) step(ev kraft.Event, in leaderResponsePayload) {
 	if n.failed == nil {
 		n.failed = n.applyEffects(n.state.Step(time.Now(), n.rand, ev), in)
 	}
@@ -301,7 +301,7 @@ func (n *Node) step(ev kraft.Event, in eventPayload) {
 
 // applyEffects performs the actions that the KRaft state machine requested. It processes the fields
 // of kraft.Effects from first to last.
-func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
+func (n *Node) applyEffects(eff kraft.Effects, in leaderResponsePayload) error {
 	if eff.Persist {
 		if err := writeElectionState(n.opts.FS, n.log.Dir(), n.state.ElectionState(), n.state.Voters().KRaftVersion, n.opts.Quorum.StaticVoters...); err != nil {
 			return err
@@ -319,7 +319,7 @@ func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 		n.startLogSync()
 	}
 	for _, s := range eff.Send {
-		n.send(s)
+		n.sendRaftRequest(s)
 	}
 	for _, a := range eff.Answer {
 		if reply, ok := n.tickets[a.Ticket]; ok {
@@ -332,7 +332,7 @@ func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	}
 	n.publishStatus()
 	if eff.Fatal != nil {
-		return writeConflictMarker(n.opts.FS, n.log.Dir(), eff.Fatal)
+		return writeLogConflictFile(n.opts.FS, n.log.Dir(), eff.Fatal)
 	}
 	if eff.InstallSnapshot == nil {
 		return nil
@@ -341,12 +341,12 @@ func (n *Node) applyEffects(eff kraft.Effects, in eventPayload) error {
 	if err != nil {
 		return err
 	}
-	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), eventPayload{})
+	return n.applyEffects(n.state.Step(time.Now(), n.rand, installed), leaderResponsePayload{})
 }
 
 // applyWriteEffects performs the writes that the KRaft state machine has requested. It appends
 // records to the log, or a chunk to the snapshot that is being downloaded.
-func (n *Node) applyWriteEffects(eff kraft.Effects, in eventPayload) error {
+func (n *Node) applyWriteEffects(eff kraft.Effects, in leaderResponsePayload) error {
 	if eff.AppendControl != nil {
 		base, epoch := n.log.End().Offset, n.state.Epoch()
 		n.leadership = &Leadership{node: n, epoch: epoch, begin: base}
@@ -370,11 +370,11 @@ func (n *Node) applyWriteEffects(eff kraft.Effects, in eventPayload) error {
 func (n *Node) startLogSync() {
 	n.background.Go(func() {
 		err := n.log.Flush()
-		n.postToLoop(func() {
+		n.postToEventLoop(func() {
 			if err != nil && n.failed == nil {
 				n.failed = err
 			}
-			n.step(kraft.LogSynced{}, eventPayload{})
+			n.step(kraft.LogSynced{}, leaderResponsePayload{})
 		})
 	})
 }
@@ -387,7 +387,7 @@ func (n *Node) buildStatus() Status {
 	leader := n.state.Leader()
 	st := Status{
 		LeaderID: leader.ID, Leader: leader.Endpoint, Epoch: n.state.Epoch(),
-		Committed: n.state.HighWatermark(), End: n.state.End(), Voters: n.state.Voters().Voters,
+		Committed: n.state.HighWatermark(), End: n.state.LogEndOffset(), Voters: n.state.Voters().Voters,
 		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.ElectionState().CatchingUp,
 	}
 	if l := n.leadership; l != nil && st.Committed > l.begin {
@@ -431,7 +431,7 @@ func (n *Node) Status() Status {
 // Describe returns the quorum status and the replication progress of voters and observers (see
 // kraft.State.Describe).
 func (n *Node) Describe(ctx context.Context) (st Status, voters, observers []kraft.ReplicaProgress, err error) {
-	err = n.runOnLoop(ctx, func() {
+	err = n.runOnEventLoop(ctx, func() {
 		st = n.buildStatus()
 		voters, observers = n.state.DescribeQuorum(time.Now())
 	})

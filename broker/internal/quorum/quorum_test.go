@@ -191,8 +191,8 @@ func TestCommittedRecordsSurvive(t *testing.T) {
 	moved := make(chan struct{}, 9)
 	l.OnCommit(func() { moved <- struct{}{} })
 	base := l.append(t, 1, 2)
-	if l.End() != base+2 || l.CommittedOffset() != base+2 {
-		t.Errorf("end %d, committed %d, want %d", l.End(), l.CommittedOffset(), base+2)
+	if l.LogEndOffset() != base+2 || l.CommittedOffset() != base+2 {
+		t.Errorf("end %d, committed %d, want %d", l.LogEndOffset(), l.CommittedOffset(), base+2)
 	}
 	<-moved
 	n.stop()
@@ -230,8 +230,8 @@ func TestAppendsShareASync(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if l.End() != before+20 || l.CommittedOffset() != before {
-		t.Errorf("end %d, committed %d before the sync, want %d and %d", l.End(), l.CommittedOffset(), before+20, before)
+	if l.LogEndOffset() != before+20 || l.CommittedOffset() != before {
+		t.Errorf("end %d, committed %d before the sync, want %d and %d", l.LogEndOffset(), l.CommittedOffset(), before+20, before)
 	}
 	close(held)
 	l.append(t, 20)
@@ -276,13 +276,13 @@ func TestElectionRecords(t *testing.T) {
 
 func TestTooLargeIsRefused(t *testing.T) {
 	l := start(t, formatted(t)).leader(t)
-	before := l.End()
+	before := l.LogEndOffset()
 	_, err := l.Append(time.UnixMilli(1), make([]coordinator.Record, maxRecords+1))
 	if _, ok := errors.AsType[*coordinator.AppendRejectedError](err); !ok {
 		t.Errorf("%v, want a refusal", err)
 	}
-	if l.End() != before {
-		t.Errorf("end %d, was %d", l.End(), before)
+	if l.LogEndOffset() != before {
+		t.Errorf("end %d, was %d", l.LogEndOffset(), before)
 	}
 }
 
@@ -293,7 +293,7 @@ func TestFullDiskRefuses(t *testing.T) {
 	l := start(t, fs).leader(t)
 	l.append(t, 7)
 	fs.Inject(vfs.FaultRule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 2})
-	before := l.End()
+	before := l.LogEndOffset()
 	for range 2 {
 		_, err := l.Append(time.UnixMilli(2), []coordinator.Record{feature(8)})
 		if _, ok := errors.AsType[*coordinator.AppendRejectedError](err); !ok || !errors.Is(err, syscall.ENOSPC) {

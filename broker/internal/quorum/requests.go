@@ -57,15 +57,15 @@ func (n *Node) connectionTo(p kraft.Peer) (*peerConnection, context.Context) {
 	return l, ctx
 }
 
-// send sends a request in the background and passes the response to the KRaft state machine.
-func (n *Node) send(s kraft.OutboundRequest) {
+// sendRaftRequest sends a request in the background and passes the response to the KRaft state machine.
+func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 	l, ctx := n.connectionTo(s.To)
 	n.background.Go(func() {
 		resp, in, err := n.roundTrip(ctx, l.client, s.Request)
 		if err != nil {
 			n.opts.Logger.Debug("a controller did not answer", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
 		}
-		n.postToLoop(func() {
+		n.postToEventLoop(func() {
 			n.checkClusterID(s.To, resp)
 			n.step(kraft.RequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
@@ -108,7 +108,7 @@ func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
 }
 
 // roundTrip sends a request and reads the response. resp is nil if no usable response arrived.
-func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in eventPayload, err error) {
+func (n *Node) roundTrip(ctx context.Context, c *peer.Client, r kraft.Request) (resp kraft.Response, in leaderResponsePayload, err error) {
 	req := n.wire.EncodeRequest(r)
 	req.SetVersion(versions[kmsg.Key(req.Key())])
 	oldest := int16(0)
@@ -180,11 +180,11 @@ func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respon
 	}
 	reply := make(chan kraft.OutboundResponse, 1)
 	var ticket kraft.RequestID
-	if err := n.runOnLoop(ctx, func() {
+	if err := n.runOnEventLoop(ctx, func() {
 		n.lastTicket++
 		ticket = n.lastTicket
 		n.tickets[ticket] = reply
-		n.step(kraft.RequestReceived{Ticket: ticket, Request: r}, eventPayload{})
+		n.step(kraft.RequestReceived{Ticket: ticket, Request: r}, leaderResponsePayload{})
 	}); err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respon
 	case <-n.stopped:
 		return nil, ErrStopped
 	case <-ctx.Done():
-		n.postToLoop(func() { delete(n.tickets, ticket) })
+		n.postToEventLoop(func() { delete(n.tickets, ticket) })
 		return nil, context.Cause(ctx)
 	}
 }

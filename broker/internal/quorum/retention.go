@@ -22,7 +22,7 @@ import (
 func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, records iter.Seq[[]byte]) error {
 	c := snapshotContent{id: kraft.SnapshotID{End: offset, Epoch: n.log.EpochForOffset(offset - 1)}, records: records}
 	var err error
-	derr := n.runOnLoop(ctx, func() {
+	derr := n.runOnEventLoop(ctx, func() {
 		if offset > n.state.HighWatermark() || offset < n.log.StartOffset() {
 			err = fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.StartOffset(), n.state.HighWatermark())
 			return
@@ -44,7 +44,7 @@ func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, re
 	if err := writeSnapshot(n.opts.FS, n.log.Dir(), c.id, content); err != nil {
 		return err
 	}
-	derr = n.runOnLoop(ctx, func() { err = n.enforceRetention(now) })
+	derr = n.runOnEventLoop(ctx, func() { err = n.enforceRetention(now) })
 	n.opts.Logger.LogAttrs(ctx, slog.LevelDebug, "metadata snapshot written",
 		slog.Int64("offset", offset), slog.Int("size_bytes", len(content)), slog.Int64("took_us", time.Since(began).Microseconds()))
 	return firstError(derr, err)
@@ -124,7 +124,7 @@ func (n *Node) enforceRetention(now time.Time) error {
 	if n.log.StartOffset() > 0 {
 		taken.Oldest = ids[0]
 	}
-	n.step(taken, eventPayload{})
+	n.step(taken, leaderResponsePayload{})
 	return nil
 }
 

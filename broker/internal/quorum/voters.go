@@ -23,7 +23,7 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 	defer cancel()
 	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself cannot wait: it fetches only after the response.
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorFields(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
+	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildAddVoterRecord(time.Now(), v)
 	}))
 	return resp
@@ -32,7 +32,7 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 // removeVoter serves RemoveRaftVoter (KIP-853).
 func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorFields(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.VotersRecord, error) {
+	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildRemoveVoterRecord(kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID})
 	}))
 	return resp
@@ -47,8 +47,8 @@ func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, d
 	}
 	var b kraft.BatchSummary
 	var refusal error
-	err := n.runOnLoop(ctx, func() {
-		b = kraft.BatchSummary{Base: n.state.End(), Next: n.state.End() + 1, Epoch: n.state.Epoch()}
+	err := n.runOnEventLoop(ctx, func() {
+		b = kraft.BatchSummary{Base: n.state.LogEndOffset(), Next: n.state.LogEndOffset() + 1, Epoch: n.state.Epoch()}
 		if b.Voters, refusal = decide(); refusal == nil {
 			n.leadership.votersEnd = b.Next
 			refusal = n.appendAsLeader(buildControlBatch(time.Now().UnixMilli(), b.Base, b.Epoch, b.Voters), b.Voters)
@@ -64,9 +64,9 @@ func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, d
 	return err
 }
 
-// voterChangeErrorFields converts err to the error code and message of an AddRaftVoter or
+// voterChangeErrorCodeAndMessage converts err to the error code and message of an AddRaftVoter or
 // RemoveRaftVoter response.
-func voterChangeErrorFields(err error) (int16, *string) {
+func voterChangeErrorCodeAndMessage(err error) (int16, *string) {
 	if err == nil {
 		return 0, nil
 	}

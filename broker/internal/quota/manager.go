@@ -25,7 +25,7 @@ const maxAccounts = 100_000
 
 // Manager holds the quotas and the usage of all clients. It is safe for concurrent use.
 type Manager struct {
-	window, mutationWindow Window
+	window, mutationWindow SamplingWindow
 	limits                 atomic.Pointer[limits] // Nil if there are no quotas.
 	seed                   maphash.Seed
 
@@ -47,7 +47,7 @@ type quotaUsage struct {
 // NewManager returns a Manager with no quotas set. The arguments are the time windows over which
 // usage is measured. mutationWindow applies to the controller mutation quota (Kafka's
 // controller.quota.window.*).
-func NewManager(window, mutationWindow Window) *Manager {
+func NewManager(window, mutationWindow SamplingWindow) *Manager {
 	m := &Manager{window: window, mutationWindow: mutationWindow, seed: maphash.MakeSeed()}
 	m.mu.accounts = map[uint64]*quotaUsage{}
 	return m
@@ -65,9 +65,9 @@ func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
 // HasQuotas reports whether any quota is set. It costs one atomic load, and m may be nil.
 func (m *Manager) HasQuotas() bool { return m != nil && m.limits.Load() != nil }
 
-// withClientUsage calls the callback with the client's recorded usage and its limit for the given
+// accessClientUsage calls the callback with the client's recorded usage and its limit for the given
 // quota. It holds m.mu during the call. It does nothing if the quota does not apply to the client.
-func (m *Manager) withClientUsage(now time.Time, quota string, c Client, use func(a *quotaUsage, limit float64)) {
+func (m *Manager) accessClientUsage(now time.Time, quota string, c Client, use func(a *quotaUsage, limit float64)) {
 	l := m.limits.Load()
 	if l == nil {
 		return
@@ -96,9 +96,9 @@ func (m *Manager) withClientUsage(now time.Time, quota string, c Client, use fun
 	a.expires = now.Add(m.window.length() + throttleTime(-a.bucket.used, limit))
 }
 
-// Charge adds to the usage of a quota such as producer_byte_rate, and returns the throttle time.
-func (m *Manager) Charge(now time.Time, quota string, c Client, amount float64) (throttle time.Duration) {
-	m.withClientUsage(now, quota, c, func(a *quotaUsage, limit float64) {
+// ChargeUsage adds to the usage of a quota such as producer_byte_rate, and returns the throttle time.
+func (m *Manager) ChargeUsage(now time.Time, quota string, c Client, amount float64) (throttle time.Duration) {
+	m.accessClientUsage(now, quota, c, func(a *quotaUsage, limit float64) {
 		a.rate.add(m.window, now, amount)
 		throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit), limit)
 	})
@@ -109,15 +109,15 @@ func (m *Manager) Charge(now time.Time, quota string, c Client, amount float64) 
 // and returns the throttle time. As in Kafka, that is at most quota.window.size.seconds, because a
 // pause of the broker can inflate the measured time.
 func (m *Manager) ChargeRequestTime(now time.Time, c Client, busy time.Duration) time.Duration {
-	return min(m.Charge(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds()), m.window.Period)
+	return min(m.ChargeUsage(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds()), m.window.Period)
 }
 
-// FetchableBytes returns how many bytes a consumer's quota allows it to fetch now, at most
+// RemainingFetchBytes returns how many bytes a consumer's quota allows it to fetch now, at most
 // math.MaxInt32. It returns 0 only for a throttled consumer, because an unthrottled consumer would
 // retry an empty fetch in a busy loop.
-func (m *Manager) FetchableBytes(now time.Time, c Client) int {
+func (m *Manager) RemainingFetchBytes(now time.Time, c Client) int {
 	bytes := float64(math.MaxInt32)
-	m.withClientUsage(now, metadata.QuotaConsumerBytes, c, func(a *quotaUsage, limit float64) {
+	m.accessClientUsage(now, metadata.QuotaConsumerBytes, c, func(a *quotaUsage, limit float64) {
 		if balance := a.rate.remainingQuota(m.window, now, limit); balance < 0 {
 			bytes = 0
 		} else {
@@ -127,11 +127,11 @@ func (m *Manager) FetchableBytes(now time.Time, c Client) int {
 	return int(bytes)
 }
 
-// ChargeMutations charges created or deleted partitions to the client's quota, and returns the throttle
+// ChargePartitionMutations charges created or deleted partitions to the client's quota, and returns the throttle
 // time. If strict is true and the throttle time is positive, nothing was charged, and
 // the caller must reject the change.
-func (m *Manager) ChargeMutations(now time.Time, c Client, partitions int, strict bool) (throttle time.Duration) {
-	m.withClientUsage(now, metadata.QuotaMutations, c, func(a *quotaUsage, limit float64) {
+func (m *Manager) ChargePartitionMutations(now time.Time, c Client, partitions int, strict bool) (throttle time.Duration) {
+	m.accessClientUsage(now, metadata.QuotaMutations, c, func(a *quotaUsage, limit float64) {
 		balance := a.bucket.availableTokens(m.mutationWindow, now, limit)
 		if !strict || balance >= 0 {
 			a.bucket.used += float64(partitions)
@@ -147,7 +147,7 @@ func (m *Manager) ChargeMutations(now time.Time, c Client, partitions int, stric
 // ChargeConnection counts a new connection, and returns the throttle time. If that time is positive,
 // the connection was not counted. The caller must then wait for that time and close the connection.
 func (m *Manager) ChargeConnection(now time.Time, ip netip.Addr) (throttle time.Duration) {
-	m.withClientUsage(now, metadata.QuotaConnections, Client{User: ip.String()}, func(a *quotaUsage, limit float64) {
+	m.accessClientUsage(now, metadata.QuotaConnections, Client{User: ip.String()}, func(a *quotaUsage, limit float64) {
 		if throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit)-1, limit); throttle == 0 {
 			a.rate.add(m.window, now, 1)
 		}

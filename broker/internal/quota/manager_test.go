@@ -14,7 +14,7 @@ import (
 
 var (
 	testStart   = time.Unix(1_000_000, 0)
-	kafkaWindow = Window{Samples: 11, Period: time.Second} // A new client may use the quota of 10 s at once.
+	kafkaWindow = SamplingWindow{Samples: 11, Period: time.Second} // A new client may use the quota of 10 s at once.
 	alice       = Client{User: "alice", ID: "app"}
 )
 
@@ -31,7 +31,7 @@ func quotaOf(entity, name string, value float64) *metadata.ClientQuotaRecord {
 	return r
 }
 
-func managerWith(w Window, quotas ...*metadata.ClientQuotaRecord) *Manager {
+func managerWith(w SamplingWindow, quotas ...*metadata.ClientQuotaRecord) *Manager {
 	m := NewManager(w, w)
 	m.SetQuotas(slices.Values(quotas))
 	return m
@@ -57,12 +57,12 @@ func TestPrecedenceAndSharing(t *testing.T) {
 		quotas = append(quotas, quotaOf(level.entity, metadata.QuotaConsumerBytes, float64(i+1)))
 		for _, other := range []Client{sameUser, sameID} {
 			m, want := managerWith(kafkaWindow, quotas...), 10*(i+1)
-			m.Charge(testStart, metadata.QuotaProducerBytes, alice, 5)
-			m.Charge(testStart, metadata.QuotaConsumerBytes, other, 1)
+			m.ChargeUsage(testStart, metadata.QuotaProducerBytes, alice, 5)
+			m.ChargeUsage(testStart, metadata.QuotaConsumerBytes, other, 1)
 			if other == level.sharedWith {
 				want--
 			}
-			if got := m.FetchableBytes(testStart, alice); got != want {
+			if got := m.RemainingFetchBytes(testStart, alice); got != want {
 				t.Errorf("%s, after %v fetched a byte: %d bytes are left, want %d", level.entity, other, got, want)
 			}
 		}
@@ -83,8 +83,8 @@ func TestThrottleTime(t *testing.T) {
 		"the time fits into a response":     {1e18, 0, math.MaxInt32 * time.Millisecond},
 	} {
 		m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaProducerBytes, 100))
-		m.Charge(testStart, metadata.QuotaProducerBytes, alice, tc.amount)
-		if got := m.Charge(testStart.Add(tc.later), metadata.QuotaProducerBytes, alice, 0); got != tc.want {
+		m.ChargeUsage(testStart, metadata.QuotaProducerBytes, alice, tc.amount)
+		if got := m.ChargeUsage(testStart.Add(tc.later), metadata.QuotaProducerBytes, alice, 0); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}
@@ -92,10 +92,10 @@ func TestThrottleTime(t *testing.T) {
 
 func TestUsageOutlivesChangesOfQuotas(t *testing.T) {
 	m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaConsumerBytes, 100))
-	m.Charge(testStart, metadata.QuotaConsumerBytes, alice, 1500)
+	m.ChargeUsage(testStart, metadata.QuotaConsumerBytes, alice, 1500)
 	for limit, want := range map[float64]int{100: 0, 200: 500, math.MaxInt64: math.MaxInt32} {
 		m.SetQuotas(slices.Values([]*metadata.ClientQuotaRecord{quotaOf("user=alice", metadata.QuotaConsumerBytes, limit)}))
-		if got := m.FetchableBytes(testStart, alice); got != want {
+		if got := m.RemainingFetchBytes(testStart, alice); got != want {
 			t.Errorf("quota %v: %d bytes are left, want %d", limit, got, want)
 		}
 	}
@@ -131,7 +131,7 @@ func TestMutations(t *testing.T) {
 		{"the debt is paid", 55 * time.Second, 1, true, 0},
 		{"an idle client saves only one window", time.Hour, 24, false, time.Second},
 	} {
-		if got := m.ChargeMutations(testStart.Add(step.at), alice, step.partitions, step.strict); got != step.want {
+		if got := m.ChargePartitionMutations(testStart.Add(step.at), alice, step.partitions, step.strict); got != step.want {
 			t.Errorf("%s: got %v, want %v", step.name, got, step.want)
 		}
 	}
@@ -152,7 +152,7 @@ func TestConnections(t *testing.T) {
 			t.Errorf("%s: %d connections at once, want %d", ip, got, want)
 		}
 	}
-	m = managerWith(Window{Samples: 1, Period: time.Second}, quotaOf("ip", metadata.QuotaConnections, 100))
+	m = managerWith(SamplingWindow{Samples: 1, Period: time.Second}, quotaOf("ip", metadata.QuotaConnections, 100))
 	if got := countAccepted(m, "::1", 100*time.Millisecond); got < 50 {
 		t.Errorf("with quota.window.num=1, %d of 100 connections pass at a tenth of the quota", got)
 	}
@@ -162,15 +162,15 @@ func TestAccountsAreBounded(t *testing.T) {
 	m := managerWith(kafkaWindow, quotaOf("user client-id", metadata.QuotaProducerBytes, 1))
 	var throttle time.Duration
 	for i := range maxAccounts + 20 {
-		throttle = m.Charge(testStart, metadata.QuotaProducerBytes, Client{"mallory", strconv.Itoa(i)}, 1)
+		throttle = m.ChargeUsage(testStart, metadata.QuotaProducerBytes, Client{"mallory", strconv.Itoa(i)}, 1)
 	}
 	if n := len(m.mu.accounts); n > maxAccounts+1 || throttle == 0 {
 		t.Errorf("%d accounts, and the last client id is throttled for %v", n, throttle)
 	}
-	if got := m.Charge(testStart, metadata.QuotaProducerBytes, alice, 1); got != 0 {
+	if got := m.ChargeUsage(testStart, metadata.QuotaProducerBytes, alice, 1); got != 0 {
 		t.Errorf("another user is throttled for %v", got)
 	}
-	m.Charge(testStart.Add(time.Minute), metadata.QuotaProducerBytes, alice, 1)
+	m.ChargeUsage(testStart.Add(time.Minute), metadata.QuotaProducerBytes, alice, 1)
 	if n := len(m.mu.accounts); n != 1 {
 		t.Errorf("%d accounts for one active client", n)
 	}

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Window is the time span over which usage is averaged. Its length is Samples * Period. The fields
+// SamplingWindow is the time span over which usage is averaged. Its length is Samples * Period. The fields
 // are Kafka's quota.window.num and quota.window.size.seconds, and must be positive.
-type Window struct {
+type SamplingWindow struct {
 	Samples int
 	Period  time.Duration
 }
 
-func (w Window) length() time.Duration { return time.Duration(w.Samples) * w.Period }
+func (w SamplingWindow) length() time.Duration { return time.Duration(w.Samples) * w.Period }
 
 // sampledRate measures usage in a sliding window, like Kafka's class Rate. It never reads the clock.
 type sampledRate struct{ samples []usageSample }
@@ -24,7 +24,7 @@ type usageSample struct {
 	amount      float64
 }
 
-func (r *sampledRate) add(w Window, now time.Time, amount float64) {
+func (r *sampledRate) add(w SamplingWindow, now time.Time, amount float64) {
 	if n := len(r.samples); n == 0 || now.Sub(r.samples[n-1].start) >= w.Period {
 		r.samples = append(r.samples, usageSample{start: now})
 	}
@@ -33,7 +33,7 @@ func (r *sampledRate) add(w Window, now time.Time, amount float64) {
 }
 
 // remainingQuota returns how much more the client may use now. It is negative if the client has used too much.
-func (r *sampledRate) remainingQuota(w Window, now time.Time, perSecond float64) float64 {
+func (r *sampledRate) remainingQuota(w SamplingWindow, now time.Time, perSecond float64) float64 {
 	r.samples = slices.DeleteFunc(r.samples, func(s usageSample) bool { return now.Sub(s.last) >= w.length() })
 	var elapsed time.Duration
 	used := 0.0
@@ -55,7 +55,7 @@ type tokenBucket struct {
 }
 
 // availableTokens refills the bucket and returns its tokens.
-func (b *tokenBucket) availableTokens(w Window, now time.Time, perSecond float64) float64 {
+func (b *tokenBucket) availableTokens(w SamplingWindow, now time.Time, perSecond float64) float64 {
 	if now.After(b.usedAt) {
 		b.used, b.usedAt = max(0, b.used-perSecond*now.Sub(b.usedAt).Seconds()), now
 	}

@@ -122,7 +122,7 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 		}
 	}
 	out := AppendResult{Base: a.Base, Last: a.Last, AppendTimeMs: -1, LogStart: p.LogStartOffset(), Duplicate: a.Duplicate, Resignations: resignations}
-	if a.Duplicate || b.LogAppendTime() {
+	if a.Duplicate || b.UsesLogAppendTime() {
 		out.AppendTimeMs = a.TimestampMs
 	}
 	return out, nil
@@ -153,7 +153,7 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	}
 	// Report the new end offset even on error, because the log may have failed after writing
 	// the batch.
-	if end := p.End(); end > p.owner.state.End() {
+	if end := p.LogEndOffset(); end > p.owner.state.LogEndOffset() {
 		p.stepLocked(now, state.LeaderAppended{End: end})
 	}
 	if err != nil {

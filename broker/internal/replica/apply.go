@@ -24,7 +24,7 @@ import (
 // each such error is logged.
 func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string) TopicConfig) error {
 	now := time.Now()
-	a := &imageApplier{m: m, im: im, cfg: cfg, now: now, configs: map[string]*TopicConfig{}}
+	a := &metadataImageApplier{m: m, im: im, cfg: cfg, now: now, configs: map[string]*TopicConfig{}}
 	if im.Offset < m.apply.offset {
 		return &StaleMetadataImageError{Offset: im.Offset, Applied: m.apply.offset}
 	}
@@ -39,9 +39,9 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	return errors.Join(a.errs...)
 }
 
-// imageApplier holds the temporary state for applying one cluster metadata update to this broker's
+// metadataImageApplier holds the temporary state for applying one cluster metadata update to this broker's
 // replicas.
-type imageApplier struct {
+type metadataImageApplier struct {
 	m   *Manager
 	im  *controller.Image
 	cfg func(topic string) TopicConfig
@@ -64,7 +64,7 @@ const maxFlushes = 16
 
 // flushLogsInBackground starts syncing the logs of partitions that have just become leader or
 // follower. Their unsynced records cannot be committed until the sync ends.
-func (a *imageApplier) flushLogsInBackground() {
+func (a *metadataImageApplier) flushLogsInBackground() {
 	if len(a.unflushed) == 0 {
 		return
 	}
@@ -104,7 +104,7 @@ func (m *Manager) AwaitFlushes(ctx context.Context) error {
 
 // applyFullImage applies the whole metadata image instead of a delta. It is used at startup and when
 // images were skipped.
-func (a *imageApplier) applyFullImage() {
+func (a *metadataImageApplier) applyFullImage() {
 	a.applyBrokerLiveness()
 	a.unseen = true
 	a.m.table.Range(func(name, _ any) bool {
@@ -125,7 +125,7 @@ func (a *imageApplier) applyFullImage() {
 }
 
 // applyDelta applies changes in the cluster metadata to this broker's replicas.
-func (a *imageApplier) applyDelta(d *controller.MetadataDelta) {
+func (a *metadataImageApplier) applyDelta(d *controller.MetadataDelta) {
 	if len(d.Brokers) > 0 {
 		a.applyBrokerLiveness()
 	}
@@ -142,7 +142,7 @@ func (a *imageApplier) applyDelta(d *controller.MetadataDelta) {
 }
 
 // topicConfig returns a topic's configuration. All partitions of the topic share it.
-func (a *imageApplier) topicConfig(topic string) *TopicConfig {
+func (a *metadataImageApplier) topicConfig(topic string) *TopicConfig {
 	cfg := a.configs[topic]
 	if cfg == nil {
 		cfg = new(TopicConfig)
@@ -154,7 +154,7 @@ func (a *imageApplier) topicConfig(topic string) *TopicConfig {
 
 // applyConfigChanges applies changed settings. Changed broker settings affect all partitions,
 // because they are the topics' defaults.
-func (a *imageApplier) applyConfigChanges(changed []controller.ConfigResource) {
+func (a *metadataImageApplier) applyConfigChanges(changed []controller.ConfigResource) {
 	if slices.ContainsFunc(changed, func(r controller.ConfigResource) bool { return r.Kind == controller.KindBroker }) {
 		for p := range a.m.Partitions() {
 			a.updatePartitionConfig(p)
@@ -170,14 +170,14 @@ func (a *imageApplier) applyConfigChanges(changed []controller.ConfigResource) {
 	}
 }
 
-func (a *imageApplier) updatePartitionConfig(p *Partition) {
+func (a *metadataImageApplier) updatePartitionConfig(p *Partition) {
 	if cfg := a.topicConfig(p.topic); *cfg != p.Config() {
 		p.setConfig(a.now, cfg)
 	}
 }
 
 // applyBrokerLiveness tells all partitions which brokers are alive.
-func (a *imageApplier) applyBrokerLiveness() {
+func (a *metadataImageApplier) applyBrokerLiveness() {
 	var all state.RegisteredBrokers
 	for b := range a.im.Brokers() {
 		all = append(all, state.Broker{ID: b.ID, Epoch: b.Epoch, Fenced: b.Fenced, ShuttingDown: b.ShuttingDown})
@@ -189,7 +189,7 @@ func (a *imageApplier) applyBrokerLiveness() {
 }
 
 // localPartitionsOfTopic returns this broker's partitions of a topic, ordered by number.
-func (a *imageApplier) localPartitionsOfTopic(topic string) []*Partition {
+func (a *metadataImageApplier) localPartitionsOfTopic(topic string) []*Partition {
 	h, ok := a.m.table.Load(topic)
 	if !ok {
 		return nil
@@ -199,11 +199,11 @@ func (a *imageApplier) localPartitionsOfTopic(topic string) []*Partition {
 
 // removeDeletedTopic removes the local replicas that have the given topic name but not the given
 // topic id. Such replicas belong to a deleted topic.
-func (a *imageApplier) removeDeletedTopic(topic string, id [16]byte) {
+func (a *metadataImageApplier) removeDeletedTopic(topic string, id [16]byte) {
 	if h, ok := a.m.table.Load(topic); !ok || !h.(*topicReplicas).hasOtherTopicID(id) {
 		return
 	}
-	next := a.m.copyReplicas(topic)
+	next := a.m.cloneTopicReplicas(topic)
 	var gone []*Partition
 	for _, p := range a.localPartitionsOfTopic(topic) {
 		if p.id != id {
@@ -211,15 +211,15 @@ func (a *imageApplier) removeDeletedTopic(topic string, id [16]byte) {
 		}
 	}
 	maps.DeleteFunc(next.broken, func(_ int32, off *OfflineError) bool { return off.id != id })
-	a.m.publishReplicas(topic, next)
+	a.m.setTopicReplicas(topic, next)
 	a.deleteLogs(gone)
 }
 
 // reconcileTopicReplicas creates and removes this broker's replicas of a topic to match the metadata. It then
 // makes each replica a leader or a follower.
-func (a *imageApplier) reconcileTopicReplicas(t *controller.Topic) {
+func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 	a.removeDeletedTopic(t.Name, t.ID)
-	next := a.m.copyReplicas(t.Name)
+	next := a.m.cloneTopicReplicas(t.Name)
 	var gone []*Partition
 	for _, want := range t.Partitions {
 		have := next.partitions[want.ID]
@@ -232,7 +232,7 @@ func (a *imageApplier) reconcileTopicReplicas(t *controller.Topic) {
 			a.openReplica(next, t, want.ID)
 		}
 	}
-	a.m.publishReplicas(t.Name, next)
+	a.m.setTopicReplicas(t.Name, next)
 	a.deleteLogs(gone)
 	for _, want := range t.Partitions {
 		if p := next.partitions[want.ID]; p != nil {
@@ -245,7 +245,7 @@ func (a *imageApplier) reconcileTopicReplicas(t *controller.Topic) {
 
 // reportLeaderWithoutLog handles a partition whose log could not be opened. It calls Options.CannotLead
 // if this broker is the partition's leader and another replica could take over.
-func (a *imageApplier) reportLeaderWithoutLog(p *controller.Partition, offline *OfflineError) {
+func (a *metadataImageApplier) reportLeaderWithoutLog(p *controller.Partition, offline *OfflineError) {
 	if p.Leader == a.m.opt.NodeID && len(p.ISR)+len(p.ELR) > 1 && a.m.opt.CannotLead != nil {
 		a.m.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot open its log: %w", offline.Topic, p.ID, offline.Err))
 	}
@@ -253,7 +253,7 @@ func (a *imageApplier) reportLeaderWithoutLog(p *controller.Partition, offline *
 
 // assignRole makes the replica a leader or a follower, as the metadata requires. It calls
 // Options.Leadership when this broker starts or stops leading in a leader epoch.
-func (a *imageApplier) assignRole(p *Partition, want *controller.Partition) {
+func (a *metadataImageApplier) assignRole(p *Partition, want *controller.Partition) {
 	if p.assigned == want {
 		return // This partition is unchanged.
 	}
@@ -279,7 +279,7 @@ func (a *imageApplier) assignRole(p *Partition, want *controller.Partition) {
 
 // openReplica creates a replica from the log on disk, or from a new one. If that fails, the
 // partition is offline until the broker restarts.
-func (a *imageApplier) openReplica(into *topicReplicas, t *controller.Topic, n int32) {
+func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.Topic, n int32) {
 	cfg := a.topicConfig(t.Name)
 	log, err := a.getOrCreateLog(t, n, cfg.Log)
 	if err != nil {
@@ -295,7 +295,7 @@ func (a *imageApplier) openReplica(into *topicReplicas, t *controller.Topic, n i
 
 // getOrCreateLog returns a partition's log from the store, or creates it. It deletes the log of an
 // earlier topic with the same name.
-func (a *imageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg logstore.Config) (*logstore.Log, error) {
+func (a *metadataImageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg logstore.Config) (*logstore.Log, error) {
 	if log, ok := a.m.store.Log(t.Name, n); ok {
 		if log.TopicID() == t.ID {
 			log.SetConfig(cfg)
@@ -310,7 +310,7 @@ func (a *imageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg logstore
 
 // removeReplica stops serving a partition and removes it from the topic's replicas. The caller
 // publishes the updated replicas and then passes the partition to deleteLogs.
-func (a *imageApplier) removeReplica(from *topicReplicas, p *Partition) *Partition {
+func (a *metadataImageApplier) removeReplica(from *topicReplicas, p *Partition) *Partition {
 	a.m.stopReplica(a.now, p, true)
 	delete(from.partitions, p.number)
 	return p
@@ -318,7 +318,7 @@ func (a *imageApplier) removeReplica(from *topicReplicas, p *Partition) *Partiti
 
 // deleteLogs removes the logs of partitions that have already been removed from the Manager's
 // lookup table.
-func (a *imageApplier) deleteLogs(gone []*Partition) {
+func (a *metadataImageApplier) deleteLogs(gone []*Partition) {
 	remove := a.m.store.DeleteLog
 	if a.unseen {
 		remove = a.m.store.MarkLogAsStray
@@ -334,15 +334,15 @@ func (a *imageApplier) deleteLogs(gone []*Partition) {
 	}
 }
 
-func (a *imageApplier) logFailure(message string, off *OfflineError) {
+func (a *metadataImageApplier) logFailure(message string, off *OfflineError) {
 	a.errs = append(a.errs, off)
 	a.m.logger.Error(message, slog.String("topic", off.Topic), slog.Int("partition", int(off.Partition)), //nolint:sloglint // The callers' messages are literals.
 		slog.String("dir", a.m.store.Dir()), slog.Any("err", off.Err))
 }
 
-// copyReplicas returns a copy of a topic's replica set. The caller may modify the copy and store it
-// with publishReplicas.
-func (m *Manager) copyReplicas(topic string) *topicReplicas {
+// cloneTopicReplicas returns a copy of a topic's replica set. The caller may modify the copy and store it
+// with setTopicReplicas.
+func (m *Manager) cloneTopicReplicas(topic string) *topicReplicas {
 	h, ok := m.table.Load(topic)
 	if !ok {
 		return &topicReplicas{partitions: map[int32]*Partition{}, broken: map[int32]*OfflineError{}}
@@ -350,7 +350,7 @@ func (m *Manager) copyReplicas(topic string) *topicReplicas {
 	return &topicReplicas{partitions: maps.Clone(h.(*topicReplicas).partitions), broken: maps.Clone(h.(*topicReplicas).broken)}
 }
 
-func (m *Manager) publishReplicas(topic string, h *topicReplicas) {
+func (m *Manager) setTopicReplicas(topic string, h *topicReplicas) {
 	if len(h.partitions)+len(h.broken) == 0 {
 		m.table.Delete(topic)
 		return

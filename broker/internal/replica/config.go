@@ -27,7 +27,7 @@ func (c *TopicConfig) commitRequiresFlush() bool { return c.Log.FlushMessages ==
 
 // NewTopicConfig builds a TopicConfig from a topic's settings. v must already include the broker's
 // defaults.
-func NewTopicConfig(v config.Values) TopicConfig {
+func NewTopicConfig(v config.ValueLookup) TopicConfig {
 	policy := config.SplitList(v(config.CleanupPolicy))
 	has := func(want string) bool { return slices.Contains(policy, want) }
 	c := TopicConfig{
@@ -37,16 +37,16 @@ func NewTopicConfig(v config.Values) TopicConfig {
 			SegmentAge:         v.DurationFromMillis(config.SegmentMs),
 			SegmentJitter:      v.DurationFromMillis(config.SegmentJitterMs),
 			SegmentIndexBytes:  v.Int(config.SegmentIndexBytes),
-			IndexIntervalBytes: replaceZeroWithOne(v.Int(config.IndexIntervalBytes)),
-			RetentionBytes:     replaceZeroWithOne(v.Int(config.RetentionBytes)),
-			RetentionAge:       replaceZeroWithOne(v.DurationFromMillis(config.RetentionMs)),
+			IndexIntervalBytes: toLogStoreLimit(v.Int(config.IndexIntervalBytes)),
+			RetentionBytes:     toLogStoreLimit(v.Int(config.RetentionBytes)),
+			RetentionAge:       toLogStoreLimit(v.DurationFromMillis(config.RetentionMs)),
 			Delete:             has("delete"),
 			Compact:            has("compact"),
-			MinCleanableRatio:  zeroRatioToMinusOne(v.Float(config.MinCleanableDirtyRatio)),
+			MinCleanableRatio:  toLogStoreRatio(v.Float(config.MinCleanableDirtyRatio)),
 			MinCompactionLag:   v.DurationFromMillis(config.MinCompactionLagMs),
-			DeleteRetention:    replaceZeroWithOne(v.DurationFromMillis(config.DeleteRetentionMs)),
+			DeleteRetention:    toLogStoreLimit(v.DurationFromMillis(config.DeleteRetentionMs)),
 			FlushMessages:      v.Int(config.FlushMessages),
-			FileDeleteDelay:    replaceZeroWithOne(v.DurationFromMillis(config.FileDeleteDelayMs)),
+			FileDeleteDelay:    toLogStoreLimit(v.DurationFromMillis(config.FileDeleteDelayMs)),
 			Preallocate:        v.Bool(config.Preallocate),
 		},
 		Rules: batch.ValidationRules{
@@ -56,12 +56,12 @@ func NewTopicConfig(v config.Values) TopicConfig {
 			Compacted:     has("compact"),
 			// A MaxBytes of 0 would mean unlimited, so a configured 0 becomes 1, which also
 			// rejects every batch.
-			MaxBytes:       int(replaceZeroWithOne(v.Int(config.MaxMessageBytes))),
-			MaxRecordBytes: replaceZeroWithOne(v.Int(config.MaxDecompressedBytes)),
+			MaxBytes:       int(toLogStoreLimit(v.Int(config.MaxMessageBytes))),
+			MaxRecordBytes: toLogStoreLimit(v.Int(config.MaxDecompressedBytes)),
 		},
 	}
 	if d := v.DurationFromMillis(config.FlushMs); d < math.MaxInt64 {
-		c.Log.FlushInterval = replaceZeroWithOne(d)
+		c.Log.FlushInterval = toLogStoreLimit(d)
 	}
 	if d := v.DurationFromMillis(config.MaxCompactionLagMs); d < math.MaxInt64 {
 		c.Log.MaxCompactionLag = d
@@ -70,17 +70,17 @@ func NewTopicConfig(v config.Values) TopicConfig {
 	return c
 }
 
-// replaceZeroWithOne replaces 0 with 1, because logstore treats 0 as "use the default". A limit of one
+// toLogStoreLimit replaces 0 with 1, because logstore treats 0 as "use the default". A limit of one
 // byte or one nanosecond has the same effect as a limit of 0.
-func replaceZeroWithOne[T ~int64](n T) T {
+func toLogStoreLimit[T ~int64](n T) T {
 	if n == 0 {
 		return 1
 	}
 	return n
 }
 
-// zeroRatioToMinusOne replaces a ratio of 0 with -1, because logstore treats 0 as "use the default".
-func zeroRatioToMinusOne(r float64) float64 {
+// toLogStoreRatio replaces a ratio of 0 with -1, because logstore treats 0 as "use the default".
+func toLogStoreRatio(r float64) float64 {
 	if r == 0 {
 		return -1
 	}
@@ -89,7 +89,7 @@ func zeroRatioToMinusOne(r float64) float64 {
 
 // compressionCodecAndLevel returns the codec and level for compression.type. recompress is false if
 // batches are stored as they arrive.
-func compressionCodecAndLevel(v config.Values) (recompress bool, c codec.Codec, level int) {
+func compressionCodecAndLevel(v config.ValueLookup) (recompress bool, c codec.Codec, level int) {
 	name := v(config.CompressionType)
 	switch strings.ToLower(name) {
 	case "producer":

@@ -128,7 +128,7 @@ func TestAfterTheEnd(t *testing.T) {
 		cfg := defaults()
 		f.setConfig(time.Now(), &cfg)
 		f.detectLogChanges(time.Now())
-		if f.OnFetchResponse(time.Now(), fetchedOK(ask, 0), values("x")) || f.End() != 0 {
+		if f.OnFetchResponse(time.Now(), fetchedOK(ask, 0), values("x")) || f.LogEndOffset() != 0 {
 			t.Error("takes records")
 		}
 		if f.LeaderAndISR() != before {
@@ -148,16 +148,16 @@ func TestDamagedResponse(t *testing.T) {
 		bad.SetLeaderEpoch(0)
 		bad[len(bad)-1] ^= 1
 		f.OnFetchResponse(time.Now(), fetchedOK(ask, 1), bad)
-		if _, _, ok := f.NextFetchRequest(time.Now()); ok || f.End() != 0 {
-			t.Errorf("fetches at once, log ends at %d", f.End())
+		if _, _, ok := f.NextFetchRequest(time.Now()); ok || f.LogEndOffset() != 0 {
+			t.Errorf("fetches at once, log ends at %d", f.LogEndOffset())
 		}
 		if !strings.Contains(b.log.String(), "could not be appended") {
 			t.Errorf("log: %s", b.log.String())
 		}
 		time.Sleep(time.Second)
 		pump(t, a, b)
-		if f.End() != 1 || f.Err() != nil {
-			t.Errorf("log ends at %d, %v", f.End(), f.Err())
+		if f.LogEndOffset() != 1 || f.Err() != nil {
+			t.Errorf("log ends at %d, %v", f.LogEndOffset(), f.Err())
 		}
 	})
 }

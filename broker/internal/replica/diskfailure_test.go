@@ -25,7 +25,7 @@ func TestFollowerFetchesAgainAfterFullDisk(t *testing.T) {
 		}
 		time.Sleep(time.Until(retry))
 		pump(t, leader, follower)
-		if end := follower.partition().End(); end != 1 || follower.cannotLead != nil {
+		if end := follower.partition().LogEndOffset(); end != 1 || follower.cannotLead != nil {
 			t.Errorf("the log ends at %d and CannotLead got %v; want 1 and no call", end, follower.cannotLead)
 		}
 	})

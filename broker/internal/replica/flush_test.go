@@ -92,7 +92,7 @@ func TestFlushIsShared(t *testing.T) {
 	for i := range 20 {
 		produce(i + 1)
 	}
-	for p.End() < 22 { // All are in the log, nobody was kept out by the sync.
+	for p.LogEndOffset() < 22 { // All are in the log, nobody was kept out by the sync.
 		runtime.Gosched()
 	}
 	if got := p.HighWatermark(); got != 1 {

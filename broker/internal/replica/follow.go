@@ -58,7 +58,7 @@ func (p *Partition) OnLeaderOffsetRange(now time.Time, b state.LeaderOffsetRange
 // appendAsFollowerLocked appends the leader's records to the follower's log.
 func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte) (flush bool) {
 	err := p.log.AppendAsFollower(now, records)
-	end := p.End()
+	end := p.LogEndOffset()
 	if err == nil {
 		return p.stepLocked(now, state.FollowerAppended{End: end}).Flush
 	}

@@ -303,7 +303,7 @@ func pump(t testing.TB, l, f *home) {
 		}
 		if follower.OnFetchResponse(now, got, nil) {
 			follower.OnLeaderOffsetRange(now, state.LeaderOffsetRange{
-				CurrentEpoch: ask.CurrentEpoch, Start: l.partition().LogStartOffset(), End: l.partition().End(),
+				CurrentEpoch: ask.CurrentEpoch, Start: l.partition().LogStartOffset(), End: l.partition().LogEndOffset(),
 			})
 		}
 		return

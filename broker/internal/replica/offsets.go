@@ -48,7 +48,7 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 		return notFound, err
 	}
 	v := p.view.Load()
-	limit := p.End()
+	limit := p.LogEndOffset()
 	var lagging error
 	if o.Client {
 		limit = p.HighWatermark()
@@ -91,12 +91,12 @@ func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffs
 
 // EndOffsetForEpoch returns the log's largest leader epoch that is less than or equal to the
 // requested epoch, together with its end offset. Both values are -1 if unknown.
-func (p *Partition) EndOffsetForEpoch(currentEpoch, epoch int32, anyReplica bool) (state.EpochEnd, error) {
+func (p *Partition) EndOffsetForEpoch(currentEpoch, epoch int32, anyReplica bool) (state.EpochEndOffset, error) {
 	if err := p.checkReadable(currentEpoch, anyReplica); err != nil {
-		return state.EpochEnd{Epoch: -1, End: -1}, err
+		return state.EpochEndOffset{Epoch: -1, End: -1}, err
 	}
 	found, end := p.log.EndOffsetForEpoch(epoch)
-	return state.EpochEnd{Epoch: found, End: end}, nil
+	return state.EpochEndOffset{Epoch: found, End: end}, nil
 }
 
 // DeleteRecords deletes the records below the given offset; -1 means the high watermark. It waits

@@ -99,8 +99,8 @@ func (p *Partition) Config() TopicConfig { return *p.config.Load() }
 // LogStartOffset returns the first readable offset.
 func (p *Partition) LogStartOffset() int64 { return p.log.StartOffset() }
 
-// End returns the offset of the next record.
-func (p *Partition) End() int64 { return p.log.End().Offset }
+// LogEndOffset returns the offset of the next record.
+func (p *Partition) LogEndOffset() int64 { return p.log.End().Offset }
 
 // HighWatermark returns the first offset that is not committed.
 func (p *Partition) HighWatermark() int64 { return p.log.HighWatermark().Offset }
@@ -257,10 +257,10 @@ func (p *Partition) flushInBackground() {
 	}
 	p.opt.background.Go(func() {
 		for again := true; again; {
-			end := p.End()
+			end := p.LogEndOffset()
 			err := p.flush(time.Now())
 			p.flushing.Store(false)
-			again = err == nil && p.End() != end && !p.flushing.Swap(true)
+			again = err == nil && p.LogEndOffset() != end && !p.flushing.Swap(true)
 		}
 	})
 }
@@ -280,7 +280,7 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 	off := &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id}
 	if p.offline.CompareAndSwap(nil, off) {
 		p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
-			p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.End()), slog.Any("err", err))...)
+			p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err))...)
 		for t := range p.owner.waits {
 			p.completeWaiterLocked(state.WaitResult{Ticket: t, Err: off, LowWatermark: -1})
 		}

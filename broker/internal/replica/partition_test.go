@@ -276,8 +276,8 @@ func TestFollowerBeginsAtTheLeadersStart(t *testing.T) {
 			pump(t, a, b)
 			time.Sleep(2 * time.Second)
 		}
-		if got := b.partition(); got.LogStartOffset() != 2 || got.End() != 3 {
-			t.Errorf("follower holds [%d, %d)", got.LogStartOffset(), got.End())
+		if got := b.partition(); got.LogStartOffset() != 2 || got.LogEndOffset() != 3 {
+			t.Errorf("follower holds [%d, %d)", got.LogStartOffset(), got.LogEndOffset())
 		}
 	})
 }
@@ -356,13 +356,13 @@ func TestReadTellsOfDivergence(t *testing.T) {
 	h.c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 1}) // Epoch 1.
 	mustProduce(t, p, "c")
 	r, err := p.Read(time.Now(), ReadRequest{Offset: 3, CurrentEpoch: 1, LastFetchedEpoch: 0, MaxBytes: 100})
-	if err != nil || r.Diverging == nil || *r.Diverging != (state.EpochEnd{Epoch: 0, End: 2}) || r.Span.Len() != 0 {
+	if err != nil || r.Diverging == nil || *r.Diverging != (state.EpochEndOffset{Epoch: 0, End: 2}) || r.Span.Len() != 0 {
 		t.Errorf("%+v, %v", r, err)
 	}
-	if got, err := p.EndOffsetForEpoch(-1, 0, false); err != nil || got != (state.EpochEnd{Epoch: 0, End: 2}) {
+	if got, err := p.EndOffsetForEpoch(-1, 0, false); err != nil || got != (state.EpochEndOffset{Epoch: 0, End: 2}) {
 		t.Error(got, err)
 	}
-	if got, err := p.EndOffsetForEpoch(-1, 5, false); err != nil || got != (state.EpochEnd{Epoch: -1, End: -1}) {
+	if got, err := p.EndOffsetForEpoch(-1, 5, false); err != nil || got != (state.EpochEndOffset{Epoch: -1, End: -1}) {
 		t.Error(got, err)
 	}
 	if _, err := p.EndOffsetForEpoch(0, 0, false); err == nil {

@@ -47,7 +47,7 @@ type ReadResult struct {
 	Aborted []producer.AbortedTxn
 	// Diverging is set if the reader's log has diverged from this log, and gives the epoch and
 	// offset of the divergence. The result then has no records.
-	Diverging *state.EpochEnd
+	Diverging *state.EpochEndOffset
 	// More is set if more records were readable than the size limit allowed.
 	More bool
 }

@@ -106,8 +106,8 @@ func (l *coordinatorLog) Err() error {
 	return nil
 }
 
-// End implements coordinator.Log.
-func (l *coordinatorLog) End() int64 { return l.p.End() }
+// LogEndOffset implements coordinator.Log.
+func (l *coordinatorLog) LogEndOffset() int64 { return l.p.LogEndOffset() }
 
 // CommittedOffset implements coordinator.Log. The offset stops advancing when the leader epoch ends,
 // because another leader may then overwrite the records that this shard wrote.
@@ -133,7 +133,7 @@ func (l *coordinatorLog) OnCommit(f func()) {
 
 // Replay implements coordinator.Log.
 func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
-	for b, err := range l.p.log.Batches(l.p.LogStartOffset(), l.p.End()) {
+	for b, err := range l.p.log.Batches(l.p.LogStartOffset(), l.p.LogEndOffset()) {
 		if err == nil {
 			err = ctx.Err()
 		}

@@ -47,8 +47,8 @@ func TestShardLog(t *testing.T) {
 	if base, err := l.Append(now, []coordinator.Record{{Key: []byte("a")}}); err != nil || base != 2 {
 		t.Fatal(base, err)
 	}
-	if l.End() != 3 || l.CommittedOffset() != 3 || calls != 2 {
-		t.Errorf("end %d, committed %d, %d calls", l.End(), l.CommittedOffset(), calls)
+	if l.LogEndOffset() != 3 || l.CommittedOffset() != 3 || calls != 2 {
+		t.Errorf("end %d, committed %d, %d calls", l.LogEndOffset(), l.CommittedOffset(), calls)
 	}
 	if got := replayed(t, l); got != "A B " {
 		t.Errorf("replayed %q", got)
@@ -111,8 +111,8 @@ func TestShardLogRefuses(t *testing.T) {
 	if _, err := l.Append(time.Now(), recordsOf("x")); !errors.As(err, &refused) || !errors.As(err, &few) {
 		t.Error("too few in sync:", err)
 	}
-	if l.End() != 1 {
-		t.Error("something was written:", l.End())
+	if l.LogEndOffset() != 1 {
+		t.Error("something was written:", l.LogEndOffset())
 	}
 }
 

@@ -257,7 +257,7 @@ func (s *simulation) check() error {
 
 // held are the values of a log by offset.
 func (s *simulation) held(p *Partition) (out []string) {
-	for b, err := range p.log.Batches(0, p.End()) {
+	for b, err := range p.log.Batches(0, p.LogEndOffset()) {
 		if err != nil {
 			s.t.Fatal(err)
 		}

@@ -78,8 +78,8 @@ func TestCoordinatorsBatchesHaveTheTopicsTimestampType(t *testing.T) {
 		seen := 0
 		err := log.Replay(t.Context(), func(b batch.Batch) error {
 			seen++
-			if b.LogAppendTime() != stamps || b.BaseTimestamp() != now.UnixMilli() || b.MaxTimestamp() != now.UnixMilli() {
-				t.Errorf("batch %d of a topic with LogAppendTime %v: %v, from %d to %d", seen, stamps, b.LogAppendTime(), b.BaseTimestamp(), b.MaxTimestamp())
+			if b.UsesLogAppendTime() != stamps || b.BaseTimestamp() != now.UnixMilli() || b.MaxTimestamp() != now.UnixMilli() {
+				t.Errorf("batch %d of a topic with LogAppendTime %v: %v, from %d to %d", seen, stamps, b.UsesLogAppendTime(), b.BaseTimestamp(), b.MaxTimestamp())
 			}
 			return b.CheckCRC()
 		})

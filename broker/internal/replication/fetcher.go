@@ -46,7 +46,7 @@ type fetcher struct {
 
 	// The following fields are used only by the fetcher's goroutine.
 	client  *peer.Client
-	session *session.Follower
+	session *session.FollowerFetchSession
 	parts   map[session.PartitionKey]*replica.Partition
 	asked   map[session.PartitionKey]state.FetchRequest
 	paused  map[*replica.Partition]time.Time
@@ -57,7 +57,7 @@ type fetcher struct {
 
 func newFetcher(opt *FetcherOptions, leader int32, at peer.Endpoint, stop context.CancelFunc) *fetcher {
 	f := &fetcher{
-		opt: opt, leader: leader, stop: stop, wake: make(chan struct{}, 1), session: session.NewFollower(),
+		opt: opt, leader: leader, stop: stop, wake: make(chan struct{}, 1), session: session.NewFollowerFetchSession(),
 		parts: map[session.PartitionKey]*replica.Partition{}, asked: map[session.PartitionKey]state.FetchRequest{}, paused: map[*replica.Partition]time.Time{},
 		backoff: peer.Backoff{Min: min(firstBackoff, opt.Backoff), Max: opt.Backoff},
 	}
@@ -105,7 +105,7 @@ func (f *fetcher) run(ctx context.Context) {
 		}
 	}()
 	for ctx.Err() == nil {
-		f.resume = f.updateSession(time.Now())
+		f.resume = f.updateFetchSession(time.Now())
 		if f.session.Len() == 0 || !f.connect() {
 			f.waitForWork(ctx, f.resume)
 			continue
@@ -150,10 +150,10 @@ func (f *fetcher) connect() bool {
 	return true
 }
 
-// updateSession updates the fetch session for the partitions that have changed or whose
+// updateFetchSession updates the fetch session for the partitions that have changed or whose
 // backoff has ended. It returns the time at which the next backoff ends, or zero if no
 // partition is paused.
-func (f *fetcher) updateSession(now time.Time) (next time.Time) {
+func (f *fetcher) updateFetchSession(now time.Time) (next time.Time) {
 	f.mu.Lock()
 	news := f.mu.news
 	f.mu.news = map[*replica.Partition]struct{}{}
@@ -223,7 +223,7 @@ func (f *fetcher) fetch(ctx context.Context) {
 			f.opt.Logger.Info("records are fetched from the leader again", slog.Int("leader", int(f.leader)))
 		}
 		f.session.OnFetchSucceeded(resp.(*kmsg.FetchResponse).SessionID)
-		f.deliverResponse(ctx, resp.(*kmsg.FetchResponse))
+		f.deliverResponseToPartitions(ctx, resp.(*kmsg.FetchResponse))
 		return
 	case errors.Is(err, errNews), errors.Is(err, kerr.FetchSessionIDNotFound), errors.Is(err, kerr.InvalidFetchSessionEpoch):
 		f.session.OnFetchFailed() // The next request begins a new session.
@@ -313,8 +313,8 @@ func (f *fetcher) buildFetchRequest() *kmsg.FetchRequest {
 	return req
 }
 
-// deliverResponse hands each partition its part of a response.
-func (f *fetcher) deliverResponse(ctx context.Context, resp *kmsg.FetchResponse) {
+// deliverResponseToPartitions hands each partition its part of a response.
+func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.FetchResponse) {
 	now := time.Now()
 	var outside []*replica.Partition
 	for i := range resp.Topics {
@@ -341,7 +341,7 @@ func (f *fetcher) deliverResponse(ctx context.Context, resp *kmsg.FetchResponse)
 func toFetchResponseEvent(asked state.FetchRequest, rp *kmsg.FetchResponseTopicPartition) state.FetchResponseReceived {
 	out := state.FetchResponseReceived{Request: asked, Failure: classifyFetchError(rp.ErrorCode), HighWatermark: rp.HighWatermark, LogStart: rp.LogStartOffset}
 	if d := rp.DivergingEpoch; out.Failure == state.OK && d.Epoch >= 0 {
-		out.Diverging = &state.EpochEnd{Epoch: d.Epoch, End: d.EndOffset}
+		out.Diverging = &state.EpochEndOffset{Epoch: d.Epoch, End: d.EndOffset}
 	}
 	return out
 }

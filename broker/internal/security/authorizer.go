@@ -60,7 +60,7 @@ func (a *Authorizer) Allows(action acl.Action, name string) bool {
 	if im == nil {
 		return false
 	}
-	decision := im.ACLIndex().Decide(&action, name)
+	decision := im.ACLIndex().Authorize(&action, name)
 	return decision == acl.Allowed || decision == acl.NoACLs && a.allowIfNoACL
 }
 
@@ -76,7 +76,7 @@ func (a *Authorizer) LogDenial(action acl.Action, name string) {
 	reason := "no ACL allows it"
 	if im := a.image(); im == nil {
 		reason = "the ACLs are not loaded yet; controllers must be in super.users"
-	} else if im.ACLIndex().Decide(&action, name) == acl.Denied {
+	} else if im.ACLIndex().Authorize(&action, name) == acl.Denied {
 		reason = "an ACL denies it"
 	}
 	const maxNameBytes = 512 // The client chooses the name.

@@ -37,7 +37,7 @@ func NewCredentials(users ...User) ([]*metadata.UserScramCredentialRecord, error
 		for _, m := range scram.Mechanisms {
 			salt := make([]byte, 32)
 			rand.Read(salt)
-			c, err := m.Credential(u.Name, u.Password, salt, scram.MinIterations)
+			c, err := m.CredentialFromPassword(u.Name, u.Password, salt, scram.MinIterations)
 			if err != nil {
 				return nil, err
 			}
@@ -48,6 +48,6 @@ func NewCredentials(users ...User) ([]*metadata.UserScramCredentialRecord, error
 }
 
 // CheckPassword returns an error unless the metadata has this user with this password.
-func (n *Node) CheckPassword(ctx context.Context, u User) error {
+func (n *Manager) CheckPassword(ctx context.Context, u User) error {
 	return n.users.CheckPassword(ctx, u.Name, u.Password)
 }

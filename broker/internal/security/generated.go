@@ -35,10 +35,10 @@ func (g *generatedCertificate) get(*tls.ClientHelloInfo) (*tls.Certificate, erro
 	return cert, err
 }
 
-// OpenAuthority loads the certificate authority (CA) from the data directory, or creates a new CA.
+// LoadOrCreateCertAuthority loads the certificate authority (CA) from the data directory, or creates a new CA.
 // It returns the CA certificate as PEM. The listeners' certificate will be valid for the given
-// hosts. With moldau.tls=true, call OpenAuthority before any listener opens.
-func (n *Node) OpenAuthority(fsys vfs.FS, dir string, hosts []string) ([]byte, error) {
+// hosts. With moldau.tls=true, call LoadOrCreateCertAuthority before any listener opens.
+func (n *Manager) LoadOrCreateCertAuthority(fsys vfs.FS, dir string, hosts []string) ([]byte, error) {
 	path := filepath.Join(dir, authorityFile)
 	text, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {

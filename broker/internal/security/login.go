@@ -20,8 +20,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// login holds the SASL credentials that this node uses when it connects to other nodes.
-type login struct {
+// interNodeLogin holds the SASL credentials that this node uses when it connects to other nodes.
+type interNodeLogin struct {
 	mechanism saslclient.Mechanism
 	// credentials lets this node verify other controllers that log in with the same user and
 	// password as this node. It is set only for the controller listener.
@@ -29,7 +29,7 @@ type login struct {
 	err         error // If not nil, this node cannot log in.
 }
 
-func newLogin(s listenerSettings) (l login, err error) {
+func newInterNodeLogin(s listenerSettings) (l interNodeLogin, err error) {
 	setting := "sasl.mechanism.inter.broker.protocol"
 	if s.Controller {
 		setting = "sasl.mechanism.controller.protocol"
@@ -89,7 +89,7 @@ func interNodeCredentials(s listenerSettings, jaasOptions map[string]string) (Us
 }
 
 // PeerCredentials returns what this node needs to connect to a listener of another node.
-func (n *Node) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err error) {
+func (n *Manager) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err error) {
 	c.SASL = n.logins[at.Listener].mechanism
 	c.OnRejected = func(err error) {
 		n.warnings.Warn(context.Background(), "secure connection to another node failed; if this repeats, compare the TLS and SASL settings of both nodes",
@@ -100,7 +100,7 @@ func (n *Node) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err error)
 		return c, err
 	}
 	if l := n.tls[at.Listener]; l != nil {
-		c.TLS, err = l.current.Load().stores.ClientConfig(l.settings.get, at.Host)
+		c.TLS, err = l.current.Load().stores.ClientTLSConfig(l.settings.get, at.Host)
 	}
 	return c, err
 }
@@ -108,7 +108,7 @@ func (n *Node) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err error)
 // credentialStore returns the user credentials from the cluster metadata. If the metadata is not
 // loaded yet, it returns only this controller's own credentials, so that the controllers can
 // authenticate each other at startup.
-func (n *Node) credentialStore() sasl.CredentialStore {
+func (n *Manager) credentialStore() sasl.CredentialStore {
 	if im := n.cfg.Image(); im != nil {
 		return im
 	}

@@ -25,12 +25,12 @@ const (
 	defaultMechanisms = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
 )
 
-func (n *Node) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
+func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 	names, ok := s.lookup("sasl.enabled.mechanisms")
 	if !ok {
 		names = defaultMechanisms
 	}
-	c := &sasl.Config{FailureDelay: config.Values(s.get).DurationFromMillis("connection.failed.authentication.delay.ms")}
+	c := &sasl.Config{FailureDelay: config.ValueLookup(s.get).DurationFromMillis("connection.failed.authentication.delay.ms")}
 	for _, name := range config.SplitList(names) {
 		ms := s.withMechanism(name)
 		newExchange, err := n.saslExchangeFactory(ms)
@@ -38,7 +38,7 @@ func (n *Node) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 			return nil, err
 		}
 		c.Mechanisms = append(c.Mechanisms, sasl.Mechanism{
-			Name: name, NewExchange: newExchange, MaxSession: config.Values(ms.get).DurationFromMillis("connections.max.reauth.ms"),
+			Name: name, NewExchange: newExchange, MaxSession: config.ValueLookup(ms.get).DurationFromMillis("connections.max.reauth.ms"),
 		})
 	}
 	if len(c.Mechanisms) == 0 {
@@ -49,7 +49,7 @@ func (n *Node) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 
 // saslExchangeFactory returns a function that starts a new SASL authentication with the mechanism
 // s.mechanism.
-func (n *Node) saslExchangeFactory(s listenerSettings) (func() sasl.Exchange, error) {
+func (n *Manager) saslExchangeFactory(s listenerSettings) (func() sasl.Exchange, error) {
 	if err := s.rejectCustomClasses("sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"); err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func (n *Node) saslExchangeFactory(s listenerSettings) (func() sasl.Exchange, er
 // newPasswordCheck returns the function that verifies PLAIN passwords. The passwords come from the
 // user_NAME options of the JAAS login module. If there is no module, the function uses the SCRAM
 // credentials in the metadata log.
-func (n *Node) newPasswordCheck(jaasOptions map[string]string) sasl.PasswordCheck {
+func (n *Manager) newPasswordCheck(jaasOptions map[string]string) sasl.PasswordCheck {
 	if jaasOptions == nil {
 		return n.users.CheckPassword
 	}
@@ -83,10 +83,10 @@ func (n *Node) newPasswordCheck(jaasOptions map[string]string) sasl.PasswordChec
 			passwords[user] = password
 		}
 	}
-	return sasl.FixedPasswords(passwords)
+	return sasl.NewStaticPasswordCheck(passwords)
 }
 
-func (n *Node) newOAuthTokenCheck(s listenerSettings, jaasOptions map[string]string) (sasl.TokenCheck, error) {
+func (n *Manager) newOAuthTokenCheck(s listenerSettings, jaasOptions map[string]string) (sasl.TokenCheck, error) {
 	v, err := n.newTokenValidator(s, jaasOptions)
 	if err != nil {
 		return nil, err
@@ -100,8 +100,8 @@ func (n *Node) newOAuthTokenCheck(s listenerSettings, jaasOptions map[string]str
 	}, nil
 }
 
-func (n *Node) newTokenValidator(s listenerSettings, jaasOptions map[string]string) (*oauth.Validator, error) {
-	get := config.Values(s.get)
+func (n *Manager) newTokenValidator(s listenerSettings, jaasOptions map[string]string) (*oauth.Validator, error) {
+	get := config.ValueLookup(s.get)
 	v := &oauth.Validator{
 		Issuer: get("sasl.oauthbearer.expected.issuer"), Audiences: config.SplitList(get("sasl.oauthbearer.expected.audience")),
 		UserClaim: get("sasl.oauthbearer.sub.claim.name"), ClockSkew: time.Duration(get.Int("sasl.oauthbearer.clock.skew.seconds")) * time.Second,

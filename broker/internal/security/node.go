@@ -55,7 +55,7 @@ type Listener struct {
 	Dials      bool // This node connects to the listener of other nodes.
 }
 
-// Config configures a Node. All fields are required.
+// Config configures a Manager. All fields are required.
 type Config struct {
 	NodeID    int32
 	OnlyVoter bool              // The node may be alone, so it starts even without a login for other nodes.
@@ -65,30 +65,30 @@ type Config struct {
 	Logger    *slog.Logger
 }
 
-// Node holds the TLS, SASL and ACL state of a node. It is safe for concurrent use.
-type Node struct {
+// Manager holds the TLS, SASL and ACL state of a node. It is safe for concurrent use.
+type Manager struct {
 	// Authorizer is nil if ACLs are not enabled.
 	Authorizer *Authorizer
 
 	cfg       Config
 	warnings  *ratelog.Logger
-	users     *sasl.Users
+	users     *sasl.UserAuthenticator
 	generated generatedCertificate
 	reloading chan struct{} // Holds a value while ReloadCertificates runs.
 
 	// The keys of these maps are listener names. The maps do not change after New returns.
 	tls    map[string]*tlsListener
 	sasl   map[string]*sasl.Config
-	logins map[string]login
+	logins map[string]interNodeLogin
 }
 
 // New checks the settings, and reads the keystores and the JAAS file that they name.
-func New(cfg Config) (*Node, error) {
-	n := &Node{
+func New(cfg Config) (*Manager, error) {
+	n := &Manager{
 		cfg: cfg, warnings: ratelog.New(cfg.Logger), reloading: make(chan struct{}, 1),
-		tls: map[string]*tlsListener{}, sasl: map[string]*sasl.Config{}, logins: map[string]login{},
+		tls: map[string]*tlsListener{}, sasl: map[string]*sasl.Config{}, logins: map[string]interNodeLogin{},
 	}
-	n.users = sasl.NewUsers(n.credentialStore, cfg.Settings["delegation.token.secret.key"])
+	n.users = sasl.NewUserAuthenticator(n.credentialStore, cfg.Settings["delegation.token.secret.key"])
 	var err error
 	if n.Authorizer, err = newAuthorizer(cfg); err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func New(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-func (n *Node) addListener(s listenerSettings) (err error) {
+func (n *Manager) addListener(s listenerSettings) (err error) {
 	if s.Protocol == "PLAINTEXT" && n.Authorizer == nil {
 		return nil
 	}
@@ -119,12 +119,12 @@ func (n *Node) addListener(s listenerSettings) (err error) {
 		}
 	}
 	if s.Protocol.UsesSASL() && s.Dials {
-		if n.logins[s.Name], err = newLogin(s); err != nil && n.cfg.OnlyVoter {
-			n.logins[s.Name], err = login{err: err}, nil
+		if n.logins[s.Name], err = newInterNodeLogin(s); err != nil && n.cfg.OnlyVoter {
+			n.logins[s.Name], err = interNodeLogin{err: err}, nil
 		}
 	}
 	return err
 }
 
 // SASLConfig returns the SASL configuration of a listener, or nil if it has no SASL.
-func (n *Node) SASLConfig(listener string) *sasl.Config { return n.sasl[listener] }
+func (n *Manager) SASLConfig(listener string) *sasl.Config { return n.sasl[listener] }

@@ -21,13 +21,13 @@ import (
 // notifications fail on network file systems and behind the symbolic links of Kubernetes secrets.
 const reloadInterval = time.Second
 
-// isReloadable reports whether a security setting can change while the broker runs (KIP-226).
-func isReloadable(name string) bool {
+// isReloadableSetting reports whether a security setting can change while the broker runs (KIP-226).
+func isReloadableSetting(name string) bool {
 	return strings.HasPrefix(name, "ssl.keystore.") || strings.HasPrefix(name, "ssl.truststore.") || name == "ssl.key.password"
 }
 
 // WatchCertificates calls ReloadCertificates until ctx ends. It returns at once if no listener has TLS.
-func (n *Node) WatchCertificates(ctx context.Context) {
+func (n *Manager) WatchCertificates(ctx context.Context) {
 	if len(n.tls) == 0 {
 		return
 	}
@@ -45,7 +45,7 @@ func (n *Node) WatchCertificates(ctx context.Context) {
 
 // ReloadCertificates loads the keystores and truststores whose files or dynamic settings have
 // changed. Open connections are not affected. If a store is invalid, the listener keeps its old one.
-func (n *Node) ReloadCertificates() {
+func (n *Manager) ReloadCertificates() {
 	n.reloading <- struct{}{}
 	defer func() { <-n.reloading }()
 	for name, l := range n.tls {
@@ -60,7 +60,7 @@ func (n *Node) ReloadCertificates() {
 	}
 }
 
-func (n *Node) dynamicSettings() map[string]string {
+func (n *Manager) dynamicSettings() map[string]string {
 	if im := n.cfg.Image(); im != nil {
 		return im.Config(controller.KindBroker, strconv.Itoa(int(n.cfg.NodeID)))
 	}
@@ -70,7 +70,7 @@ func (n *Node) dynamicSettings() map[string]string {
 func (l *tlsListener) readKeyAndTrustStores(dynamic map[string]string) (keystore.UnparsedStores, error) {
 	s := l.settings
 	s.dynamic = dynamic
-	return keystore.Read(s.get)
+	return keystore.ReadUnparsed(s.get)
 }
 
 func (l *tlsListener) reload(dynamic map[string]string) (changed bool, err error) {
@@ -89,7 +89,7 @@ func (l *tlsListener) reload(dynamic map[string]string) (changed bool, err error
 
 // CheckDynamicSettings returns an error if this node cannot apply a change of its dynamic settings.
 // The argument holds all dynamic settings of the node, including the change.
-func (n *Node) CheckDynamicSettings(after map[string]string) error {
+func (n *Manager) CheckDynamicSettings(after map[string]string) error {
 	before := n.dynamicSettings()
 	changes := func(setting string) bool {
 		old, wasSet := before[setting]
@@ -99,7 +99,7 @@ func (n *Node) CheckDynamicSettings(after map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		d, known := config.LookupBrokerSetting(name)
 		secures := known && (config.IsSecuritySetting(name) || d.Name == "principal.builder.class")
-		if secures && changes(name) && (!isReloadable(d.Name) || d.Name == name) {
+		if secures && changes(name) && (!isReloadableSetting(d.Name) || d.Name == name) {
 			return fmt.Errorf("%s cannot change while the broker runs; only keystores and truststores can, with the prefix listener.name.NAME", name)
 		}
 	}
@@ -126,7 +126,7 @@ func (l *tlsListener) validateNewKeystores(dynamic map[string]string) error {
 	if err != nil {
 		return err
 	}
-	old, next, get := l.current.Load().stores.Certificate, loaded.stores.Certificate, config.Values(l.settings.get)
+	old, next, get := l.current.Load().stores.Certificate, loaded.stores.Certificate, config.ValueLookup(l.settings.get)
 	if old == nil || next == nil {
 		return nil
 	}

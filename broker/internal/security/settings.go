@@ -33,7 +33,7 @@ func (s listenerSettings) mechanismPrefix() string {
 // lookup returns the value of a setting for this listener. A value for the SASL mechanism or the
 // listener takes precedence over the broker-wide value. ok is false if the setting is not set.
 func (s listenerSettings) lookup(name string) (value string, ok bool) {
-	if value, ok := s.dynamic[s.listenerPrefix()+name]; ok && isReloadable(name) {
+	if value, ok := s.dynamic[s.listenerPrefix()+name]; ok && isReloadableSetting(name) {
 		return strings.TrimSpace(value), true
 	}
 	prefixes := []string{s.mechanismPrefix(), s.listenerPrefix(), ""}
@@ -103,17 +103,17 @@ func (s listenerSettings) jaasOptions() (map[string]string, error) {
 	if s.static[name] == "" {
 		return s.jaasFileOptions(class)
 	}
-	m, err := jaas.ParseModule(s.static[name])
+	m, err := jaas.ParseLoginModule(s.static[name])
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	if !isBuiltInModule(m.Class) {
+	if !isBuiltInLoginModule(m.Class) {
 		return nil, fmt.Errorf("%s names the Java class %s, which Moldau cannot run; use %s", name, m.Class, class)
 	}
 	return m.Options, nil
 }
 
-func isBuiltInModule(class string) bool {
+func isBuiltInLoginModule(class string) bool {
 	return class == jaas.PlainModule || class == jaas.SCRAMModule || class == jaas.OAuthBearerModule
 }
 
@@ -139,7 +139,7 @@ func (s listenerSettings) jaasFileOptions(class string) (options map[string]stri
 		return nil, fmt.Errorf("JAAS file %s has no section KafkaServer or %s.KafkaServer", path, strings.ToLower(s.Name))
 	}
 	for _, m := range slices.Backward(modules) {
-		if !isBuiltInModule(m.Class) {
+		if !isBuiltInLoginModule(m.Class) {
 			return nil, fmt.Errorf("JAAS file %s names the Java class %s, which Moldau cannot run; use %s", path, m.Class, class)
 		}
 		for name, value := range m.Options {

@@ -17,7 +17,7 @@ import (
 // tlsListener has the TLS configuration of one listener.
 type tlsListener struct {
 	settings  listenerSettings // Without dynamic settings.
-	rules     certs.MappingRules
+	rules     certs.PrincipalMappingRules
 	generated *generatedCertificate
 	current   atomic.Pointer[loadedTLSStores]
 
@@ -28,20 +28,20 @@ type tlsListener struct {
 
 // loadedTLSStores holds the parsed keystore and truststore of a listener. It is immutable.
 type loadedTLSStores struct {
-	stores keystore.Stores
+	stores keystore.KeyAndTrustStores
 	server *tls.Config // Nil if this node only connects to the listener.
 }
 
-func (n *Node) newTLSListener(s listenerSettings) (*tlsListener, error) {
+func (n *Manager) newTLSListener(s listenerSettings) (*tlsListener, error) {
 	if err := s.rejectCustomClasses("ssl.engine.factory.class"); err != nil {
 		return nil, err
 	}
-	rules, err := certs.ParseMappingRules(s.get("ssl.principal.mapping.rules"))
+	rules, err := certs.ParsePrincipalMappingRules(s.get("ssl.principal.mapping.rules"))
 	if err != nil {
 		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
 	}
 	l := &tlsListener{settings: s, rules: rules, generated: &n.generated}
-	if l.lastSource, err = keystore.Read(s.get); err != nil {
+	if l.lastSource, err = keystore.ReadUnparsed(s.get); err != nil {
 		return nil, err
 	}
 	loaded, err := l.parseKeyAndTrustStores(l.lastSource)
@@ -56,13 +56,13 @@ func (l *tlsListener) parseKeyAndTrustStores(source keystore.UnparsedStores) (*l
 	}
 	out, s := &loadedTLSStores{stores: stores}, l.settings
 	if !s.Accepts {
-		_, err := stores.ClientConfig(s.get, "")
+		_, err := stores.ClientTLSConfig(s.get, "")
 		return out, err
 	}
-	if out.server, err = stores.ServerConfig(s.get); err != nil || stores.Certificate != nil {
+	if out.server, err = stores.ServerTLSConfig(s.get); err != nil || stores.Certificate != nil {
 		return out, err
 	}
-	if !config.Values(s.get).Bool(config.GenerateTLS) {
+	if !config.ValueLookup(s.get).Bool(config.GenerateTLS) {
 		return nil, errors.New("there is no certificate; set ssl.keystore.location or, on a single node, " + config.GenerateTLS + "=true")
 	}
 	out.server.GetCertificate = l.generated.get
@@ -70,7 +70,7 @@ func (l *tlsListener) parseKeyAndTrustStores(source keystore.UnparsedStores) (*l
 }
 
 // TLSHandshake returns the function that encrypts a listener's connections, or nil if it has no TLS.
-func (n *Node) TLSHandshake(listener string) func(context.Context, net.Conn) (encrypted net.Conn, principal string, err error) {
+func (n *Manager) TLSHandshake(listener string) func(context.Context, net.Conn) (encrypted net.Conn, principal string, err error) {
 	if l := n.tls[listener]; l != nil {
 		return l.handshake
 	}

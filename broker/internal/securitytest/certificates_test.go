@@ -163,7 +163,7 @@ func TestGeneratedCertificateIsRenewed(t *testing.T) {
 		})
 		stopOnError(t, err)
 		stopOnError(t, cfg.FS.MkdirAll(cfg.Dir, 0o755))
-		authority, err := n.OpenAuthority(cfg.FS, cfg.Dir, []string{"127.0.0.1"})
+		authority, err := n.LoadOrCreateCertAuthority(cfg.FS, cfg.Dir, []string{"127.0.0.1"})
 		stopOnError(t, err)
 		listener, err := bed.listen("tcp", tlsAddress)
 		stopOnError(t, err)

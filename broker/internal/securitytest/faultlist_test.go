@@ -27,7 +27,7 @@ var faults = []fault{
 	},
 	{
 		"allocation from a length field", "the buffer grows to the announced size",
-		"protocol/reader.go", "return f.grow(min(", "if FAULT { return f.grow(n) }; CODE",
+		"protocol/reader.go", "return f.growBuffer(min(", "if FAULT { return f.growBuffer(n) }; CODE",
 		"protocol", "TestReaderMemoryFollowsArrivedBytes",
 	},
 	{

@@ -85,7 +85,7 @@ func TestFormatCreatesUsersOnce(t *testing.T) {
 		bed := newTestbed(t)
 		cfg := bed.singleNodeConfig(nil)
 		delete(cfg.Settings, "moldau.users")
-		carol, err := scram.SHA256.Credential("carol", passwordOf("carol"), []byte("a salt of 18 bytes"), scram.MinIterations)
+		carol, err := scram.SHA256.CredentialFromPassword("carol", passwordOf("carol"), []byte("a salt of 18 bytes"), scram.MinIterations)
 		stopOnError(t, err)
 		_, err = broker.Format(cfg, broker.FirstVoters{}, carol)
 		stopOnError(t, err)

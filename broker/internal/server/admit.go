@@ -14,8 +14,8 @@ type connLimiter struct {
 		sync.Mutex
 
 		limits    ConnLimits
-		total     connUsage
-		listeners map[string]*connUsage
+		total     connCounter
+		listeners map[string]*connCounter
 		ips       map[string]int
 		changed   chan struct{} // Closed and replaced when a connection ends or the limits change.
 	}
@@ -23,9 +23,9 @@ type connLimiter struct {
 
 const unlimited = 1<<31 - 1
 
-// connUsage counts the connections of a server or of one listener. In its methods, a limit of 0
+// connCounter counts the connections of a server or of one listener. In its methods, a limit of 0
 // means no limit.
-type connUsage struct {
+type connCounter struct {
 	open int
 	// recent is the level of a leaky bucket. Each accepted connection adds 1, and the level falls at
 	// the allowed connection rate. The bucket permits a burst of as many connections as are allowed
@@ -34,10 +34,10 @@ type connUsage struct {
 	updatedAt time.Time
 }
 
-func (u *connUsage) isFull(limit int) bool { return u.open >= cmp.Or(limit, unlimited) }
+func (u *connCounter) isAtLimit(limit int) bool { return u.open >= cmp.Or(limit, unlimited) }
 
-// addRecent counts accepted connections, and returns how long the next connection must wait.
-func (u *connUsage) addRecent(now time.Time, accepted, perSecond int) time.Duration {
+// chargeAcceptRate counts accepted connections, and returns how long the next connection must wait.
+func (u *connCounter) chargeAcceptRate(now time.Time, accepted, perSecond int) time.Duration {
 	rate := float64(cmp.Or(perSecond, unlimited))
 	if now.After(u.updatedAt) {
 		u.recent, u.updatedAt = max(0, u.recent-rate*now.Sub(u.updatedAt).Seconds()), now
@@ -49,9 +49,9 @@ func (u *connUsage) addRecent(now time.Time, accepted, perSecond int) time.Durat
 func newConnLimiter(c Config) *connLimiter {
 	a := new(connLimiter)
 	a.mu.limits = c.ConnLimits
-	a.mu.listeners = make(map[string]*connUsage)
+	a.mu.listeners = make(map[string]*connCounter)
 	for _, l := range c.Listeners {
-		a.mu.listeners[l.Name] = new(connUsage)
+		a.mu.listeners[l.Name] = new(connCounter)
 	}
 	a.mu.ips = make(map[string]int)
 	a.mu.changed = make(chan struct{})
@@ -100,22 +100,22 @@ func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 func (a *connLimiter) mayAccept(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.mu.total.isFull(a.mu.limits.MaxConnections) && !l.InterBroker ||
-		a.mu.listeners[l.Name].isFull(a.mu.limits.PerListener[l.Name].MaxConnections) {
+	if a.mu.total.isAtLimit(a.mu.limits.MaxConnections) && !l.InterBroker ||
+		a.mu.listeners[l.Name].isAtLimit(a.mu.limits.PerListener[l.Name].MaxConnections) {
 		return a.mu.changed, 0
 	}
-	return nil, a.chargeRatesLocked(l, now, 0)
+	return nil, a.chargeAcceptRatesLocked(l, now, 0)
 }
 
-// chargeRatesLocked counts newly accepted connections against the listener's rate limit and, except
+// chargeAcceptRatesLocked counts newly accepted connections against the listener's rate limit and, except
 // on an inter-broker listener, against the server's. It returns how long the listener's next
 // connection must wait.
-func (a *connLimiter) chargeRatesLocked(l Listener, now time.Time, accepted int) time.Duration {
-	pause := a.mu.listeners[l.Name].addRecent(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
+func (a *connLimiter) chargeAcceptRatesLocked(l Listener, now time.Time, accepted int) time.Duration {
+	pause := a.mu.listeners[l.Name].chargeAcceptRate(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
 	if l.InterBroker {
 		return pause
 	}
-	return max(pause, a.mu.total.addRecent(now, accepted, a.mu.limits.AcceptRate))
+	return max(pause, a.mu.total.chargeAcceptRate(now, accepted, a.mu.limits.AcceptRate))
 }
 
 // tryAddConn counts an accepted connection. It returns false if the client address has too
@@ -123,7 +123,7 @@ func (a *connLimiter) chargeRatesLocked(l Listener, now time.Time, accepted int)
 func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.chargeRatesLocked(l, now, 1)
+	a.chargeAcceptRatesLocked(l, now, 1)
 	most, ok := a.mu.limits.PerIPOverrides[ip]
 	if !ok {
 		most = cmp.Or(a.mu.limits.MaxConnectionsPerIP, unlimited)

@@ -6,10 +6,10 @@ import (
 )
 
 func TestLoweredAcceptRateDoesNotBlockForLong(t *testing.T) {
-	var usage connUsage
+	var usage connCounter
 	now := time.Now()
-	usage.addRecent(now, 1000, 1000)
-	if pause := usage.addRecent(now, 0, 5); pause != 200*time.Millisecond {
+	usage.chargeAcceptRate(now, 1000, 1000)
+	if pause := usage.chargeAcceptRate(now, 0, 5); pause != 200*time.Millisecond {
 		t.Errorf("the next connection waits %v at five connections a second", pause)
 	}
 }

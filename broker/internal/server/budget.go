@@ -20,7 +20,7 @@ type memoryBudget struct {
 	total  int64
 	wait   time.Duration // Maximum time to wait for memory.
 	gauge  prometheus.Gauge
-	demand *memoryWaiters
+	demand *memoryWaiterCounter
 
 	mu struct {
 		sync.Mutex
@@ -37,12 +37,12 @@ type pendingReservation struct {
 }
 
 func newMemoryBudget(total int64, wait time.Duration, gauge prometheus.Gauge) *memoryBudget {
-	return &memoryBudget{total: total, wait: wait, gauge: gauge, demand: newMemoryWaiters()}
+	return &memoryBudget{total: total, wait: wait, gauge: gauge, demand: newMemoryWaiterCounter()}
 }
 
-// memoryWaiters counts the reservations that are waiting for memory, so that long-polling
+// memoryWaiterCounter counts the reservations that are waiting for memory, so that long-polling
 // handlers can return early and release their memory. It is safe for concurrent use.
-type memoryWaiters struct {
+type memoryWaiterCounter struct {
 	mu struct {
 		sync.Mutex
 
@@ -51,14 +51,14 @@ type memoryWaiters struct {
 	}
 }
 
-func newMemoryWaiters() *memoryWaiters {
-	d := &memoryWaiters{}
+func newMemoryWaiterCounter() *memoryWaiterCounter {
+	d := &memoryWaiterCounter{}
 	d.mu.some = make(chan struct{})
 	return d
 }
 
 // add adds n to the number of reservations that are waiting for memory.
-func (d *memoryWaiters) add(n int) {
+func (d *memoryWaiterCounter) add(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	before := d.mu.waiting
@@ -72,7 +72,7 @@ func (d *memoryWaiters) add(n int) {
 }
 
 // hasWaitersChan returns a channel that is closed when a request is waiting for memory.
-func (d *memoryWaiters) hasWaitersChan() <-chan struct{} {
+func (d *memoryWaiterCounter) hasWaitersChan() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.some

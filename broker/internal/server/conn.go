@@ -93,15 +93,15 @@ func (c *conn) serve(ctx context.Context) {
 
 // serveNextRequest serves one request.
 func (c *conn) serveNextRequest() error {
-	c.limitLoginTime()
-	if c.info.SASL.ExpectsRawMessage() {
+	c.startOrStopLoginTimer()
+	if c.info.SASL.ExpectsRawAuthMessage() {
 		return c.serveRawSASLMessage()
 	}
 	size, err := c.readRequest()
 	if err != nil {
 		return err
 	}
-	c.awaitLoginTurn()
+	c.yieldCPUIfUnauthenticated()
 	answer, err := c.handleRequest(size)
 	if err != nil {
 		return err

@@ -17,10 +17,10 @@ var (
 	errHandshakeOverload = errors.New("the TLS handshake waited too long for the CPU, because too many clients connect at once; max.connection.creation.rate can slow them down")
 )
 
-// handshakeLimiter limits how many TLS handshakes use the CPU at the same time. Go's scheduler has
+// tlsHandshakeLimiter limits how many TLS handshakes use the CPU at the same time. Go's scheduler has
 // no priorities, so a request would otherwise wait behind the signatures for all new connections.
 // Any goroutine may use it.
-type handshakeLimiter struct {
+type tlsHandshakeLimiter struct {
 	// slots is a semaphore that keeps half of the CPU cores free for other work.
 	slots chan struct{}
 	// entry lets only one new handshake at a time wait on the slots semaphore. This favours running
@@ -29,15 +29,15 @@ type handshakeLimiter struct {
 	entry chan struct{}
 }
 
-func newHandshakeLimiter() handshakeLimiter {
-	return handshakeLimiter{slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), entry: make(chan struct{}, 1)}
+func newTLSHandshakeLimiter() tlsHandshakeLimiter {
+	return tlsHandshakeLimiter{slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), entry: make(chan struct{}, 1)}
 }
 
-// handshakeSlot is one handshake's use of the limiter. The handshake releases its slot during every
+// tlsHandshakePermit is one handshake's use of the limiter. The handshake releases its slot during every
 // read and write, so a slow or silent client never holds one. Only the connection's goroutine may
 // use it.
-type handshakeSlot struct {
-	limiter  handshakeLimiter
+type tlsHandshakePermit struct {
+	limiter  tlsHandshakeLimiter
 	ctx      context.Context
 	timer    *time.Timer   // Cancels ctx. It runs only during reads and writes.
 	timeLeft time.Duration // How much longer the server waits for the client.
@@ -45,9 +45,9 @@ type handshakeSlot struct {
 	entered  bool // The handshake has passed limiter.entry.
 }
 
-// callWithoutSlot runs a network read or write. It releases the handshake semaphore first, so that
+// releaseDuringIO runs a network read or write. It releases the handshake semaphore first, so that
 // another handshake can use the CPU, and acquires it again if the call succeeds.
-func (h *handshakeSlot) callWithoutSlot(transfer func([]byte) (int, error), p []byte) (int, error) {
+func (h *tlsHandshakePermit) releaseDuringIO(transfer func([]byte) (int, error), p []byte) (int, error) {
 	h.release()
 	began := time.Now()
 	h.timer.Reset(h.timeLeft)
@@ -63,7 +63,7 @@ func (h *handshakeSlot) callWithoutSlot(transfer func([]byte) (int, error), p []
 	return n, nil
 }
 
-func (h *handshakeSlot) acquire() error {
+func (h *tlsHandshakePermit) acquire() error {
 	if !h.entered {
 		h.entered = true
 		ctx, cancel := context.WithTimeoutCause(h.ctx, maxHandshakeWait, errHandshakeOverload)
@@ -87,7 +87,7 @@ func acquireSemaphore(ctx context.Context, semaphore chan<- struct{}) error {
 	}
 }
 
-func (h *handshakeSlot) release() {
+func (h *tlsHandshakePermit) release() {
 	if h.held {
 		h.held = false
 		<-h.limiter.slots
@@ -104,7 +104,7 @@ func (c *conn) upgradeToTLS(ctx context.Context) error {
 	timeout := c.server.cfg.UpgradeTimeout
 	timer := time.AfterFunc(timeout, func() { cancel(errHandshakeTimeout) })
 	defer timer.Stop()
-	slot := &handshakeSlot{limiter: c.server.handshakes, ctx: ctx, timer: timer, timeLeft: timeout}
+	slot := &tlsHandshakePermit{limiter: c.server.handshakes, ctx: ctx, timer: timer, timeLeft: timeout}
 	slot.entered = c.listener.InterBroker // Other brokers must not wait behind the handshakes of clients.
 	defer slot.release()
 	c.tlsSocket = &tlsSocket{Conn: c.raw, server: c.server, handshake: slot}

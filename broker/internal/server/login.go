@@ -18,8 +18,8 @@ var (
 	errConnectionRate = errors.New("the address opens connections too fast (quota connection_creation_rate)")
 )
 
-// limitLoginTime starts or stops the timer that closes a connection which is not authenticated.
-func (c *conn) limitLoginTime() {
+// startOrStopLoginTimer starts or stops the timer that closes a connection which is not authenticated.
+func (c *conn) startOrStopLoginTimer() {
 	switch {
 	case c.info.Authenticated:
 		c.stopLoginTimer()
@@ -39,10 +39,10 @@ func (c *conn) stopLoginTimer() {
 // need about 1 ms of CPU time. With fewer, logins would be very slow on a busy broker.
 const maxLoginTurns = 16
 
-// awaitLoginTurn yields the CPU to other goroutines if the client is not authenticated yet. Without
+// yieldCPUIfUnauthenticated yields the CPU to other goroutines if the client is not authenticated yet. Without
 // this, a burst of logins would delay the requests of other clients. The function holds a semaphore
 // only while it yields, so a slow client or handler cannot block other logins.
-func (c *conn) awaitLoginTurn() {
+func (c *conn) yieldCPUIfUnauthenticated() {
 	if !c.info.Authenticated {
 		c.server.loginTurns <- struct{}{}
 		runtime.Gosched()
@@ -57,7 +57,7 @@ func (c *conn) serveRawSASLMessage() error {
 	if err != nil {
 		return err
 	}
-	c.awaitLoginTurn()
+	c.yieldCPUIfUnauthenticated()
 	return c.finishRequest(api.ServeRawSASLMessage(c.life, &c.info, message), false)
 }
 

@@ -186,7 +186,7 @@ func (c *conn) reserveDecodingMemory(size int) error {
 	h := c.chooseMemoryBudget(int64(size) * protocol.DecodeFactor)
 	n, err := h.of.acquire(c.ctx, int64(size)*protocol.DecodeFactor)
 	if err != nil {
-		return c.wrapBudgetError(err)
+		return c.wrapMemoryBudgetError(err)
 	}
 	h.bytes += n
 	c.call.Retain = func(used int64) {
@@ -209,10 +209,10 @@ func (c *conn) reserveReadBuffer(n int) error {
 		return nil
 	}
 	if int64(c.reserved+n) > c.server.frames.total {
-		return c.wrapBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
+		return c.wrapMemoryBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
 	}
 	if _, err := c.server.frames.acquire(c.ctx, int64(n)); err != nil {
-		return c.wrapBudgetError(err)
+		return c.wrapMemoryBudgetError(err)
 	}
 	c.reserved += n
 	return nil
@@ -222,19 +222,19 @@ func (c *conn) reserveReadBuffer(n int) error {
 func (c *conn) reserveResponseMemory(bytes int64) error {
 	h := c.chooseMemoryBudget(bytes)
 	if h.bytes+bytes > h.of.total {
-		return c.wrapBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
+		return c.wrapMemoryBudgetError(errNoBudget) // The request would wait for memory that it holds itself.
 	}
 	n, err := h.of.acquire(c.ctx, bytes)
 	if err != nil {
-		return c.wrapBudgetError(err)
+		return c.wrapMemoryBudgetError(err)
 	}
 	h.bytes += n
 	return nil
 }
 
-// wrapBudgetError wraps the error of a failed memory reservation (errNoBudget), so that the server
+// wrapMemoryBudgetError wraps the error of a failed memory reservation (errNoBudget), so that the server
 // closes the connection and logs a warning. It returns other errors unchanged.
-func (c *conn) wrapBudgetError(err error) error {
+func (c *conn) wrapMemoryBudgetError(err error) error {
 	if errors.Is(err, errNoBudget) {
 		return &clientCausedError{"budget", err}
 	}

@@ -24,14 +24,14 @@ type Server struct {
 	frames    *memoryBudget          // Memory for the bytes of large requests.
 	decoding  *memoryBudget          // Memory for decoded requests.
 	small     *memoryBudget          // Memory for decoding small requests, so they do not wait behind large ones.
-	demand    *memoryWaiters         // Counts requests waiting for the frames or decoding budget.
+	demand    *memoryWaiterCounter   // Counts requests waiting for the frames or decoding budget.
 	unread    *unreadResponseLimiter // Memory of unread responses.
 	admission *connLimiter
 	warner    *ratelog.Logger
 	ids       atomic.Uint64
 
-	handshakes handshakeLimiter
-	loginTurns chan struct{} // A semaphore; see awaitLoginTurn.
+	handshakes tlsHandshakeLimiter
+	loginTurns chan struct{} // A semaphore; see yieldCPUIfUnauthenticated.
 	tlsBuffers chan struct{} // A semaphore for the buffers of all tlsSockets.
 
 	ctx      context.Context // The parent of the contexts of all connections.
@@ -71,7 +71,7 @@ func New(cfg Config) (*Server, error) {
 	s.decoding.demand = s.demand
 	s.unread = newUnreadResponseLimiter(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
 	s.admission = newConnLimiter(s.cfg)
-	s.handshakes = newHandshakeLimiter()
+	s.handshakes = newTLSHandshakeLimiter()
 	s.loginTurns = make(chan struct{}, maxLoginTurns)
 	s.tlsBuffers = make(chan struct{}, maxTLSBuffers)
 	s.warner = ratelog.New(s.cfg.Logger)

@@ -26,7 +26,7 @@ const (
 type tlsSocket struct {
 	net.Conn
 	server    *Server
-	handshake *handshakeSlot // Nil after the handshake.
+	handshake *tlsHandshakePermit // Nil after the handshake.
 
 	expectedIn int // The bytes of the current request that the server still waits for.
 	in         *protocol.Buffer
@@ -42,7 +42,7 @@ type tlsSocket struct {
 
 func (s *tlsSocket) Read(p []byte) (int, error) {
 	if s.handshake != nil {
-		return s.handshake.callWithoutSlot(s.Conn.Read, p)
+		return s.handshake.releaseDuringIO(s.Conn.Read, p)
 	}
 	if s.in == nil {
 		if s.expectedIn <= max(len(p), 2*tlsRecordBytes) || !s.tryAcquireBuffer(&s.in) {
@@ -65,7 +65,7 @@ func (s *tlsSocket) Read(p []byte) (int, error) {
 
 func (s *tlsSocket) Write(record []byte) (int, error) {
 	if s.handshake != nil {
-		return s.handshake.callWithoutSlot(s.Conn.Write, record)
+		return s.handshake.releaseDuringIO(s.Conn.Write, record)
 	}
 	more := s.expectedOut.Add(-int64(len(record))) > 0
 	if s.unsent+len(record) > tlsBufferBytes {

@@ -43,7 +43,7 @@ type handlerContext struct {
 // Done starts the disconnect watcher and returns a channel that is closed when the client
 // disconnects or the broker shuts down.
 func (x handlerContext) Done() <-chan struct{} {
-	x.watch.startWhenAllowed()
+	x.watch.startAfterRequestIsRead()
 	return x.Context.Done()
 }
 
@@ -56,9 +56,9 @@ func (w *disconnectWatcher) enable(arriving bool) {
 	w.mu.serving, w.mu.arriving, w.mu.wanted = true, arriving, false
 }
 
-// startWhenAllowed starts the disconnect watcher, but not before the whole request has arrived. It
+// startAfterRequestIsRead starts the disconnect watcher, but not before the whole request has arrived. It
 // runs when the handler calls ctx.Done.
-func (w *disconnectWatcher) startWhenAllowed() {
+func (w *disconnectWatcher) startAfterRequestIsRead() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.wanted = true
@@ -81,13 +81,13 @@ func (w *disconnectWatcher) startLocked() {
 	w.mu.done = done
 	go func() {
 		defer close(done)
-		w.flushAndWatch()
+		w.flushResponsesAndWatch()
 	}()
 }
 
-// flushAndWatch sends the buffered responses, so that a slow request does not delay them. It then
+// flushResponsesAndWatch sends the buffered responses, so that a slow request does not delay them. It then
 // reads from the socket to detect a disconnect, unless the client has already sent more data.
-func (w *disconnectWatcher) flushAndWatch() {
+func (w *disconnectWatcher) flushResponsesAndWatch() {
 	if err := w.c.flush(); err != nil {
 		w.cancelConn(err)
 		return

@@ -58,7 +58,7 @@ func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
 		}
 		return c.sendViaCopyBuffer(parts)
 	}
-	return c.sendTCP(parts)
+	return c.sendViaWritevAndSendfile(parts)
 }
 
 // bufferResponse copies a small response into the connection's output buffer.
@@ -91,9 +91,9 @@ func (c *conn) takeBufferedResponses() ([]byte, *protocol.Buffer) {
 	return b, buf
 }
 
-// sendTCP writes the parts of a response with few system calls: one writev for byte slices and
+// sendViaWritevAndSendfile writes the parts of a response with few system calls: one writev for byte slices and
 // small spans of log data, and one sendfile for each large span.
-func (c *conn) sendTCP(parts []api.ResponsePart) error {
+func (c *conn) sendViaWritevAndSendfile(parts []api.ResponsePart) error {
 	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
 	c.iov = c.iovArray[:0]

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// Follower is the client side of a fetch session. It remembers which partitions and parameters
+// FollowerFetchSession is the client side of a fetch session. It remembers which partitions and parameters
 // it has sent to the leader, so that each request contains only changes. It is not safe for
 // concurrent use.
-type Follower struct {
+type FollowerFetchSession struct {
 	id, epoch int32
 	parts     map[PartitionKey]*followedPartition
 	changed   []PartitionKey // Partitions for the next request, in the order of the changes.
@@ -21,17 +21,19 @@ type Follower struct {
 type followedPartition struct {
 	want    FetchParams
 	told    bool // The partition is in the leader's copy of the session.
-	changed bool // The partition is in Follower.changed.
+	changed bool // The partition is in FollowerFetchSession.changed.
 }
 
-// NewFollower returns a follower that fetches nothing yet.
-func NewFollower() *Follower { return &Follower{parts: map[PartitionKey]*followedPartition{}} }
+// NewFollowerFetchSession returns a follower that fetches nothing yet.
+func NewFollowerFetchSession() *FollowerFetchSession {
+	return &FollowerFetchSession{parts: map[PartitionKey]*followedPartition{}}
+}
 
 // Len returns the number of fetched partitions.
-func (f *Follower) Len() int { return len(f.parts) }
+func (f *FollowerFetchSession) Len() int { return len(f.parts) }
 
 // SetPartition starts to fetch a partition, or changes its fetch parameters.
-func (f *Follower) SetPartition(k PartitionKey, want FetchParams) {
+func (f *FollowerFetchSession) SetPartition(k PartitionKey, want FetchParams) {
 	p := f.parts[k]
 	if p == nil {
 		p = &followedPartition{}
@@ -53,7 +55,7 @@ func (f *Follower) SetPartition(k PartitionKey, want FetchParams) {
 }
 
 // RemovePartition stops fetching a partition.
-func (f *Follower) RemovePartition(k PartitionKey) {
+func (f *FollowerFetchSession) RemovePartition(k PartitionKey) {
 	p, ok := f.parts[k]
 	if !ok {
 		return
@@ -69,7 +71,7 @@ func (f *Follower) RemovePartition(k PartitionKey) {
 
 // NextRequest returns the next fetch request. Report the request's outcome with OnFetchSucceeded or
 // OnFetchFailed before calling NextRequest again.
-func (f *Follower) NextRequest() FetchRequest {
+func (f *FollowerFetchSession) NextRequest() FetchRequest {
 	out := FetchRequest{SessionID: f.id, Epoch: f.epoch, UsesIDs: true, Follower: true}
 	if f.epoch == firstEpoch {
 		for k, p := range f.parts {
@@ -93,7 +95,7 @@ func (f *Follower) NextRequest() FetchRequest {
 
 // OnFetchSucceeded records the session id of a successful response. NoSession means that the leader
 // had no free session slot; each request then lists all partitions.
-func (f *Follower) OnFetchSucceeded(id int32) {
+func (f *FollowerFetchSession) OnFetchSucceeded(id int32) {
 	if id == NoSession {
 		f.reset(NoSession)
 		return
@@ -103,9 +105,9 @@ func (f *Follower) OnFetchSucceeded(id int32) {
 
 // OnFetchFailed records that the leader rejected the last request or may not have received it. The
 // next request starts a new session, which makes the leader close the old session.
-func (f *Follower) OnFetchFailed() { f.reset(f.id) }
+func (f *FollowerFetchSession) OnFetchFailed() { f.reset(f.id) }
 
-func (f *Follower) reset(id int32) {
+func (f *FollowerFetchSession) reset(id int32) {
 	f.id, f.epoch, f.dropped = id, firstEpoch, nil
 	for _, p := range f.parts {
 		p.told = false

@@ -13,7 +13,7 @@ import (
 func TestBothHalvesAgree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		slots := rapid.SampledFrom([]int{-1, 1, 1, 1}).Draw(t, "slots")
-		leader, f, want := NewCache(Config{Slots: slots}), NewFollower(), map[PartitionKey]FetchParams{}
+		leader, f, want := NewCache(Config{Slots: slots}), NewFollowerFetchSession(), map[PartitionKey]FetchParams{}
 		for range rapid.IntRange(1, 40).Draw(t, "requests") {
 			for range rapid.IntRange(0, 4).Draw(t, "changes") {
 				k := PartitionKey{TopicID: [16]byte{1}, Partition: rapid.Int32Range(0, 4).Draw(t, "partition")}
@@ -64,7 +64,7 @@ func TestBothHalvesAgree(t *testing.T) {
 
 // TestQuietPartitionsAreNotNamed holds what sessions are for.
 func TestQuietPartitionsAreNotNamed(t *testing.T) {
-	f := NewFollower()
+	f := NewFollowerFetchSession()
 	for n := range int32(1000) {
 		f.SetPartition(key("t", n), FetchParams{Offset: 5})
 	}

@@ -191,7 +191,7 @@ func (w *world) checkProposal(k part, change state.ISRProposal) {
 	}
 	for _, m := range change.ISR {
 		p, end := w.nodes[m.ID-1].running, w.history.parts[k].end
-		if r := p.replica(k); r != nil && p.life.BrokerEpoch() == m.BrokerEpoch && r.End() < end {
+		if r := p.replica(k); r != nil && p.life.BrokerEpoch() == m.BrokerEpoch && r.LogEndOffset() < end {
 			violated("complete leaders", "node %d is proposed for the ISR of %s, but lacks committed records below offset %d", m.ID, parts[k], end)
 		}
 	}
@@ -277,7 +277,7 @@ func (w *world) unsettled() string {
 			return fmt.Sprintf("%s has leader %d and the ISR %v of %v", parts[k], a.Leader, a.ISR, a.Replicas)
 		}
 		for _, id := range a.Replicas {
-			if r := w.nodes[id-1].running.replica(part(k)); r == nil || r.LastStableOffset() != r.End() {
+			if r := w.nodes[id-1].running.replica(part(k)); r == nil || r.LastStableOffset() != r.LogEndOffset() {
 				return fmt.Sprintf("node %d has uncommitted records or an open transaction in %s", id, parts[k])
 			}
 		}

@@ -67,7 +67,7 @@ var faults = []fault{
 		{"broker/internal/lifecycle/machine.go", "m.state == Starting && resp.IsCaughtUp", "m.state == Starting && (FAULT || resp.IsCaughtUp)"},
 	}},
 	{"producer state survives a truncation", []edit{
-		{"logstore/snapshots.go", "if err := l.loadProducers(st, end, now); err != nil {", "if FAULT { return nil }; CODE"},
+		{"logstore/snapshots.go", "if err := l.loadProducerState(st, end, now); err != nil {", "if FAULT { return nil }; CODE"},
 	}},
 	{"the recovery point stays above a truncation", []edit{
 		{"logstore/flush.go", "l.sync.flushed.Store(min(l.sync.flushed.Load(), offset))", "if !FAULT { CODE }"},
@@ -90,7 +90,7 @@ var faults = []fault{
 	{"markers leave before the decision is committed", []edit{
 		{
 			"coordinator/serve.go",
-			"a.parked = append(a.parked, replyAwaitingCommit{end: end, send: message})",
+			"a.parked = append(a.parked, outputAwaitingCommit{end: end, send: message})",
 			"if FAULT { a.rt.opts.Deliver(a.partition, a.epoch, message); continue }; CODE",
 		},
 	}},
@@ -141,7 +141,7 @@ var faults = []fault{
 		{"logstore/producer/check.go", "return BatchCheckResult{Duplicate: true,", "if FAULT { return BatchCheckResult{}, nil }; CODE"},
 	}},
 	{"a new transaction coordinator does not send the missing markers", []edit{
-		{"coordinator/txn/shard.go", "e := s.ids[id]; e.isPreparing()", "e := s.ids[id]; !FAULT && e.isPreparing()"},
+		{"coordinator/txn/shard.go", "e := s.ids[id]; e.isPreparingCommitOrAbort()", "e := s.ids[id]; !FAULT && e.isPreparingCommitOrAbort()"},
 	}},
 	{"a fenced producer's transaction is committed", []edit{
 		{"coordinator/txn/end.go", "s.prepareCommitOrAbort(e, false, version)", "s.prepareCommitOrAbort(e, FAULT, version)"},

@@ -171,7 +171,7 @@ func (p *process) followMetadata() {
 type controllerLog struct {
 	p               *process
 	epoch           int32
-	seed            *controller.StateSnapshot // The state at offset from.
+	seed            *controller.ClusterStateSnapshot // The state at offset from.
 	from, committed int64
 	onCommit        func()
 }
@@ -180,7 +180,7 @@ func (l *controllerLog) current() bool {
 	return l.p.quorum.state.Role() == kraft.Leader && l.p.quorum.state.Epoch() == l.epoch
 }
 
-func (l *controllerLog) End() int64             { return l.p.quorum.state.End() }
+func (l *controllerLog) LogEndOffset() int64    { return l.p.quorum.state.LogEndOffset() }
 func (l *controllerLog) CommittedOffset() int64 { return l.committed }
 func (l *controllerLog) Err() error             { return nil }
 func (l *controllerLog) OnCommit(f func())      { l.onCommit = f }
@@ -189,7 +189,7 @@ func (l *controllerLog) Append(now time.Time, recs []coordinator.Record) (int64,
 	if !l.current() {
 		return 0, coordinator.ErrNotCoordinator
 	}
-	base := l.End()
+	base := l.LogEndOffset()
 	b := batch.NewBuilder(batch.DefaultHeaderFields(base, l.epoch))
 	for _, r := range recs {
 		b.Append(now.UnixMilli(), r.Key, r.Value)
@@ -200,7 +200,7 @@ func (l *controllerLog) Append(now time.Time, recs []coordinator.Record) (int64,
 }
 
 func (l *controllerLog) Replay(_ context.Context, f func(batch.Batch) error) error {
-	for b, err := range l.p.quorum.log.Batches(l.from, l.End()) {
+	for b, err := range l.p.quorum.log.Batches(l.from, l.LogEndOffset()) {
 		must(err)
 		must(f(b))
 	}

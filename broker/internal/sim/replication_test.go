@@ -68,15 +68,15 @@ func (p *process) fetched(r *replica.Partition, f state.FetchRequest, res *readR
 		r.OnFetchResponse(time.Now(), state.FetchResponseReceived{Request: f, Failure: state.Later}, nil)
 		return
 	}
-	end := r.End()
+	end := r.LogEndOffset()
 	if r.OnFetchResponse(time.Now(), state.FetchResponseReceived{
 		Request: f, Failure: failureOf(res.err), Diverging: res.Diverging, HighWatermark: res.HighWatermark, LogStart: res.LogStart,
 	}, res.records) {
 		// No records are ever deleted, and epochs explain every other difference.
 		violated("no failure", "node %d is out of range in %s with %+v: %v", p.id, r.Topic(), f, res.err)
 	}
-	if r.End() < end {
-		p.w.note("node %d truncates %s from %d to %d", p.id, r.Topic(), end, r.End())
+	if r.LogEndOffset() < end {
+		p.w.note("node %d truncates %s from %d to %d", p.id, r.Topic(), end, r.LogEndOffset())
 		p.w.sometimes(followerTruncated)
 	}
 }
@@ -118,7 +118,7 @@ func (p *process) serveFetch(k part, req replica.ReadRequest, reply func(*readRe
 func (p *process) answerFetches() {
 	now := p.w.now()
 	p.parked = slices.DeleteFunc(p.parked, func(f *parkedFetch) bool {
-		if now < f.expiry.at && f.replica.End() == f.request.Offset && f.replica.LeaderAndISR().LeaderEpoch == f.request.CurrentEpoch {
+		if now < f.expiry.at && f.replica.LogEndOffset() == f.request.Offset && f.replica.LeaderAndISR().LeaderEpoch == f.request.CurrentEpoch {
 			return false
 		}
 		f.expiry.cancel()

@@ -48,7 +48,7 @@ type Receiver struct {
 		image    *controller.Image            // The source of settings.
 		settings map[string]map[string]string // By the name of the subscription.
 		registry *clients.Registry
-		store    store
+		store    clientMetricsStore
 	}
 }
 
@@ -61,18 +61,18 @@ func NewReceiver(cfg Config) *Receiver {
 	r.droppedPoints = promauto.With(cfg.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "moldau_telemetry_dropped_points_total", Help: "Pushed data points that were duplicates or exceeded a limit.",
 	})
-	r.mu.registry, r.mu.store.pushes = clients.NewRegistry(cfg.MaxBytes), map[source]storedPush{}
+	r.mu.registry, r.mu.store.pushes = clients.NewRegistry(cfg.MaxBytes), map[clientLabels]storedClientMetrics{}
 	return r
 }
 
-// Subscribe tells a client what to push. It gives the client an instance id if it has none.
-func (r *Receiver) Subscribe(c clients.Client) *kmsg.GetTelemetrySubscriptionsResponse {
+// HandleGetSubscriptions tells a client what to push. It gives the client an instance id if it has none.
+func (r *Receiver) HandleGetSubscriptions(c clients.Client) *kmsg.GetTelemetrySubscriptionsResponse {
 	if c.InstanceID == (clients.InstanceID{}) {
 		_, _ = rand.Read(c.InstanceID[:]) // It never fails.
 	}
 	r.refreshSubscriptions()
 	r.mu.Lock()
-	assignment, rejection := r.mu.registry.Subscribe(time.Now(), c)
+	assignment, rejection := r.mu.registry.HandleGetSubscriptions(time.Now(), c)
 	r.mu.Unlock()
 	if rejection != nil {
 		return &kmsg.GetTelemetrySubscriptionsResponse{ErrorCode: rejection.Code}
@@ -84,14 +84,14 @@ func (r *Receiver) Subscribe(c clients.Client) *kmsg.GetTelemetrySubscriptionsRe
 	}
 }
 
-// Push stores the metrics of a request. It stores nothing if the response has an error.
-func (r *Receiver) Push(c clients.Client, req *kmsg.PushTelemetryRequest) *kmsg.PushTelemetryResponse {
+// HandlePushTelemetry stores the metrics of a request. It stores nothing if the response has an error.
+func (r *Receiver) HandlePushTelemetry(c clients.Client, req *kmsg.PushTelemetryRequest) *kmsg.PushTelemetryResponse {
 	r.refreshSubscriptions()
 	r.mu.Lock()
-	assignment, rejection := r.mu.registry.Push(time.Now(), c, req)
+	assignment, rejection := r.mu.registry.AdmitTelemetryPush(time.Now(), c, req)
 	r.mu.Unlock()
 	if rejection == nil && len(req.Metrics) > 0 {
-		if err := r.decodeAndStore(sourceOf(c), assignment, req); err != nil {
+		if err := r.decodeAndStore(newClientLabels(c), assignment, req); err != nil {
 			r.cfg.Logger.Debug("a client pushed invalid metrics", slog.String("instance", c.InstanceID.String()), slog.Any("err", err))
 			rejection = kerr.InvalidRecord
 		}
@@ -104,27 +104,27 @@ func (r *Receiver) Push(c clients.Client, req *kmsg.PushTelemetryRequest) *kmsg.
 	return &kmsg.PushTelemetryResponse{}
 }
 
-func (r *Receiver) decodeAndStore(from source, assignment clients.Assignment, req *kmsg.PushTelemetryRequest) error {
+func (r *Receiver) decodeAndStore(from clientLabels, assignment clients.MergedSubscription, req *kmsg.PushTelemetryRequest) error {
 	r.decodeSlots <- struct{}{}
 	defer func() { <-r.decodeSlots }()
 	data, err := r.decompress(req)
 	if err != nil {
 		return err
 	}
-	var samples []sample
+	var samples []metricSample
 	points := 0
-	err = decodeOTLP(data, assignment.Includes, func(p point) {
+	err = decodeOTLP(data, assignment.IncludesMetric, func(p metricDataPoint) {
 		if points++; points > maxPointsPerPush {
 			return
 		}
-		if key, ok := from.keyOf(p); ok {
-			samples = append(samples, sample{key, p.value, p.delta})
+		if key, ok := from.seriesKeyForDataPoint(p); ok {
+			samples = append(samples, metricSample{key, p.value, p.delta})
 		}
 	})
 	if err != nil {
 		return err
 	}
-	lifetime := assignment.Lifetime()
+	lifetime := assignment.ClientIdleTimeout()
 	if req.Terminating {
 		lifetime = clients.MinLifetime // The final values only have to last until the next scrape.
 	}
@@ -186,15 +186,15 @@ func (r *Receiver) refreshSubscriptionsLocked() (invalid map[string]error) {
 	return invalid
 }
 
-// AppendTo returns a gatherer of the broker's metrics followed by those of the clients. The
+// GathererWithClientMetrics returns a gatherer of the broker's metrics followed by those of the clients. The
 // clients' series bypass the Prometheus registry, because it fails a whole scrape if two series
 // have the same xxHash, and a client could construct such a pair.
-func (r *Receiver) AppendTo(broker prometheus.Gatherer) prometheus.Gatherer {
+func (r *Receiver) GathererWithClientMetrics(broker prometheus.Gatherer) prometheus.Gatherer {
 	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		r.mu.Lock()
 		values := r.mu.store.snapshot(time.Now())
 		r.mu.Unlock()
 		families, err := broker.Gather()
-		return append(families, toFamilies(values)...), err
+		return append(families, toMetricFamilies(values)...), err
 	})
 }

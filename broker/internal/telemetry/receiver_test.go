@@ -53,14 +53,14 @@ func newSubscribedReceiver(t *testing.T, metrics string) *Receiver {
 
 func subscribeAndPush(r *Receiver, clientID string, c codec.Codec, data []byte) int16 {
 	client := clients.Client{InstanceID: clients.InstanceID{4}, ID: clientID, Principal: "User:a"}
-	return r.Push(client, &kmsg.PushTelemetryRequest{SubscriptionID: r.Subscribe(client).SubscriptionID, CompressionType: int8(c), Metrics: data}).ErrorCode
+	return r.HandlePushTelemetry(client, &kmsg.PushTelemetryRequest{SubscriptionID: r.HandleGetSubscriptions(client).SubscriptionID, CompressionType: int8(c), Metrics: data}).ErrorCode
 }
 
 // scrape returns the lines of all series. prometheus.Gatherers checks that they are consistent.
 func scrape(t *testing.T, r *Receiver) []string {
 	t.Helper()
 	w := httptest.NewRecorder()
-	handler := promhttp.HandlerFor(prometheus.Gatherers{r.AppendTo(prometheus.NewRegistry())}, promhttp.HandlerOpts{})
+	handler := promhttp.HandlerFor(prometheus.Gatherers{r.GathererWithClientMetrics(prometheus.NewRegistry())}, promhttp.HandlerOpts{})
 	if handler.ServeHTTP(w, &http.Request{}); w.Code != http.StatusOK {
 		t.Fatal(w.Body)
 	}
@@ -131,12 +131,12 @@ func TestLimitsOfOnePush(t *testing.T) {
 }
 
 func TestFullStoreKeepsExistingClients(t *testing.T) {
-	s, samples := store{pushes: map[source]storedPush{}}, make([]sample, maxSeries-1)
+	s, samples := clientMetricsStore{pushes: map[clientLabels]storedClientMetrics{}}, make([]metricSample, maxSeries-1)
 	for i := range samples {
 		samples[i].key = seriesKey(strconv.Itoa(i))
 	}
 	push := func(second int64, client string, count int) int {
-		return s.replace(time.Unix(second, 0), source{clientID: client}, samples[:count], time.Minute)
+		return s.replace(time.Unix(second, 0), clientLabels{clientID: client}, samples[:count], time.Minute)
 	}
 	got := []int{push(0, "a", maxSeries-1), push(1, "b", 3), push(2, "c", 3), push(59, "b", 1), push(60, "c", 3)}
 	if want := []int{0, 2, 3, 0, 0}; !slices.Equal(got, want) {

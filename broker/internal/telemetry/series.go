@@ -29,18 +29,18 @@ const separator = "\xff"
 // separator. Two keys are equal exactly if Prometheus sees the same series.
 type seriesKey string
 
-// source identifies the sender of a push by the labels that the broker adds. It includes the
+// clientLabels identifies the sender of a push by the labels that the broker adds. It includes the
 // principal, so that a user cannot replace the series of another user.
-type source struct{ instanceID, clientID, principal string }
+type clientLabels struct{ instanceID, clientID, principal string }
 
-func sourceOf(c clients.Client) source {
+func newClientLabels(c clients.Client) clientLabels {
 	truncate := func(s string) string { return strings.Clone(toLabelValue(s[:min(len(s), maxIdentityBytes)])) }
-	return source{c.InstanceID.String(), truncate(c.ID), truncate(c.Principal)}
+	return clientLabels{c.InstanceID.String(), truncate(c.ID), truncate(c.Principal)}
 }
 
-// keyOf returns the key of the Prometheus series for a data point. It returns false if the point is
+// seriesKeyForDataPoint returns the key of the Prometheus series for a data point. It returns false if the point is
 // too large or has too many attributes.
-func (s source) keyOf(p point) (seriesKey, bool) {
+func (s clientLabels) seriesKeyForDataPoint(p metricDataPoint) (seriesKey, bool) {
 	size := len(p.name)
 	for _, a := range p.attributes {
 		size += len(a.key) + len(a.value)
@@ -50,14 +50,14 @@ func (s source) keyOf(p point) (seriesKey, bool) {
 	}
 	labels := map[string]string{}
 	for _, a := range p.attributes {
-		name := toIdentifier(a.key)
+		name := toPrometheusName(a.key)
 		if name == "" || name[0] == '_' || name[0] <= '9' { // Such names are invalid or reserved in Prometheus.
 			name = "key_" + name
 		}
 		labels[name] = toLabelValue(a.value)
 	}
 	labels["client_instance_id"], labels["client_id"], labels["principal"] = s.instanceID, s.clientID, s.principal
-	parts := []string{namePrefix + toIdentifier(strings.TrimPrefix(p.name, "org.apache.kafka."))}
+	parts := []string{namePrefix + toPrometheusName(strings.TrimPrefix(p.name, "org.apache.kafka."))}
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
 		parts = append(parts, name, labels[name])
 	}
@@ -66,8 +66,8 @@ func (s source) keyOf(p point) (seriesKey, bool) {
 
 func toLabelValue(s string) string { return strings.ToValidUTF8(s, "?") }
 
-// toIdentifier replaces all characters except ASCII letters and digits with underscores.
-func toIdentifier(s string) string {
+// toPrometheusName replaces all characters except ASCII letters and digits with underscores.
+func toPrometheusName(s string) string {
 	return strings.Map(func(r rune) rune {
 		if 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' {
 			return r
@@ -76,9 +76,9 @@ func toIdentifier(s string) string {
 	}, s)
 }
 
-// toFamilies groups series by name. All are untyped, because two clients may push the same name
+// toMetricFamilies groups series by name. All are untyped, because two clients may push the same name
 // with different types.
-func toFamilies(values map[seriesKey]float64) (families []*dto.MetricFamily) {
+func toMetricFamilies(values map[seriesKey]float64) (families []*dto.MetricFamily) {
 	var family *dto.MetricFamily
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		parts := strings.Split(string(key), separator)

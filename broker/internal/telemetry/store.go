@@ -8,20 +8,20 @@ import (
 // sweepInterval limits how often pushes cause a search for expired series.
 const sweepInterval = time.Second
 
-type sample struct {
+type metricSample struct {
 	key   seriesKey
 	value float64
 	delta bool
 }
 
-// store holds the series of each client's last push. Only one goroutine at a time may use it.
-type store struct {
-	pushes    map[source]storedPush // No entry is empty.
-	series    int                   // The total over all pushes, at most maxSeries.
+// clientMetricsStore holds the series of each client's last push. Only one goroutine at a time may use it.
+type clientMetricsStore struct {
+	pushes    map[clientLabels]storedClientMetrics // No entry is empty.
+	series    int                                  // The total over all pushes, at most maxSeries.
 	nextSweep time.Time
 }
 
-type storedPush struct {
+type storedClientMetrics struct {
 	values  map[seriesKey]float64
 	deltas  []seriesKey // The series whose values are sums of deltas.
 	expires time.Time
@@ -29,7 +29,7 @@ type storedPush struct {
 
 // replace replaces the series of one client, and returns the number of samples that did not fit.
 // It never evicts the series of other clients.
-func (s *store) replace(now time.Time, from source, samples []sample, lifetime time.Duration) (dropped int) {
+func (s *clientMetricsStore) replace(now time.Time, from clientLabels, samples []metricSample, lifetime time.Duration) (dropped int) {
 	if !now.Before(s.nextSweep) {
 		s.removeExpired(now)
 	}
@@ -55,17 +55,17 @@ func (s *store) replace(now time.Time, from source, samples []sample, lifetime t
 		}
 	}
 	if len(values) > 0 {
-		s.pushes[from] = storedPush{values, deltas, now.Add(lifetime)}
+		s.pushes[from] = storedClientMetrics{values, deltas, now.Add(lifetime)}
 	}
 	return dropped
 }
 
-func (s *store) remove(from source) {
+func (s *clientMetricsStore) remove(from clientLabels) {
 	s.series -= len(s.pushes[from].values)
 	delete(s.pushes, from)
 }
 
-func (s *store) removeExpired(now time.Time) {
+func (s *clientMetricsStore) removeExpired(now time.Time) {
 	s.nextSweep = now.Add(sweepInterval)
 	for from, push := range s.pushes {
 		if !now.Before(push.expires) {
@@ -75,7 +75,7 @@ func (s *store) removeExpired(now time.Time) {
 }
 
 // snapshot returns a copy of all series that have not expired.
-func (s *store) snapshot(now time.Time) map[seriesKey]float64 {
+func (s *clientMetricsStore) snapshot(now time.Time) map[seriesKey]float64 {
 	s.removeExpired(now)
 	all := make(map[seriesKey]float64, s.series)
 	for _, push := range s.pushes {

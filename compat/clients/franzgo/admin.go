@@ -53,7 +53,7 @@ func (p *producer) addOffsetToTransaction(ctx context.Context, group, member str
 }
 
 func (c *client) CommittedOffset(group, topic string, partition int) (int64, error) {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	all, err := c.admin.FetchOffsets(ctx, group)
 	if err != nil {
@@ -64,7 +64,7 @@ func (c *client) CommittedOffset(group, topic string, partition int) (int64, err
 }
 
 func (c *client) StartAndEndOffsets(topic string, partition int) (begin, end int64, err error) {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	starts, err := c.admin.ListStartOffsets(ctx, topic)
 	if err != nil {
@@ -83,7 +83,7 @@ func (c *client) StartAndEndOffsets(topic string, partition int) (begin, end int
 }
 
 func (c *client) OffsetForTime(topic string, partition int, ms int64) (int64, error) {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	found, err := c.admin.ListOffsetsAfterMilli(ctx, ms, topic)
 	if err != nil {
@@ -97,7 +97,7 @@ func (c *client) OffsetForTime(topic string, partition int, ms int64) (int64, er
 }
 
 func (c *client) CreateTopic(topic string, partitions int, config map[string]string) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	entries := map[string]*string{}
 	for k, v := range config {
@@ -111,21 +111,21 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 }
 
 func (c *client) Topics() ([]string, error) {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	topics, err := c.admin.ListTopics(ctx)
 	return topics.Names(), err
 }
 
 func (c *client) PartitionCount(topic string) (int, error) {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	topics, err := c.admin.ListTopics(ctx, topic)
 	return len(topics[topic].Partitions), err
 }
 
 func (c *client) TopicConfig(topic, name string) (string, error) {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	all, err := c.admin.DescribeTopicConfigs(ctx, topic)
 	if err != nil {
@@ -140,7 +140,7 @@ func (c *client) TopicConfig(topic, name string) (string, error) {
 }
 
 func (c *client) AlterConfig(topic, name, value string) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	answers, err := c.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
 	if err == nil {
@@ -150,7 +150,7 @@ func (c *client) AlterConfig(topic, name, value string) error {
 }
 
 func (c *client) AddPartitions(topic string, total int) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	answers, err := c.admin.UpdatePartitions(ctx, total, topic)
 	if err == nil {
@@ -160,7 +160,7 @@ func (c *client) AddPartitions(topic string, total int) error {
 }
 
 func (c *client) DeleteRecords(topic string, partition int, before int64) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	at := kadm.Offsets{}
 	at.AddOffset(topic, int32(partition), before, -1)
@@ -172,14 +172,14 @@ func (c *client) DeleteRecords(topic string, partition int, before int64) error 
 }
 
 func (c *client) Groups() ([]string, error) {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	groups, err := c.admin.ListGroups(ctx)
 	return groups.Groups(), err
 }
 
 func (c *client) DeleteGroup(group string) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	answer, err := c.admin.DeleteGroup(ctx, group)
 	if err == nil {
@@ -189,7 +189,7 @@ func (c *client) DeleteGroup(group string) error {
 }
 
 func (c *client) DeleteTopic(topic string) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	answer, err := c.admin.DeleteTopic(ctx, topic)
 	if err == nil {

@@ -40,7 +40,7 @@ type client struct {
 
 func (c *client) CheckFeatureSupport(string) error { return nil }
 
-func withTimeout() (context.Context, context.CancelFunc) {
+func newTimeoutContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), wait)
 }
 
@@ -71,7 +71,7 @@ func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) 
 	if o.TransactionalID != "" {
 		// Request the producer ID immediately, because creating a second producer with the
 		// same transactional ID must fence the first.
-		ctx, cancel := withTimeout()
+		ctx, cancel := newTimeoutContext()
 		defer cancel()
 		if _, _, err := cl.ProducerID(ctx); err != nil {
 			return nil, err
@@ -110,7 +110,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Partiti
 			list[i].Headers = append(list[i].Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
 		}
 	}
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	if err := p.cl.ProduceSync(ctx, list...).FirstErr(); err != nil {
 		return nil, err
@@ -125,7 +125,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Partiti
 func (p *producer) BeginTransaction() error { return p.cl.BeginTransaction() }
 
 func (p *producer) endTransaction(try kgo.TransactionEndTry) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	return p.cl.EndTransaction(ctx, try)
 }
@@ -134,7 +134,7 @@ func (p *producer) Commit() error { return p.endTransaction(kgo.TryCommit) }
 func (p *producer) Abort() error  { return p.endTransaction(kgo.TryAbort) }
 
 func (p *producer) SendOffsetToTransaction(m script.Consumer, group, topic string, partition int, offset int64) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	member, generation := m.(*consumer).cl.GroupMetadata()
 	return p.addOffsetToTransaction(ctx, group, member, generation, topic, partition, offset)
@@ -239,13 +239,13 @@ func (c *consumer) AssignedPartitions() []string {
 }
 
 func (c *consumer) Commit() error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	return c.cl.CommitUncommittedOffsets(ctx)
 }
 
 func (c *consumer) CommitOffset(topic string, partition int, offset int64) error {
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	var failed error
 	at := map[string]map[int32]kgo.EpochOffset{topic: {int32(partition): {Epoch: -1, Offset: offset}}}

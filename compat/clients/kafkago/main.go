@@ -47,7 +47,7 @@ func (c *client) CheckFeatureSupport(feature string) error {
 	return nil
 }
 
-func withTimeout() (context.Context, context.CancelFunc) {
+func newTimeoutContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), wait)
 }
 
@@ -92,7 +92,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Partiti
 			list[i].Headers = append(list[i].Headers, kafka.Header{Key: h.Key, Value: h.Value})
 		}
 	}
-	ctx, cancel := withTimeout()
+	ctx, cancel := newTimeoutContext()
 	defer cancel()
 	return nil, p.w.WriteMessages(ctx, list...)
 }

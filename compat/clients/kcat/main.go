@@ -108,7 +108,7 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Partiti
 		for n < len(records) && canSendInOneKcatRun(records[0], records[n]) {
 			n++
 		}
-		if err := p.sendInOneInvocation(topic, records[:n]); err != nil {
+		if err := p.sendInOneKcatRun(topic, records[:n]); err != nil {
 			return nil, err
 		}
 		records = records[n:]
@@ -116,8 +116,8 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Partiti
 	return nil, nil
 }
 
-// fitsOnTextLine reports whether a record can be passed to kcat as a single line of text.
-func fitsOnTextLine(r script.Record) bool {
+// canSendRecordAsTextLine reports whether a record can be passed to kcat as a single line of text.
+func canSendRecordAsTextLine(r script.Record) bool {
 	return len(r.Headers) == 0 && len(r.Value) > 0 && len(r.Value) < 1000 && !bytes.ContainsAny(append(slices.Clone(r.Key), r.Value...), "\n\t\x00") && (r.Key == nil || len(r.Key) > 0)
 }
 
@@ -128,14 +128,14 @@ func canSendInOneKcatRun(a, b script.Record) bool {
 	if a.Partition != b.Partition || (a.Key == nil) != (b.Key == nil) {
 		return false
 	}
-	if fitsOnTextLine(a) || fitsOnTextLine(b) {
-		return fitsOnTextLine(a) && fitsOnTextLine(b)
+	if canSendRecordAsTextLine(a) || canSendRecordAsTextLine(b) {
+		return canSendRecordAsTextLine(a) && canSendRecordAsTextLine(b)
 	}
 	same := slices.EqualFunc(a.Headers, b.Headers, func(x, y script.Header) bool { return x.Key == y.Key && bytes.Equal(x.Value, y.Value) })
 	return same && a.Key == nil && a.Value != nil && b.Value != nil
 }
 
-func (p *producer) sendInOneInvocation(topic string, records []script.Record) error {
+func (p *producer) sendInOneKcatRun(topic string, records []script.Record) error {
 	args := append(slices.Clone(p.args), "-t", topic)
 	if records[0].Partition != script.Any {
 		args = append(args, "-p", strconv.Itoa(records[0].Partition))
@@ -145,7 +145,7 @@ func (p *producer) sendInOneInvocation(topic string, records []script.Record) er
 	}
 	var in bytes.Buffer
 	switch r := records[0]; {
-	case fitsOnTextLine(r):
+	case canSendRecordAsTextLine(r):
 		if r.Key != nil {
 			args = append(args, "-K", `\t`)
 		}

@@ -95,7 +95,7 @@ func (r *TestRun) SupportsOptionalStep(what string, err error) bool {
 // compares against a wrong value, to prove that the script can fail.
 func (r *TestRun) RequireEqual(what string, got, want any) {
 	if r.corrupt {
-		want = differentValue(want)
+		want = differentValueOfSameType(want)
 	}
 	if !reflect.DeepEqual(got, want) {
 		r.Fail("%s: got %s, want %s", what, formatTruncated(got), formatTruncated(want))
@@ -113,8 +113,8 @@ func (r *TestRun) WaitUntil(what string, within time.Duration, done func() bool)
 	}
 }
 
-// differentValue returns a different value of the same type.
-func differentValue(value any) any {
+// differentValueOfSameType returns a different value of the same type.
+func differentValueOfSameType(value any) any {
 	switch v := value.(type) {
 	case bool:
 		return !v

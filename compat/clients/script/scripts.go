@@ -46,7 +46,7 @@ func recordValues(records []Record) []string {
 	return values
 }
 
-func sorted[T cmp.Ordered](list []T) []T { return slices.Sorted(slices.Values(list)) }
+func sortedCopy[T cmp.Ordered](list []T) []T { return slices.Sorted(slices.Values(list)) }
 
 func offsetsOf(records []Record) []int64 {
 	list := make([]int64, len(records))
@@ -242,7 +242,7 @@ func testRecordOrder(c Client, r *TestRun) {
 		mine := recordsInPartition(p, got)
 		r.RequireEqual("a partition without a record", len(mine) == 0, false)
 		r.RequireEqual(fmt.Sprintf("offsets in partition %d", p), offsetsOf(mine), offsetRange(0, int64(len(mine))))
-		r.RequireEqual(fmt.Sprintf("order in partition %d", p), parseIntValues(r, mine), sorted(parseIntValues(r, mine)))
+		r.RequireEqual(fmt.Sprintf("order in partition %d", p), parseIntValues(r, mine), sortedCopy(parseIntValues(r, mine)))
 	}
 }
 
@@ -266,7 +266,7 @@ func testLargeRecord(c Client, r *TestRun) {
 	r.RequireEqual("the record after", string(got[1].Value), "after")
 }
 
-func recordsReadByAll(r *TestRun, members []*groupMember) (records []Record) {
+func collectRecordsFromMembers(r *TestRun, members []*groupMember) (records []Record) {
 	for _, m := range members {
 		records = append(records, m.recordsRead(r)...)
 	}
@@ -277,7 +277,7 @@ func recordsReadByAll(r *TestRun, members []*groupMember) (records []Record) {
 // has at least one partition.
 func awaitBalancedAssignment(r *TestRun, members []*groupMember, partitions []string) {
 	r.WaitUntil(fmt.Sprintf("%d members that share %d partitions", len(members), len(partitions)), 40*time.Second, func() bool {
-		_ = recordsReadByAll(r, members)
+		_ = collectRecordsFromMembers(r, members)
 		var held []string
 		for _, m := range members {
 			if len(m.ownedPartitions()) == 0 {
@@ -285,13 +285,13 @@ func awaitBalancedAssignment(r *TestRun, members []*groupMember, partitions []st
 			}
 			held = append(held, m.ownedPartitions()...)
 		}
-		return slices.Equal(sorted(held), sorted(partitions))
+		return slices.Equal(sortedCopy(held), sortedCopy(partitions))
 	})
 }
 
 func awaitRecords(r *TestRun, members []*groupMember, want int) {
 	r.WaitUntil(fmt.Sprintf("%d records in %d members", want, len(members)), 20*time.Second, func() bool {
-		return len(recordsReadByAll(r, members)) >= want
+		return len(collectRecordsFromMembers(r, members)) >= want
 	})
 }
 
@@ -315,8 +315,8 @@ func testConsumerGroup(c Client, r *TestRun) {
 	for _, m := range append(pair, alone...) {
 		m.leave(r)
 	}
-	r.RequireEqual("what the pair read", sorted(recordValues(recordsReadByAll(r, pair))), sorted(want))
-	r.RequireEqual("what the other read", sorted(recordValues(recordsReadByAll(r, alone))), sorted(want))
+	r.RequireEqual("what the pair read", sortedCopy(recordValues(collectRecordsFromMembers(r, pair))), sortedCopy(want))
+	r.RequireEqual("what the other read", sortedCopy(recordValues(collectRecordsFromMembers(r, alone))), sortedCopy(want))
 	for _, g := range []string{"pair", "alone"} {
 		for _, t := range topics {
 			for p := range 2 {
@@ -356,11 +356,11 @@ func testRebalance(c Client, r *TestRun, protocol string) {
 	for _, w := range []string{"one", "two", "three"} {
 		want = append(want, recordValues(numberedRecords(200, w, 4))...)
 	}
-	r.RequireEqual("what was read", sorted(recordValues(recordsReadByAll(r, both))), sorted(want))
+	r.RequireEqual("what was read", sortedCopy(recordValues(collectRecordsFromMembers(r, both))), sortedCopy(want))
 	for p := range 4 {
 		for _, m := range both {
 			mine := offsetsOf(recordsInPartition(p, m.recordsRead(r)))
-			r.RequireEqual(fmt.Sprintf("order in partition %d", p), mine, sorted(mine))
+			r.RequireEqual(fmt.Sprintf("order in partition %d", p), mine, sortedCopy(mine))
 		}
 		at, err := c.CommittedOffset(name, topic, p)
 		r.RequireNoError(err)

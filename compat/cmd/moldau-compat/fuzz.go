@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/differential"
 )
 
-// fuzzCommand sends the same random requests to two brokers.
-func fuzzCommand(out io.Writer) *cobra.Command {
+// runFuzzCommand sends the same random requests to two brokers.
+func runFuzzCommand(out io.Writer) *cobra.Command {
 	f := differential.Fuzzer{Out: out}
 	cmd := &cobra.Command{
 		Use:   "fuzz --bootstrap HOST:PORT --against HOST:PORT",

@@ -43,8 +43,8 @@ func main() {
 // errFailed signals that scenarios failed and that the details have already been printed.
 var errFailed = errors.New("scenarios failed")
 
-// options holds the command-line flags.
-type options struct {
+// commandLineFlags holds the command-line flags.
+type commandLineFlags struct {
 	bootstrap, against, format string
 	name, againstName          string
 	release                    string
@@ -59,7 +59,7 @@ type options struct {
 }
 
 func run(ctx context.Context, args []string, out, progress io.Writer) int {
-	var o options
+	var o commandLineFlags
 	cmd := &cobra.Command{
 		Use:           "moldau-compat --bootstrap HOST:PORT",
 		Short:         "Test how closely a broker behaves like Apache Kafka",
@@ -89,7 +89,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	f.BoolVar(&o.quick, "quick", false, "leave out slow scenarios")
 	f.BoolVar(&o.failFast, "fail-fast", false, "start no further scenario after one has failed")
 	f.BoolVar(&o.list, "list", false, "print the scenarios and exit")
-	cmd.AddCommand(fuzzCommand(out), summaryCommand(out))
+	cmd.AddCommand(runFuzzCommand(out), runSummaryCommand(out))
 	cmd.SetArgs(args)
 	cmd.SetOut(out)
 	cmd.SetErr(progress)
@@ -104,7 +104,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	}
 }
 
-func (o options) runScenarios(ctx context.Context, out, progress io.Writer) error {
+func (o commandLineFlags) runScenarios(ctx context.Context, out, progress io.Writer) error {
 	scenarios := o.selectScenarios(compat.Scenarios())
 	switch {
 	case len(scenarios) == 0:
@@ -118,7 +118,7 @@ func (o options) runScenarios(ctx context.Context, out, progress io.Writer) erro
 	case !slices.Contains([]string{"table", "json", "junit", "html"}, o.format):
 		return fmt.Errorf("--format %s: want table, json, junit or html", o.format)
 	}
-	if err := completeSecurity(&o.security, o.caFile); err != nil {
+	if err := loadPasswordAndCACerts(&o.security, o.caFile); err != nil {
 		return err
 	}
 	report, err := o.newRunner(o.name, o.bootstrap, o.restart, o.stop, progress).Run(ctx, scenarios)
@@ -146,10 +146,10 @@ func (o options) runScenarios(ctx context.Context, out, progress io.Writer) erro
 }
 
 // selectScenarios returns the scenarios that match the flags.
-func (o options) selectScenarios(all []compat.Scenario) []compat.Scenario {
+func (o commandLineFlags) selectScenarios(all []compat.Scenario) []compat.Scenario {
 	return slices.DeleteFunc(all, func(s compat.Scenario) bool {
 		named := slices.ContainsFunc(o.cases, func(id string) bool { return s.ID == id || strings.HasPrefix(s.ID, id+".") })
-		return len(o.areas) > 0 && !slices.Contains(o.areas, s.Area()) || len(o.cases) > 0 && !named
+		return len(o.areas) > 0 && !slices.Contains(o.areas, s.FeatureArea()) || len(o.cases) > 0 && !named
 	})
 }
 
@@ -171,7 +171,7 @@ func formatMinKafkaRelease(s compat.Scenario) string {
 	return " (since Kafka " + s.Since + ")"
 }
 
-func (o options) newRunner(name, addr, restart, stop string, progress io.Writer) compat.Runner {
+func (o commandLineFlags) newRunner(name, addr, restart, stop string, progress io.Writer) compat.Runner {
 	r := compat.Runner{Name: name, Bootstrap: addr, Security: o.security, Parallel: o.parallel, Strict: o.strict, Quick: o.quick, FailFast: o.failFast, Release: o.release}
 	if restart != "" {
 		r.Restart = func(ctx context.Context) error { return runShellCommand(ctx, restart) }
@@ -204,7 +204,7 @@ func runShellCommand(ctx context.Context, command string) error {
 	return nil
 }
 
-func (o options) printDifferences(out io.Writer, here, there *compat.Report) error {
+func (o commandLineFlags) printDifferences(out io.Writer, here, there *compat.Report) error {
 	ds := here.Differences(there)
 	var err error
 	switch o.format {
@@ -215,7 +215,7 @@ func (o options) printDifferences(out io.Writer, here, there *compat.Report) err
 	case "html":
 		err = here.WriteHTML(out, there)
 	default:
-		_, err = io.WriteString(out, differencesTable(here, there, ds))
+		_, err = io.WriteString(out, formatDifferencesTable(here, there, ds))
 	}
 	if err == nil && len(ds) > 0 {
 		return errFailed
@@ -223,7 +223,7 @@ func (o options) printDifferences(out io.Writer, here, there *compat.Report) err
 	return err
 }
 
-func differencesTable(here, there *compat.Report, ds []compat.ResultDifference) string {
+func formatDifferencesTable(here, there *compat.Report, ds []compat.ResultDifference) string {
 	var b strings.Builder
 	for _, d := range ds {
 		fmt.Fprintf(&b, "%s\n    %s: %s %s\n    %s: %s %s\n", d.ID, here.BrokerName(), d.Here, d.HereWhy, there.BrokerName(), d.There, d.ThereWhy)

@@ -12,8 +12,8 @@ import (
 // passwordVariable is used instead of a flag, because other users of a machine can read command lines.
 const passwordVariable = "MOLDAU_PASSWORD"
 
-// completeSecurity adds the password from the environment and the certificates from caFile.
-func completeSecurity(s *compat.Security, caFile string) error {
+// loadPasswordAndCACerts adds the password from the environment and the certificates from caFile.
+func loadPasswordAndCACerts(s *compat.Security, caFile string) error {
 	s.Admin.Password = os.Getenv(passwordVariable)
 	if s.Admin.User != "" && s.Admin.Password == "" {
 		return fmt.Errorf("--user %s: put the password into the environment variable %s", s.Admin.User, passwordVariable)

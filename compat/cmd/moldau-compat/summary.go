@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// summaryCommand prints one Markdown table of several reports.
-func summaryCommand(out io.Writer) *cobra.Command {
+// runSummaryCommand prints one Markdown table of several reports.
+func runSummaryCommand(out io.Writer) *cobra.Command {
 	return &cobra.Command{
 		Use:   "summary REPORT.json...",
 		Short: "Print a Markdown table of reports that --format json wrote",

@@ -83,8 +83,8 @@ func (h *AssignmentTracker) onPartitionsRevoked(_ context.Context, _ *kgo.Client
 	slices.Sort(h.revoked)
 }
 
-// OwnedAndRevoked returns copies of the lists of currently owned partitions and of revoked partitions.
-func (h *AssignmentTracker) OwnedAndRevoked() (held, revoked []int32) {
+// OwnedAndRevokedPartitions returns copies of the lists of currently owned partitions and of revoked partitions.
+func (h *AssignmentTracker) OwnedAndRevokedPartitions() (held, revoked []int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.held), slices.Clone(h.revoked)

@@ -65,9 +65,9 @@ func (s *SaramaFixture) NewProducer(c *sarama.Config) sarama.SyncProducer {
 	return p
 }
 
-// ProduceNumbers produces records with consecutive numbers as values. It distributes them
+// ProduceNumberedRecords produces records with consecutive numbers as values. It distributes them
 // round-robin over the partitions.
-func (s *SaramaFixture) ProduceNumbers(p sarama.SyncProducer, topic string, partitions, from, n int) {
+func (s *SaramaFixture) ProduceNumberedRecords(p sarama.SyncProducer, topic string, partitions, from, n int) {
 	var all []*sarama.ProducerMessage
 	for i := range n {
 		all = append(all, &sarama.ProducerMessage{Topic: topic, Partition: int32(i % partitions), Value: sarama.StringEncoder(strconv.Itoa(from + i))})
@@ -104,8 +104,8 @@ func SaramaRecordValues(records []*sarama.ConsumerMessage) (all []string) {
 	return all
 }
 
-// SaramaMember is a consumer group member that uses the sarama client.
-type SaramaMember struct {
+// SaramaGroupMember is a consumer group member that uses the sarama client.
+type SaramaGroupMember struct {
 	got   chan *sarama.ConsumerMessage
 	fail  chan error
 	Leave func()
@@ -116,10 +116,10 @@ type SaramaMember struct {
 }
 
 // NewGroupMember returns a member that joins the group and reads records in the background.
-func (s *SaramaFixture) NewGroupMember(group, topic string) *SaramaMember {
+func (s *SaramaFixture) NewGroupMember(group, topic string) *SaramaGroupMember {
 	g, err := sarama.NewConsumerGroup(s.BootstrapAddrs(), group, s.NewConfig())
 	s.RequireNoError("a member", err)
-	m := &SaramaMember{got: make(chan *sarama.ConsumerMessage, 1000), fail: make(chan error, 1)}
+	m := &SaramaGroupMember{got: make(chan *sarama.ConsumerMessage, 1000), fail: make(chan error, 1)}
 	ctx, cancel := context.WithCancel(s.T.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -150,14 +150,14 @@ func (s *SaramaFixture) NewGroupMember(group, topic string) *SaramaMember {
 }
 
 // Setup implements sarama.ConsumerGroupHandler. It records the assigned partitions.
-func (m *SaramaMember) Setup(session sarama.ConsumerGroupSession) error {
+func (m *SaramaGroupMember) Setup(session sarama.ConsumerGroupSession) error {
 	return m.setSession(session)
 }
 
 // Cleanup implements sarama.ConsumerGroupHandler.
-func (m *SaramaMember) Cleanup(sarama.ConsumerGroupSession) error { return m.setSession(nil) }
+func (m *SaramaGroupMember) Cleanup(sarama.ConsumerGroupSession) error { return m.setSession(nil) }
 
-func (m *SaramaMember) setSession(session sarama.ConsumerGroupSession) error {
+func (m *SaramaGroupMember) setSession(session sarama.ConsumerGroupSession) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.session, m.held = session, 0
@@ -170,7 +170,7 @@ func (m *SaramaMember) setSession(session sarama.ConsumerGroupSession) error {
 }
 
 // ConsumeClaim implements sarama.ConsumerGroupHandler. It passes the records to ReadMemberRecords.
-func (m *SaramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+func (m *SaramaGroupMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for record := range claim.Messages() {
 		select {
 		case m.got <- record:
@@ -182,14 +182,14 @@ func (m *SaramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim s
 }
 
 // ownedPartitionCount returns how many partitions the member owns.
-func (m *SaramaMember) ownedPartitionCount() int {
+func (m *SaramaGroupMember) ownedPartitionCount() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.held
 }
 
 // Commit marks the records as consumed and commits the resulting offsets.
-func (m *SaramaMember) Commit(records []*sarama.ConsumerMessage) {
+func (m *SaramaGroupMember) Commit(records []*sarama.ConsumerMessage) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range records {
@@ -199,7 +199,7 @@ func (m *SaramaMember) Commit(records []*sarama.ConsumerMessage) {
 }
 
 // WaitForAssignments waits until each member owns the wanted number of partitions.
-func (s *SaramaFixture) WaitForAssignments(members []*SaramaMember, want ...int) {
+func (s *SaramaFixture) WaitForAssignments(members []*SaramaGroupMember, want ...int) {
 	s.T.WaitUntil(fmt.Sprint("members to own ", want, " partitions"), func() bool {
 		var have []int
 		for _, m := range members {
@@ -212,7 +212,7 @@ func (s *SaramaFixture) WaitForAssignments(members []*SaramaMember, want ...int)
 }
 
 // failOnMemberError fails the scenario if the member has failed.
-func (s *SaramaFixture) failOnMemberError(m *SaramaMember) {
+func (s *SaramaFixture) failOnMemberError(m *SaramaGroupMember) {
 	select {
 	case err := <-m.fail:
 		s.T.Fatalf("a member: %v", err)
@@ -221,7 +221,7 @@ func (s *SaramaFixture) failOnMemberError(m *SaramaMember) {
 }
 
 // ReadMemberRecords returns the next n records that the group member consumes.
-func (s *SaramaFixture) ReadMemberRecords(m *SaramaMember, n int) (got []*sarama.ConsumerMessage) {
+func (s *SaramaFixture) ReadMemberRecords(m *SaramaGroupMember, n int) (got []*sarama.ConsumerMessage) {
 	for len(got) < n {
 		select {
 		case r := <-m.got:

@@ -32,7 +32,7 @@ func electLeaders(t *scenario.T, version int16, kind int8, topics map[string][]i
 
 func testElectionNotNeeded(t *scenario.T) {
 	topic := t.NewTopic(2)
-	t.ForEachVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		for kind := range int8(2) {
 			if v == 0 && kind > 0 {
 				continue
@@ -57,7 +57,7 @@ func testElectionNotNeeded(t *scenario.T) {
 
 func testElectUnknownPartition(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		for name, partition := range map[string]int32{topic: 7, t.UniqueName("missing"): 0} {
 			resp := electLeaders(t, v, 0, map[string][]int32{name: {partition}})
 			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
@@ -68,7 +68,7 @@ func testElectUnknownPartition(t *scenario.T) {
 
 func testElectRejectsUnknownType(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.ElectLeaders, 1, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ElectLeaders, 1, 2, func(v int16) {
 		for _, name := range []string{topic, t.UniqueName("missing")} {
 			resp := electLeaders(t, v, 2, map[string][]int32{name: {0}})
 			t.RequireErrorCode("elect", resp.ErrorCode, kerr.InvalidRequest)
@@ -84,7 +84,7 @@ func testElectRejectsUnknownType(t *scenario.T) {
 
 func testElectLeadersResponse(t *scenario.T) {
 	topic, missing := t.NewTopic(2), t.UniqueName("missing")
-	t.ForEachVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		got := electLeaders(t, v, 0, map[string][]int32{topic: {0, 2, -1}, missing: {0}})
 		answered := func(n int32, e *kerr.Error, says string) kmsg.ElectLeadersResponseTopicPartition {
 			return kmsg.ElectLeadersResponseTopicPartition{Partition: n, ErrorCode: e.Code, ErrorMessage: &says}

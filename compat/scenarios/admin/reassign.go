@@ -34,10 +34,10 @@ func reassignPartition(t *scenario.T, version int16, topic string, partition int
 
 func testNoReassignmentInProgress(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.RequireErrorCode("cancel", reassignPartition(t, v, topic, 0, nil), kerr.NoReassignmentInProgress)
 	})
-	t.ForEachVersion(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		rt := kmsg.NewListPartitionReassignmentsRequestTopic()
 		rt.Topic, rt.Partitions = topic, []int32{0}
@@ -55,7 +55,7 @@ func testNoReassignmentInProgress(t *scenario.T) {
 func testReassignErrors(t *scenario.T) {
 	topic := t.NewTopic(1)
 	node := t.NodeID()
-	t.ForEachVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.RequireErrorCode("unknown broker", reassignPartition(t, v, topic, 0, []int32{node + 1000}), kerr.InvalidReplicaAssignment)
 		t.RequireErrorCode("no replicas", reassignPartition(t, v, topic, 0, []int32{}), kerr.InvalidReplicaAssignment)
 		t.RequireErrorCode("the same broker twice", reassignPartition(t, v, topic, 0, []int32{node, node}), kerr.InvalidReplicaAssignment)
@@ -66,7 +66,7 @@ func testReassignErrors(t *scenario.T) {
 
 func testReassignToSameReplicas(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.RequireNoErrorCode("reassign", reassignPartition(t, v, topic, 0, t.DefaultReplicas()))
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	})
@@ -74,7 +74,7 @@ func testReassignToSameReplicas(t *scenario.T) {
 
 func testReassignReplicationFactorFlag(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.AlterPartitionAssignments, 1, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 1, 1, func(v int16) {
 		for _, may := range []bool{true, false} {
 			req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 			req.AllowReplicationFactorChange = may
@@ -99,7 +99,7 @@ func testReassignReplicationFactorFlag(t *scenario.T) {
 
 func testReassignResponses(t *scenario.T) {
 	topic, missing := t.NewTopic(2), t.UniqueName("missing")
-	t.ForEachVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.TimeoutMillis = 5000
 		add := func(name string, replicas map[int32][]int32) {
@@ -141,7 +141,7 @@ func testReassignResponses(t *scenario.T) {
 		}
 		scenario.RequireEqualFields(t, "AlterPartitionReassignments", got, want)
 	})
-	t.ForEachVersion(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListPartitionReassignments, 0, 0, func(v int16) {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		req.TimeoutMillis = 5000
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: []int32{0, 1, 2}}}

@@ -10,21 +10,21 @@ import (
 // refusedScenarios test requests that a single broker without an authorizer rejects.
 var refusedScenarios = []scenario.Scenario{
 	{ID: "admin.unregister.unknown", Says: "UnregisterBroker returns BROKER_ID_NOT_REGISTERED for a broker that is not registered.", Refs: []string{"KIP-631"}, Run: testUnregisterUnknownBroker},
-	{ID: "admin.move-log-dir.errors", Says: "AlterReplicaLogDirs returns LOG_DIR_NOT_FOUND for a directory that is not a log directory.", Refs: []string{"KIP-113"}, Run: testMoveToUnknownLogDir},
+	{ID: "admin.move-log-dir.errors", Says: "AlterReplicaLogDirs returns LOG_DIR_NOT_FOUND for a directory that is not a log directory.", Refs: []string{"KIP-113"}, Run: testMoveReplicaToUnknownLogDir},
 	{ID: "admin.acls.disabled", Says: "Without an authorizer CreateAcls and DeleteAcls return SECURITY_DISABLED for each ACL.", Run: testAlterACLsWithoutAuthorizer},
 }
 
 func testUnregisterUnknownBroker(t *scenario.T) {
-	t.ForEachVersion(kmsg.UnregisterBroker, 0, 0, func(v int16) {
+	t.ForEachAPIVersion(kmsg.UnregisterBroker, 0, 0, func(v int16) {
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = 4711
 		t.RequireErrorCode("unregister", scenario.RoundTrip[*kmsg.UnregisterBrokerResponse](t, v, req).ErrorCode, kerr.BrokerIDNotRegistered)
 	})
 }
 
-func testMoveToUnknownLogDir(t *scenario.T) {
+func testMoveReplicaToUnknownLogDir(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.AlterReplicaLogDirs, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterReplicaLogDirs, 0, 2, func(v int16) {
 		move := func(dir, topic string, partition int32) int16 {
 			req := kmsg.NewPtrAlterReplicaLogDirsRequest()
 			rd := kmsg.NewAlterReplicaLogDirsRequestDir()
@@ -38,7 +38,7 @@ func testMoveToUnknownLogDir(t *scenario.T) {
 		}
 		t.RequireErrorCode("no such directory", move("/no/such/directory", topic, 0), kerr.LogDirNotFound)
 		var dir string
-		for _, d := range scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, t.NewestVersion(kmsg.DescribeLogDirs, 2), kmsg.NewPtrDescribeLogDirsRequest()).Dirs {
+		for _, d := range scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, t.NewestAPIVersion(kmsg.DescribeLogDirs, 2), kmsg.NewPtrDescribeLogDirsRequest()).Dirs {
 			dir = d.Dir
 		}
 		t.RequireNoErrorCode("its current log directory", move(dir, topic, 0))
@@ -47,7 +47,7 @@ func testMoveToUnknownLogDir(t *scenario.T) {
 }
 
 func testAlterACLsWithoutAuthorizer(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateACLs, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrCreateACLsRequest()
 		c := kmsg.NewCreateACLsRequestCreation()
 		c.ResourceType, c.ResourceName, c.ResourcePatternType = kmsg.ACLResourceTypeTopic, "t", kmsg.ACLResourcePatternTypeLiteral
@@ -55,7 +55,7 @@ func testAlterACLsWithoutAuthorizer(t *scenario.T) {
 		req.Creations = append(req.Creations, c)
 		t.RequireErrorCode("create", scenario.RequireSingle(t, "results", scenario.RoundTrip[*kmsg.CreateACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
 	})
-	t.ForEachVersion(kmsg.DeleteACLs, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDeleteACLsRequest()
 		f := kmsg.NewDeleteACLsRequestFilter()
 		f.ResourceType, f.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny

@@ -17,7 +17,7 @@ var resourcesScenarios = []scenario.Scenario{
 	{ID: "admin.config-resources", Says: "ListConfigResources returns topics, brokers and groups that have configs; version 0 returns only client metrics.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: testListConfigResources},
 	{ID: "admin.config-resources.groups", Says: "ListConfigResources returns a group after the group got a config.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: testConfigResourcesIncludeGroups},
 	{ID: "admin.client-metrics", Says: "Subscriptions to client metrics are a resource type with configs of their own.", Refs: []string{"KIP-714"}, Since: "3.7", Run: testAlterClientMetricsConfigs},
-	{ID: "admin.loggers.alter", Says: "The level of a logger can be set but not appended to.", Refs: []string{"KIP-412"}, Alone: true, Run: testAlterLoggers},
+	{ID: "admin.loggers.alter", Says: "The level of a logger can be set but not appended to.", Refs: []string{"KIP-412"}, Alone: true, Run: testAlterBrokerLoggerConfigs},
 	{ID: "admin.config-resources.whole-answer", Says: "ListConfigResources returns types and names, and rejects unknown types.", Refs: []string{"KIP-1142"}, Since: "4.1", Run: testListConfigResourcesResponse},
 }
 
@@ -42,7 +42,7 @@ func listConfigResources(t *scenario.T, version int16, kinds ...kmsg.ConfigResou
 func testListConfigResources(t *scenario.T) {
 	topic := t.NewTopic(1)
 	metrics := t.UniqueName("metrics")
-	newest := t.NewestVersion(kmsg.IncrementalAlterConfigs, 1)
+	newest := t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1)
 	t.ResetConfigsOnCleanup(newest, kmsg.ConfigResourceTypeClientMetrics, metrics, "interval.ms")
 	t.RequireNoErrorCode("set", t.AlterConfigs(newest, kmsg.ConfigResourceTypeClientMetrics, metrics, scenario.SetConfigOp("interval.ms", "60000")).ErrorCode)
 	listed := func(v int16, kinds ...kmsg.ConfigResourceType) map[kmsg.ConfigResourceType][]string {
@@ -50,13 +50,13 @@ func testListConfigResources(t *scenario.T) {
 		t.RequireNoErrorCode("list", code)
 		return got
 	}
-	t.ForEachVersion(kmsg.ListConfigResources, 0, 0, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListConfigResources, 0, 0, func(v int16) {
 		t.WaitUntil("the subscription", func() bool {
 			return slices.Contains(listed(v)[kmsg.ConfigResourceTypeClientMetrics], metrics)
 		})
 		scenario.RequireEqual(t, "the topic is there", slices.Contains(listed(v)[kmsg.ConfigResourceTypeClientMetrics], topic), false)
 	})
-	t.ForEachVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
 		here := map[kmsg.ConfigResourceType]string{
 			kmsg.ConfigResourceTypeTopic: topic, kmsg.ConfigResourceTypeClientMetrics: metrics,
 			kmsg.ConfigResourceTypeBroker: t.NodeIDString(), kmsg.ConfigResourceTypeBrokerLogger: t.NodeIDString(),
@@ -85,8 +85,8 @@ func testListConfigResources(t *scenario.T) {
 func testConfigResourcesIncludeGroups(t *scenario.T) {
 	const kind = kmsg.ConfigResourceTypeGroupConfig
 	group := t.UniqueName("group")
-	newest := t.NewestVersion(kmsg.IncrementalAlterConfigs, 1)
-	t.ForEachVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
+	newest := t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1)
+	t.ForEachAPIVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
 		there := func() bool {
 			got, code := listConfigResources(t, v, kind)
 			t.RequireNoErrorCode("list", code)
@@ -105,23 +105,23 @@ func testConfigResourcesIncludeGroups(t *scenario.T) {
 func testAlterClientMetricsConfigs(t *scenario.T) {
 	name := t.UniqueName("metrics")
 	const kind = kmsg.ConfigResourceTypeClientMetrics
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.ResetConfigsOnCleanup(v, kind, name, "interval.ms", "metrics")
 		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, name, scenario.SetConfigOp("interval.ms", "60000"), scenario.SetConfigOp("metrics", "org.apache.kafka.producer")).ErrorCode)
 		t.RequireErrorCode("too often", t.AlterConfigs(v, kind, name, scenario.SetConfigOp("interval.ms", "1")).ErrorCode, kerr.InvalidRequest)
 		t.RequireErrorCode("unknown", t.AlterConfigs(v, kind, name, scenario.SetConfigOp("foo", "1")).ErrorCode, kerr.InvalidRequest)
 		t.RequireErrorCode("bad pattern", t.AlterConfigs(v, kind, name, scenario.SetConfigOp("match", "nonsense")).ErrorCode, kerr.InvalidConfig)
 		t.WaitUntil("the setting", func() bool {
-			got := t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 4), kind, name, nil, nil)
+			got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kind, name, nil, nil)
 			t.RequireNoErrorCode("describe", got.ErrorCode)
-			return scenario.ValueOr(scenario.ConfigsByName(got.Configs)["interval.ms"].Value, "") == "60000"
+			return scenario.ValueOrDefault(scenario.ConfigsByName(got.Configs)["interval.ms"].Value, "") == "60000"
 		})
 	})
 }
 
-func testAlterLoggers(t *scenario.T) {
+func testAlterBrokerLoggerConfigs(t *scenario.T) {
 	const kind = kmsg.ConfigResourceTypeBrokerLogger
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		got := t.AlterConfigs(v, kind, t.NodeIDString(), scenario.SetConfigOp("kafka.no.such.logger", "DEBUG"))
 		t.RequireErrorCode("append", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpAppend, Name: "root", Value: new("INFO")}).ErrorCode, kerr.InvalidRequest)
 		t.RequireErrorCode("another broker", t.AlterConfigs(v, kind, "4711", scenario.SetConfigOp("root", "INFO")).ErrorCode, kerr.InvalidRequest)
@@ -131,14 +131,14 @@ func testAlterLoggers(t *scenario.T) {
 		}
 		t.RequireErrorCode("no such logger", got.ErrorCode, kerr.InvalidConfig)
 		t.RequireErrorCode("no such level", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.SetConfigOp("root", "LOUD")).ErrorCode, kerr.InvalidConfig)
-		root := scenario.ConfigsByName(t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 4), kind, t.NodeIDString(), []string{"root"}, nil).Configs)["root"]
-		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.SetConfigOp("root", scenario.ValueOr(root.Value, "INFO"))).ErrorCode)
+		root := scenario.ConfigsByName(t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kind, t.NodeIDString(), []string{"root"}, nil).Configs)["root"]
+		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.SetConfigOp("root", scenario.ValueOrDefault(root.Value, "INFO"))).ErrorCode)
 	})
 }
 
 func testListConfigResourcesResponse(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
 		list := func(kinds ...int8) *kmsg.ListConfigResourcesResponse {
 			req := kmsg.NewPtrListConfigResourcesRequest()
 			req.ResourceTypes = kinds
@@ -166,7 +166,7 @@ func testListConfigResourcesResponse(t *scenario.T) {
 			scenario.RequireEqualFields(t, "kind "+strconv.Itoa(int(kind)), list(2, kind), &kmsg.ListConfigResourcesResponse{ErrorCode: kerr.UnsupportedVersion.Code})
 		}
 	})
-	t.ForEachVersion(kmsg.ListConfigResources, 0, 0, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListConfigResources, 0, 0, func(v int16) {
 		got := scenario.RoundTrip[*kmsg.ListConfigResourcesResponse](t, v, kmsg.NewPtrListConfigResourcesRequest())
 		t.RequireNoErrorCode("ListConfigResources", got.ErrorCode)
 		for _, r := range got.ConfigResources {

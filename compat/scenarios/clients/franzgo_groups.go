@@ -16,7 +16,7 @@ import (
 var franzgoGroupsScenarios = []scenario.Scenario{
 	{ID: "clients.franz-go.group", Says: "Members of a classic group of franz-go share the partitions, take over from a member that leaves, and continue at the committed offsets.", Run: func(t *scenario.T) { testFranzConsumerGroup(t) }},
 	{ID: "clients.franz-go.group-kip848", Says: "Members of a consumer group of franz-go (KIP-848) share the partitions, take over from a member that leaves, and continue at the committed offsets.", Refs: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: time.Minute, Run: func(t *scenario.T) {
-		t.NewestVersion(kmsg.ConsumerGroupHeartbeat, 1)
+		t.NewestAPIVersion(kmsg.ConsumerGroupHeartbeat, 1)
 		testFranzConsumerGroup(t, kgo.ServerSideBalancer())
 	}},
 	{ID: "clients.franz-go.cooperative", Says: "In a cooperative rebalance a member of franz-go keeps reading the partitions that it keeps.", Refs: []string{"KIP-429"}, Run: testFranzCooperativeRebalance},
@@ -30,7 +30,7 @@ func waitForFranzAssignments(t *scenario.T, members map[*kgo.Client]*client.Assi
 		var have []int
 		for cl, h := range members {
 			client.FranzPollBriefly(t, cl)
-			held, _ := h.OwnedAndRevoked()
+			held, _ := h.OwnedAndRevokedPartitions()
 			have = append(have, len(held))
 		}
 		slices.Sort(have)
@@ -52,7 +52,7 @@ func testFranzConsumerGroup(t *scenario.T, opts ...kgo.Opt) {
 	var got []string
 	t.WaitUntil("60 records for two members", func() bool {
 		for cl, h := range members {
-			held, _ := h.OwnedAndRevoked()
+			held, _ := h.OwnedAndRevokedPartitions()
 			for _, r := range client.FranzPollBriefly(t, cl) {
 				scenario.RequireEqual(t, fmt.Sprint("the reader of partition ", r.Partition, " holds it"), slices.Contains(held, r.Partition), true)
 				got = append(got, string(r.Value))
@@ -90,8 +90,8 @@ func testFranzCooperativeRebalance(t *scenario.T) {
 	waitForFranzAssignments(t, members, 6)
 	members[client.NewFranzGo(t, second.ClientOptions(group, topic, cooperative)...)] = second
 	waitForFranzAssignments(t, members, 3, 3)
-	kept, revoked := first.OwnedAndRevoked()
-	taken, _ := second.OwnedAndRevoked()
+	kept, revoked := first.OwnedAndRevokedPartitions()
+	taken, _ := second.OwnedAndRevokedPartitions()
 	scenario.RequireEqualLists(t, "the second member owns what the first has revoked", revoked, taken)
 	scenario.RequireEqualLists(t, "both members own all partitions", slices.Sorted(slices.Values(append(kept, taken...))), []int32{0, 1, 2, 3, 4, 5})
 }
@@ -105,14 +105,14 @@ func testFranzStaticMembership(t *scenario.T) {
 	a, holdsA := member("a")
 	b, holdsB := member("b")
 	waitForFranzAssignments(t, map[*kgo.Client]*client.AssignmentTracker{a: holdsA, b: holdsB}, 3, 3)
-	before, _ := holdsA.OwnedAndRevoked()
-	heldByB, revokedBefore := holdsB.OwnedAndRevoked()
+	before, _ := holdsA.OwnedAndRevokedPartitions()
+	heldByB, revokedBefore := holdsB.OwnedAndRevokedPartitions()
 	a.Close() // A static member does not send LeaveGroup.
 	a, holdsA = member("a")
 	waitForFranzAssignments(t, map[*kgo.Client]*client.AssignmentTracker{a: holdsA, b: holdsB}, 3, 3)
-	after, _ := holdsA.OwnedAndRevoked()
+	after, _ := holdsA.OwnedAndRevokedPartitions()
 	scenario.RequireEqualLists(t, "partitions after it came back", after, before)
-	still, revokedB := holdsB.OwnedAndRevoked()
+	still, revokedB := holdsB.OwnedAndRevokedPartitions()
 	scenario.RequireEqualLists(t, "partitions of the other member", still, heldByB)
 	scenario.RequireEqualLists(t, "revoked partitions of the other member", revokedB, revokedBefore)
 	for _, cl := range []*kgo.Client{a, b} { // A group can be deleted only when it is empty.
@@ -125,7 +125,7 @@ func testFranzStaticMembership(t *scenario.T) {
 		m.InstanceID = &instance
 		req.Members = append(req.Members, m)
 	}
-	t.RequireNoErrorCode("the members leave", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, t.NewestVersion(kmsg.LeaveGroup, 4), req).ErrorCode)
+	t.RequireNoErrorCode("the members leave", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, t.NewestAPIVersion(kmsg.LeaveGroup, 4), req).ErrorCode)
 }
 
 func testFranzRegexSubscription(t *scenario.T) {

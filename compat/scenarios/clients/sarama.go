@@ -99,10 +99,10 @@ func testSaramaSurvivesBrokenConnections(s *client.SaramaFixture) {
 	c.Net.Proxy.Dialer = lossy
 	c.Producer.Idempotent = true
 	p := s.NewProducer(c)
-	s.ProduceNumbers(p, topic, 1, 0, 1)
+	s.ProduceNumberedRecords(p, topic, 1, 0, 1)
 	lossy.Left.Store(cuts)
 	for i := 1; i < n; i++ {
-		s.ProduceNumbers(p, topic, 1, i, 1)
+		s.ProduceNumberedRecords(p, topic, 1, i, 1)
 	}
 	scenario.RequireEqual(s.T, "broken connections", lossy.Cuts.Load(), cuts)
 	scenario.RequireEqualLists(s.T, "values", client.SaramaRecordValues(s.ReadRecords(s.NewConfig(), topic, 0, n)), client.ConsecutiveNumbers(0, n))
@@ -113,16 +113,16 @@ func testSaramaConsumerGroup(s *client.SaramaFixture) {
 	const partitions = 4
 	topic, group := s.T.NewTopic(partitions), s.T.NewGroupID()
 	a, b := s.NewGroupMember(group, topic), s.NewGroupMember(group, topic)
-	s.WaitForAssignments([]*client.SaramaMember{a, b}, 2, 2)
+	s.WaitForAssignments([]*client.SaramaGroupMember{a, b}, 2, 2)
 	p := s.NewProducer(s.NewConfig())
-	s.ProduceNumbers(p, topic, partitions, 0, 40)
+	s.ProduceNumberedRecords(p, topic, partitions, 0, 40)
 	ofA, ofB := s.ReadMemberRecords(a, 20), s.ReadMemberRecords(b, 20)
 	checkSameElements(s.T, "records of two members", client.SaramaRecordValues(append(ofA, ofB...)), client.ConsecutiveNumbers(0, 40))
 	a.Commit(ofA)
 	b.Commit(ofB)
 	b.Leave()
-	s.WaitForAssignments([]*client.SaramaMember{a}, partitions)
-	s.ProduceNumbers(p, topic, partitions, 40, 40)
+	s.WaitForAssignments([]*client.SaramaGroupMember{a}, partitions)
+	s.ProduceNumberedRecords(p, topic, partitions, 40, 40)
 	checkSameElements(s.T, "records of the remaining member", client.SaramaRecordValues(s.ReadMemberRecords(a, 40)), client.ConsecutiveNumbers(40, 40))
 	a.Leave() // This member leaves without committing its offsets.
 	again := s.NewGroupMember(group, topic)
@@ -158,12 +158,12 @@ func testSaramaOffsetManager(s *client.SaramaFixture) {
 		p.ResetOffset(3, "three")
 		m.Commit()
 	})
-	scenario.RequireEqual(s.T, "the offset that was reset", s.T.CommittedOffset(s.T.NewestVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset, 3)
+	scenario.RequireEqual(s.T, "the offset that was reset", s.T.CommittedOffset(s.T.NewestAPIVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset, 3)
 }
 
 func testSaramaOffsetOutOfRange(s *client.SaramaFixture) {
 	topic := s.T.NewTopic(1)
-	s.ProduceNumbers(s.NewProducer(s.NewConfig()), topic, 1, 0, 5)
+	s.ProduceNumberedRecords(s.NewProducer(s.NewConfig()), topic, 1, 0, 5)
 	s.T.RequireNoErrorCode("delete records", s.T.DeleteRecords(topic, 2).ErrorCode)
 	consumer, err := sarama.NewConsumer(s.BootstrapAddrs(), s.NewConfig())
 	s.RequireNoError("a consumer", err)
@@ -185,7 +185,7 @@ func testSaramaTransactions(s *client.SaramaFixture) {
 	p := s.NewProducer(c)
 	for i, commit := range []bool{true, false, true} {
 		s.RequireNoError("begin", p.BeginTxn())
-		s.ProduceNumbers(p, topic, 1, 10*i, 10)
+		s.ProduceNumberedRecords(p, topic, 1, 10*i, 10)
 		s.RequireNoError("offsets", p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{topic: {{Partition: 0, Offset: int64(10 * (i + 1)), LeaderEpoch: -1}}}, group))
 		end := p.AbortTxn
 		if commit {
@@ -194,7 +194,7 @@ func testSaramaTransactions(s *client.SaramaFixture) {
 		s.RequireNoError("end", end())
 		want := []int64{10, 10, 30}[i]
 		s.T.WaitUntil("the group's offset", func() bool {
-			return s.T.CommittedOffset(s.T.NewestVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset == want
+			return s.T.CommittedOffset(s.T.NewestAPIVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset == want
 		})
 	}
 	committed := s.NewConfig()
@@ -214,7 +214,7 @@ func testSaramaAdmin(s *client.SaramaFixture) {
 	if err := admin.CreateTopic(topic, &sarama.TopicDetail{NumPartitions: 2, ReplicationFactor: 1}, false); !errors.Is(err, sarama.ErrTopicAlreadyExists) {
 		s.T.Fatalf("create a topic twice: got %v, want %v", err, sarama.ErrTopicAlreadyExists)
 	}
-	s.ProduceNumbers(s.NewProducer(s.NewConfig()), topic, 2, 0, 10)
+	s.ProduceNumberedRecords(s.NewProducer(s.NewConfig()), topic, 2, 0, 10)
 	s.RequireNoError("more partitions", admin.CreatePartitions(topic, 3, nil, false))
 	s.T.WaitForPartitions(topic, 3)
 	s.RequireNoError("alter settings", admin.AlterConfig(sarama.TopicResource, topic, map[string]*string{"retention.ms": new("7654321")}, false))
@@ -230,7 +230,7 @@ func testSaramaAdmin(s *client.SaramaFixture) {
 	s.RequireNoError("delete records", admin.DeleteRecords(topic, map[int32]int64{0: 2}))
 	scenario.RequireEqual(s.T, "start of the log", s.T.StartOffset(topic), 2)
 
-	s.T.RequireNoErrorCode("commit", scenario.RequireSingle(s.T, "partitions", s.T.CommitOffsets(s.T.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 4})))
+	s.T.RequireNoErrorCode("commit", scenario.RequireSingle(s.T, "partitions", s.T.CommitOffsets(s.T.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 4})))
 	offsets, err := admin.ListConsumerGroupOffsets(group, map[string][]int32{topic: {0}})
 	s.RequireNoError("offsets of a group", err)
 	scenario.RequireEqual(s.T, "offset", offsets.GetBlock(topic, 0).Offset, 4)

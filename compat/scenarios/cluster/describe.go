@@ -24,7 +24,7 @@ var describeScenarios = []scenario.Scenario{
 }
 
 func testDescribeCluster(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 1
 		resp := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req)
@@ -50,7 +50,7 @@ func testDescribeCluster(t *scenario.T) {
 }
 
 func testClusterAuthorizedOperations(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType, req.IncludeClusterAuthorizedOperations = 1, true
 		got := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req).ClusterAuthorizedOperations
@@ -61,7 +61,7 @@ func testClusterAuthorizedOperations(t *scenario.T) {
 }
 
 func testDescribeClusterEndpointType(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeCluster, 1, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeCluster, 1, 2, func(v int16) {
 		for endpoint, want := range map[int8]*kerr.Error{2: kerr.MismatchedEndpointType, 3: kerr.UnsupportedEndpointType, 0: kerr.UnsupportedEndpointType} {
 			req := kmsg.NewPtrDescribeClusterRequest()
 			req.EndpointType = endpoint
@@ -75,7 +75,7 @@ func testDescribeClusterEndpointType(t *scenario.T) {
 }
 
 func testDescribeACLsWithoutAuthorizer(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeACLs, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
@@ -89,7 +89,7 @@ func testDescribeACLsWithoutAuthorizer(t *scenario.T) {
 }
 
 func testUpdateFeaturesErrors(t *scenario.T) {
-	t.ForEachVersion(kmsg.UpdateFeatures, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.UpdateFeatures, 0, 2, func(v int16) {
 		for _, f := range []struct {
 			name  string
 			level int16
@@ -110,8 +110,8 @@ func testUpdateFeaturesErrors(t *scenario.T) {
 }
 
 func testDescribeClusterResponse(t *scenario.T) {
-	id := scenario.RoundTrip[*kmsg.MetadataResponse](t, t.NewestVersion(kmsg.Metadata, 9), scenario.MetadataRequest()).ClusterID
-	t.ForEachVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
+	id := scenario.RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 9), scenario.MetadataRequest()).ClusterID
+	t.ForEachAPIVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 1
 		want := scenario.BuildMessagePtr(func(r *kmsg.DescribeClusterResponse) {
@@ -152,7 +152,7 @@ func testDescribeClusterResponse(t *scenario.T) {
 }
 
 func testDescribeACLsResponse(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeACLs, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny

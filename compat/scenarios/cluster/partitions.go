@@ -11,11 +11,11 @@ import (
 
 // partitionsScenarios test DescribeTopicPartitions.
 var partitionsScenarios = []scenario.Scenario{
-	{ID: "cluster.topic-partitions.paging", Says: "DescribeTopicPartitions returns each partition on exactly one page, and a cursor for the next page.", Refs: []string{"KIP-966", "franz-go kfake TestDescribeTopicPartitionsCursor", "case O17"}, Since: "3.8", Run: testTopicPartitionsPaging},
-	{ID: "cluster.topic-partitions.topics", Says: "DescribeTopicPartitions returns topics sorted by name, unknown ones with an error.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testTopicPartitionsSortedByName},
+	{ID: "cluster.topic-partitions.paging", Says: "DescribeTopicPartitions returns each partition on exactly one page, and a cursor for the next page.", Refs: []string{"KIP-966", "franz-go kfake TestDescribeTopicPartitionsCursor", "case O17"}, Since: "3.8", Run: testDescribePartitionsPaging},
+	{ID: "cluster.topic-partitions.topics", Says: "DescribeTopicPartitions returns topics sorted by name, unknown ones with an error.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsSortOrder},
 	{ID: "cluster.topic-partitions.cursor", Says: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testTopicPartitionsNegativeCursor},
 	{ID: "cluster.topic-partitions.cursor-elsewhere", Says: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testRejectsCursorOfUnrequestedTopic},
-	{ID: "cluster.topic-partitions.limit", Says: "DescribeTopicPartitions treats a partition limit below 1 as 1.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testTopicPartitionsLimit},
+	{ID: "cluster.topic-partitions.limit", Says: "DescribeTopicPartitions treats a partition limit below 1 as 1.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsLimit},
 	{ID: "cluster.topic-partitions.whole-answer", Says: "DescribeTopicPartitions returns every field of topics and partitions, and the cursor of the next page.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribeTopicPartitionsResponse},
 }
 
@@ -30,7 +30,7 @@ func describeTopicPartitions(t *scenario.T, limit int32, cursor *kmsg.DescribeTo
 	return scenario.RoundTrip[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
 }
 
-func testTopicPartitionsPaging(t *scenario.T) {
+func testDescribePartitionsPaging(t *scenario.T) {
 	topic := t.NewTopic(5)
 	var seen []int32
 	var cursor *kmsg.DescribeTopicPartitionsRequestCursor
@@ -58,7 +58,7 @@ func testTopicPartitionsPaging(t *scenario.T) {
 	scenario.RequireEqualLists(t, "partitions", seen, []int32{0, 1, 2, 3, 4})
 }
 
-func testTopicPartitionsSortedByName(t *scenario.T) {
+func testDescribePartitionsSortOrder(t *scenario.T) {
 	a, b, missing := t.UniqueName("a"), t.UniqueName("b"), t.UniqueName("missing")
 	t.CreateTopic(a, 2)
 	t.CreateTopic(b, 1)
@@ -122,7 +122,7 @@ func testRejectsCursorOfUnrequestedTopic(t *scenario.T) {
 	scenario.RequireEqual(t, "all topics after the cursor, including the next one", found, true)
 }
 
-func testTopicPartitionsLimit(t *scenario.T) {
+func testDescribePartitionsLimit(t *scenario.T) {
 	topic := t.NewTopic(3)
 	for _, limit := range []int32{0, -1, -100} {
 		resp := describeTopicPartitions(t, limit, nil, topic)

@@ -29,7 +29,7 @@ func newDescribeQuorumRequest(topic string, partition int32) *kmsg.DescribeQuoru
 }
 
 func testDescribeQuorum(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, newDescribeQuorumRequest("__cluster_metadata", 0))
 		t.RequireNoErrorCode("describe", resp.ErrorCode)
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
@@ -55,7 +55,7 @@ func testDescribeQuorum(t *scenario.T) {
 
 func testDescribeQuorumErrors(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		for _, req := range []*kmsg.DescribeQuorumRequest{newDescribeQuorumRequest(topic, 0), newDescribeQuorumRequest("__cluster_metadata", 1)} {
 			resp := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, req)
 			t.RequireNoErrorCode("describe", resp.ErrorCode)
@@ -73,7 +73,7 @@ func testDescribeQuorumErrors(t *scenario.T) {
 // a voter.
 func testDescribeQuorumResponse(t *scenario.T) {
 	type replicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
-	t.ForEachVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		got := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, newDescribeQuorumRequest("__cluster_metadata", 0))
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", got.Topics).Partitions)
 		slices.SortFunc(p.CurrentVoters, func(a, b replicaState) int { return int(a.ReplicaID - b.ReplicaID) })
@@ -114,7 +114,7 @@ func testDescribeQuorumResponse(t *scenario.T) {
 }
 
 func testDescribeQuorumErrorResponses(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		two, also := newDescribeQuorumRequest("__cluster_metadata", 0), newDescribeQuorumRequest("__cluster_metadata", 0)
 		two.Topics[0].Partitions = append(two.Topics[0].Partitions, kmsg.DescribeQuorumRequestTopicPartition{Partition: 1})
 		also.Topics = append(also.Topics, newDescribeQuorumRequest("other", 0).Topics...)

@@ -14,7 +14,7 @@ import (
 // alterScenarios test AlterConfigs, including its rejection of invalid configs.
 var alterScenarios = []scenario.Scenario{
 	{ID: "configs.alter.replaces", Says: "AlterConfigs replaces all configs of a topic.", Run: testAlterReplacesAllConfigs},
-	{ID: "configs.alter.errors", Says: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Run: testAlterErrors},
+	{ID: "configs.alter.errors", Says: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Run: testAlterConfigsErrors},
 	{ID: "configs.small-segments", Says: "A segment.bytes below 1 MiB returns INVALID_CONFIG.", Refs: []string{"KIP-1030"}, Since: "4.0", Run: testRejectsSmallSegmentBytes},
 	{ID: "configs.removed", Says: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Refs: []string{"KIP-724"}, Since: "4.0", Run: testRejectsRemovedConfigs},
 	{ID: "configs.alter.whole-answer", Says: "In every version AlterConfigs and IncrementalAlterConfigs return a code and a message for each resource.", Run: testAlterConfigsResponses},
@@ -38,7 +38,7 @@ func newAlterConfigsRequest(topic string, settings ...string) *kmsg.AlterConfigs
 }
 
 func testAlterReplacesAllConfigs(t *scenario.T) {
-	t.ForEachVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
 		topic := t.NewTopic(1, "retention.ms=1000000", "segment.bytes=2000000")
 		got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic, "retention.ms=2000000")).Resources)
 		t.RequireNoErrorCode("alter", got.ErrorCode)
@@ -54,9 +54,9 @@ func testAlterReplacesAllConfigs(t *scenario.T) {
 	})
 }
 
-func testAlterErrors(t *scenario.T) {
+func testAlterConfigsErrors(t *scenario.T) {
 	topic := t.NewTopic(1, "retention.ms=1000000")
-	t.ForEachVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
 		try := func(what string, req *kmsg.AlterConfigsRequest, want *kerr.Error) {
 			got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources)
 			scenario.RequireEqual(t, "resource", got.ResourceName, req.Resources[0].ResourceName)
@@ -78,7 +78,7 @@ func testAlterErrors(t *scenario.T) {
 func testRejectsSmallSegmentBytes(t *scenario.T) {
 	for _, size := range []string{"14", "1048575"} {
 		name := t.UniqueName("t")
-		got := t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, "segment.bytes="+size))
+		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, "segment.bytes="+size))
 		if got.ErrorCode == 0 {
 			t.DeleteTopicOnCleanup(name)
 			t.ReportKnownDeviation("segment-bytes-minimum", "segment.bytes may be as low as 14")
@@ -86,14 +86,14 @@ func testRejectsSmallSegmentBytes(t *scenario.T) {
 			t.RequireErrorCode(size, got.ErrorCode, kerr.InvalidConfig)
 		}
 	}
-	got := t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(t.UniqueName("t"), 1, "segment.bytes=13"))
+	got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(t.UniqueName("t"), 1, "segment.bytes=13"))
 	t.RequireErrorCode("13", got.ErrorCode, kerr.InvalidConfig)
 }
 
 func testRejectsRemovedConfigs(t *scenario.T) {
 	for _, s := range []string{"message.format.version=2.8", "message.timestamp.difference.max.ms=1000", "message.downconversion.enable=true"} {
 		name := t.UniqueName("t")
-		got := t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, s))
+		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, s))
 		if got.ErrorCode != 0 {
 			t.RequireErrorCode(s, got.ErrorCode, kerr.InvalidConfig)
 			continue
@@ -102,7 +102,7 @@ func testRejectsRemovedConfigs(t *scenario.T) {
 		t.ReportKnownDeviation("removed-topic-settings", "topic configs that Kafka 4.0 has removed are accepted and ignored")
 		key, _, _ := strings.Cut(s, "=")
 		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
-		resp := t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 2), kmsg.ConfigResourceTypeTopic, name, []string{key}, nil)
+		resp := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 2), kmsg.ConfigResourceTypeTopic, name, []string{key}, nil)
 		scenario.RequireEqual(t, "settings described", len(resp.Configs), 0)
 	}
 }
@@ -126,7 +126,7 @@ func testAlterConfigsResponses(t *scenario.T) {
 		other:   {kerr.InvalidRequest.Code, new("Unexpected broker id, expected " + t.NodeIDString() + ", but received " + other)},
 		"many":  {kerr.InvalidRequest.Code, new("Node id must be an integer, but it is: many")},
 	}
-	t.ForEachVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
 		req, resp := kmsg.NewPtrAlterConfigsRequest(), kmsg.NewPtrAlterConfigsResponse()
 		for _, name := range names {
 			req.Resources = append(req.Resources, kmsg.AlterConfigsRequestResource{
@@ -144,7 +144,7 @@ func testAlterConfigsResponses(t *scenario.T) {
 		scenario.RequireEqualFields(t, "AlterConfigs", got, resp)
 		t.WaitUntil("the setting", func() bool { return t.TopicConfigValue(topic, "retention.ms") == "777" })
 	})
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		req, resp := kmsg.NewPtrIncrementalAlterConfigsRequest(), kmsg.NewPtrIncrementalAlterConfigsResponse()
 		for _, name := range names {
 			req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{

@@ -21,8 +21,8 @@ var describeScenarios = []scenario.Scenario{
 	{ID: "configs.describe.topic.synonyms", Says: "From version 1 DescribeConfigs can return synonyms: the sources of a value by priority, the topic's own config first.", Refs: []string{"KIP-226"}, Run: testDescribeSynonyms},
 	{ID: "configs.describe.topic.unknown", Says: "DescribeConfigs returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic and INVALID_TOPIC_EXCEPTION for an invalid name.", Run: testDescribeUnknownTopic},
 	{ID: "configs.describe.documentation", Says: "From version 3 DescribeConfigs returns the documentation of configs if the request asks for it.", Refs: []string{"KIP-569"}, Run: testDescribeDocumentation},
-	{ID: "configs.describe.broker", Says: "DescribeConfigs returns the configs of a broker; those that need a restart are read-only.", Run: testDescribeBroker},
-	{ID: "configs.describe.broker.default", Says: "For a broker resource without a name DescribeConfigs returns only the dynamic configs of the whole cluster.", Refs: []string{"KIP-226"}, Run: testDescribeBrokerDefault},
+	{ID: "configs.describe.broker", Says: "DescribeConfigs returns the configs of a broker; those that need a restart are read-only.", Run: testDescribeBrokerConfigs},
+	{ID: "configs.describe.broker.default", Says: "For a broker resource without a name DescribeConfigs returns only the dynamic configs of the whole cluster.", Refs: []string{"KIP-226"}, Run: testDescribeDefaultBrokerConfigs},
 	{ID: "configs.describe.broker.other", Says: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Run: testDescribeRejectsOtherBroker},
 	{ID: "configs.describe.type", Says: "DescribeConfigs returns INVALID_REQUEST for a resource type without configs.", Run: testDescribeInvalidResourceType},
 	{ID: "configs.describe.logger", Says: "DescribeConfigs returns the levels of the broker's loggers.", Refs: []string{"KIP-412"}, Run: testDescribeLoggers},
@@ -39,7 +39,7 @@ func testDescribeAllTopicConfigs(t *scenario.T) {
 		"cleanup.policy": kmsg.ConfigTypeList, "retention.ms": kmsg.ConfigTypeLong, "segment.bytes": kmsg.ConfigTypeInt,
 		"min.cleanable.dirty.ratio": kmsg.ConfigTypeDouble, "preallocate": kmsg.ConfigTypeBoolean, "compression.type": kmsg.ConfigTypeString,
 	}
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		m := scenario.ConfigsByName(got.Configs)
@@ -72,7 +72,7 @@ func testDescribeAllTopicConfigs(t *scenario.T) {
 
 func testDescribeSelectedTopicConfigs(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms", "segment.bytes", "no.such.setting"}, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		t.RequireStringEqual("message", got.ErrorMessage, "")
@@ -89,7 +89,7 @@ func testDescribeSelectedTopicConfigs(t *scenario.T) {
 
 func testDescribeTopicOverride(t *scenario.T) {
 	topic := t.NewTopic(1, "retention.ms=777", "cleanup.policy=compact")
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		m := scenario.ConfigsByName(t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, nil).Configs)
 		t.RequireStringEqual("retention.ms", m["retention.ms"].Value, "777")
 		t.RequireStringEqual("cleanup.policy", m["cleanup.policy"].Value, "compact")
@@ -103,11 +103,11 @@ func testDescribeTopicOverride(t *scenario.T) {
 
 func testDescribeSynonyms(t *scenario.T) {
 	topic := t.NewTopic(1, "segment.bytes=2000000")
-	t.ForEachVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
 		m := scenario.ConfigsByName(t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, func(r *kmsg.DescribeConfigsRequest) { r.IncludeSynonyms = true }).Configs)
 		var got []string
 		for _, s := range m["segment.bytes"].ConfigSynonyms {
-			got = append(got, fmt.Sprintf("%s=%s %s", s.Name, scenario.ValueOr(s.Value, "null"), s.Source))
+			got = append(got, fmt.Sprintf("%s=%s %s", s.Name, scenario.ValueOrDefault(s.Value, "null"), s.Source))
 		}
 		scenario.RequireEqualLists(t, "synonyms", got, []string{
 			"segment.bytes=2000000 DYNAMIC_TOPIC_CONFIG", "log.segment.bytes=1073741824 DEFAULT_CONFIG",
@@ -117,7 +117,7 @@ func testDescribeSynonyms(t *scenario.T) {
 }
 
 func testDescribeUnknownTopic(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, t.UniqueName("missing"), nil, nil)
 		t.RequireErrorCode("unknown", got.ErrorCode, kerr.UnknownTopicOrPartition)
 		scenario.RequireEqual(t, "settings", len(got.Configs), 0)
@@ -128,7 +128,7 @@ func testDescribeUnknownTopic(t *scenario.T) {
 
 func testDescribeDocumentation(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.DescribeConfigs, 3, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 3, 4, func(v int16) {
 		c := scenario.RequireSingle(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"}, nil).Configs)
 		if c.Documentation != nil {
 			t.Fatalf("documentation that was not asked for: %q", *c.Documentation)
@@ -141,8 +141,8 @@ func testDescribeDocumentation(t *scenario.T) {
 	})
 }
 
-func testDescribeBroker(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testDescribeBrokerConfigs(t *scenario.T) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, t.NodeIDString(), nil, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		m := scenario.ConfigsByName(got.Configs)
@@ -169,8 +169,8 @@ func testDescribeBroker(t *scenario.T) {
 	})
 }
 
-func testDescribeBrokerDefault(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+func testDescribeDefaultBrokerConfigs(t *scenario.T) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, "", nil, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		for _, c := range got.Configs {
@@ -182,7 +182,7 @@ func testDescribeBrokerDefault(t *scenario.T) {
 }
 
 func testDescribeRejectsOtherBroker(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		for _, name := range []string{"4711", "-1", "abc"} {
 			got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, name, nil, nil)
 			t.RequireErrorCode("broker "+name, got.ErrorCode, kerr.InvalidRequest)
@@ -194,7 +194,7 @@ func testDescribeRejectsOtherBroker(t *scenario.T) {
 }
 
 func testDescribeInvalidResourceType(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		for _, kind := range []kmsg.ConfigResourceType{0, 1, 3, 99} {
 			req := kmsg.NewPtrDescribeConfigsRequest()
 			rr := kmsg.NewDescribeConfigsRequestResource()
@@ -207,7 +207,7 @@ func testDescribeInvalidResourceType(t *scenario.T) {
 }
 
 func testDescribeLoggers(t *scenario.T) {
-	t.ForEachVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBrokerLogger, t.NodeIDString(), nil, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		if !slices.ContainsFunc(got.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool { return c.Name == "root" }) {
@@ -225,7 +225,7 @@ func testDescribeLoggers(t *scenario.T) {
 
 func testDescribeConfigsResponse(t *scenario.T) {
 	topic := t.NewTopic(1, "retention.ms=12345")
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{"retention.ms", "no.such.setting", "delete.retention.ms"}}}
 		for _, synonyms := range []bool{false, true} {
@@ -262,7 +262,7 @@ func testDescribeConfigsResponse(t *scenario.T) {
 
 func testDescribeConfigsErrorResponses(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		describe := func(what string, want map[string]kmsg.DescribeConfigsResponseResource, asked ...kmsg.DescribeConfigsRequestResource) {
 			req := kmsg.NewPtrDescribeConfigsRequest()
 			req.Resources = asked
@@ -357,7 +357,7 @@ func testDescribeNonTopicResources(t *scenario.T) {
 	t.WaitUntil("the config of the group", func() bool {
 		return t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, group, own.Name) == "50000"
 	})
-	t.ForEachVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
 		for _, c := range []struct {
 			kind kmsg.ConfigResourceType
 			name string
@@ -398,7 +398,7 @@ func testDescribeNonTopicResources(t *scenario.T) {
 
 func testUnknownResourceTypeFailsRequest(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, kind := range []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic, 3} {
 			rr := kmsg.NewDescribeConfigsRequestResource()
@@ -417,7 +417,7 @@ func testUnknownResourceTypeFailsRequest(t *scenario.T) {
 func testDescribeFormatsDoublesLikeJava(t *scenario.T) {
 	for given, want := range map[string]string{"1": "1.0", "0": "0.0", "0.25": "0.25", "0.0005": "5.0E-4", "0.50": "0.5"} {
 		topic := t.NewTopic(1, "min.cleanable.dirty.ratio="+given)
-		got := t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"min.cleanable.dirty.ratio"}, nil)
+		got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"min.cleanable.dirty.ratio"}, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
 		c := scenario.RequireSingle(t, "settings", got.Configs)
 		if c.Value == nil || *c.Value != want {

@@ -17,7 +17,7 @@ var effectScenarios = []scenario.Scenario{
 
 func testMaxMessageBytesTakesEffect(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Produce, 9)
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	t.RequireNoErrorCode("before", t.Produce(version, topic, scenario.BatchOfSize(5000).Bytes()).ErrorCode)
 	t.AlterTopicConfigs(topic, scenario.SetConfigOp("max.message.bytes", "1000"))
 	t.WaitUntil("the bound", func() bool {
@@ -30,7 +30,7 @@ func testMaxMessageBytesTakesEffect(t *scenario.T) {
 func testRetentionChangeTakesEffect(t *scenario.T) {
 	topic := t.NewTopic(1)
 	before := t.TopicConfigValue(topic, "retention.ms")
-	version := t.NewestVersion(kmsg.IncrementalAlterConfigs, 1)
+	version := t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1)
 	t.ResetConfigsOnCleanup(version, kmsg.ConfigResourceTypeBroker, "", "log.retention.ms")
 	t.RequireNoErrorCode("set", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp("log.retention.ms", "7654321")).ErrorCode)
 	t.WaitForTopicConfig(topic, "retention.ms", "7654321")
@@ -40,7 +40,7 @@ func testRetentionChangeTakesEffect(t *scenario.T) {
 
 func testTimestampTypeTakesEffect(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Produce, 9)
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	scenario.RequireEqual(t, "append time", t.Produce(version, topic, scenario.BatchOfValues("a").Bytes()).LogAppendTime, -1)
 	t.AlterTopicConfigs(topic, scenario.SetConfigOp("message.timestamp.type", "LogAppendTime"))
 	t.WaitUntil("an append time", func() bool { return t.Produce(version, topic, scenario.BatchOfValues("a").Bytes()).LogAppendTime > 0 })

@@ -9,7 +9,7 @@ import (
 
 // incrementalScenarios test IncrementalAlterConfigs.
 var incrementalScenarios = []scenario.Scenario{
-	{ID: "configs.incremental.set-delete", Says: "IncrementalAlterConfigs sets and deletes single configs.", Refs: []string{"KIP-339"}, Run: testIncrementalSetDelete},
+	{ID: "configs.incremental.set-delete", Says: "IncrementalAlterConfigs sets and deletes single configs.", Refs: []string{"KIP-339"}, Run: testIncrementalAlterSetAndDelete},
 	{ID: "configs.incremental.append-subtract", Says: "IncrementalAlterConfigs appends to and subtracts from configs that are lists, and rejects both operations for others.", Refs: []string{"KIP-339", "KAFKA-9644", "case A09"}, Run: testIncrementalAppendAndSubtract},
 	{ID: "configs.incremental.validate-only", Says: "IncrementalAlterConfigs with validate_only changes nothing.", Run: testIncrementalAlterValidateOnly},
 	{ID: "configs.incremental.duplicates", Says: "IncrementalAlterConfigs returns INVALID_REQUEST if it names a resource twice, or a config twice in a resource.", Refs: []string{"KIP-339"}, Run: testIncrementalAlterDuplicates},
@@ -20,8 +20,8 @@ var incrementalScenarios = []scenario.Scenario{
 	{ID: "configs.incremental.group", Says: "Groups have configs of their own.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testIncrementalAlterGroupConfig},
 }
 
-func testIncrementalSetDelete(t *scenario.T) {
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+func testIncrementalAlterSetAndDelete(t *scenario.T) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		topic := t.NewTopic(1, "retention.ms=1000000")
 		got := t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("segment.bytes", "2000000"))
 		t.RequireNoErrorCode("set", got.ErrorCode)
@@ -41,7 +41,7 @@ func testIncrementalAppendAndSubtract(t *scenario.T) {
 	subtracting := func(name, value string) scenario.ConfigChange {
 		return scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpSubtract, Name: name, Value: &value}
 	}
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		topic := t.NewTopic(1, "cleanup.policy=compact")
 		t.RequireNoErrorCode("append", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, appending("cleanup.policy", "delete")).ErrorCode)
 		t.WaitForTopicConfig(topic, "cleanup.policy", "compact,delete")
@@ -57,11 +57,11 @@ func testIncrementalAppendAndSubtract(t *scenario.T) {
 
 func testIncrementalAlterValidateOnly(t *scenario.T) {
 	topic := t.NewTopic(1, "retention.ms=1000000")
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		req := scenario.IncrementalAlterRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "5"))
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+		req := scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "5"))
 		req.ValidateOnly = true
 		t.RequireNoErrorCode("validate", scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources).ErrorCode)
-		req = scenario.IncrementalAlterRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "x"))
+		req = scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "x"))
 		req.ValidateOnly = true
 		t.RequireErrorCode("validate nonsense", scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources).ErrorCode, kerr.InvalidConfig)
 		scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), "1000000")
@@ -70,9 +70,9 @@ func testIncrementalAlterValidateOnly(t *scenario.T) {
 
 func testIncrementalAlterDuplicates(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.RequireErrorCode("setting twice", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "5"), scenario.SetConfigOp("retention.ms", "6")).ErrorCode, kerr.InvalidRequest)
-		req := scenario.IncrementalAlterRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "5"))
+		req := scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "5"))
 		req.Resources = append(req.Resources, req.Resources[0])
 		answers := scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources
 		scenario.RequireEqual(t, "answers", len(answers), 2)
@@ -86,7 +86,7 @@ func testIncrementalAlterDuplicates(t *scenario.T) {
 
 func testIncrementalAlterErrors(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		try := func(what, name string, c scenario.ConfigChange, want *kerr.Error) {
 			got := t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, name, c)
 			t.RequireErrorCode(what, got.ErrorCode, want)
@@ -108,9 +108,9 @@ func testIncrementalAlterErrors(t *scenario.T) {
 
 func testIncrementalAlterIsAtomic(t *scenario.T) {
 	a, b := t.NewTopic(1), t.NewTopic(1)
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		req := scenario.IncrementalAlterRequest(kmsg.ConfigResourceTypeTopic, a, scenario.SetConfigOp("retention.ms", "777"), scenario.SetConfigOp("segment.bytes", "x"))
-		req.Resources = append(req.Resources, scenario.IncrementalAlterRequest(kmsg.ConfigResourceTypeTopic, b, scenario.SetConfigOp("retention.ms", "888")).Resources...)
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+		req := scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, a, scenario.SetConfigOp("retention.ms", "777"), scenario.SetConfigOp("segment.bytes", "x"))
+		req.Resources = append(req.Resources, scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b, scenario.SetConfigOp("retention.ms", "888")).Resources...)
 		codes := map[string]int16{}
 		for _, got := range scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources {
 			codes[got.ResourceName] = got.ErrorCode
@@ -126,14 +126,14 @@ func testIncrementalAlterBrokerConfig(t *scenario.T) {
 	const key = "message.max.bytes"
 	topic := t.NewTopic(1)
 	before := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key)
-	t.ResetConfigsOnCleanup(t.NewestVersion(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeBroker, "", key)
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ResetConfigsOnCleanup(t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeBroker, "", key)
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.RequireNoErrorCode("set", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp(key, "54321")).ErrorCode)
 		t.WaitForTopicConfig(topic, "max.message.bytes", "54321")
-		got := t.DescribeConfigs(t.NewestVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"max.message.bytes"}, nil)
+		got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"max.message.bytes"}, nil)
 		scenario.RequireEqual(t, "source", scenario.RequireSingle(t, "settings", got.Configs).Source, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 		t.WaitUntil("the bound", func() bool {
-			return t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, scenario.BatchOfSize(60000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
+			return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.BatchOfSize(60000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
 		})
 		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.DeleteConfigOp(key)).ErrorCode)
 		t.WaitUntil("the old value", func() bool { return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) == before })
@@ -141,7 +141,7 @@ func testIncrementalAlterBrokerConfig(t *scenario.T) {
 }
 
 func testAlterReadOnlyBrokerConfig(t *scenario.T) {
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		for _, c := range []scenario.ConfigChange{scenario.SetConfigOp("num.partitions", "2"), scenario.SetConfigOp("node.id", "7"), scenario.SetConfigOp("auto.create.topics.enable", "false")} {
 			got := t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", c)
 			t.RequireErrorCode(c.Name, got.ErrorCode, kerr.InvalidRequest)
@@ -155,7 +155,7 @@ func testIncrementalAlterGroupConfig(t *scenario.T) {
 	group := t.NewGroupID()
 	const key = "consumer.session.timeout.ms"
 	value := func() string { return t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, group, key) }
-	t.ForEachVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.ResetConfigsOnCleanup(v, kmsg.ConfigResourceTypeGroupConfig, group, key)
 		scenario.RequireEqual(t, "default", value(), "45000")
 		t.RequireNoErrorCode("set", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.SetConfigOp(key, "50000")).ErrorCode)

@@ -20,7 +20,7 @@ var epochsScenarios = []scenario.Scenario{
 func testFetchEpochFencing(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.ForEachVersion(kmsg.Fetch, 9, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 9, 18, func(v int16) {
 		for epoch, want := range map[int32]*kerr.Error{-1: nil, 0: nil, 1: kerr.UnknownLeaderEpoch, 1000: kerr.UnknownLeaderEpoch} {
 			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
@@ -33,7 +33,7 @@ func testFetchEpochFencing(t *scenario.T) {
 func testFetchDivergingEpoch(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
-	t.ForEachVersion(kmsg.Fetch, 12, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 12, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1, LastEpoch: 3})
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		// The request names epoch 3, but the leader is at epoch 0 and has no end offset for epoch 3 (see
@@ -57,7 +57,7 @@ func testFetchDivergingEpoch(t *scenario.T) {
 func testFetchedBatchLeaderEpoch(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, 0).RecordBatches))
+	got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, 0).RecordBatches))
 	scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, 0)
 	scenario.RequireEqual(t, "producer id", got.Producer, -1)
 	scenario.RequireEqual(t, "producer epoch", got.Epoch, -1)
@@ -67,7 +67,7 @@ func testFetchedBatchLeaderEpoch(t *scenario.T) {
 func testDivergingEpochResponse(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
-	t.ForEachVersion(kmsg.Fetch, 12, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 12, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 4})
 		req.Topics[0].Partitions[0].LastFetchedEpoch = 0
 		want := kmsg.NewPtrFetchResponse()

@@ -29,7 +29,7 @@ func testFetchAllVersions(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
 	t.MustProduce(topic, scenario.BatchOfValues("c"))
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 0}))
 		t.RequireNoErrorCode("fetch", resp.ErrorCode)
 		scenario.RequireEqual(t, "session", resp.SessionID, 0)
@@ -59,7 +59,7 @@ func testFetchAtLogEnd(t *scenario.T) {
 	for range 10 {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		p := t.Fetch(v, topic, 10)
 		t.RequireNoErrorCode("at the end", p.ErrorCode)
 		scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
@@ -78,7 +78,7 @@ func testFetchBelowLogStart(t *scenario.T) {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, 3).LowWatermark, 3)
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for _, offset := range []int64{0, 2, -1, -2, math.MinInt64} {
 			p := t.Fetch(v, topic, offset)
 			t.RequireErrorCode(fmt.Sprintf("offset %d", offset), p.ErrorCode, kerr.OffsetOutOfRange)
@@ -97,7 +97,7 @@ func testFetchBelowLogStart(t *scenario.T) {
 
 func testFetchWaitsForData(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: 0})
 	req.MaxWaitMillis = 500
 	began := time.Now()
@@ -125,7 +125,7 @@ func testFetchWaitsForData(t *scenario.T) {
 func testFetchUnknownPartition(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 7}))
 		got := map[int32]kmsg.FetchResponseTopicPartition{}
 		for _, rt := range resp.Topics {
@@ -143,21 +143,21 @@ func testFetchUnknownPartition(t *scenario.T) {
 func testFetchUnknownTopic(t *scenario.T) {
 	name := t.UniqueName("missing")
 	t.SetTopicID(name, [16]byte{9, 9, 9})
-	t.ForEachVersion(kmsg.Fetch, 4, 12, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 12, func(v int16) {
 		t.RequireErrorCode("fetch", t.Fetch(v, name, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
-	t.ForEachVersion(kmsg.Fetch, 13, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 13, 18, func(v int16) {
 		t.RequireErrorCode("fetch", t.Fetch(v, name, 0).ErrorCode, kerr.UnknownTopicID)
 	})
 	t.SetTopicID(name, [16]byte{})
-	t.ForEachVersion(kmsg.Fetch, 13, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 13, 18, func(v int16) {
 		t.RequireErrorCode("the zero id", t.Fetch(v, name, 0).ErrorCode, kerr.UnknownTopicID)
 	})
 }
 
 func testFetchErrorDoesNotWait(t *scenario.T) {
 	topic := t.NewTopic(2)
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	took := func(wait int32, parts ...scenario.PartitionToFetch) time.Duration {
 		req := t.FetchRequest(version, topic, parts...)
 		req.MaxWaitMillis = wait
@@ -180,7 +180,7 @@ func testFetchErrorDoesNotWait(t *scenario.T) {
 
 func testFetchNeverTimesOut(t *scenario.T) {
 	topic := t.NewTopic(2)
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	for i := range 1000 {
 		req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1})
 		if i%100 == 0 {
@@ -200,7 +200,7 @@ func testFetchAfterAllRecordsDeleted(t *scenario.T) {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, 10).LowWatermark, 10)
-	t.ForEachVersion(kmsg.Fetch, 5, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 5, 18, func(v int16) {
 		p := t.Fetch(v, topic, 10)
 		t.RequireNoErrorCode("fetch", p.ErrorCode)
 		scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
@@ -212,7 +212,7 @@ func testFetchAfterAllRecordsDeleted(t *scenario.T) {
 func testFetchAbortedTransactionsList(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		scenario.RequireEqual(t, "uncommitted: null", p.AbortedTransactions == nil, true)

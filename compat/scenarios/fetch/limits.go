@@ -23,7 +23,7 @@ var limitsScenarios = []scenario.Scenario{
 
 func testFetchMinBytes(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
 	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: 0})
 	req.MinBytes, req.MaxWaitMillis = 1000, 400
@@ -39,7 +39,7 @@ func testFetchReturnsWholeFirstBatch(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfSize(5000))
 	t.MustProduce(topic, scenario.BatchOfSize(5000))
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: 1})
 		req.MaxBytes = 1
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
@@ -53,7 +53,7 @@ func testFetchPartitionMaxBytes(t *scenario.T) {
 	for range 5 {
 		t.MustProduce(topic, scenario.BatchOfSize(1000))
 	}
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: int32(2*size + size/2)})
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		scenario.RequireEqualLists(t, "whole batches", scenario.RecordOffsets(t.DecodeRecords(p.RecordBatches)), []int64{0, 1})
@@ -66,11 +66,11 @@ func testFetchPartitionMaxBytes(t *scenario.T) {
 func testFetchMaxBytes(t *scenario.T) {
 	topic := t.NewTopic(3)
 	size := len(scenario.BatchOfSize(1000).Bytes())
-	version := t.NewestVersion(kmsg.Produce, 9)
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	for p := range int32(3) {
-		scenario.RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, scenario.PartitionData{Partition: p, Records: scenario.BatchOfSize(1000).Bytes()}))
+		scenario.RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: p, Records: scenario.BatchOfSize(1000).Bytes()}))
 	}
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2})
 		req.MaxBytes = int32(2 * size)
 		total := 0
@@ -97,7 +97,7 @@ func testFetchWithZeroMaxBytes(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
 	t.MustProduce(topic, scenario.BatchOfValues("b"))
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 		req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 0, 0
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
@@ -111,7 +111,7 @@ func testFetchOmitsBatchOverRemainingLimit(t *scenario.T) {
 	t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
 	t.MustProduceToPartition(topic, 1, scenario.BatchOfValues("b"))
 	size := len(t.Fetch(11, topic, 0).RecordBatches)
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for room, want := range map[int]int{0: 0, 1: 0, size - 1: 0, size: size, size + 1: size} {
 			for isolation := range int8(2) {
 				// The first partition always returns a whole batch, regardless of the limits.

@@ -24,9 +24,9 @@ var sessionScenarios = []scenario.Scenario{
 	{ID: "fetch.session.deleted-topic", Says: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testSessionDeletedTopic}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
-// responsePartitions returns the partition indexes in the order in which the Fetch response lists
+// partitionIndexesInResponse returns the partition indexes in the order in which the Fetch response lists
 // them.
-func responsePartitions(resp *kmsg.FetchResponse) []int32 {
+func partitionIndexesInResponse(resp *kmsg.FetchResponse) []int32 {
 	var all []int32
 	for _, rt := range resp.Topics {
 		for _, p := range rt.Partitions {
@@ -38,24 +38,24 @@ func responsePartitions(resp *kmsg.FetchResponse) []int32 {
 
 func testIncrementalFetchSession(t *scenario.T) {
 	topic := t.NewTopic(2)
-	t.ForEachVersion(kmsg.Fetch, 7, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		end := t.EndOffset(topic)
 		s, resp := t.NewFetchSession(v, topic, scenario.PartitionToFetch{Partition: 0, Offset: end}, scenario.PartitionToFetch{Partition: 1})
-		scenario.RequireEqualLists(t, "first", responsePartitions(resp), []int32{0, 1})
-		scenario.RequireEqualLists(t, "nothing new", responsePartitions(s.Poll(nil)), nil)
+		scenario.RequireEqualLists(t, "first", partitionIndexesInResponse(resp), []int32{0, 1})
+		scenario.RequireEqualLists(t, "nothing new", partitionIndexesInResponse(s.SendNextFetch(nil)), nil)
 		t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
-		resp = s.Poll(nil)
-		scenario.RequireEqualLists(t, "after an append", responsePartitions(resp), []int32{0})
+		resp = s.SendNextFetch(nil)
+		scenario.RequireEqualLists(t, "after an append", partitionIndexesInResponse(resp), []int32{0})
 		scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.DecodeRecords(resp.Topics[0].Partitions[0].RecordBatches)), []string{"a"})
-		resp = s.Poll(nil)
-		scenario.RequireEqualLists(t, "the same offset again", responsePartitions(resp), []int32{0})
-		scenario.RequireEqualLists(t, "after its offset was fetched", responsePartitions(s.Poll(nil, scenario.PartitionToFetch{Partition: 0, Offset: end + 1})), nil)
+		resp = s.SendNextFetch(nil)
+		scenario.RequireEqualLists(t, "the same offset again", partitionIndexesInResponse(resp), []int32{0})
+		scenario.RequireEqualLists(t, "after its offset was fetched", partitionIndexesInResponse(s.SendNextFetch(nil, scenario.PartitionToFetch{Partition: 0, Offset: end + 1})), nil)
 	})
 }
 
 func testSessionNotFound(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.Fetch, 7, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 		req.SessionID, req.SessionEpoch = 2147480000, 1
 		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
@@ -67,26 +67,26 @@ func testSessionNotFound(t *scenario.T) {
 
 func testSessionEpoch(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.Fetch, 7, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.NewFetchSession(v, topic, scenario.PartitionToFetch{})
 		wrong := *s
 		wrong.Epoch = 7
-		resp := wrong.Poll(nil)
+		resp := wrong.SendNextFetch(nil)
 		t.RequireErrorCode("a wrong epoch", resp.ErrorCode, kerr.InvalidFetchSessionEpoch)
 		scenario.RequireEqual(t, "session", resp.SessionID, 0)
-		t.RequireNoErrorCode("the next epoch", s.Poll(nil).ErrorCode)
+		t.RequireNoErrorCode("the next epoch", s.SendNextFetch(nil).ErrorCode)
 	})
 }
 
 func testSessionClose(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	s, _ := t.NewFetchSession(version, topic, scenario.PartitionToFetch{})
 	id := s.ID
-	resp := s.Poll(func(r *kmsg.FetchRequest) { r.SessionEpoch = -1 }, scenario.PartitionToFetch{})
+	resp := s.SendNextFetch(func(r *kmsg.FetchRequest) { r.SessionEpoch = -1 }, scenario.PartitionToFetch{})
 	t.RequireNoErrorCode("the last fetch", resp.ErrorCode)
 	scenario.RequireEqual(t, "session", resp.SessionID, 0)
-	scenario.RequireEqualLists(t, "partitions", responsePartitions(resp), []int32{0})
+	scenario.RequireEqualLists(t, "partitions", partitionIndexesInResponse(resp), []int32{0})
 	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{})
 	req.SessionID, req.SessionEpoch = id, 1
 	t.RequireErrorCode("after it", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).ErrorCode, kerr.FetchSessionIDNotFound)
@@ -94,9 +94,9 @@ func testSessionClose(t *scenario.T) {
 
 func testSessionForgetsPartitions(t *scenario.T) {
 	topic := t.NewTopic(2)
-	t.ForEachVersion(kmsg.Fetch, 7, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.NewFetchSession(v, topic, scenario.PartitionToFetch{Partition: 0, Offset: t.EndOffset(topic)}, scenario.PartitionToFetch{Partition: 1})
-		s.Poll(func(r *kmsg.FetchRequest) {
+		s.SendNextFetch(func(r *kmsg.FetchRequest) {
 			f := kmsg.NewFetchRequestForgottenTopic()
 			f.Topic, f.Partitions = topic, []int32{0}
 			if v >= 13 {
@@ -105,7 +105,7 @@ func testSessionForgetsPartitions(t *scenario.T) {
 			r.ForgottenTopics = append(r.ForgottenTopics, f)
 		})
 		t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
-		scenario.RequireEqualLists(t, "after it is forgotten", responsePartitions(s.Poll(nil)), nil)
+		scenario.RequireEqualLists(t, "after it is forgotten", partitionIndexesInResponse(s.SendNextFetch(nil)), nil)
 	})
 }
 
@@ -113,12 +113,12 @@ func testSessionAddsPartitions(t *scenario.T) {
 	topic := t.NewTopic(3)
 	t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
 	t.MustProduceToPartition(topic, 1, scenario.BatchOfValues("b", "c"))
-	t.ForEachVersion(kmsg.Fetch, 7, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.NewFetchSession(v, topic, scenario.PartitionToFetch{Partition: 0, Offset: 1})
-		resp := s.Poll(nil, scenario.PartitionToFetch{Partition: 2}, scenario.PartitionToFetch{Partition: 1, Offset: 2})
-		scenario.RequireEqualLists(t, "new ones", responsePartitions(resp), []int32{2, 1})
-		resp = s.Poll(nil, scenario.PartitionToFetch{Partition: 0, Offset: 0})
-		scenario.RequireEqualLists(t, "offset set back", responsePartitions(resp), []int32{0})
+		resp := s.SendNextFetch(nil, scenario.PartitionToFetch{Partition: 2}, scenario.PartitionToFetch{Partition: 1, Offset: 2})
+		scenario.RequireEqualLists(t, "new ones", partitionIndexesInResponse(resp), []int32{2, 1})
+		resp = s.SendNextFetch(nil, scenario.PartitionToFetch{Partition: 0, Offset: 0})
+		scenario.RequireEqualLists(t, "offset set back", partitionIndexesInResponse(resp), []int32{0})
 		scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.DecodeRecords(resp.Topics[0].Partitions[0].RecordBatches)), []string{"a"})
 	})
 }
@@ -131,7 +131,7 @@ func testSessionRotatesPartitions(t *scenario.T) {
 		}
 	}
 	size := int32(len(scenario.BatchOfValues("0 0").Bytes()))
-	t.ForEachVersion(kmsg.Fetch, 7, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		one := func(r *kmsg.FetchRequest) { r.MaxBytes = size }
 		s := &scenario.FetchSession{T: t, Topic: topic, Version: v}
 		served := map[int32]bool{}
@@ -140,9 +140,9 @@ func testSessionRotatesPartitions(t *scenario.T) {
 		for i := range 4 {
 			var resp *kmsg.FetchResponse
 			if i == 0 {
-				resp = s.Poll(one, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2})
+				resp = s.SendNextFetch(one, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2})
 			} else {
-				resp = s.Poll(one)
+				resp = s.SendNextFetch(one)
 			}
 			for _, rt := range resp.Topics {
 				for _, p := range rt.Partitions {
@@ -161,24 +161,24 @@ func testSessionReportsLogStartOffset(t *scenario.T) {
 	for range 5 {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	s, _ := t.NewFetchSession(version, topic, scenario.PartitionToFetch{Offset: 5})
-	scenario.RequireEqualLists(t, "nothing new", responsePartitions(s.Poll(nil)), nil)
+	scenario.RequireEqualLists(t, "nothing new", partitionIndexesInResponse(s.SendNextFetch(nil)), nil)
 	t.DeleteRecords(topic, 2)
-	resp := s.Poll(nil)
-	scenario.RequireEqualLists(t, "after the log start moved", responsePartitions(resp), []int32{0})
+	resp := s.SendNextFetch(nil)
+	scenario.RequireEqualLists(t, "after the log start moved", partitionIndexesInResponse(resp), []int32{0})
 	scenario.RequireEqual(t, "log start", resp.Topics[0].Partitions[0].LogStartOffset, 2)
-	scenario.RequireEqualLists(t, "and then", responsePartitions(s.Poll(nil)), nil)
+	scenario.RequireEqualLists(t, "and then", partitionIndexesInResponse(s.SendNextFetch(nil)), nil)
 }
 
 func testSessionRepeatsPartitionError(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	s, resp := t.NewFetchSession(version, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 5})
-	scenario.RequireEqualLists(t, "first", responsePartitions(resp), []int32{0, 5})
+	scenario.RequireEqualLists(t, "first", partitionIndexesInResponse(resp), []int32{0, 5})
 	for range 3 {
-		resp = s.Poll(nil)
-		scenario.RequireEqualLists(t, "again", responsePartitions(resp), []int32{5})
+		resp = s.SendNextFetch(nil)
+		scenario.RequireEqualLists(t, "again", partitionIndexesInResponse(resp), []int32{5})
 		t.RequireErrorCode("partition 5", resp.Topics[0].Partitions[0].ErrorCode, kerr.UnknownTopicOrPartition)
 	}
 }
@@ -188,7 +188,7 @@ func testSessionRejectsMixedTopicIDsAndNames(t *scenario.T) {
 	for _, v := range [][2]int16{{12, 13}, {13, 12}} {
 		s, _ := t.NewFetchSession(v[0], topic, scenario.PartitionToFetch{})
 		s.Version = v[1]
-		t.RequireErrorCode(fmt.Sprintf("version %d after %d", v[1], v[0]), s.Poll(nil, scenario.PartitionToFetch{}).ErrorCode, kerr.FetchSessionTopicIDError)
+		t.RequireErrorCode(fmt.Sprintf("version %d after %d", v[1], v[0]), s.SendNextFetch(nil, scenario.PartitionToFetch{}).ErrorCode, kerr.FetchSessionTopicIDError)
 	}
 }
 
@@ -197,7 +197,7 @@ func testSessionDeletedTopic(t *scenario.T) {
 	s, _ := t.NewFetchSession(13, topic, scenario.PartitionToFetch{})
 	told := func(want *kerr.Error) {
 		t.WaitUntil("the code "+want.Message, func() bool {
-			resp := s.Poll(nil)
+			resp := s.SendNextFetch(nil)
 			t.RequireNoErrorCode("fetch", resp.ErrorCode)
 			return len(resp.Topics) == 1 && resp.Topics[0].Partitions[0].ErrorCode == want.Code
 		})

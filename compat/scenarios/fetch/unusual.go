@@ -26,7 +26,7 @@ var unusualScenarios = []scenario.Scenario{
 func testFetchZstdWithOldVersions(t *scenario.T) {
 	topic := t.NewTopic(1, "compression.type=zstd")
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		p := t.Fetch(v, topic, 0)
 		t.RequireNoErrorCode("fetch", p.ErrorCode)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
@@ -36,7 +36,7 @@ func testFetchZstdWithOldVersions(t *scenario.T) {
 func testFetchDuplicatePartition(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{}, scenario.PartitionToFetch{})
 	resp := scenario.RoundTrip[*kmsg.FetchResponse](t, version, req)
 	t.RequireNoErrorCode("fetch", resp.ErrorCode)
@@ -44,7 +44,7 @@ func testFetchDuplicatePartition(t *scenario.T) {
 }
 
 func testFetchWithoutTopics(t *scenario.T) {
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = -1, 60000, 1, 1<<20, -1
 		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
@@ -66,7 +66,7 @@ func setReplicaID(req *kmsg.FetchRequest, version int16, id int32) {
 func testFetchAsReplica(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for _, id := range []int32{0, 4711} {
 			if slices.Contains(t.DefaultReplicas(), id) {
 				continue
@@ -83,7 +83,7 @@ func testFetchAsReplica(t *scenario.T) {
 func testFetchAsDebuggingConsumer(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 		setReplicaID(req, v, -2)
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
@@ -95,7 +95,7 @@ func testFetchAsDebuggingConsumer(t *scenario.T) {
 func testFetchWithRackID(t *scenario.T) {
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.ForEachVersion(kmsg.Fetch, 11, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 11, 18, func(v int16) {
 		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 		req.Rack = "somewhere"
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
@@ -128,11 +128,11 @@ func normalizeFetchResponse(resp *kmsg.FetchResponse) *kmsg.FetchResponse {
 func testFetchResponse(t *scenario.T) {
 	topic, other, missing := t.NewTopic(3), t.NewTopic(1), t.UniqueName("missing")
 	stored := scenario.BatchOfValues("a", "b", "c").Bytes()
-	p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, stored)
+	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, stored)
 	t.RequireNoErrorCode("produce", p.ErrorCode)
 	binary.BigEndian.PutUint32(stored[12:], 0) // Set the leader epoch of the batch to 0.
 	t.DeleteRecords(topic, 1)
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for isolation := range int8(2) {
 			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2, Offset: 1}, scenario.PartitionToFetch{Partition: 3}, scenario.PartitionToFetch{Partition: -1})
 			req.IsolationLevel = isolation

@@ -16,7 +16,7 @@ import (
 // commitScenarios test committing offsets.
 var commitScenarios = []scenario.Scenario{
 	{ID: "groups.commit.versions", Says: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Refs: []string{"case O05"}, Run: testCommitAllVersions},
-	{ID: "groups.commit.metadata", Says: "OffsetFetch returns the metadata of a commit, and an empty string for null.", Refs: []string{"nisshi FINDINGS rdk 4", "case G05"}, Run: testCommitMetadata},
+	{ID: "groups.commit.metadata", Says: "OffsetFetch returns the metadata of a commit, and an empty string for null.", Refs: []string{"nisshi FINDINGS rdk 4", "case G05"}, Run: testOffsetCommitMetadata},
 	{ID: "groups.commit.backwards", Says: "A commit may go backwards or past the end of the log.", Refs: []string{"kop#1500", "case G07"}, Run: testCommitLowerOffset},
 	{ID: "groups.commit.metadata-too-large", Says: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Run: testCommitMetadataTooLarge},
 	{ID: "groups.commit.unknown-topic", Says: "A commit returns UNKNOWN_TOPIC_OR_PARTITION for unknown topics and partitions, and UNKNOWN_TOPIC_ID from version 10.", Refs: []string{"KIP-848"}, Run: testCommitUnknownTopic},
@@ -34,13 +34,13 @@ var commitScenarios = []scenario.Scenario{
 func testCommitAllVersions(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
 	offset := int64(100)
-	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		offset++
 		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Offset: offset, Metadata: new(strconv.FormatInt(offset, 10))})))
-		got := t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0)
+		got := t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0)
 		scenario.RequireEqual(t, "offset", got.Offset, offset)
 	})
-	t.ForEachVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
 		got := t.CommittedOffset(v, group, topic, 0)
 		t.RequireNoErrorCode("fetch", got.ErrorCode)
 		scenario.RequireEqual(t, "offset", got.Offset, offset)
@@ -51,12 +51,12 @@ func testCommitAllVersions(t *scenario.T) {
 	})
 }
 
-func testCommitMetadata(t *scenario.T) {
+func testOffsetCommitMetadata(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(3)
-	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.CommitOffsets(version, group, topic,
 		scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("x")}, scenario.OffsetToCommit{Partition: 1, Offset: 1, Metadata: nil}, scenario.OffsetToCommit{Partition: 2, Offset: 1, Metadata: new("")})
-	t.ForEachVersion(kmsg.OffsetFetch, 1, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, func(v int16) {
 		for p, want := range []string{"x", "", ""} {
 			t.RequireStringEqual("metadata", t.CommittedOffset(v, group, topic, int32(p)).Metadata, want)
 		}
@@ -65,23 +65,23 @@ func testCommitMetadata(t *scenario.T) {
 
 func testCommitLowerOffset(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
-	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	for _, offset := range []int64{10, 4, 1 << 40, 0} {
 		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Offset: offset})))
-		scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, offset)
+		scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, offset)
 	}
 }
 
 func testCommitMetadataTooLarge(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(2)
-	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		codes := t.CommitOffsets(v, group, topic,
 			scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: new(strings.Repeat("x", 4097))}, scenario.OffsetToCommit{Partition: 1, Offset: 8, Metadata: new(strings.Repeat("y", 4096))})
 		scenario.RequireEqual(t, "partitions", len(codes), 2)
 		t.RequireErrorCode("4097 bytes", codes[0], kerr.OffsetMetadataTooLarge)
 		t.RequireNoErrorCode("4096 bytes", codes[1])
 	})
-	fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+	fetch := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
 	scenario.RequireEqual(t, "refused", t.CommittedOffset(fetch, group, topic, 0).Offset, -1)
 	scenario.RequireEqual(t, "taken", t.CommittedOffset(fetch, group, topic, 1).Offset, 8)
 }
@@ -89,16 +89,16 @@ func testCommitMetadataTooLarge(t *scenario.T) {
 func testCommitUnknownTopic(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
 	missing := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.OffsetCommit, 0, 9, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 9, func(v int16) {
 		t.RequireErrorCode("topic", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, missing, scenario.OffsetToCommit{Offset: 1})), kerr.UnknownTopicOrPartition)
 	})
-	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		codes := t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 7, Offset: 1}, scenario.OffsetToCommit{Partition: 0, Offset: 2})
 		scenario.RequireEqual(t, "partitions", len(codes), 2)
 		t.RequireErrorCode("partition 7", codes[0], kerr.UnknownTopicOrPartition)
 		t.RequireNoErrorCode("partition 0", codes[1])
 	})
-	t.ForEachVersion(kmsg.OffsetCommit, 10, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 10, 10, func(v int16) {
 		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		req.Topics[0].TopicID = [16]byte{7}
 		t.RequireErrorCode("id", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, req)), kerr.UnknownTopicID)
@@ -107,8 +107,8 @@ func testCommitUnknownTopic(t *scenario.T) {
 
 func testCommitWithGenerationToUnknownGroup(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID())
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Generation, m.ID = 5, "someone"
 		want := kerr.IllegalGeneration
 		if v >= 9 {
@@ -121,7 +121,7 @@ func testCommitWithGenerationToUnknownGroup(t *scenario.T) {
 func testCommitAsMember(t *scenario.T) {
 	topic := t.NewTopic(1)
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		t.RequireNoErrorCode("member", m.CommitOffset(v, topic, 3))
 		other := *m
 		other.Generation++
@@ -131,14 +131,14 @@ func testCommitAsMember(t *scenario.T) {
 		t.RequireErrorCode("unknown member", other.CommitOffset(v, topic, 4), kerr.UnknownMemberID)
 		t.RequireErrorCode("nobody", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, m.Group, topic, scenario.OffsetToCommit{Offset: 4})), kerr.UnknownMemberID)
 	})
-	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), m.Group, topic, 0).Offset, 3)
+	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), m.Group, topic, 0).Offset, 3)
 }
 
 func testCommitWhileCompletingRebalance(t *scenario.T) {
 	topic := t.NewTopic(1)
-	m := t.NewClassicMember(t.NewGroupID()).LeaveOnCleanup()
+	m := t.NewClassicGroupMember(t.NewGroupID()).LeaveOnCleanup()
 	m.Join()
-	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		t.RequireErrorCode("commit", m.CommitOffset(v, topic, 3), kerr.RebalanceInProgress)
 	})
 }
@@ -147,12 +147,12 @@ func testCommitWhilePreparingRebalance(t *scenario.T) {
 	topic := t.NewTopic(1)
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	p := leader.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
-	t.RequireNoErrorCode("commit", follower.CommitOffset(t.NewestVersion(kmsg.OffsetCommit, 8), topic, 9))
+	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.RequireNoErrorCode("commit", follower.CommitOffset(t.NewestAPIVersion(kmsg.OffsetCommit, 8), topic, 9))
 	q := follower.SendJoin()
 	leader.AwaitJoinResponse(p)
 	follower.AwaitJoinResponse(q)
-	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), leader.Group, topic, 0).Offset, 9)
+	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), leader.Group, topic, 0).Offset, 9)
 }
 
 // testCommitWithEmptyGroupID checks that offsets can be committed with an empty group id. Kafka allows
@@ -161,19 +161,19 @@ func testCommitWhilePreparingRebalance(t *scenario.T) {
 func testCommitWithEmptyGroupID(t *scenario.T) {
 	t.NewGroupID()
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, "", topic, scenario.OffsetToCommit{Offset: int64(v)})))
-		scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), "", topic, 0).Offset, int64(v))
+		scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), "", topic, 0).Offset, int64(v))
 	})
 }
 
 func testCommitLeaderEpoch(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
-	t.ForEachVersion(kmsg.OffsetCommit, 6, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 6, 10, func(v int16) {
 		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		req.Topics[0].Partitions[0].LeaderEpoch = int32(v)
 		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, req)))
-		t.ForEachVersion(kmsg.OffsetFetch, 5, 10, func(f int16) {
+		t.ForEachAPIVersion(kmsg.OffsetFetch, 5, 10, func(f int16) {
 			scenario.RequireEqual(t, "leader epoch", t.CommittedOffset(f, group, topic, 0).LeaderEpoch, int32(v))
 		})
 	})
@@ -181,7 +181,7 @@ func testCommitLeaderEpoch(t *scenario.T) {
 
 func testCommitWithoutTopics(t *scenario.T) {
 	group := t.NewGroupID()
-	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.Group, req.Generation = group, -1
 		scenario.RequireEqual(t, "topics", len(scenario.RoundTrip[*kmsg.OffsetCommitResponse](t, v, req).Topics), 0)
@@ -190,7 +190,7 @@ func testCommitWithoutTopics(t *scenario.T) {
 
 func testOffsetCommitResponse(t *scenario.T) {
 	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
-	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2}, scenario.OffsetToCommit{Partition: 2}, scenario.OffsetToCommit{Partition: -1})
 		gone := kmsg.NewOffsetCommitRequestTopic()
 		gone.Topic, gone.TopicID, gone.Partitions = missing, [16]byte{7, 7}, req.Topics[0].Partitions[:1]
@@ -227,17 +227,17 @@ func testOffsetCommitResponse(t *scenario.T) {
 func testRejectedCommitCreatesGroup(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
 	long := strings.Repeat("x", 4097)
-	t.ForEachVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		refused := func() {
 			code := scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: &long}))
 			t.RequireErrorCode("4097 bytes", code, kerr.OffsetMetadataTooLarge)
 		}
 		refused()
-		version := t.NewestVersion(kmsg.DeleteGroups, 1)
+		version := t.NewestAPIVersion(kmsg.DeleteGroups, 1)
 		t.RequireNoErrorCode("delete", deleteGroup(t, version, group))
 		t.RequireErrorCode("delete again", deleteGroup(t, version, group), kerr.GroupIDNotFound)
 		refused()
-		top, _ := t.OffsetDelete(group, topic, 0)
+		top, _ := t.DeleteCommittedOffset(group, topic, 0)
 		t.RequireNoErrorCode("delete offsets", top)
 		of := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		of.MemberID, of.Generation = "nobody", 1

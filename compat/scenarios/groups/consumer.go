@@ -47,7 +47,7 @@ func testFirstHeartbeatValidation(t *scenario.T) {
 		}
 		return req
 	}
-	t.ForEachVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
 		for what, tc := range map[string]struct {
 			spoil func(*kmsg.ConsumerGroupHeartbeatRequest)
 			want  *kerr.Error
@@ -67,10 +67,10 @@ func testFirstHeartbeatValidation(t *scenario.T) {
 			if resp.ErrorMessage == nil || *resp.ErrorMessage == "" {
 				t.Fatalf("%s: there is no error message", what)
 			}
-			scenario.RequireEqual(t, what+": the group is listed", findInListGroups(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
+			scenario.RequireEqual(t, what+": the group is listed", findListedGroup(t, t.NewestAPIVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
 		}
 	})
-	t.ForEachVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, sound(v))
 		t.RequireNoErrorCode("a valid heartbeat", resp.ErrorCode)
 		if resp.MemberID == nil {
@@ -84,8 +84,8 @@ func testFirstHeartbeatValidation(t *scenario.T) {
 
 func testAssignmentReconciliation(t *scenario.T) {
 	topic, group := t.NewTopic(4), t.NewGroupID()
-	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 4)
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 4)
 	first := a.Epoch
 	if told := b.Heartbeat(); told != nil && len(told.Topics) > 0 {
 		t.Fatalf("the second member got %s at once", scenario.FormatValue(told))
@@ -114,9 +114,9 @@ func testAssignmentReconciliation(t *scenario.T) {
 
 func testMemberEpochFencing(t *scenario.T) {
 	topic, group := t.NewTopic(2), t.NewGroupID()
-	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 2)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 1, 1)
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 	at := func(epoch int32, has ...kmsg.ConsumerGroupHeartbeatRequestTopic) func(r *kmsg.ConsumerGroupHeartbeatRequest) {
 		return func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch, r.Topics = epoch, has }
 	}
@@ -127,71 +127,71 @@ func testMemberEpochFencing(t *scenario.T) {
 	resp := a.TryHeartbeat(at(a.Epoch-1, a.Has...))
 	t.RequireNoErrorCode("the previous epoch after a lost response", resp.ErrorCode)
 	scenario.RequireEqual(t, "epoch in the answer", resp.MemberEpoch, a.Epoch)
-	nobody := t.NewConsumerMember(group, "nobody", topic)
+	nobody := t.NewConsumerGroupMember(group, "nobody", topic)
 	nobody.RequireHeartbeatError("an unknown member", kerr.UnknownMemberID, at(1))
-	missing := t.NewConsumerMember(t.UniqueName("missing"), "a", topic)
+	missing := t.NewConsumerGroupMember(t.UniqueName("missing"), "a", topic)
 	missing.RequireHeartbeatError("an unknown group", kerr.GroupIDNotFound, at(1))
 	a.RequireHeartbeatError("no epoch", kerr.InvalidRequest, at(-3))
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 1, 1)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 	// A member that lost its state joins again with epoch 0 and gets a full assignment.
 	again := a.TryHeartbeat(at(0))
 	t.RequireErrorCode("joining again without a list of partitions", again.ErrorCode, kerr.InvalidRequest)
 	a.Epoch, a.Has = 0, nil
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 1, 1)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 }
 
 func testConsumerLeave(t *scenario.T) {
 	topic, group := t.NewTopic(2), t.NewGroupID()
-	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 2)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 1, 1)
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 	epoch := a.Epoch
 	b.Leave(-1)
 	b.RequireHeartbeatError("the member that has left", kerr.UnknownMemberID, func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.MemberEpoch = epoch })
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
 	scenario.RequireEqual(t, "epoch after a member has left", a.Epoch, epoch+1)
-	t.RequireErrorCode("delete the group", deleteGroup(t, t.NewestVersion(kmsg.DeleteGroups, 2), group), kerr.NonEmptyGroup)
+	t.RequireErrorCode("delete the group", deleteGroup(t, t.NewestAPIVersion(kmsg.DeleteGroups, 2), group), kerr.NonEmptyGroup)
 	a.Leave(-1)
 	g := t.DescribeConsumerGroup(group)
 	scenario.RequireEqual(t, "state", g.State, "Empty")
 	scenario.RequireEqual(t, "members", len(g.Members), 0)
-	listed := findInListGroups(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, []string{"consumer"})
+	listed := findListedGroup(t, t.NewestAPIVersion(kmsg.ListGroups, 5), group, nil, []string{"consumer"})
 	if listed == nil {
 		t.Fatalf("the empty group is not listed")
 	}
-	t.RequireNoErrorCode("delete the empty group", deleteGroup(t, t.NewestVersion(kmsg.DeleteGroups, 2), group))
-	scenario.RequireEqual(t, "the group is listed", findInListGroups(t, t.NewestVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
+	t.RequireNoErrorCode("delete the empty group", deleteGroup(t, t.NewestAPIVersion(kmsg.DeleteGroups, 2), group))
+	scenario.RequireEqual(t, "the group is listed", findListedGroup(t, t.NewestAPIVersion(kmsg.ListGroups, 5), group, nil, nil) != nil, false)
 }
 
 func testConsumerStaticMembership(t *scenario.T) {
 	topic, group := t.NewTopic(2), t.NewGroupID()
-	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	a.Instance = new("instance-a")
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 2)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 1, 1)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 	epoch, had := a.Epoch, scenario.FormatValue(a.Has)
 
-	second := t.NewConsumerMember(group, "second", topic)
+	second := t.NewConsumerGroupMember(group, "second", topic)
 	second.Instance = a.Instance
 	second.RequireHeartbeatError("another member with the same instance id", kerr.UnreleasedInstanceID, nil)
 	a.RequireHeartbeatError("the member under another instance id", kerr.UnknownMemberID, func(r *kmsg.ConsumerGroupHeartbeatRequest) { r.InstanceID = new("instance-b") })
 
 	a.Leave(-2)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{b}, 1) // The partition of the static member stays reserved.
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{b}, 1) // The partition of the static member stays reserved.
 	scenario.RequireEqual(t, "epoch of the other member", b.Epoch, epoch)
 	second.AcceptAssignment(second.Heartbeat())
 	scenario.RequireEqual(t, "epoch of the member that comes back", second.Epoch, epoch)
 	scenario.RequireEqual(t, "partitions after it came back", scenario.FormatValue(second.Has), had)
 	a.RequireHeartbeatError("the old member id", kerr.FencedInstanceID, nil)
 	second.Leave(-1)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{b}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{b}, 2)
 }
 
 func testConsumerRebalanceTimeout(t *scenario.T) {
 	topic, group := t.NewTopic(2), t.NewGroupID()
-	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	a.Rebalance = 300
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
 	t.WaitUntil("the second member to own all partitions", func() bool {
 		if resp := a.TryHeartbeat(nil); resp.ErrorCode == 0 {
 			a.Epoch = resp.MemberEpoch // The member is told to revoke partitions but deliberately keeps them.
@@ -205,9 +205,9 @@ func testConsumerRebalanceTimeout(t *scenario.T) {
 
 func testConsumerSessionExpires(t *scenario.T) {
 	topic, group := t.NewTopic(2), t.NewGroupID()
-	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 2)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 1, 1)
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 	began := time.Now()
 	for a.OwnedPartitionCount() < 2 { // From now on b sends no heartbeats.
 		a.AcceptAssignment(a.Heartbeat())
@@ -223,13 +223,13 @@ func testConsumerSessionExpires(t *scenario.T) {
 
 func testAssignorChosenByMajority(t *scenario.T) {
 	a, b, group := t.NewTopic(1), t.NewTopic(1), t.NewGroupID()
-	probe := t.NewConsumerMember(group, "probe", a, b) // Used to wait until the coordinator knows the new topics.
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{probe}, 2)
+	probe := t.NewConsumerGroupMember(group, "probe", a, b) // Used to wait until the coordinator knows the new topics.
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{probe}, 2)
 	probe.Leave(-1)
 	for i, tc := range []struct{ asks, want string }{
 		{"range", "range"}, {"uniform", "uniform"}, {"range", "range"}, {"uniform", "uniform"}, {"uniform", "uniform"},
 	} {
-		m := t.NewConsumerMember(group, string(rune('a'+i)), a, b)
+		m := t.NewConsumerGroupMember(group, string(rune('a'+i)), a, b)
 		m.Assignor = &tc.asks
 		m.Heartbeat()
 		g := t.DescribeConsumerGroup(group)
@@ -247,19 +247,19 @@ func testAssignorChosenByMajority(t *scenario.T) {
 
 func testConsumerIsAssignedNewTopics(t *scenario.T) {
 	group, now, later := t.NewGroupID(), t.NewTopic(1), t.UniqueName("later")
-	m := t.NewConsumerMember(group, "a", now, later)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 1)
+	m := t.NewConsumerGroupMember(group, "a", now, later)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 1)
 	epoch := m.Epoch
 	t.CreateTopic(later, 1)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 2)
 	scenario.RequireEqual(t, "epoch with the new topic", m.Epoch, epoch+1)
-	t.RequireNoErrorCode("more partitions", t.CreatePartitions(t.NewestVersion(kmsg.CreatePartitions, 3), now, 3, nil).ErrorCode)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 4)
+	t.RequireNoErrorCode("more partitions", t.CreatePartitions(t.NewestAPIVersion(kmsg.CreatePartitions, 3), now, 3, nil).ErrorCode)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 4)
 	scenario.RequireEqual(t, "epoch with the new partitions", m.Epoch, epoch+2)
 	t.RequireNoErrorCode("delete", t.DeleteTopic(later))
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 3)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 3)
 	m.Topics = []string{later}
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 0)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 0)
 }
 
 func testConsumerRegexSubscription(t *scenario.T) {
@@ -267,23 +267,23 @@ func testConsumerRegexSubscription(t *scenario.T) {
 	for _, name := range []string{"-one", "-two", "-not"} {
 		t.CreateTopic(prefix+name, 1)
 	}
-	m := t.NewConsumerMember(group, "a")
+	m := t.NewConsumerGroupMember(group, "a")
 	m.Topics = []string{}
 	m.Regex = new(prefix + "-(one")
 	m.RequireHeartbeatError("no pattern", kerr.InvalidRegularExpression, nil)
 	m.Regex = new(prefix + "-(one|two)")
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 2)
 	g := t.DescribeConsumerGroup(group)
 	scenario.RequireEqual(t, "the pattern", *scenario.RequireSingle(t, "members", g.Members).SubscribedTopicRegex, *m.Regex)
 	m.Regex = new("")
 	m.Topics = []string{prefix + "-not"}
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 1)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 1)
 	scenario.RequireEqual(t, "topic of its partition", m.Has[0].TopicID, t.TopicID(prefix+"-not"))
 }
 
 func testConsumerHeartbeatInterval(t *scenario.T) {
 	topic, group := t.NewTopic(1), t.NewGroupID()
-	m := t.NewConsumerMember(group, "a", topic)
+	m := t.NewConsumerGroupMember(group, "a", topic)
 	first := m.TryHeartbeat(nil)
 	t.RequireNoErrorCode("join", first.ErrorCode)
 	m.Epoch = first.MemberEpoch
@@ -296,12 +296,12 @@ func testConsumerHeartbeatInterval(t *scenario.T) {
 
 func testConsumerOffsets(t *scenario.T) {
 	topic, group := t.NewTopic(1), t.NewGroupID()
-	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 1)
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 1)
 	old := a.Epoch
 	b.Heartbeat()
 	t.WaitUntil("the first member to reach the new epoch", func() bool { a.AcceptAssignment(a.Heartbeat()); return a.Epoch > old })
-	t.ForEachVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		var served *kerr.Error
 		stale := kerr.StaleMemberEpoch
 		if v < 9 {
@@ -323,7 +323,7 @@ func testConsumerOffsets(t *scenario.T) {
 			t.RequireErrorCode("commit, "+tc.what, scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, req)), tc.want)
 		}
 	})
-	t.ForEachVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
 		for _, tc := range []struct {
 			what  string
 			id    string
@@ -348,19 +348,19 @@ func testConsumerOffsets(t *scenario.T) {
 
 func testClassicRequestsToConsumerGroup(t *scenario.T) {
 	topic, group := t.NewTopic(1), t.NewGroupID()
-	m := t.NewConsumerMember(group, "a", topic)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 1)
-	classic := t.NewClassicMember(group)
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+	m := t.NewConsumerGroupMember(group, "a", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 1)
+	classic := t.NewClassicGroupMember(group)
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 		t.RequireErrorCode("join with another protocol type", classic.TryJoin(v).ErrorCode, kerr.InconsistentGroupProtocol)
 	})
 	classic.ID, classic.Generation = "nobody", m.Epoch
 	t.RequireErrorCode("sync of an unknown member", classic.Sync(nil).ErrorCode, kerr.UnknownMemberID)
-	t.RequireErrorCode("heartbeat of an unknown member", classic.HeartbeatNewestVersion(), kerr.UnknownMemberID)
+	t.RequireErrorCode("heartbeat of an unknown member", classic.HeartbeatWithNewestVersion(), kerr.UnknownMemberID)
 	t.RequireErrorCode("leave of an unknown member", classic.Leave(), kerr.UnknownMemberID)
 	classic.ID = m.ID
-	t.RequireErrorCode("classic heartbeat with the id of a consumer member", classic.HeartbeatNewestVersion(), kerr.UnknownMemberID)
-	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
+	t.RequireErrorCode("classic heartbeat with the id of a consumer member", classic.HeartbeatWithNewestVersion(), kerr.UnknownMemberID)
+	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, group)
 		if v >= 6 {
 			t.RequireErrorCode("describe as a classic group", g.ErrorCode, kerr.GroupIDNotFound)
@@ -369,13 +369,13 @@ func testClassicRequestsToConsumerGroup(t *scenario.T) {
 		}
 		scenario.RequireEqual(t, "state", g.State, "Dead")
 	})
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 1)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 1)
 }
 
 func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 	topic, group := t.NewTopic(2), t.NewGroupID()
-	version := t.NewestVersion(kmsg.ListGroups, 5)
-	classic := t.NewClassicMember(group).LeaveOnCleanup()
+	version := t.NewestAPIVersion(kmsg.ListGroups, 5)
+	classic := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	classic.Kind = "consumer"
 	classic.Metadata = func(string) []byte {
 		s := kmsg.NewConsumerMemberMetadata()
@@ -386,10 +386,10 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 	assignment.Topics = []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: []int32{0, 1}}}
 	classic.Join()
 	t.RequireNoErrorCode("sync", classic.Sync(map[string]string{classic.ID: string(assignment.AppendTo(nil))}).ErrorCode)
-	scenario.RequireEqual(t, "type at first", findInListGroups(t, version, group, nil, nil).GroupType, "classic")
-	m := t.NewConsumerMember(group, "new", topic)
+	scenario.RequireEqual(t, "type at first", findListedGroup(t, version, group, nil, nil).GroupType, "classic")
+	m := t.NewConsumerGroupMember(group, "new", topic)
 	m.Heartbeat()
-	scenario.RequireEqual(t, "type with a member of the consumer protocol", findInListGroups(t, version, group, nil, nil).GroupType, "consumer")
+	scenario.RequireEqual(t, "type with a member of the consumer protocol", findListedGroup(t, version, group, nil, nil).GroupType, "consumer")
 	g := t.DescribeConsumerGroup(group)
 	kinds := map[string]int8{}
 	for _, gm := range g.Members {
@@ -398,20 +398,20 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 	scenario.RequireEqual(t, "member types", scenario.FormatValue([]int8{kinds[classic.ID], kinds["new"]}), scenario.FormatValue([]int8{0, 1}))
 	scenario.RequireEqual(t, "members", len(kinds), 2)
 
-	t.WaitUntil("the classic member to see the rebalance", func() bool { return classic.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the classic member to see the rebalance", func() bool { return classic.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	classic.Join()
 	t.RequireNoErrorCode("its sync", classic.Sync(nil).ErrorCode)
 	t.WaitUntil("one partition for the new member", func() bool {
 		m.AcceptAssignment(m.Heartbeat())
-		if classic.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code {
+		if classic.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code {
 			classic.Join()
 			t.RequireNoErrorCode("its sync", classic.Sync(nil).ErrorCode)
 		}
 		return m.OwnedPartitionCount() == 1
 	})
 	m.Leave(-1)
-	scenario.RequireEqual(t, "type after it has left", findInListGroups(t, version, group, nil, nil).GroupType, "classic")
-	t.WaitUntil("the classic member to see the second rebalance", func() bool { return classic.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	scenario.RequireEqual(t, "type after it has left", findListedGroup(t, version, group, nil, nil).GroupType, "classic")
+	t.WaitUntil("the classic member to see the second rebalance", func() bool { return classic.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	resp := classic.Join()
 	scenario.RequireEqual(t, "members of the classic group", len(resp.Members), 1)
 	t.RequireNoErrorCode("sync of the classic member", classic.Sync(map[string]string{classic.ID: "x"}).ErrorCode)
@@ -419,10 +419,10 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 }
 
 func testConsumerGroupResponses(t *scenario.T) {
-	t.ForEachVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
 		group, topic := t.NewGroupID(), t.NewTopic(2)
-		probe := t.NewConsumerMember(group, "probe", topic) // Used to wait until the coordinator knows the new topic.
-		scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{probe}, 2)
+		probe := t.NewConsumerGroupMember(group, "probe", topic) // Used to wait until the coordinator knows the new topic.
+		scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{probe}, 2)
 		probe.Leave(-1)
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Group, req.MemberID, req.MemberEpoch = group, "a-"+group, 0
@@ -466,7 +466,7 @@ func testConsumerGroupResponses(t *scenario.T) {
 		beat.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: t.TopicID(topic), Partitions: []int32{0, 1}}}
 		want.Assignment = nil
 		scenario.RequireEqualFields(t, "the second", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, beat), want)
-		t.ForEachVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(dv int16) { checkConsumerGroupDescription(t, dv, req, epoch) })
+		t.ForEachAPIVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(dv int16) { checkConsumerGroupDescription(t, dv, req, epoch) })
 		scenario.RequireEqualFields(t, "the last", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, leave), scenario.BuildMessagePtr(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
 			r.MemberID, r.MemberEpoch = &req.MemberID, -1
 		}))
@@ -504,7 +504,7 @@ func checkConsumerGroupDescription(t *scenario.T, version int16, joined *kmsg.Co
 }
 
 func testDescribeEmptyGroupID(t *scenario.T) {
-	t.ForEachVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(v int16) {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.Groups = []string{""}
 		g := scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, v, req).Groups)

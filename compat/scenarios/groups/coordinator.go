@@ -18,7 +18,7 @@ var coordinatorScenarios = []scenario.Scenario{
 
 func testFindCoordinator(t *scenario.T) {
 	group := t.NewGroupID()
-	t.ForEachVersion(kmsg.FindCoordinator, 0, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.FindCoordinator, 0, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys = group, []string{group, "another"}
 		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
@@ -43,7 +43,7 @@ func testFindCoordinator(t *scenario.T) {
 }
 
 func testFindCoordinatorUnknownKeyType(t *scenario.T) {
-	t.ForEachVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "k", []string{"k"}, 3
 		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
@@ -60,7 +60,7 @@ func testFindCoordinatorUnknownKeyType(t *scenario.T) {
 }
 
 func testFindCoordinatorInvalidShareKey(t *scenario.T) {
-	t.ForEachVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "nonsense", []string{"nonsense"}, 2
 		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
@@ -77,7 +77,7 @@ func testFindTransactionCoordinator(t *scenario.T) {
 		t.SkipNotApplicable("transactions are not served")
 	}
 	id := t.UniqueName("x")
-	t.ForEachVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		find := func(key string) (code int16, node int32) {
 			req := kmsg.NewPtrFindCoordinatorRequest()
 			req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = key, []string{key}, 1
@@ -96,7 +96,7 @@ func testFindTransactionCoordinator(t *scenario.T) {
 
 func testFindCoordinatorResponse(t *scenario.T) {
 	group, txnID, b := t.NewGroupID(), t.NewTransactionalID(), t.BrokerMetadata()
-	t.ForEachVersion(kmsg.FindCoordinator, 0, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.FindCoordinator, 0, 6, func(v int16) {
 		for kind, key := range []string{group, txnID} {
 			if kind == 1 && v == 0 {
 				continue

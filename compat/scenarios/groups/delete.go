@@ -27,7 +27,7 @@ func deleteGroup(t *scenario.T, version int16, group string) int16 {
 }
 
 func testDeleteGroups(t *scenario.T) {
-	t.ForEachVersion(kmsg.DeleteGroups, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 2, func(v int16) {
 		m := t.NewStableGroupMember(t.NewGroupID())
 		t.RequireErrorCode("not empty", deleteGroup(t, v, m.Group), kerr.NonEmptyGroup)
 		t.RequireNoErrorCode("leave", m.Leave())
@@ -39,24 +39,24 @@ func testDeleteGroups(t *scenario.T) {
 
 func testDeleteGroupRemovesOffsets(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
-	t.RequireNoErrorCode("delete", deleteGroup(t, t.NewestVersion(kmsg.DeleteGroups, 1), group))
-	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
+	t.RequireNoErrorCode("delete", deleteGroup(t, t.NewestAPIVersion(kmsg.DeleteGroups, 1), group))
+	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
 }
 
 func testOffsetsOfDeletedTopic(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
 	t.RequireNoErrorCode("delete the topic", t.DeleteTopic(topic))
-	fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+	fetch := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
 	t.WaitUntil("the offset to be deleted", func() bool { return t.CommittedOffset(fetch, group, topic, 0).Offset == -1 })
 }
 
 func testDeleteGroupsResponse(t *scenario.T) {
 	m, missing, topic := t.NewStableGroupMember(t.NewGroupID()), t.UniqueName("missing"), t.NewTopic(1)
-	t.ForEachVersion(kmsg.DeleteGroups, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 2, func(v int16) {
 		empty := t.NewGroupID()
-		t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
+		t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		req.Groups = []string{m.Group, missing, empty, empty, missing}
 		want := kmsg.NewPtrDeleteGroupsResponse()

@@ -27,7 +27,7 @@ var describeScenarios = []scenario.Scenario{
 
 func testDescribeUnknownGroup(t *scenario.T) {
 	group := t.NewGroupID()
-	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, group)
 		scenario.RequireEqual(t, "state", g.State, "Dead")
 		scenario.RequireEqual(t, "members", len(g.Members), 0)
@@ -43,7 +43,7 @@ func testDescribeUnknownGroup(t *scenario.T) {
 
 func testDescribeStableGroup(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, m.Group)
 		t.RequireNoErrorCode("describe", g.ErrorCode)
 		scenario.RequireEqual(t, "state", g.State, "Stable")
@@ -62,12 +62,12 @@ func testDescribeStableGroup(t *scenario.T) {
 }
 
 func testDescribeRebalancingGroup(t *scenario.T) {
-	m := t.NewClassicMember(t.NewGroupID()).LeaveOnCleanup()
+	m := t.NewClassicGroupMember(t.NewGroupID()).LeaveOnCleanup()
 	m.Join()
 	// Kafka answers JoinGroup before the new group's record is replicated. DescribeGroups shows the
 	// group only after the replication.
 	t.WaitUntil("the group to exist", func() bool { return t.DescribeGroup(0, m.Group).State != "Dead" })
-	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, m.Group)
 		scenario.RequireEqual(t, "state", g.State, "CompletingRebalance")
 		scenario.RequireEqual(t, "protocol", g.Protocol, "")
@@ -79,7 +79,7 @@ func testDescribeRebalancingGroup(t *scenario.T) {
 
 func testDescribeAuthorizedOperations(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.DescribeGroups, 3, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeGroups, 3, 6, func(v int16) {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{m.Group}
 		g := scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
@@ -92,8 +92,8 @@ func testDescribeAuthorizedOperations(t *scenario.T) {
 	})
 }
 
-// findInListGroups returns a group from ListGroups, or nil if it is not in the response.
-func findInListGroups(t *scenario.T, version int16, group string, states, types []string) *kmsg.ListGroupsResponseGroup {
+// findListedGroup returns a group from ListGroups, or nil if it is not in the response.
+func findListedGroup(t *scenario.T, version int16, group string, states, types []string) *kmsg.ListGroupsResponseGroup {
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter, req.TypesFilter = states, types
 	resp := scenario.RoundTrip[*kmsg.ListGroupsResponse](t, version, req)
@@ -109,10 +109,10 @@ func findInListGroups(t *scenario.T, version int16, group string, states, types 
 func testListAllGroups(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
 	simple, topic := t.NewGroupID(), t.NewTopic(1)
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), simple, topic, scenario.OffsetToCommit{Offset: 1})
-	t.ForEachVersion(kmsg.ListGroups, 0, 5, func(v int16) {
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), simple, topic, scenario.OffsetToCommit{Offset: 1})
+	t.ForEachAPIVersion(kmsg.ListGroups, 0, 5, func(v int16) {
 		for group, want := range map[string][2]string{m.Group: {"compat", "Stable"}, simple: {"", "Empty"}} {
-			g := findInListGroups(t, v, group, nil, nil)
+			g := findListedGroup(t, v, group, nil, nil)
 			if g == nil {
 				t.Fatalf("%s is not listed", group)
 			}
@@ -129,13 +129,13 @@ func testListAllGroups(t *scenario.T) {
 
 func testListGroupsStateFilter(t *scenario.T) {
 	m, empty := t.NewStableGroupMember(t.NewGroupID()), t.NewGroupID()
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), empty, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
-	t.ForEachVersion(kmsg.ListGroups, 4, 5, func(v int16) {
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
+	t.ForEachAPIVersion(kmsg.ListGroups, 4, 5, func(v int16) {
 		for filter, want := range map[string]bool{"Stable": true, "stable": true, "STABLE": true, "Empty": false, "Nonsense": false} {
-			scenario.RequireEqual(t, "listed as "+filter, findInListGroups(t, v, m.Group, []string{filter}, nil) != nil, want)
+			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, []string{filter}, nil) != nil, want)
 		}
-		scenario.RequireEqual(t, "listed as Empty or Stable", findInListGroups(t, v, m.Group, []string{"Empty", "Stable"}, nil) != nil, true)
-		scenario.RequireEqual(t, "the empty group listed as Empty", findInListGroups(t, v, empty, []string{"Empty"}, nil) != nil, true)
+		scenario.RequireEqual(t, "listed as Empty or Stable", findListedGroup(t, v, m.Group, []string{"Empty", "Stable"}, nil) != nil, true)
+		scenario.RequireEqual(t, "the empty group listed as Empty", findListedGroup(t, v, empty, []string{"Empty"}, nil) != nil, true)
 		req := kmsg.NewPtrListGroupsRequest()
 		req.StatesFilter = []string{"Empty"}
 		for _, g := range scenario.RoundTrip[*kmsg.ListGroupsResponse](t, v, req).Groups {
@@ -146,9 +146,9 @@ func testListGroupsStateFilter(t *scenario.T) {
 
 func testListGroupsTypeFilter(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.ListGroups, 5, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListGroups, 5, 5, func(v int16) {
 		for filter, want := range map[string]bool{"classic": true, "Classic": true, "consumer": false, "share": false} {
-			scenario.RequireEqual(t, "listed as "+filter, findInListGroups(t, v, m.Group, nil, []string{filter}) != nil, want)
+			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, nil, []string{filter}) != nil, want)
 		}
 	})
 }
@@ -158,11 +158,11 @@ func testListGroupsTypeFilter(t *scenario.T) {
 const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
 func testDescribeGroupsResponse(t *scenario.T) {
-	m := t.NewClassicMember(t.NewGroupID())
+	m := t.NewClassicGroupMember(t.NewGroupID())
 	m.Instance = new(t.UniqueName("instance"))
 	m.JoinAndSync()
 	missing := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{m.Group, missing}
 		describe := func() *kmsg.DescribeGroupsResponse {
@@ -207,8 +207,8 @@ func testListGroupsResponse(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
 	empty := t.NewGroupID()
 	topic := t.NewTopic(1)
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
-	t.ForEachVersion(kmsg.ListGroups, 0, 5, func(v int16) {
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
+	t.ForEachAPIVersion(kmsg.ListGroups, 0, 5, func(v int16) {
 		list := func(what string, states, types []string, want ...kmsg.ListGroupsResponseGroup) {
 			req := kmsg.NewPtrListGroupsRequest()
 			req.StatesFilter, req.TypesFilter = states, types

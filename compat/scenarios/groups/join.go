@@ -37,8 +37,8 @@ var joinScenarios = []scenario.Scenario{
 }
 
 func testJoinMemberIDRequired(t *scenario.T) {
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID())
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID())
 		resp := m.TryJoin(v)
 		if v >= 4 {
 			t.RequireErrorCode("without an id", resp.ErrorCode, kerr.MemberIDRequired)
@@ -60,19 +60,19 @@ func testJoinMemberIDRequired(t *scenario.T) {
 
 func testJoinWithEmptyGroupID(t *scenario.T) {
 	t.NewGroupID()
-	m := t.NewClassicMember("")
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) { t.RequireErrorCode("JoinGroup", m.TryJoin(v).ErrorCode, kerr.InvalidGroupID) })
-	t.ForEachVersion(kmsg.Heartbeat, 0, 4, func(v int16) { t.RequireErrorCode("Heartbeat", m.Heartbeat(v), kerr.InvalidGroupID) })
-	t.ForEachVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
-		t.RequireErrorCode("SyncGroup", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, m.SyncRequest(nil)).ErrorCode, kerr.InvalidGroupID)
+	m := t.NewClassicGroupMember("")
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) { t.RequireErrorCode("JoinGroup", m.TryJoin(v).ErrorCode, kerr.InvalidGroupID) })
+	t.ForEachAPIVersion(kmsg.Heartbeat, 0, 4, func(v int16) { t.RequireErrorCode("Heartbeat", m.Heartbeat(v), kerr.InvalidGroupID) })
+	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
+		t.RequireErrorCode("SyncGroup", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, m.SyncGroupRequest(nil)).ErrorCode, kerr.InvalidGroupID)
 	})
 }
 
 func testJoinInvalidSessionTimeout(t *scenario.T) {
 	group := t.NewGroupID()
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 		for _, ms := range []int32{-1, 0, 5999, 1800001} {
-			m := t.NewClassicMember(group)
+			m := t.NewClassicGroupMember(group)
 			m.Session = ms
 			t.RequireErrorCode("join", m.TryJoin(v).ErrorCode, kerr.InvalidSessionTimeout)
 		}
@@ -80,15 +80,15 @@ func testJoinInvalidSessionTimeout(t *scenario.T) {
 }
 
 func testJoinUnknownMember(t *scenario.T) {
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID())
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.ID = "nobody"
 		t.RequireErrorCode("join with a member id of an unknown group", m.TryJoin(v).ErrorCode, kerr.UnknownMemberID)
 	})
 	m := t.NewStableGroupMember(t.NewGroupID())
-	other := t.NewClassicMember(m.Group)
+	other := t.NewClassicGroupMember(m.Group)
 	other.ID = "nobody"
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 		t.RequireErrorCode("join of a stable group", other.TryJoin(v).ErrorCode, kerr.UnknownMemberID)
 	})
 }
@@ -96,32 +96,32 @@ func testJoinUnknownMember(t *scenario.T) {
 func testJoinInconsistentProtocols(t *scenario.T) {
 	group := t.NewGroupID()
 	t.NewStableGroupMember(group, "range", "roundrobin")
-	other := t.NewClassicMember(group, "sticky")
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+	other := t.NewClassicGroupMember(group, "sticky")
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 		t.RequireErrorCode("no common protocol", other.TryJoin(v).ErrorCode, kerr.InconsistentGroupProtocol)
 	})
-	other = t.NewClassicMember(group, "range")
+	other = t.NewClassicGroupMember(group, "range")
 	other.Kind = "connect"
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 		t.RequireErrorCode("another type", other.TryJoin(v).ErrorCode, kerr.InconsistentGroupProtocol)
 	})
 }
 
 func testJoinNoProtocols(t *scenario.T) {
-	m := t.NewClassicMember(t.NewGroupID())
+	m := t.NewClassicGroupMember(t.NewGroupID())
 	m.Protocols = nil
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 		t.RequireErrorCode("no protocol", m.TryJoin(v).ErrorCode, kerr.InconsistentGroupProtocol)
 	})
-	m = t.NewClassicMember(t.NewGroupID())
+	m = t.NewClassicGroupMember(t.NewGroupID())
 	m.Kind = ""
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) { t.RequireErrorCode("no type", m.TryJoin(v).ErrorCode, kerr.InconsistentGroupProtocol) })
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) { t.RequireErrorCode("no type", m.TryJoin(v).ErrorCode, kerr.InconsistentGroupProtocol) })
 }
 
 func testJoinSelectsCommonProtocol(t *scenario.T) {
 	group := t.NewGroupID()
-	first := t.NewClassicMember(group, "range", "roundrobin").JoinAndSync()
-	waiting := []*scenario.ClassicMember{t.NewClassicMember(group, "roundrobin").LeaveOnCleanup(), t.NewClassicMember(group, "range", "roundrobin").LeaveOnCleanup()}
+	first := t.NewClassicGroupMember(group, "range", "roundrobin").JoinAndSync()
+	waiting := []*scenario.ClassicGroupMember{t.NewClassicGroupMember(group, "roundrobin").LeaveOnCleanup(), t.NewClassicGroupMember(group, "range", "roundrobin").LeaveOnCleanup()}
 	var pending []scenario.PendingRequest
 	for _, m := range waiting {
 		pending = append(pending, m.SendJoin())
@@ -129,7 +129,7 @@ func testJoinSelectsCommonProtocol(t *scenario.T) {
 	// The rebalance completes as soon as all known members have joined, so wait for both new
 	// members before the first member rejoins.
 	t.WaitUntil("three members", func() bool {
-		return len(t.DescribeGroup(t.NewestVersion(kmsg.DescribeGroups, 5), group).Members) == 3
+		return len(t.DescribeGroup(t.NewestAPIVersion(kmsg.DescribeGroups, 5), group).Members) == 3
 	})
 	t.RequireStringEqual("protocol for the leader", first.Join().Protocol, "roundrobin")
 	for i, m := range waiting {
@@ -139,9 +139,9 @@ func testJoinSelectsCommonProtocol(t *scenario.T) {
 
 func testFirstMemberBecomesLeader(t *scenario.T) {
 	group := t.NewGroupID()
-	leader, follower := t.NewClassicMember(group, "a", "b").JoinAndSync(), t.NewClassicMember(group, "b").LeaveOnCleanup()
+	leader, follower := t.NewClassicGroupMember(group, "a", "b").JoinAndSync(), t.NewClassicGroupMember(group, "b").LeaveOnCleanup()
 	p := follower.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	got := leader.Join()
 	other := follower.AwaitJoinResponse(p)
 	scenario.RequireEqual(t, "leader", other.LeaderID, leader.ID)
@@ -162,14 +162,14 @@ func testFollowerRejoinKeepsGeneration(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	generation := follower.Generation
 	scenario.RequireEqual(t, "generation", follower.Join().Generation, generation)
-	t.RequireNoErrorCode("the leader does not notice", leader.HeartbeatNewestVersion())
+	t.RequireNoErrorCode("the leader does not notice", leader.HeartbeatWithNewestVersion())
 }
 
 func testLeaderRejoinTriggersRebalance(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	generation := leader.Generation
 	p := leader.SendJoin()
-	t.WaitUntil("the follower to see the rebalance", func() bool { return follower.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the follower to see the rebalance", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	q := follower.SendJoin()
 	scenario.RequireEqual(t, "generation", leader.AwaitJoinResponse(p).Generation, generation+1)
 	scenario.RequireEqual(t, "generation", follower.AwaitJoinResponse(q).Generation, generation+1)
@@ -179,14 +179,14 @@ func testRejoinWithChangedMetadata(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	follower.Metadata = func(string) []byte { return []byte("other") }
 	p := follower.SendJoin()
-	t.WaitUntil("the leader to see the rebalance", func() bool { return leader.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the leader to see the rebalance", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	leader.Join()
 	follower.AwaitJoinResponse(p)
 }
 
 func testJoinProtocolInResponse(t *scenario.T) {
-	t.ForEachVersion(kmsg.JoinGroup, 7, 9, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID())
+	t.ForEachAPIVersion(kmsg.JoinGroup, 7, 9, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID())
 		resp := m.TryJoin(v)
 		if resp.ProtocolType != nil || resp.Protocol != nil {
 			t.Fatalf("an error has a protocol: %s", scenario.FormatValue(resp))
@@ -196,8 +196,8 @@ func testJoinProtocolInResponse(t *scenario.T) {
 		t.RequireStringEqual("protocol type", resp.ProtocolType, "compat")
 		t.RequireStringEqual("protocol", resp.Protocol, "range")
 	})
-	t.ForEachVersion(kmsg.JoinGroup, 0, 6, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID())
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 6, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Session = 1
 		t.RequireStringEqual("protocol", m.TryJoin(v).Protocol, "")
 	})
@@ -205,23 +205,23 @@ func testJoinProtocolInResponse(t *scenario.T) {
 
 func testStaticRejoinFencesOldMember(t *scenario.T) {
 	group := t.NewGroupID()
-	old := t.NewClassicMember(group)
+	old := t.NewClassicGroupMember(group)
 	old.Instance = new("instance-a")
 	old.Join()
 	if !strings.HasPrefix(old.ID, "instance-a-") {
 		t.Fatalf("member id %q, want the instance id and a unique part", old.ID)
 	}
 	t.RequireNoErrorCode("sync", old.Sync(map[string]string{old.ID: "x"}).ErrorCode)
-	again := t.NewClassicMember(group)
+	again := t.NewClassicGroupMember(group)
 	again.Instance = old.Instance
 	again.LeaveOnCleanup().Join()
 	if again.ID == old.ID {
 		t.Fatalf("the new member has the id of the old one")
 	}
-	t.ForEachVersion(kmsg.Heartbeat, 3, 4, func(v int16) { t.RequireErrorCode("the old one's heartbeat", old.Heartbeat(v), kerr.FencedInstanceID) })
+	t.ForEachAPIVersion(kmsg.Heartbeat, 3, 4, func(v int16) { t.RequireErrorCode("the old one's heartbeat", old.Heartbeat(v), kerr.FencedInstanceID) })
 	t.RequireErrorCode("the old one's sync", old.Sync(nil).ErrorCode, kerr.FencedInstanceID)
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.OffsetCommit, 7, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 7, 10, func(v int16) {
 		t.RequireErrorCode("the old one's commit", old.CommitOffset(v, topic, 1), kerr.FencedInstanceID)
 	})
 	old.AcquireMemberID()
@@ -230,11 +230,11 @@ func testStaticRejoinFencesOldMember(t *scenario.T) {
 
 func testStaticMemberRejoinsWithoutRebalance(t *scenario.T) {
 	group := t.NewGroupID()
-	leader := t.NewClassicMember(group).JoinAndSync()
-	follower := t.NewClassicMember(group).LeaveOnCleanup()
+	leader := t.NewClassicGroupMember(group).JoinAndSync()
+	follower := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	follower.Instance = new("instance-b")
 	p := follower.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	leader.Join()
 	follower.AwaitJoinResponse(p)
 	t.RequireNoErrorCode("leader's sync", leader.Sync(map[string]string{leader.ID: "1", follower.ID: "2"}).ErrorCode)
@@ -243,7 +243,7 @@ func testStaticMemberRejoinsWithoutRebalance(t *scenario.T) {
 	generation := follower.Generation
 	follower.ID = ""
 	scenario.RequireEqual(t, "generation", follower.Join().Generation, generation)
-	t.RequireNoErrorCode("the leader does not notice", leader.HeartbeatNewestVersion())
+	t.RequireNoErrorCode("the leader does not notice", leader.HeartbeatWithNewestVersion())
 	resp := follower.Sync(nil)
 	t.RequireNoErrorCode("sync", resp.ErrorCode)
 	scenario.RequireEqual(t, "assignment", string(resp.MemberAssignment), "2")
@@ -251,12 +251,12 @@ func testStaticMemberRejoinsWithoutRebalance(t *scenario.T) {
 
 func testStaticLeaderRejoin(t *scenario.T) {
 	group := t.NewGroupID()
-	m := t.NewClassicMember(group).LeaveOnCleanup()
+	m := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	m.Instance = new("instance-c")
 	m.Join()
 	t.RequireNoErrorCode("sync", m.Sync(map[string]string{m.ID: "1"}).ErrorCode)
 	old := m.ID
-	t.ForEachVersion(kmsg.JoinGroup, 5, 9, func(v int16) {
+	t.ForEachAPIVersion(kmsg.JoinGroup, 5, 9, func(v int16) {
 		m.ID = ""
 		resp := m.TryJoin(v)
 		t.RequireNoErrorCode("join", resp.ErrorCode)
@@ -274,19 +274,19 @@ func testStaticLeaderRejoin(t *scenario.T) {
 
 func testJoinInstanceIDMismatch(t *scenario.T) {
 	group := t.NewGroupID()
-	m := t.NewClassicMember(group).LeaveOnCleanup()
+	m := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	m.Instance = new("instance-d")
 	m.Join()
 	t.RequireNoErrorCode("sync", m.Sync(map[string]string{m.ID: "1"}).ErrorCode)
-	other := t.NewClassicMember(group)
+	other := t.NewClassicGroupMember(group)
 	other.Instance, other.ID = m.Instance, "nobody"
-	t.ForEachVersion(kmsg.JoinGroup, 5, 9, func(v int16) { t.RequireErrorCode("join", other.TryJoin(v).ErrorCode, kerr.FencedInstanceID) })
+	t.ForEachAPIVersion(kmsg.JoinGroup, 5, 9, func(v int16) { t.RequireErrorCode("join", other.TryJoin(v).ErrorCode, kerr.FencedInstanceID) })
 	other.Instance = new("instance-e")
-	t.ForEachVersion(kmsg.JoinGroup, 5, 9, func(v int16) { t.RequireErrorCode("join", other.TryJoin(v).ErrorCode, kerr.UnknownMemberID) })
+	t.ForEachAPIVersion(kmsg.JoinGroup, 5, 9, func(v int16) { t.RequireErrorCode("join", other.TryJoin(v).ErrorCode, kerr.UnknownMemberID) })
 }
 
 func testRebalanceBumpsGeneration(t *scenario.T) {
-	m := t.NewClassicMember(t.NewGroupID()).LeaveOnCleanup()
+	m := t.NewClassicGroupMember(t.NewGroupID()).LeaveOnCleanup()
 	for want := int32(1); want <= 3; want++ {
 		scenario.RequireEqual(t, "generation", m.Join().Generation, want)
 		t.RequireNoErrorCode("sync", m.Sync(nil).ErrorCode)
@@ -304,18 +304,18 @@ const groupPerVersion = time.Minute
 func testJoinAfterMemberDisconnects(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	group := leader.Group
-	for _, m := range []*scenario.ClassicMember{leader, follower} {
+	for _, m := range []*scenario.ClassicGroupMember{leader, follower} {
 		m.Session, m.Rebalance = 6000, 6000
 	}
 	leader.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	_ = leader.Conn.Close()
 	_ = follower.Conn.Close()
 	t.WaitUntil("the group to be Empty", func() bool { return t.GroupState(group) == "Empty" })
 }
 
 func testSessionExpiryRemovesMember(t *scenario.T) {
-	m := t.NewClassicMember(t.NewGroupID())
+	m := t.NewClassicGroupMember(t.NewGroupID())
 	m.Session = 6000
 	m.Join()
 	t.RequireNoErrorCode("sync", m.Sync(nil).ErrorCode)
@@ -324,18 +324,18 @@ func testSessionExpiryRemovesMember(t *scenario.T) {
 	if took := time.Since(began); took < 5*time.Second {
 		t.Fatalf("the member was removed after %v, its session timeout is 6 s", took)
 	}
-	t.RequireErrorCode("its heartbeat", m.HeartbeatNewestVersion(), kerr.UnknownMemberID)
+	t.RequireErrorCode("its heartbeat", m.HeartbeatWithNewestVersion(), kerr.UnknownMemberID)
 }
 
 func testJoinGroupResponse(t *scenario.T) {
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID(), "range", "other").LeaveOnCleanup()
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID(), "range", "other").LeaveOnCleanup()
 		if v >= 4 {
-			first := t.NewClassicMember(t.NewGroupID())
+			first := t.NewClassicGroupMember(t.NewGroupID())
 			resp := first.TryJoin(v)
 			checkMemberIDFormat(t, resp.MemberID)
 			scenario.RequireEqualFields(t, "the first JoinGroup", resp, scenario.BuildMessagePtr(func(r *kmsg.JoinGroupResponse) {
-				r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.MemberIDRequired.Code, -1, resp.MemberID, protocolOfRejectedJoin(v)
+				r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.MemberIDRequired.Code, -1, resp.MemberID, expectedProtocolOnJoinError(v)
 			}))
 		}
 		switch {
@@ -356,10 +356,10 @@ func testJoinGroupResponse(t *scenario.T) {
 		scenario.RequireEqualFields(t, "the leader", resp, want)
 		t.RequireNoErrorCode("sync", m.Sync(map[string]string{m.ID: "all"}).ErrorCode)
 
-		other := t.NewClassicMember(m.Group, "range").LeaveOnCleanup()
+		other := t.NewClassicGroupMember(m.Group, "range").LeaveOnCleanup()
 		waiting := sendJoinWithVersion(other, v)
-		t.WaitUntil("the leader to hear of the second", func() bool { return m.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
-		again := t.SendRequest(m.Conn, v, m.JoinRequest())
+		t.WaitUntil("the leader to hear of the second", func() bool { return m.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+		again := t.SendRequest(m.Conn, v, m.JoinGroupRequest())
 		follower := scenario.ReceiveResponse[*kmsg.JoinGroupResponse](t, other.Conn, waiting)
 		leader := scenario.ReceiveResponse[*kmsg.JoinGroupResponse](t, m.Conn, again)
 		other.ID, other.Generation, m.Generation = follower.MemberID, 2, 2
@@ -375,17 +375,17 @@ func testJoinGroupResponse(t *scenario.T) {
 		scenario.RequireEqualFields(t, "the follower", follower, scenario.BuildMessagePtr(func(r *kmsg.JoinGroupResponse) {
 			r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = 2, &m.Kind, new("range"), m.ID, other.ID
 		}))
-		stranger := t.NewClassicMember(m.Group, "range")
+		stranger := t.NewClassicGroupMember(m.Group, "range")
 		stranger.ID = "nobody"
 		scenario.RequireEqualFields(t, "a member id that was never assigned", stranger.TryJoin(v), scenario.BuildMessagePtr(func(r *kmsg.JoinGroupResponse) {
-			r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.UnknownMemberID.Code, -1, "nobody", protocolOfRejectedJoin(v)
+			r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.UnknownMemberID.Code, -1, "nobody", expectedProtocolOnJoinError(v)
 		}))
 	})
 }
 
-// protocolOfRejectedJoin returns the protocol name expected in the response to a rejected
+// expectedProtocolOnJoinError returns the protocol name expected in the response to a rejected
 // JoinGroup: null in version 7 and later, and an empty string in older versions.
-func protocolOfRejectedJoin(v int16) *string {
+func expectedProtocolOnJoinError(v int16) *string {
 	if v >= 7 {
 		return nil
 	}
@@ -394,11 +394,11 @@ func protocolOfRejectedJoin(v int16) *string {
 
 // sendJoinWithVersion sends the member's JoinGroup request with API version v. It does not wait for
 // the response.
-func sendJoinWithVersion(m *scenario.ClassicMember, v int16) scenario.PendingRequest {
+func sendJoinWithVersion(m *scenario.ClassicGroupMember, v int16) scenario.PendingRequest {
 	if v >= 4 {
 		m.AcquireMemberID()
 	}
-	return m.T.SendRequest(m.Conn, v, m.JoinRequest())
+	return m.T.SendRequest(m.Conn, v, m.JoinGroupRequest())
 }
 
 func checkMemberIDFormat(t *scenario.T, id string) {

@@ -20,7 +20,7 @@ var membersScenarios = []scenario.Scenario{
 
 func testHeartbeatErrors(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.Heartbeat, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Heartbeat, 0, 4, func(v int16) {
 		t.RequireNoErrorCode("heartbeat", m.Heartbeat(v))
 		other := *m
 		other.Group = m.Group + "-missing"
@@ -41,19 +41,19 @@ func testHeartbeatErrors(t *scenario.T) {
 
 func testHeartbeatInEachGroupState(t *scenario.T) {
 	leader, follower := t.JoinTwoMembers(t.NewGroupID())
-	t.RequireNoErrorCode("completing", follower.HeartbeatNewestVersion())
+	t.RequireNoErrorCode("completing", follower.HeartbeatWithNewestVersion())
 	t.RequireNoErrorCode("leader's sync", leader.Sync(nil).ErrorCode)
-	t.RequireNoErrorCode("stable", follower.HeartbeatNewestVersion())
+	t.RequireNoErrorCode("stable", follower.HeartbeatWithNewestVersion())
 	p := leader.SendJoin()
-	t.WaitUntil("preparing", func() bool { return follower.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("preparing", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	q := follower.SendJoin()
 	leader.AwaitJoinResponse(p)
 	follower.AwaitJoinResponse(q)
 }
 
 func testLeaveAllVersions(t *scenario.T) {
-	t.ForEachVersion(kmsg.LeaveGroup, 0, 2, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID())
+	t.ForEachAPIVersion(kmsg.LeaveGroup, 0, 2, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Join()
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Group, req.MemberID = m.Group, m.ID
@@ -62,8 +62,8 @@ func testLeaveAllVersions(t *scenario.T) {
 		req.Group = ""
 		t.RequireErrorCode("no group", scenario.RoundTrip[*kmsg.LeaveGroupResponse](t, v, req).ErrorCode, kerr.InvalidGroupID)
 	})
-	t.ForEachVersion(kmsg.LeaveGroup, 3, 5, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID())
+	t.ForEachAPIVersion(kmsg.LeaveGroup, 3, 5, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Join()
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Group = m.Group
@@ -83,8 +83,8 @@ func testLeaveAllVersions(t *scenario.T) {
 }
 
 func testLeaveByInstanceID(t *scenario.T) {
-	t.ForEachVersion(kmsg.LeaveGroup, 3, 5, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID())
+	t.ForEachAPIVersion(kmsg.LeaveGroup, 3, 5, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Instance = new("instance-f")
 		m.Join()
 		req := kmsg.NewPtrLeaveGroupRequest()
@@ -110,7 +110,7 @@ func testLeaveByInstanceID(t *scenario.T) {
 func testLeaveTriggersRebalance(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	t.RequireNoErrorCode("the follower leaves", follower.Leave())
-	t.RequireErrorCode("the leader sees the rebalance", leader.HeartbeatNewestVersion(), kerr.RebalanceInProgress)
+	t.RequireErrorCode("the leader sees the rebalance", leader.HeartbeatWithNewestVersion(), kerr.RebalanceInProgress)
 	resp := leader.Join()
 	scenario.RequireEqual(t, "members", len(resp.Members), 1)
 	t.RequireNoErrorCode("the leader leaves", leader.Leave())
@@ -119,7 +119,7 @@ func testLeaveTriggersRebalance(t *scenario.T) {
 
 func testHeartbeatResponse(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.Heartbeat, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Heartbeat, 0, 4, func(v int16) {
 		for _, c := range []struct {
 			what       string
 			id         string
@@ -143,7 +143,7 @@ func testHeartbeatResponse(t *scenario.T) {
 }
 
 func testLeaveGroupResponse(t *scenario.T) {
-	t.ForEachVersion(kmsg.LeaveGroup, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.LeaveGroup, 0, 5, func(v int16) {
 		m := t.NewStableGroupMember(t.NewGroupID())
 		leave := func(what string, want *kmsg.LeaveGroupResponse, ids ...string) {
 			req := kmsg.NewPtrLeaveGroupRequest()

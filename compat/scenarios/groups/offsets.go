@@ -33,42 +33,42 @@ var offsetsScenarios = []scenario.Scenario{
 func testOffsetDelete(t *scenario.T) {
 	group, a, b := t.NewGroupID(), t.NewTopic(1), t.NewTopic(1)
 	m := t.NewSubscribedMember(group, a)
-	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.RequireNoErrorCode("commit", m.CommitOffset(version, a, 1))
 	t.RequireNoErrorCode("commit", m.CommitOffset(version, b, 2))
-	top, part := t.OffsetDelete(group, a, 0)
+	top, part := t.DeleteCommittedOffset(group, a, 0)
 	t.RequireNoErrorCode("delete", top)
 	t.RequireErrorCode("subscribed", part, kerr.GroupSubscribedToTopic)
-	top, part = t.OffsetDelete(group, b, 0)
+	top, part = t.DeleteCommittedOffset(group, b, 0)
 	t.RequireNoErrorCode("delete", top)
 	t.RequireNoErrorCode("not subscribed", part)
-	fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+	fetch := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
 	scenario.RequireEqual(t, "offset of the first", t.CommittedOffset(fetch, group, a, 0).Offset, 1)
 	scenario.RequireEqual(t, "offset of the second", t.CommittedOffset(fetch, group, b, 0).Offset, -1)
 	t.RequireNoErrorCode("leave", m.Leave())
-	top, part = t.OffsetDelete(group, a, 0)
+	top, part = t.DeleteCommittedOffset(group, a, 0)
 	t.RequireNoErrorCode("delete of an empty group", top)
 	t.RequireNoErrorCode("delete of an empty group", part)
 }
 
 func testOffsetDeleteErrors(t *scenario.T) {
 	topic := t.NewTopic(1)
-	top, _ := t.OffsetDelete(t.NewGroupID(), topic, 0)
+	top, _ := t.DeleteCommittedOffset(t.NewGroupID(), topic, 0)
 	t.RequireErrorCode("unknown group", top, kerr.GroupIDNotFound)
 	m := t.NewStableGroupMember(t.NewGroupID())
-	top, _ = t.OffsetDelete(m.Group, topic, 0)
+	top, _ = t.DeleteCommittedOffset(m.Group, topic, 0)
 	t.RequireErrorCode("a group with members of another protocol type", top, kerr.NonEmptyGroup)
 	group := t.NewGroupID()
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
-	_, part := t.OffsetDelete(group, t.UniqueName("missing"), 0)
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
+	_, part := t.DeleteCommittedOffset(group, t.UniqueName("missing"), 0)
 	t.RequireErrorCode("unknown topic", part, kerr.UnknownTopicOrPartition)
-	_, part = t.OffsetDelete(group, topic, 5)
+	_, part = t.DeleteCommittedOffset(group, topic, 5)
 	t.RequireErrorCode("unknown partition", part, kerr.UnknownTopicOrPartition)
 }
 
 func testOffsetDeleteWithMissingPartitions(t *scenario.T) {
 	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 5, Metadata: nil}, scenario.OffsetToCommit{Partition: 1, Offset: 6, Metadata: nil})
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 5, Metadata: nil}, scenario.OffsetToCommit{Partition: 1, Offset: 6, Metadata: nil})
 	asking := func(group string, topics ...string) *kmsg.OffsetDeleteRequest {
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = group
@@ -82,7 +82,7 @@ func testOffsetDeleteWithMissingPartitions(t *scenario.T) {
 			rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: p})
 		}
 	}
-	t.ForEachVersion(kmsg.OffsetDelete, 0, 0, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetDelete, 0, 0, func(v int16) {
 		req := asking(group, topic, missing)
 		name(&req.Topics[0], 0, 9)
 		name(&req.Topics[1], 0)
@@ -99,7 +99,7 @@ func testOffsetDeleteWithMissingPartitions(t *scenario.T) {
 		t.RequireNoErrorCode("the existing partition", codes[topic+"/0"])
 		t.RequireErrorCode("the missing partition", codes[topic+"/9"], kerr.UnknownTopicOrPartition)
 		t.RequireErrorCode("the missing topic", codes[missing+"/0"], kerr.UnknownTopicOrPartition)
-		fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+		fetch := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
 		scenario.RequireEqual(t, "the deleted offset", t.CommittedOffset(fetch, group, topic, 0).Offset, -1)
 		scenario.RequireEqual(t, "the other offset", t.CommittedOffset(fetch, group, topic, 1).Offset, 6)
 
@@ -122,15 +122,15 @@ func testOffsetFetchWithoutCommit(t *scenario.T) {
 			scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, -1)
 		}
 	}
-	t.ForEachVersion(kmsg.OffsetFetch, 1, 10, check) // The group does not exist.
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
-	t.ForEachVersion(kmsg.OffsetFetch, 1, 10, check) // The group has offsets of another topic.
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, check) // The group does not exist.
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, check) // The group has offsets of another topic.
 }
 
 func testOffsetFetchAllTopics(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(2)
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2})
-	t.ForEachVersion(kmsg.OffsetFetch, 2, 10, func(v int16) {
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2})
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 2, 10, func(v int16) {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Group = group
 		rg := kmsg.NewOffsetFetchRequestGroup()
@@ -144,7 +144,7 @@ func testOffsetFetchAllTopics(t *scenario.T) {
 		scenario.RequireEqual(t, "partitions", len(ps), 2)
 		scenario.RequireEqual(t, "sum of offsets", sum, 3)
 	})
-	t.ForEachVersion(kmsg.OffsetFetch, 2, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 2, 7, func(v int16) {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Group, req.Topics = group, []kmsg.OffsetFetchRequestTopic{}
 		scenario.RequireEqual(t, "an empty list returns no offsets", len(t.SendOffsetFetch(v, req)), 0)
@@ -153,10 +153,10 @@ func testOffsetFetchAllTopics(t *scenario.T) {
 
 func testOffsetFetchMultipleGroups(t *scenario.T) {
 	a, b, topic := t.NewGroupID(), t.NewGroupID(), t.NewTopic(1)
-	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.CommitOffsets(version, a, topic, scenario.OffsetToCommit{Offset: 1})
 	t.CommitOffsets(version, b, topic, scenario.OffsetToCommit{Offset: 2})
-	t.ForEachVersion(kmsg.OffsetFetch, 8, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 8, 10, func(v int16) {
 		req := t.OffsetFetchRequest(v, a, topic, 0)
 		req.Groups = append(req.Groups, t.OffsetFetchRequest(v, b, topic, 0).Groups...)
 		resp := scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, v, req)
@@ -173,8 +173,8 @@ func testOffsetFetchMultipleGroups(t *scenario.T) {
 
 func testOffsetFetchRequireStable(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 1})
-	t.ForEachVersion(kmsg.OffsetFetch, 7, 10, func(v int16) {
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 1})
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 7, 10, func(v int16) {
 		req := t.OffsetFetchRequest(v, group, topic, 0)
 		req.RequireStable = true
 		p := scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(v, req))
@@ -185,7 +185,7 @@ func testOffsetFetchRequireStable(t *scenario.T) {
 
 func testOffsetFetchUnknownTopicID(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
-	t.ForEachVersion(kmsg.OffsetFetch, 10, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 10, 10, func(v int16) {
 		req := t.OffsetFetchRequest(v, group, topic, 0)
 		req.Groups[0].Topics[0].TopicID = [16]byte{7}
 		t.RequireErrorCode("fetch", scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(v, req)).ErrorCode, kerr.UnknownTopicID)
@@ -195,8 +195,8 @@ func testOffsetFetchUnknownTopicID(t *scenario.T) {
 func testOffsetFetchIgnoresMemberID(t *scenario.T) {
 	topic := t.NewTopic(1)
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.RequireNoErrorCode("commit", m.CommitOffset(t.NewestVersion(kmsg.OffsetCommit, 8), topic, 4))
-	t.ForEachVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
+	t.RequireNoErrorCode("commit", m.CommitOffset(t.NewestAPIVersion(kmsg.OffsetCommit, 8), topic, 4))
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
 		for id, epoch := range map[string]int32{m.ID: m.Generation, "nobody": math.MaxInt32} {
 			req := t.OffsetFetchRequest(v, m.Group, topic, 0)
 			req.Groups[0].MemberID, req.Groups[0].MemberEpoch = &id, epoch
@@ -209,8 +209,8 @@ func testOffsetFetchResponse(t *scenario.T) {
 	group, topic, other, missing := t.NewGroupID(), t.NewTopic(2), t.NewTopic(1), t.UniqueName("missing")
 	req := t.OffsetCommitRequest(8, group, topic, scenario.OffsetToCommit{Offset: 5, Metadata: new("m")})
 	req.Topics[0].Partitions[0].LeaderEpoch = 3
-	t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(t.NewestVersion(kmsg.OffsetCommit, 8), req)))
-	t.ForEachVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
+	t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(t.NewestAPIVersion(kmsg.OffsetCommit, 8), req)))
+	t.ForEachAPIVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
 		type told struct {
 			partition, epoch int32
 			offset           int64
@@ -290,7 +290,7 @@ func sortOffsetFetchResponse(resp *kmsg.OffsetFetchResponse) *kmsg.OffsetFetchRe
 
 func testOffsetDeleteResponse(t *scenario.T) {
 	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
-	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Offset: 5}, scenario.OffsetToCommit{Partition: 1, Offset: 6})
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
@@ -325,20 +325,20 @@ func testOffsetDeleteResponse(t *scenario.T) {
 		}
 	}
 	scenario.RequireEqualFields(t, "OffsetDelete", got, want)
-	scenario.RequireEqual(t, "the deleted offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
-	scenario.RequireEqual(t, "the remaining offset", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 1).Offset, 6)
+	scenario.RequireEqual(t, "the deleted offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
+	scenario.RequireEqual(t, "the remaining offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 1).Offset, 6)
 }
 
 func testOffsetDeleteUnknownGroupAndPartition(t *scenario.T) {
-	top, _ := t.OffsetDelete(t.NewGroupID(), t.UniqueName("missing"), 0)
+	top, _ := t.DeleteCommittedOffset(t.NewGroupID(), t.UniqueName("missing"), 0)
 	t.RequireErrorCode("unknown group and topic", top, kerr.GroupIDNotFound)
-	top, _ = t.OffsetDelete(t.NewGroupID(), t.NewTopic(1), 7)
+	top, _ = t.DeleteCommittedOffset(t.NewGroupID(), t.NewTopic(1), 7)
 	t.RequireErrorCode("unknown group and partition", top, kerr.GroupIDNotFound)
 }
 
 func testOffsetDeleteListsTopicOnce(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(1)
-	t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
 	rt := kmsg.NewOffsetDeleteRequestTopic()

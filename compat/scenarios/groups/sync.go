@@ -12,7 +12,7 @@ import (
 // syncScenarios test SyncGroup.
 var syncScenarios = []scenario.Scenario{
 	{ID: "groups.sync.follower-waits", Says: "A follower that sends SyncGroup first waits for the leader and gets exactly the bytes that the leader assigned.", Refs: []string{"nisshi#679", "case G03"}, Run: testSyncFollowerWaitsForLeader},
-	{ID: "groups.sync.no-assignment", Says: "A member without an assignment of the leader gets an empty one.", Run: testSyncNoAssignment},
+	{ID: "groups.sync.no-assignment", Says: "A member without an assignment of the leader gets an empty one.", Run: testSyncGroupWithoutAssignment},
 	{ID: "groups.sync.again", Says: "A member of a stable group that sends SyncGroup again gets the same assignment.", Run: testRepeatedSyncKeepsAssignment},
 	{ID: "groups.sync.errors", Says: "SyncGroup rejects unknown groups, members and generations.", Run: testSyncErrors},
 	{ID: "groups.sync.rebalancing", Says: "SyncGroup returns REBALANCE_IN_PROGRESS while members join.", Run: testSyncDuringRebalance},
@@ -22,7 +22,7 @@ var syncScenarios = []scenario.Scenario{
 
 func testSyncFollowerWaitsForLeader(t *scenario.T) {
 	leader, follower := t.JoinTwoMembers(t.NewGroupID())
-	p := t.SendRequest(follower.Conn, t.NewestVersion(kmsg.SyncGroup, 4), follower.SyncRequest(nil))
+	p := t.SendRequest(follower.Conn, t.NewestAPIVersion(kmsg.SyncGroup, 4), follower.SyncGroupRequest(nil))
 	t.Sleep(50 * time.Millisecond)
 	assignment := "\x00\xffbytes of the leader's"
 	mine := leader.Sync(map[string]string{leader.ID: "mine", follower.ID: assignment})
@@ -33,7 +33,7 @@ func testSyncFollowerWaitsForLeader(t *scenario.T) {
 	scenario.RequireEqual(t, "assignment", string(resp.MemberAssignment), assignment)
 }
 
-func testSyncNoAssignment(t *scenario.T) {
+func testSyncGroupWithoutAssignment(t *scenario.T) {
 	leader, follower := t.JoinTwoMembers(t.NewGroupID())
 	t.RequireNoErrorCode("leader's sync", leader.Sync(map[string]string{leader.ID: "mine"}).ErrorCode)
 	resp := follower.Sync(nil)
@@ -44,8 +44,8 @@ func testSyncNoAssignment(t *scenario.T) {
 
 func testRepeatedSyncKeepsAssignment(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
-		resp := scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, m.SyncRequest(map[string]string{m.ID: "something else"}))
+	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
+		resp := scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, m.SyncGroupRequest(map[string]string{m.ID: "something else"}))
 		t.RequireNoErrorCode("sync", resp.ErrorCode)
 		scenario.RequireEqual(t, "assignment", string(resp.MemberAssignment), "assigned to "+m.ID)
 		if v >= 5 {
@@ -57,9 +57,9 @@ func testRepeatedSyncKeepsAssignment(t *scenario.T) {
 
 func testSyncErrors(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
-		ask := func(other scenario.ClassicMember) int16 {
-			return scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, other.SyncRequest(nil)).ErrorCode
+	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
+		ask := func(other scenario.ClassicGroupMember) int16 {
+			return scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, other.SyncGroupRequest(nil)).ErrorCode
 		}
 		other := *m
 		other.Group = m.Group + "-missing"
@@ -76,9 +76,9 @@ func testSyncErrors(t *scenario.T) {
 func testSyncDuringRebalance(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	p := leader.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
-	t.ForEachVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
-		resp := scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, follower.Conn, v, follower.SyncRequest(nil))
+	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
+		resp := scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, follower.Conn, v, follower.SyncGroupRequest(nil))
 		t.RequireErrorCode("sync", resp.ErrorCode, kerr.RebalanceInProgress)
 	})
 	q := follower.SendJoin()
@@ -88,25 +88,25 @@ func testSyncDuringRebalance(t *scenario.T) {
 
 func testSyncInconsistentProtocol(t *scenario.T) {
 	m := t.NewStableGroupMember(t.NewGroupID())
-	t.ForEachVersion(kmsg.SyncGroup, 5, 5, func(v int16) {
-		req := m.SyncRequest(nil)
+	t.ForEachAPIVersion(kmsg.SyncGroup, 5, 5, func(v int16) {
+		req := m.SyncGroupRequest(nil)
 		req.Protocol = new("sticky")
 		t.RequireErrorCode("other protocol", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req).ErrorCode, kerr.InconsistentGroupProtocol)
-		req = m.SyncRequest(nil)
+		req = m.SyncGroupRequest(nil)
 		req.ProtocolType = new("connect")
 		t.RequireErrorCode("other type", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req).ErrorCode, kerr.InconsistentGroupProtocol)
-		req = m.SyncRequest(nil)
+		req = m.SyncGroupRequest(nil)
 		req.ProtocolType, req.Protocol = nil, nil
 		t.RequireErrorCode("none", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req).ErrorCode, kerr.InconsistentGroupProtocol)
 	})
 }
 
 func testSyncGroupResponse(t *scenario.T) {
-	t.ForEachVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
-		m := t.NewClassicMember(t.NewGroupID()).LeaveOnCleanup()
+	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
+		m := t.NewClassicGroupMember(t.NewGroupID()).LeaveOnCleanup()
 		m.Join()
 		sync := func(what string, change func(req *kmsg.SyncGroupRequest), want func(r *kmsg.SyncGroupResponse)) {
-			req := m.SyncRequest(map[string]string{m.ID: "assigned"})
+			req := m.SyncGroupRequest(map[string]string{m.ID: "assigned"})
 			if change != nil {
 				change(req)
 			}

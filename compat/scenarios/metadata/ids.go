@@ -18,7 +18,7 @@ var idsScenarios = []scenario.Scenario{
 
 func testMetadataReturnsTopicIDs(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.Metadata, 10, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 10, 13, func(v int16) {
 		id := t.TopicMetadata(v, topic).TopicID
 		scenario.RequireEqual(t, "the response has a topic id", id != [16]byte{}, true)
 		scenario.RequireEqual(t, "id", id, t.TopicID(topic))
@@ -34,7 +34,7 @@ func testMetadataByTopicID(t *scenario.T) {
 		req.Topics = append(req.Topics, rt)
 		return scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 	}
-	t.ForEachVersion(kmsg.Metadata, 12, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		rt := ask1(v, t.TopicID(topic))
 		t.RequireNoErrorCode("known", rt.ErrorCode)
 		t.RequireStringEqual("name", rt.Topic, topic)
@@ -50,7 +50,7 @@ func testMetadataByTopicID(t *scenario.T) {
 
 func testOldVersionsRejectTopicID(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.Metadata, 10, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 10, 11, func(v int16) {
 		req := scenario.MetadataRequest(topic)
 		req.Topics[0].TopicID = t.TopicID(topic)
 		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
@@ -60,7 +60,7 @@ func testOldVersionsRejectTopicID(t *scenario.T) {
 
 func testMetadataByIDResponseFields(t *scenario.T) {
 	topic := t.NewTopic(2)
-	t.ForEachVersion(kmsg.Metadata, 12, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		for _, id := range [][16]byte{{6, 6}, t.TopicID(topic), t.TopicID(topic)} {
 			rt := kmsg.NewMetadataRequestTopic()
@@ -84,7 +84,7 @@ func testMetadataWithMixedIDsAndNames(t *scenario.T) {
 		req.Topics = append(req.Topics, rt)
 		return requestSortedMetadata(t, v, req)
 	}
-	t.ForEachVersion(kmsg.Metadata, 10, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 10, 11, func(v int16) {
 		got := mixed(v)
 		refused := func(name string, id [16]byte) kmsg.MetadataResponseTopic {
 			return scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
@@ -97,7 +97,7 @@ func testMetadataWithMixedIDsAndNames(t *scenario.T) {
 		})
 		scenario.RequireEqualFields(t, "a name and an id", got, want)
 	})
-	t.ForEachVersion(kmsg.Metadata, 12, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		got := mixed(v)
 		scenario.RequireEqualFields(t, "a name and an id", got, expectedMetadataResponse(t, v, got, expectedTopicMetadata(t, topic, 1)))
 	})

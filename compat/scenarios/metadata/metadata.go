@@ -24,7 +24,7 @@ var metadataScenarios = []scenario.Scenario{
 }
 
 func testMetadataWithoutTopics(t *scenario.T) {
-	t.ForEachVersion(kmsg.Metadata, 1, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 1, 13, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest())
 		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
 		t.RequireValidBrokers(v, resp)
@@ -33,7 +33,7 @@ func testMetadataWithoutTopics(t *scenario.T) {
 
 func testMetadataForAllTopics(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = true // Has no effect on a request for all topics.
 		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
@@ -49,7 +49,7 @@ func testMetadataForAllTopics(t *scenario.T) {
 func testMetadataReturnsPartitions(t *scenario.T) {
 	topic := t.NewTopic(3)
 	node := t.NodeID()
-	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		rt := t.TopicMetadata(v, topic)
 		t.RequireNoErrorCode("topic", rt.ErrorCode)
 		scenario.RequireEqual(t, "internal", rt.IsInternal, false)
@@ -69,7 +69,7 @@ func testMetadataReturnsPartitions(t *scenario.T) {
 
 func testMetadataDuplicateTopic(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest(topic, topic)).Topics)
 		t.RequireStringEqual("topic", rt.Topic, topic)
 		t.RequireNoErrorCode("topic", rt.ErrorCode)
@@ -78,7 +78,7 @@ func testMetadataDuplicateTopic(t *scenario.T) {
 }
 
 func testMetadataUnknownTopic(t *scenario.T) {
-	t.ForEachVersion(kmsg.Metadata, 4, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 4, 13, func(v int16) {
 		name := t.UniqueName("missing")
 		rt := t.TopicMetadata(v, name)
 		t.RequireErrorCode("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
@@ -90,7 +90,7 @@ func testMetadataUnknownTopic(t *scenario.T) {
 }
 
 func testMetadataInvalidTopicName(t *scenario.T) {
-	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		for _, name := range []string{"", "a b", "..", strings.Repeat("x", 250)} {
 			req := scenario.MetadataRequest(name)
 			req.AllowAutoTopicCreation = true
@@ -104,7 +104,7 @@ func testMetadataAutoCreatesTopic(t *scenario.T) {
 	if t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "auto.create.topics.enable") != "true" {
 		t.SkipNotApplicable("auto.create.topics.enable is not true")
 	}
-	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		name := t.UniqueName("auto")
 		req := scenario.MetadataRequest(name)
 		req.AllowAutoTopicCreation = true
@@ -123,7 +123,7 @@ func testMetadataAutoCreatesTopic(t *scenario.T) {
 
 func testMetadataMarksInternalTopics(t *scenario.T) {
 	t.NewGroupID()
-	t.ForEachVersion(kmsg.Metadata, 1, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 1, 13, func(v int16) {
 		rt := t.TopicMetadata(v, "__consumer_offsets")
 		t.RequireNoErrorCode("topic", rt.ErrorCode)
 		scenario.RequireEqual(t, "internal", rt.IsInternal, true)
@@ -159,7 +159,7 @@ func expectedMetadataResponse(t *scenario.T, v int16, got *kmsg.MetadataResponse
 
 func testMetadataResponseFields(t *scenario.T) {
 	topic, missing := t.NewTopic(2), t.UniqueName("missing")
-	t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		req := scenario.MetadataRequest(topic)
 		got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
 		want := expectedTopicMetadata(t, topic, 2)
@@ -192,7 +192,7 @@ func testMetadataResponseFields(t *scenario.T) {
 func requestSortedMetadata(t *scenario.T, v int16, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
 	slices.SortFunc(got.Topics, func(a, b kmsg.MetadataResponseTopic) int {
-		return strings.Compare(scenario.ValueOr(a.Topic, ""), scenario.ValueOr(b.Topic, ""))
+		return strings.Compare(scenario.ValueOrDefault(a.Topic, ""), scenario.ValueOrDefault(b.Topic, ""))
 	})
 	return got
 }

@@ -18,7 +18,7 @@ var operationsScenarios = []scenario.Scenario{
 
 func testTopicAuthorizedOperations(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.Metadata, 8, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 8, 13, func(v int16) {
 		req := scenario.MetadataRequest(topic)
 		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 		scenario.RequireEqual(t, "not asked for", rt.AuthorizedOperations, math.MinInt32)
@@ -29,7 +29,7 @@ func testTopicAuthorizedOperations(t *scenario.T) {
 }
 
 func testClusterAuthorizedOperations(t *scenario.T) {
-	t.ForEachVersion(kmsg.Metadata, 8, 10, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 8, 10, func(v int16) {
 		req := scenario.MetadataRequest()
 		scenario.RequireEqual(t, "not asked for", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).AuthorizedOperations, math.MinInt32)
 		req.IncludeClusterAuthorizedOperations = true
@@ -42,7 +42,7 @@ func testClusterAuthorizedOperations(t *scenario.T) {
 
 func testAuthorizedOperationsOfUnknownTopic(t *scenario.T) {
 	name := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.Metadata, 8, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Metadata, 8, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.IncludeTopicAuthorizedOperations = true
 		rt := kmsg.NewMetadataRequestTopic()

@@ -22,7 +22,7 @@ func testLeaderEpochEndOffset(t *scenario.T) {
 	for range 10 {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
-	t.ForEachVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
 		p := t.OffsetForLeaderEpoch(v, topic, 0, -1, 0)
 		t.RequireNoErrorCode("epoch 0", p.ErrorCode)
 		scenario.RequireEqual(t, "end of epoch 0", p.EndOffset, 10)
@@ -36,7 +36,7 @@ func testLeaderEpochEndOffset(t *scenario.T) {
 			scenario.RequireEqual(t, "epoch", p.LeaderEpoch, -1)
 		}
 	})
-	t.ForEachVersion(kmsg.OffsetForLeaderEpoch, 2, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 2, 4, func(v int16) {
 		t.RequireNoErrorCode("current epoch 0", t.OffsetForLeaderEpoch(v, topic, 0, 0, 0).ErrorCode)
 		t.RequireErrorCode("current epoch 3", t.OffsetForLeaderEpoch(v, topic, 0, 3, 0).ErrorCode, kerr.UnknownLeaderEpoch)
 	})
@@ -45,7 +45,7 @@ func testLeaderEpochEndOffset(t *scenario.T) {
 func testEpochEndOffsetUnknownPartition(t *scenario.T) {
 	topic := t.NewTopic(1)
 	missing := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
 		p := t.OffsetForLeaderEpoch(v, topic, 4, -1, 0)
 		t.RequireErrorCode("partition 4", p.ErrorCode, kerr.UnknownTopicOrPartition)
 		scenario.RequireEqual(t, "end", p.EndOffset, -1)
@@ -56,7 +56,7 @@ func testEpochEndOffsetUnknownPartition(t *scenario.T) {
 func testOffsetForLeaderEpochResponse(t *scenario.T) {
 	topic, missing := t.NewTopic(3), t.UniqueName("missing")
 	t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
-	t.ForEachVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.ReplicaID = -1
 		of := func(n, current, epoch int32) kmsg.OffsetForLeaderEpochRequestTopicPartition {

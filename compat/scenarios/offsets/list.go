@@ -34,7 +34,7 @@ func testListOffsetsEarliestAndLatest(t *scenario.T) {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
 	t.DeleteRecords(topic, 2)
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		t.RequireOffsetForTimestamp(v, topic, -1, 5, -1)
 		t.RequireOffsetForTimestamp(v, topic, -2, 2, -1)
 	})
@@ -45,7 +45,7 @@ func testListOffsetsByTimestamp(t *scenario.T) {
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 2000, 3000))
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 2500))
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 4000, 5000))
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		t.RequireOffsetForTimestamp(v, topic, 0, 0, 1000)
 		t.RequireOffsetForTimestamp(v, topic, 1000, 0, 1000)
 		t.RequireOffsetForTimestamp(v, topic, 1001, 1, 2000)
@@ -58,16 +58,16 @@ func testListOffsetsByTimestamp(t *scenario.T) {
 func testTimestampAfterLastRecord(t *scenario.T) {
 	topic := t.NewUnlimitedRetentionTopic()
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 2000))
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, 2001, -1, -1) })
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, 2001, -1, -1) })
 }
 
 func testListOffsetsEmptyPartition(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		t.RequireOffsetForTimestamp(v, topic, 1000, -1, -1)
 		t.RequireOffsetForTimestamp(v, topic, 0, -1, -1)
 	})
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		for _, at := range []int64{-1, -2} {
 			p := t.ListOffset(v, topic, at)
 			t.RequireNoErrorCode("ListOffsets", p.ErrorCode)
@@ -81,8 +81,8 @@ func testListOffsetsInCompressedBatch(t *scenario.T) {
 		topic := t.NewUnlimitedRetentionTopic()
 		t.MustProduce(topic, scenario.BatchWithTimestamps(codec, 100, 300, 200))
 		t.MustProduce(topic, scenario.BatchWithTimestamps(codec, 110, 250, 290))
-		t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, 1, 300) })
-		t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+		t.ForEachAPIVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, 1, 300) })
+		t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 			t.RequireOffsetForTimestamp(v, topic, 100, 0, 100)
 			t.RequireOffsetForTimestamp(v, topic, 101, 1, 300)
 			t.RequireOffsetForTimestamp(v, topic, 250, 1, 300)
@@ -91,7 +91,7 @@ func testListOffsetsInCompressedBatch(t *scenario.T) {
 		later := t.NewUnlimitedRetentionTopic()
 		t.MustProduce(later, scenario.BatchWithTimestamps(codec, 100, 110))
 		t.MustProduce(later, scenario.BatchWithTimestamps(codec, 200, 220, 240))
-		t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+		t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 			t.RequireOffsetForTimestamp(v, later, 105, 1, 110)
 			t.RequireOffsetForTimestamp(v, later, 111, 2, 200)
 			t.RequireOffsetForTimestamp(v, later, 230, 4, 240)
@@ -101,10 +101,10 @@ func testListOffsetsInCompressedBatch(t *scenario.T) {
 
 func testListOffsetsMaxTimestamp(t *scenario.T) {
 	topic := t.NewUnlimitedRetentionTopic()
-	t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, -1, -1) })
+	t.ForEachAPIVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, -1, -1) })
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 7000, 7000, 2000))
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 3000, 7000))
-	t.ForEachVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, 1, 7000) })
+	t.ForEachAPIVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, 1, 7000) })
 }
 
 func testListTieredStorageOffsets(t *scenario.T) {
@@ -113,15 +113,15 @@ func testListTieredStorageOffsets(t *scenario.T) {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
 	t.DeleteRecords(topic, 1)
-	t.ForEachVersion(kmsg.ListOffsets, 8, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -4, 1, -1) })
-	t.ForEachVersion(kmsg.ListOffsets, 9, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -5, -1, -1) })
-	t.ForEachVersion(kmsg.ListOffsets, 11, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -6, -1, -1) })
+	t.ForEachAPIVersion(kmsg.ListOffsets, 8, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -4, 1, -1) })
+	t.ForEachAPIVersion(kmsg.ListOffsets, 9, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -5, -1, -1) })
+	t.ForEachAPIVersion(kmsg.ListOffsets, 11, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -6, -1, -1) })
 }
 
 func testSpecialTimestampsInOldVersions(t *scenario.T) {
 	topic := t.NewTopic(1)
 	since := map[int64]int16{-3: 7, -4: 8, -5: 9, -6: 11, -7: 12, -100: 12}
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		for at, from := range since {
 			if v >= from {
 				continue
@@ -136,7 +136,7 @@ func testSpecialTimestampsInOldVersions(t *scenario.T) {
 
 func testListOffsetsDuplicatePartition(t *scenario.T) {
 	topic := t.NewTopic(2)
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
 		ps := &req.Topics[0].Partitions
 		*ps = append(*ps, (*ps)[0])
@@ -151,7 +151,7 @@ func testListOffsetsDuplicatePartition(t *scenario.T) {
 
 func testListOffsetsDuplicateTopic(t *scenario.T) {
 	topic, empty := t.NewTopic(2), t.NewTopic(1)
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
 		req.Topics = append(req.Topics, scenario.ListOffsetsRequest(topic, 1, -1, -1).Topics...)
 		none := kmsg.NewListOffsetsRequestTopic()
@@ -172,7 +172,7 @@ func testListOffsetsDuplicateTopic(t *scenario.T) {
 func testListOffsetsUnknownPartition(t *scenario.T) {
 	topic := t.NewTopic(1)
 	missing := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		p := t.ListPartitionOffset(v, topic, 9, -1, -1)
 		t.RequireErrorCode("partition 9", p.ErrorCode, kerr.UnknownTopicOrPartition)
 		scenario.RequireEqual(t, "partition", p.Partition, 9)
@@ -183,7 +183,7 @@ func testListOffsetsUnknownPartition(t *scenario.T) {
 
 func testListOffsetsChecksLeaderEpoch(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.ListOffsets, 4, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 4, 11, func(v int16) {
 		for _, at := range []int64{-1, -2, 1000} {
 			t.RequireNoErrorCode("the leader's", t.ListPartitionOffset(v, topic, 0, at, 0).ErrorCode)
 			t.RequireErrorCode("a later epoch", t.ListPartitionOffset(v, topic, 0, at, 5).ErrorCode, kerr.UnknownLeaderEpoch)
@@ -194,7 +194,7 @@ func testListOffsetsChecksLeaderEpoch(t *scenario.T) {
 func testListOffsetsResponseFields(t *scenario.T) {
 	topic, other, missing := t.NewUnlimitedRetentionTopic(), t.NewTopic(2), t.UniqueName("missing")
 	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 2000, 3000))
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID, req.TimeoutMillis = -1, 5000
 		add := func(name string, partitions ...kmsg.ListOffsetsRequestTopicPartition) {

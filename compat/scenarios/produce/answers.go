@@ -23,7 +23,7 @@ var answersScenarios = []scenario.Scenario{
 
 // newProduceRequest returns a Produce request for several topics. The argument "missing" is the name
 // of a topic that does not exist on the broker.
-func newProduceRequest(t *scenario.T, version int16, topics map[string][]scenario.PartitionData, missing string) *kmsg.ProduceRequest {
+func newProduceRequest(t *scenario.T, version int16, topics map[string][]scenario.PartitionToProduce, missing string) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
 	for name, portions := range topics {
@@ -74,14 +74,14 @@ func partitionErrorResponse(n int32, e *kerr.Error) kmsg.ProduceResponseTopicPar
 
 func testProduceResponseFields(t *scenario.T) {
 	missing := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		topic, stamped := t.NewTopic(2), t.NewTopic(1, "message.timestamp.type=LogAppendTime")
 		t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
 		t.DeleteRecords(topic, 2)
-		one := func(n int32) scenario.PartitionData {
-			return scenario.PartitionData{Partition: n, Records: scenario.BatchOfValues("x").Bytes()}
+		one := func(n int32) scenario.PartitionToProduce {
+			return scenario.PartitionToProduce{Partition: n, Records: scenario.BatchOfValues("x").Bytes()}
 		}
-		got := scenario.SortProduceResponse(scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, map[string][]scenario.PartitionData{
+		got := scenario.SortProduceResponse(scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, map[string][]scenario.PartitionToProduce{
 			topic: {one(0), one(1), one(2), one(-1)}, stamped: {one(0), one(1)}, missing: {one(0)},
 		}, missing)))
 		at := int64(-1)
@@ -108,7 +108,7 @@ func testProduceResponseFields(t *scenario.T) {
 }
 
 func testProduceErrorResponses(t *scenario.T) {
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		topic, compacted := t.NewTopic(1), t.NewTopic(1, "cleanup.policy=compact")
 		id, epoch := t.NewProducerID()
 		first := scenario.IdempotentBatch(id, epoch+1, 0, 3)
@@ -118,7 +118,7 @@ func testProduceErrorResponses(t *scenario.T) {
 		t.MustProduce(topic, first)
 		t.DeleteRecords(topic, 2)
 		try := func(what, topic string, b scenario.Batch, want kmsg.ProduceResponseTopicPartition) {
-			got := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: b.Bytes()}))
+			got := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: b.Bytes()}))
 			checkProduceResponsesEqual(t, what, got, t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {want}}, ""))
 		}
 		refused := func(e *kerr.Error, start int64) kmsg.ProduceResponseTopicPartition {
@@ -147,10 +147,10 @@ func testProduceErrorResponses(t *scenario.T) {
 }
 
 func testProduceIgnoresUnknownTags(t *scenario.T) {
-	t.ForEachVersion(kmsg.Produce, 9, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 9, 13, func(v int16) {
 		for _, transactional := range []bool{false, true} {
 			topic, other := t.NewTopic(2), t.NewTopic(1)
-			batches := map[string][]scenario.PartitionData{
+			batches := map[string][]scenario.PartitionToProduce{
 				topic: {{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, {Partition: 1, Records: scenario.BatchOfValues("b").Bytes()}}, other: {{Partition: 0, Records: scenario.BatchOfValues("c").Bytes()}},
 			}
 			var p *scenario.TxnProducer
@@ -179,7 +179,7 @@ func testProduceIgnoresUnknownTags(t *scenario.T) {
 					tags(&req.Topics[i].Partitions[j].UnknownTags)
 				}
 			}
-			scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{
+			scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{
 				topic: {scenario.ExpectedProduceSuccess(0, 0, 0), scenario.ExpectedProduceSuccess(1, 0, 0)}, other: {scenario.ExpectedProduceSuccess(0, 0, 0)},
 			}, ""))
 			if transactional {
@@ -191,16 +191,16 @@ func testProduceIgnoresUnknownTags(t *scenario.T) {
 
 func testTransactionalProduceResponse(t *scenario.T) {
 	missing := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		topic, other := t.NewTopic(2), t.NewTopic(1)
 		p := &scenario.TxnProducer{T: t, Modern: v >= 12, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
 		p.AddPartitions(topic, 0, 1)
 		p.AddPartitions(other, 0)
-		one := func(n int32) scenario.PartitionData {
-			return scenario.PartitionData{Partition: n, Records: p.NextBatch(n, 1).Bytes()}
+		one := func(n int32) scenario.PartitionToProduce {
+			return scenario.PartitionToProduce{Partition: n, Records: p.NextBatch(n, 1).Bytes()}
 		}
-		req := newProduceRequest(t, v, map[string][]scenario.PartitionData{topic: {one(0), one(1), one(2), one(-1)}, other: {one(0), one(1)}, missing: {one(0)}}, missing)
+		req := newProduceRequest(t, v, map[string][]scenario.PartitionToProduce{topic: {one(0), one(1), one(2), one(-1)}, other: {one(0), one(1)}, missing: {one(0)}}, missing)
 		req.TransactionID = &p.TxnID
 		unknown := kerr.UnknownTopicOrPartition
 		want := map[string][]kmsg.ProduceResponseTopicPartition{
@@ -211,7 +211,7 @@ func testTransactionalProduceResponse(t *scenario.T) {
 		if v >= 13 {
 			want[missing] = []kmsg.ProduceResponseTopicPartition{partitionErrorResponse(0, kerr.UnknownTopicID)}
 		}
-		scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(want, missing))
+		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(want, missing))
 		describe := kmsg.NewPtrDescribeTransactionsRequest()
 		describe.TransactionalIDs = []string{p.TxnID}
 		var in []string
@@ -229,16 +229,16 @@ func testTransactionalProduceResponse(t *scenario.T) {
 }
 
 func testTransactionalProduceErrors(t *scenario.T) {
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		topic := t.NewTopic(2)
 		p, q := &scenario.TxnProducer{T: t, Modern: v >= 12, TxnID: t.NewTransactionalID()}, t.NewTxnV1Producer()
 		p.InitProducerID()
 		p.InitProducerID() // This raises the epoch above 0.
 		p.AddPartitions(topic, 0, 1)
 		try := func(what string, a, b scenario.Batch, want ...kmsg.ProduceResponseTopicPartition) {
-			req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: a.Bytes()}, scenario.PartitionData{Partition: 1, Records: b.Bytes()})
+			req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: a.Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: b.Bytes()})
 			req.TransactionID = &p.TxnID
-			checkProduceResponsesEqual(t, what, t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: want}, ""))
+			checkProduceResponsesEqual(t, what, t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: want}, ""))
 		}
 		fenced := kerr.InvalidProducerEpoch
 		mapping := func(n int32) kmsg.ProduceResponseTopicPartition {
@@ -259,18 +259,18 @@ func testTransactionalProduceErrors(t *scenario.T) {
 }
 
 func testProduceToPartitionNotInTransaction(t *scenario.T) {
-	t.ForEachVersion(kmsg.Produce, 3, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 11, func(v int16) {
 		topic := t.NewTopic(2)
 		p := t.NewTxnV1Producer()
 		p.AddPartitions(topic, 0)
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: p.NextBatch(0, 1).Bytes()}, scenario.PartitionData{Partition: 1, Records: p.NextBatch(1, 1).Bytes()})
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: p.NextBatch(1, 1).Bytes()})
 		req.TransactionID = &p.TxnID
 		not := partitionErrorResponse(1, kerr.TransactionAbortable)
 		if v < 11 {
 			not = partitionErrorResponse(1, kerr.InvalidTxnState)
 			not.ErrorMessage = new("why")
 		}
-		checkProduceResponsesEqual(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0), not}}, ""))
+		checkProduceResponsesEqual(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0), not}}, ""))
 		p.EndTransaction(false, topic)
 	})
 }

@@ -52,7 +52,7 @@ func testRejectsSequenceGap(t *scenario.T) {
 	topic := t.NewTopic(1)
 	id, epoch := t.NewProducerID()
 	t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, 0, 3).ErrorCode)
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("gap", t.Produce(v, topic, scenario.IdempotentBatch(id, epoch, 4, 1).Bytes()).ErrorCode, kerr.OutOfOrderSequenceNumber)
 	})
 	t.RequireNoErrorCode("the next sequence", t.ProduceIdempotent(topic, id, epoch, 3, 1).ErrorCode)
@@ -72,7 +72,7 @@ func testNewEpochResetsSequence(t *scenario.T) {
 	t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, 0, 1).ErrorCode)
 	t.RequireErrorCode("new epoch at 1", t.ProduceIdempotent(topic, id, epoch+1, 1, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
 	t.RequireNoErrorCode("new epoch at 0", t.ProduceIdempotent(topic, id, epoch+1, 0, 1).ErrorCode)
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("old epoch", t.Produce(v, topic, scenario.IdempotentBatch(id, epoch, 1, 1).Bytes()).ErrorCode, kerr.InvalidProducerEpoch)
 	})
 }
@@ -89,9 +89,9 @@ func testSequenceWrapsAround(t *scenario.T) {
 func testSequencePerPartition(t *scenario.T) {
 	topic := t.NewTopic(2)
 	id, epoch := t.NewProducerID()
-	version := t.NewestVersion(kmsg.Produce, 9)
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	req := t.ProduceRequest(version, -1, topic,
-		scenario.PartitionData{Partition: 0, Records: scenario.IdempotentBatch(id, epoch, 0, 1).Bytes()}, scenario.PartitionData{Partition: 1, Records: scenario.IdempotentBatch(id, epoch, 0, 1).Bytes()})
+		scenario.PartitionToProduce{Partition: 0, Records: scenario.IdempotentBatch(id, epoch, 0, 1).Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.IdempotentBatch(id, epoch, 0, 1).Bytes()})
 	for _, p := range scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions {
 		t.RequireNoErrorCode("produce", p.ErrorCode)
 		scenario.RequireEqual(t, "base offset", p.BaseOffset, 0)
@@ -100,7 +100,7 @@ func testSequencePerPartition(t *scenario.T) {
 
 func testInitProducerID(t *scenario.T) {
 	seen := map[int64]bool{}
-	t.ForEachVersion(kmsg.InitProducerID, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.InitProducerID, 0, 5, func(v int16) {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionTimeoutMillis = math.MaxInt32
 		resp := scenario.RoundTrip[*kmsg.InitProducerIDResponse](t, v, req)
@@ -111,7 +111,7 @@ func testInitProducerID(t *scenario.T) {
 		}
 		seen[resp.ProducerID] = true
 	})
-	t.ForEachVersion(kmsg.InitProducerID, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.InitProducerID, 0, 5, func(v int16) {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.TransactionalID, req.TransactionTimeoutMillis = new(""), 60000
 		resp := scenario.RoundTrip[*kmsg.InitProducerIDResponse](t, v, req)

@@ -38,7 +38,7 @@ func withCorrectChecksum(b []byte) []byte {
 // given errors and appends nothing.
 func checkBatchRejected(t *scenario.T, what, topic string, records []byte, codes ...*kerr.Error) {
 	before := t.EndOffset(topic)
-	got := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, records).ErrorCode
+	got := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, records).ErrorCode
 	for _, want := range codes {
 		if got == want.Code {
 			scenario.RequireEqual(t, "end of the log after "+what, t.EndOffset(topic), before)
@@ -63,7 +63,7 @@ func testTrailingBytesAfterBatch(t *scenario.T) {
 	// Kafka drops trailing bytes that are too short to be a batch
 	// (UnifiedLog.trimInvalidBytes).
 	at := t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.RequireNoErrorCode("11 bytes more", t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, append(scenario.BatchOfValues("b").Bytes(), make([]byte, 11)...)).ErrorCode)
+	t.RequireNoErrorCode("11 bytes more", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, append(scenario.BatchOfValues("b").Bytes(), make([]byte, 11)...)).ErrorCode)
 	t.MustProduce(topic, scenario.BatchOfValues("c"))
 	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, at)), []string{"a", "b", "c"})
 	for _, extra := range [][]byte{make([]byte, 12), make([]byte, 100)} {
@@ -87,7 +87,7 @@ func testRejectsUnknownCodec(t *scenario.T) {
 	for codec := int16(5); codec < 8; codec++ {
 		b := scenario.BatchOfValues("a")
 		b.Attrs = codec
-		got := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode
+		got := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode
 		switch got {
 		case kerr.InvalidRecord.Code, kerr.UnsupportedCompressionType.Code:
 			t.ReportKnownDeviation("unknown-codec", "%s instead of UNKNOWN_SERVER_ERROR for a codec that does not exist", scenario.ErrorCodeName(got))
@@ -132,7 +132,7 @@ func testRejectsCorruptCompressedData(t *scenario.T) {
 	for _, codec := range []int16{scenario.CodecGzip, scenario.CodecSnappy, scenario.CodecLz4, scenario.CodecZstd} {
 		b := scenario.BatchOfValues("a").Bytes()
 		binary.BigEndian.PutUint16(b[21:], uint16(codec))
-		got := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, withCorrectChecksum(b)).ErrorCode
+		got := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, withCorrectChecksum(b)).ErrorCode
 		switch got {
 		case kerr.InvalidRecord.Code, kerr.CorruptMessage.Code:
 			t.ReportKnownDeviation("undecodable-batch", "%s instead of UNKNOWN_SERVER_ERROR for bytes that are not compressed as they say", scenario.ErrorCodeName(got))
@@ -155,8 +155,8 @@ func testOverwritesBatchLeaderEpoch(t *scenario.T) {
 	topic := t.NewTopic(1)
 	b := scenario.BatchOfValues("a").Bytes()
 	binary.BigEndian.PutUint32(b[12:], 77) // The leader epoch. The checksum does not cover it.
-	t.RequireNoErrorCode("produce", t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b).ErrorCode)
-	got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, 0).RecordBatches))
+	t.RequireNoErrorCode("produce", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b).ErrorCode)
+	got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, 0).RecordBatches))
 	scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, 0)
 }
 
@@ -166,15 +166,15 @@ func testCorrectsWrongMaxTimestamp(t *scenario.T) {
 		b := scenario.BatchWithTimestamps(codec, 1000, 5000, 3000)
 		b.MaxTime = new(int64(9999))
 		at := t.MustProduce(topic, b)
-		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
+		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
 		scenario.RequireEqual(t, "max timestamp", got.MaxTime, 5000)
 	}
 }
 
 func testDuplicatePartitionInRequest(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Produce, 9)
-	req := t.ProduceRequest(version, -1, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("b").Bytes()})
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
+	req := t.ProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("b").Bytes()})
 	resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req)
 	answers := scenario.RequireSingle(t, "topics", resp.Topics).Partitions
 	for _, p := range answers {
@@ -193,7 +193,7 @@ func testDuplicatePartitionInRequest(t *scenario.T) {
 
 func testProduceNegativeTimestamp(t *scenario.T) {
 	topic := t.NewUnlimitedRetentionTopic()
-	p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, scenario.BatchWithTimestamps(scenario.CodecNone, -2).Bytes())
+	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.BatchWithTimestamps(scenario.CodecNone, -2).Bytes())
 	t.RequireNoErrorCode("produce", p.ErrorCode)
 }
 
@@ -206,7 +206,7 @@ func testTruncatedProduceRequests(t *scenario.T) {
 			continue
 		}
 		for _, id := range []*string{nil, new("id")} {
-			req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()})
+			req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()})
 			req.TransactionID = id
 			req.SetVersion(v)
 			whole := t.Conn().EncodeFrame(req, 1)

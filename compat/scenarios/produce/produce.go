@@ -31,8 +31,8 @@ var produceScenarios = []scenario.Scenario{
 func testAcks0GetsNoResponse(t *scenario.T) {
 	topic := t.NewTopic(1)
 	c := t.Dial()
-	version := t.NewestVersion(kmsg.Produce, 9)
-	t.SendRequest(c, version, t.ProduceRequest(version, 0, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}))
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
+	t.SendRequest(c, version, t.ProduceRequest(version, 0, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}))
 	md := kmsg.NewPtrMetadataRequest()
 	md.Topics = []kmsg.MetadataRequestTopic{}
 	scenario.RoundTripOnConn[*kmsg.MetadataResponse](t, c, 4, md) // Fails if the Produce got a response.
@@ -43,16 +43,16 @@ func testAcks0GetsNoResponse(t *scenario.T) {
 func testAcks0ErrorClosesConnection(t *scenario.T) {
 	topic := t.NewTopic(1)
 	c := t.Dial()
-	version := t.NewestVersion(kmsg.Produce, 9)
-	t.SendRequest(c, version, t.ProduceRequest(version, 0, topic, scenario.PartitionData{Partition: 7, Records: scenario.BatchOfValues("a").Bytes()}))
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
+	t.SendRequest(c, version, t.ProduceRequest(version, 0, topic, scenario.PartitionToProduce{Partition: 7, Records: scenario.BatchOfValues("a").Bytes()}))
 	t.RequireConnClosed(c)
 }
 
 func testAcks1ReturnsOffset(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Produce, 9)
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	for want := range int64(2) {
-		req := t.ProduceRequest(version, 1, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()})
+		req := t.ProduceRequest(version, 1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()})
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions)
 		t.RequireNoErrorCode("produce", p.ErrorCode)
 		scenario.RequireEqual(t, "base offset", p.BaseOffset, want)
@@ -62,7 +62,7 @@ func testAcks1ReturnsOffset(t *scenario.T) {
 func testProduceInAllVersions(t *scenario.T) {
 	topic := t.NewTopic(1)
 	next := int64(0)
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		p := t.Produce(v, topic, scenario.BatchOfValues("a", "b").Bytes())
 		t.RequireNoErrorCode("produce", p.ErrorCode)
 		scenario.RequireEqual(t, "base offset", p.BaseOffset, next)
@@ -78,7 +78,7 @@ func testProduceInAllVersions(t *scenario.T) {
 }
 
 func testProduceWithoutTopics(t *scenario.T) {
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		req := kmsg.NewPtrProduceRequest()
 		req.Acks, req.TimeoutMillis = -1, 1000
 		scenario.RequireEqual(t, "topics", len(scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics), 0)
@@ -88,12 +88,12 @@ func testProduceWithoutTopics(t *scenario.T) {
 func testProducePipelined(t *scenario.T) {
 	const n = 200
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Produce, 9)
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	c := t.Dial()
 	pending, want := make([]scenario.PendingRequest, n), make([]string, n)
 	for i := range pending {
 		want[i] = strconv.Itoa(i)
-		pending[i] = t.SendRequest(c, version, t.ProduceRequest(version, -1, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues(want[i]).Bytes()}))
+		pending[i] = t.SendRequest(c, version, t.ProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues(want[i]).Bytes()}))
 	}
 	for i, p := range pending {
 		got := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.ReceiveResponse[*kmsg.ProduceResponse](t, c, p).Topics).Partitions)
@@ -105,8 +105,8 @@ func testProducePipelined(t *scenario.T) {
 
 func testProducePartialFailure(t *scenario.T) {
 	topic := t.NewTopic(2)
-	version := t.NewestVersion(kmsg.Produce, 9)
-	req := t.ProduceRequest(version, -1, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionData{Partition: 9, Records: scenario.BatchOfValues("b").Bytes()}, scenario.PartitionData{Partition: 1, Records: scenario.BatchOfValues("c").Bytes()})
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
+	req := t.ProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 9, Records: scenario.BatchOfValues("b").Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.BatchOfValues("c").Bytes()})
 	got := map[int32]int16{}
 	for _, p := range scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions {
 		got[p.Partition] = p.ErrorCode
@@ -136,12 +136,12 @@ func testProduceLogAppendTime(t *scenario.T) {
 	before := time.Now().Add(-time.Minute).UnixMilli()
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecGzip} {
 		b := scenario.BatchWithTimestamps(codec, 1000, 2000)
-		p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes())
+		p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes())
 		t.RequireNoErrorCode("produce", p.ErrorCode)
 		if p.LogAppendTime < before {
 			t.Fatalf("log append time %d, want about now (%d)", p.LogAppendTime, time.Now().UnixMilli())
 		}
-		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, p.BaseOffset).RecordBatches))
+		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, p.BaseOffset).RecordBatches))
 		scenario.RequireEqual(t, "attributes", got.Attrs, codec|scenario.AttrLogAppendTime)
 		scenario.RequireEqual(t, "max timestamp", got.MaxTime, p.LogAppendTime)
 		scenario.RequireEqual(t, "the first timestamp is the client's", got.FirstTime, 1000)
@@ -155,7 +155,7 @@ func testProduceWithEachCodec(t *scenario.T) {
 		b := scenario.BatchOfValues("the first", "the second, a little longer", "the third")
 		b.Codec = codec
 		at := t.MustProduce(topic, b)
-		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
+		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
 		scenario.RequireEqual(t, "attributes", got.Attrs, codec)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(got.Records), scenario.RecordValues(expectedFetchedRecords(b)))
 		scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(got.Records), []int64{at, at + 1, at + 2})
@@ -179,7 +179,7 @@ func testRecompressesToTopicCodec(t *scenario.T) {
 			b := scenario.BatchOfValues("one", "two", "three")
 			b.Codec = codec
 			at := t.MustProduce(topic, b)
-			got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
+			got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
 			scenario.RequireEqual(t, "attributes", got.Attrs, want)
 			scenario.RequireEqualLists(t, "values", scenario.RecordValues(got.Records), []string{"one", "two", "three"})
 			scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(got.Records), []int64{at, at + 1, at + 2})

@@ -51,7 +51,7 @@ func testProduceMaxMessageBytes(t *scenario.T) {
 		return scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: slices.Repeat([]byte{'x'}, n)}}}.Bytes()
 	}
 	over := len(sized(51200)) - 51200
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		end := t.EndOffset(topic)
 		t.RequireErrorCode("10 MiB", t.Produce(v, topic, sized(10<<20)).ErrorCode, kerr.MessageTooLarge)
 		t.RequireErrorCode("one byte too many", t.Produce(v, topic, sized(51200-over+1)).ErrorCode, kerr.MessageTooLarge)
@@ -66,7 +66,7 @@ func batchRejectionScenario(make func() []byte, want *kerr.Error) func(*scenario
 	return func(t *scenario.T) {
 		topic := t.NewTopic(1)
 		t.MustProduce(topic, scenario.BatchOfValues("before"))
-		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 			p := t.Produce(v, topic, make())
 			t.RequireErrorCode("produce", p.ErrorCode, want)
 			scenario.RequireEqual(t, "base offset", p.BaseOffset, -1)
@@ -92,7 +92,7 @@ func testProduceWrongOffsetDeltas(t *scenario.T) {
 	topic := t.NewTopic(1)
 	b := scenario.BatchOfValues("a", "b", "c")
 	b.Records[1].Delta = new(int32(2))
-	version := t.NewestVersion(kmsg.Produce, 9)
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	t.RequireNoErrorCode("not compressed", t.Produce(version, topic, b.Bytes()).ErrorCode)
 	end := t.EndOffset(topic)
 	b.Codec = scenario.CodecGzip
@@ -120,17 +120,17 @@ func testRejectsLogAppendTimeFlag(t *scenario.T) {
 	b := scenario.BatchOfValues("a")
 	b.Attrs = scenario.AttrLogAppendTime
 	create, appended := t.NewTopic(1), t.NewTopic(1, "message.timestamp.type=LogAppendTime")
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		p := t.Produce(v, create, b.Bytes())
 		t.RequireNoErrorCode("CreateTime", p.ErrorCode)
 		scenario.RequireEqual(t, "append time", p.LogAppendTime, -1)
-		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestVersion(kmsg.Fetch, 11), create, p.BaseOffset).RecordBatches))
+		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), create, p.BaseOffset).RecordBatches))
 		scenario.RequireEqual(t, "attributes", got.Attrs, 0)
 		t.RequireErrorCode("LogAppendTime", t.Produce(v, appended, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
 	})
 	b.Records[0].At = -1
 	b.MaxTime = new(int64(-1))
-	t.RequireErrorCode("CreateTime, no timestamp", t.Produce(t.NewestVersion(kmsg.Produce, 9), create, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
+	t.RequireErrorCode("CreateTime, no timestamp", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), create, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
 }
 
 // messageSetV1 returns a message in format 1, which clients before 0.11 send.
@@ -142,15 +142,15 @@ func messageSetV1() []byte {
 	msg = append(be.AppendUint32(msg, 1), 'v')
 	out := be.AppendUint64(nil, 0)
 	out = be.AppendUint32(out, uint32(4+len(msg)))
-	out = be.AppendUint32(out, legacyChecksum(msg))
+	out = be.AppendUint32(out, legacyMessageChecksum(msg))
 	return append(out, msg...)
 }
 
 func testRejectsInvalidAcks(t *scenario.T) {
 	topic := t.NewTopic(2)
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		for _, acks := range []int16{-2, 2, 3} {
-			req := t.ProduceRequest(v, acks, topic, scenario.PartitionData{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionData{Partition: 1, Records: scenario.BatchOfValues("a").Bytes()})
+			req := t.ProduceRequest(v, acks, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.BatchOfValues("a").Bytes()})
 			ps := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
 			scenario.RequireEqual(t, "partitions", len(ps), 2)
 			for _, p := range ps {
@@ -162,7 +162,7 @@ func testRejectsInvalidAcks(t *scenario.T) {
 
 func testRejectsUnknownTopic(t *scenario.T) {
 	name := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.Produce, 3, 12, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 12, func(v int16) {
 		t.RequireErrorCode("produce", t.Produce(v, name, scenario.BatchOfValues("a").Bytes()).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
 }
@@ -175,7 +175,7 @@ func testRejectsUnknownTopicID(t *scenario.T) {
 
 func testRejectsMissingBatch(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("no bytes", t.Produce(v, topic, []byte{}).ErrorCode, kerr.InvalidRecord)
 	})
 }
@@ -184,10 +184,10 @@ func testRejectsZstdInOldVersions(t *scenario.T) {
 	topic := t.NewTopic(1)
 	b := scenario.BatchOfValues("a")
 	b.Codec = scenario.CodecZstd
-	t.ForEachVersion(kmsg.Produce, 3, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 6, func(v int16) {
 		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.UnsupportedCompressionType)
 	})
-	t.ForEachVersion(kmsg.Produce, 7, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 7, 13, func(v int16) {
 		t.RequireNoErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode)
 	})
 }
@@ -197,7 +197,7 @@ func testCompactedTopicRejectsNullKey(t *scenario.T) {
 	b := scenario.Batch{Records: []scenario.Record{{Value: []byte("a")}, {Key: []byte("k"), Value: []byte("b")}, {Value: []byte("c")}}}
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecLz4} {
 		b.Codec = codec
-		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 			p := t.Produce(v, topic, b.Bytes())
 			t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidRecord)
 			scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
@@ -219,7 +219,7 @@ func testCompactedTopicRejectsNullKey(t *scenario.T) {
 func testRejectsOutOfRangeTimestamps(t *scenario.T) {
 	topic := t.NewTopic(1, "message.timestamp.before.max.ms=60000", "message.timestamp.after.max.ms=60000")
 	now := time.Now().UnixMilli()
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		for _, at := range []int64{now - 3600_000, now + 3600_000, scenario.EpochStart} {
 			p := t.Produce(v, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now, at).Bytes())
 			t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidTimestamp)
@@ -233,7 +233,7 @@ func testRejectsOutOfRangeTimestamps(t *scenario.T) {
 
 func testRejectsFutureTimestamp(t *scenario.T) {
 	topic := t.NewTopic(1)
-	version := t.NewestVersion(kmsg.Produce, 9)
+	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	now := time.Now().UnixMilli()
 	t.RequireErrorCode("two hours ahead", t.Produce(version, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now+7200_000).Bytes()).ErrorCode, kerr.InvalidTimestamp)
 	t.RequireNoErrorCode("a minute ahead", t.Produce(version, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now+60_000).Bytes()).ErrorCode)
@@ -242,7 +242,7 @@ func testRejectsFutureTimestamp(t *scenario.T) {
 func testTimestampErrorOverridesKeyError(t *scenario.T) {
 	topic := t.NewTopic(1, "cleanup.policy=compact", "message.timestamp.after.max.ms=1000")
 	b := scenario.Batch{Records: []scenario.Record{{Value: []byte("a")}, {Key: []byte("k"), At: time.Now().UnixMilli() + 3600_000}}}
-	p := t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes())
+	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes())
 	t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidTimestamp)
 	var which []int32
 	for _, r := range p.ErrorRecords {
@@ -255,7 +255,7 @@ func testTimestampErrorOverridesKeyError(t *scenario.T) {
 func testRejectsInternalTopic(t *scenario.T) {
 	t.NewGroupID() // This creates __consumer_offsets.
 	const topic = "__consumer_offsets"
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("produce", t.Produce(v, topic, scenario.BatchOfValues("a").Bytes()).ErrorCode, kerr.InvalidTopicException)
 	})
 }
@@ -263,7 +263,7 @@ func testRejectsInternalTopic(t *scenario.T) {
 func testRejectsBatchOverSegmentSize(t *scenario.T) {
 	topic := t.NewTopic(1, "segment.bytes=1048576", "max.message.bytes=4000000")
 	b := scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: slices.Repeat([]byte{'x'}, 2<<20)}}}
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.RecordListTooLarge)
 	})
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
@@ -271,7 +271,7 @@ func testRejectsBatchOverSegmentSize(t *scenario.T) {
 
 func testMinISRAboveReplicaCount(t *scenario.T) {
 	topic := t.NewTopic(1, fmt.Sprint("min.insync.replicas=", len(t.DefaultReplicas())+1))
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		// The write succeeds because Kafka caps min.insync.replicas at the number of replicas
 		// (Partition.effectiveMinIsr).
 		t.RequireNoErrorCode("acks=all", t.Produce(v, topic, scenario.BatchOfValues("a").Bytes()).ErrorCode)
@@ -282,20 +282,20 @@ func testRejectsMissingTransactionalID(t *scenario.T) {
 	topic := t.NewTopic(1)
 	b := scenario.IdempotentBatch(12345, 0, 0, 1)
 	b.Attrs = scenario.AttrTransactional
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.TransactionalIDAuthorizationFailed)
 	})
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }
 
-// legacyChecksum returns the checksum for message formats 0 and 1.
-func legacyChecksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
+// legacyMessageChecksum returns the checksum for message formats 0 and 1.
+func legacyMessageChecksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
 
 func testBatchIsValidatedBeforeTransaction(t *scenario.T) {
 	topic, id := t.NewTopic(1), t.UniqueName("x")
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = &id, 60000
-	version := t.NewestVersion(kmsg.InitProducerID, 4)
+	version := t.NewestAPIVersion(kmsg.InitProducerID, 4)
 	var p *kmsg.InitProducerIDResponse
 	t.WaitUntil("a producer id", func() bool {
 		p = scenario.RoundTrip[*kmsg.InitProducerIDResponse](t, version, init)
@@ -304,7 +304,7 @@ func testBatchIsValidatedBeforeTransaction(t *scenario.T) {
 	b := scenario.IdempotentBatch(p.ProducerID, p.ProducerEpoch, 0, 1)
 	b.Attrs |= scenario.AttrTransactional
 	send := func(v int16, records []byte) int16 {
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: records})
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: records})
 		req.TransactionID = &id
 		return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions).ErrorCode
 	}
@@ -319,8 +319,8 @@ func testRejectsTruncatedTransactionalBatch(t *scenario.T) {
 	b := scenario.IdempotentBatch(12345, 0, 0, 1)
 	b.Attrs = scenario.AttrTransactional
 	cut := b.Bytes()[:len(b.Bytes())-3]
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: cut}, scenario.PartitionData{Partition: 1, Records: scenario.BatchOfValues("a").Bytes()})
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: cut}, scenario.PartitionToProduce{Partition: 1, Records: scenario.BatchOfValues("a").Bytes()})
 		ps := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
 		scenario.RequireEqual(t, "partitions", len(ps), 2)
 		for _, p := range ps {
@@ -339,13 +339,13 @@ func testBatchIsValidatedBeforeAcks(t *scenario.T) {
 	zstd := scenario.BatchOfValues("a")
 	zstd.Codec = scenario.CodecZstd
 	refused := func(v int16, topic string, acks int16, records []byte, want *kerr.Error) {
-		req := t.ProduceRequest(v, acks, topic, scenario.PartitionData{Partition: 0, Records: records})
+		req := t.ProduceRequest(v, acks, topic, scenario.PartitionToProduce{Partition: 0, Records: records})
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions)
 		t.RequireErrorCode("produce", p.ErrorCode, want)
 	}
 	refused(6, topic, 2, zstd.Bytes(), kerr.UnsupportedCompressionType)
 	refused(7, topic, 2, zstd.Bytes(), kerr.InvalidRequiredAcks)
-	t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		refused(v, topic, 2, twoConcatenatedBatches(), kerr.InvalidRecord)
 		refused(v, topic, 2, scenario.BatchOfValues("a").Bytes()[:70], kerr.InvalidRecord)
 	})

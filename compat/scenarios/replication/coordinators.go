@@ -24,15 +24,15 @@ func testNotCoordinatorErrorForGroup(t *scenario.T) {
 	topic, group, want := t.NewTopic(1), t.NewGroupID(), kerr.NotCoordinator
 	t.RunOnEachBroker(func() { scenario.RequireEqual(t, "coordinator", t.WaitForCoordinator(0, group), a) })
 	t.UseBroker(b)
-	m := t.NewClassicMember(group)
-	t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) { t.RequireErrorCode("join", m.TryJoin(v).ErrorCode, want) })
+	m := t.NewClassicGroupMember(group)
+	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) { t.RequireErrorCode("join", m.TryJoin(v).ErrorCode, want) })
 	m.ID, m.Generation = "member", 1
 	t.RequireErrorCode("SyncGroup", m.Sync(nil).ErrorCode, want)
-	t.RequireErrorCode("Heartbeat", m.HeartbeatNewestVersion(), want)
-	t.ForEachVersion(kmsg.OffsetCommit, 2, 9, func(v int16) { t.RequireErrorCode("commit", m.CommitOffset(v, topic, 1), want) })
-	t.ForEachVersion(kmsg.DescribeGroups, 0, 6, func(v int16) { t.RequireErrorCode("describe", t.DescribeGroup(v, group).ErrorCode, want) })
+	t.RequireErrorCode("Heartbeat", m.HeartbeatWithNewestVersion(), want)
+	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 9, func(v int16) { t.RequireErrorCode("commit", m.CommitOffset(v, topic, 1), want) })
+	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) { t.RequireErrorCode("describe", t.DescribeGroup(v, group).ErrorCode, want) })
 	t.RequireErrorCode("OffsetFetch", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, 5, t.OffsetFetchRequest(5, group, topic, 0)).ErrorCode, want)
-	code, _ := t.OffsetDelete(group, topic, 0)
+	code, _ := t.DeleteCommittedOffset(group, topic, 0)
 	t.RequireErrorCode("OffsetDelete", code, want)
 	deleted := scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, 1, &kmsg.DeleteGroupsRequest{Groups: []string{group}})
 	t.RequireErrorCode("DeleteGroups", scenario.RequireSingle(t, "groups", deleted.Groups).ErrorCode, want)
@@ -55,9 +55,9 @@ func testNotCoordinatorErrorForTxn(t *scenario.T) {
 
 // tryProduceInTransaction produces the next batch of a transaction and returns the error code.
 func tryProduceInTransaction(p *scenario.TxnProducer, topic string) int16 {
-	req := p.T.ProduceRequest(8, -1, topic, scenario.PartitionData{Records: p.NextBatch(0, 1).Bytes()})
+	req := p.T.ProduceRequest(8, -1, topic, scenario.PartitionToProduce{Records: p.NextBatch(0, 1).Bytes()})
 	req.TransactionID = &p.TxnID
-	return singleProducePartition(p.T, p.T.RetryProduce(8, req)).ErrorCode
+	return singleProduceResponsePartition(p.T, p.T.ProduceWithRetries(8, req)).ErrorCode
 }
 
 func testRejectsPartitionNotInTransaction(t *scenario.T) {
@@ -97,8 +97,8 @@ func moveCoordinatorsTo(t *scenario.T, node int32) {
 
 // memberWithLongSession creates a group with a single member and returns the member. Its session
 // timeout is long enough not to expire during the scenario.
-func memberWithLongSession(t *scenario.T) *scenario.ClassicMember {
-	m := t.NewClassicMember(t.NewGroupID())
+func memberWithLongSession(t *scenario.T) *scenario.ClassicGroupMember {
+	m := t.NewClassicGroupMember(t.NewGroupID())
 	m.Session, m.Rebalance = int32(limit.Milliseconds()), int32(limit.Milliseconds())
 	return m.JoinAndSync()
 }
@@ -109,10 +109,10 @@ func testGroupSurvivesCoordinatorMove(t *scenario.T) {
 	for offset, node := range []int32{b, c, a} {
 		t.RequireNoErrorCode("commit", m.CommitOffset(7, topic, int64(offset)))
 		moveCoordinatorsTo(t, node)
-		t.WaitUntil("NOT_COORDINATOR from the old coordinator", func() bool { return m.HeartbeatNewestVersion() == kerr.NotCoordinator.Code })
+		t.WaitUntil("NOT_COORDINATOR from the old coordinator", func() bool { return m.HeartbeatWithNewestVersion() == kerr.NotCoordinator.Code })
 		m.Conn = t.Dial()
 		scenario.RequireEqual(t, "committed offset", t.CommittedOffset(5, m.Group, topic, 0).Offset, int64(offset))
-		t.RequireNoErrorCode("heartbeat", m.HeartbeatNewestVersion())
+		t.RequireNoErrorCode("heartbeat", m.HeartbeatWithNewestVersion())
 		scenario.RequireEqual(t, "assignment", string(m.Sync(nil).MemberAssignment), "assigned to "+m.ID)
 	}
 }
@@ -120,9 +120,9 @@ func testGroupSurvivesCoordinatorMove(t *scenario.T) {
 func testCoordinatorMoveFailsPendingJoin(t *scenario.T) {
 	_, b, _ := requireThreeBrokers(t)
 	first := memberWithLongSession(t)
-	second := t.NewClassicMember(first.Group)
+	second := t.NewClassicGroupMember(first.Group)
 	sent := second.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return first.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return first.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 	moveCoordinatorsTo(t, b)
 	t.RequireErrorCode("join", scenario.ReceiveResponse[*kmsg.JoinGroupResponse](t, second.Conn, sent).ErrorCode, kerr.NotCoordinator)
 }
@@ -130,8 +130,8 @@ func testCoordinatorMoveFailsPendingJoin(t *scenario.T) {
 func testConsumerGroupCoordinatorMove(t *scenario.T) {
 	_, b, _ := requireThreeBrokers(t)
 	topic := t.NewTopic(2)
-	m := t.NewConsumerMember(t.NewGroupID(), "a", topic)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 2)
+	m := t.NewConsumerGroupMember(t.NewGroupID(), "a", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 2)
 	moveCoordinatorsTo(t, b)
 	t.WaitUntil("NOT_COORDINATOR from the old coordinator", func() bool { return m.TryHeartbeat(nil).ErrorCode == kerr.NotCoordinator.Code })
 	m.Conn = t.Dial()
@@ -139,7 +139,7 @@ func testConsumerGroupCoordinatorMove(t *scenario.T) {
 	t.RequireNoErrorCode("heartbeat", got.ErrorCode)
 	scenario.RequireEqual(t, "epoch", got.MemberEpoch, m.Epoch)
 	t.RequireNoErrorCode("more partitions", t.CreatePartitions(1, topic, 3, nil).ErrorCode)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{m}, 3)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 3)
 }
 
 func testTransactionCoordinatorMove(t *scenario.T) {

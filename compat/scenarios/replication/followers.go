@@ -25,7 +25,7 @@ var followerScenarios = []scenario.Scenario{
 func createTopicLedBySecondBroker(t *scenario.T) string {
 	a, b, c := requireThreeBrokers(t)
 	topic := t.NewTopic(1)
-	t.Reassign(topic, scenario.ReplicaAssignment{0: {a, b}})
+	t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {a, b}})
 	moveLeadersTo(t, topic, b)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
 	t.RunOnBroker(c, func() {
@@ -39,13 +39,13 @@ func testFollowerReturnsNotLeader(t *scenario.T) {
 	topic, want := createTopicLedBySecondBroker(t), kerr.NotLeaderForPartition
 	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
 		t.UseBroker(node)
-		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 			t.RequireErrorCode(role, t.Produce(v, topic, scenario.BatchOfValues("b").Bytes()).ErrorCode, want)
 		})
-		t.ForEachVersion(kmsg.Fetch, 4, 10, func(v int16) { t.RequireErrorCode(role, t.Fetch(v, topic, 0).ErrorCode, want) })
-		t.ForEachVersion(kmsg.ListOffsets, 1, 10, func(v int16) { t.RequireErrorCode(role, t.ListOffset(v, topic, -1).ErrorCode, want) })
-		t.ForEachVersion(kmsg.OffsetForLeaderEpoch, 2, 4, func(v int16) { t.RequireErrorCode(role, t.OffsetForLeaderEpoch(v, topic, 0, -1, 0).ErrorCode, want) })
-		t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) { t.RequireErrorCode(role, t.DeletePartitionRecords(v, topic, 0, 1).ErrorCode, want) })
+		t.ForEachAPIVersion(kmsg.Fetch, 4, 10, func(v int16) { t.RequireErrorCode(role, t.Fetch(v, topic, 0).ErrorCode, want) })
+		t.ForEachAPIVersion(kmsg.ListOffsets, 1, 10, func(v int16) { t.RequireErrorCode(role, t.ListOffset(v, topic, -1).ErrorCode, want) })
+		t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 2, 4, func(v int16) { t.RequireErrorCode(role, t.OffsetForLeaderEpoch(v, topic, 0, -1, 0).ErrorCode, want) })
+		t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) { t.RequireErrorCode(role, t.DeletePartitionRecords(v, topic, 0, 1).ErrorCode, want) })
 	}
 }
 
@@ -66,7 +66,7 @@ func testFetchFromFollower(t *scenario.T) {
 	want := t.Fetch(11, topic, 0).RecordBatches
 	t.UseBroker(b)
 	waitForHighWatermark(t, topic, 10)
-	t.ForEachVersion(kmsg.Fetch, 11, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 11, 18, func(v int16) {
 		got := t.Fetch(v, topic, 0)
 		t.RequireNoErrorCode("fetch", got.ErrorCode)
 		scenario.RequireEqualLists(t, "bytes", got.RecordBatches, want)
@@ -82,7 +82,7 @@ func startLongPollFetch(t *scenario.T, version int16, topic string, offset int64
 	req.MaxWaitMillis = 600_000
 	sent := t.SendRequest(conn, version, req)
 	return func() kmsg.FetchResponseTopicPartition {
-		return singleFetchPartition(t, scenario.ReceiveResponse[*kmsg.FetchResponse](t, conn, sent))
+		return singleFetchResponsePartition(t, scenario.ReceiveResponse[*kmsg.FetchResponse](t, conn, sent))
 	}
 }
 
@@ -132,9 +132,9 @@ func testProduceReturnsLeaderHint(t *scenario.T) {
 	leader, epoch := t.BrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
 	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
 		t.UseBroker(node)
-		t.ForEachVersion(kmsg.Produce, 10, 13, func(v int16) {
+		t.ForEachAPIVersion(kmsg.Produce, 10, 13, func(v int16) {
 			resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, -1, topic, "b"))
-			hint := singleProducePartition(t, resp).CurrentLeader
+			hint := singleProduceResponsePartition(t, resp).CurrentLeader
 			scenario.RequireEqual(t, role+": leader and epoch", [2]int32{hint.LeaderID, hint.LeaderEpoch}, [2]int32{b, epoch})
 			scenario.RequireEqual(t, role+": address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireSingle(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
 		})
@@ -147,11 +147,11 @@ func testFetchReturnsLeaderHint(t *scenario.T) {
 	leader, epoch := t.BrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
 	for node, want := range map[int32]*kerr.Error{a: kerr.FencedLeaderEpoch, b: kerr.FencedLeaderEpoch, c: kerr.NotLeaderForPartition} {
 		t.UseBroker(node)
-		t.ForEachVersion(kmsg.Fetch, 16, 18, func(v int16) {
+		t.ForEachAPIVersion(kmsg.Fetch, 16, 18, func(v int16) {
 			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch - 1
 			resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
-			got := singleFetchPartition(t, resp)
+			got := singleFetchResponsePartition(t, resp)
 			t.RequireErrorCode("fetch from broker "+t.NodeIDString(), got.ErrorCode, want)
 			scenario.RequireEqual(t, "leader and epoch", [2]int32{got.CurrentLeader.LeaderID, got.CurrentLeader.LeaderEpoch}, [2]int32{b, epoch})
 			scenario.RequireEqual(t, "address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireSingle(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))

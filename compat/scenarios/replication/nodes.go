@@ -53,17 +53,17 @@ func waitForHighWatermark(t *scenario.T, topic string, hw int64) {
 	})
 }
 
-func singleFetchPartition(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
+func singleFetchResponsePartition(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
 	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
 }
 
-func singleProducePartition(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
+func singleProduceResponsePartition(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
 	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
 }
 
 // newProduceRequest returns a request with one record for partition 0.
 func newProduceRequest(t *scenario.T, version, acks int16, topic, value string) *kmsg.ProduceRequest {
-	return t.ProduceRequest(version, acks, topic, scenario.PartitionData{Records: scenario.BatchOfValues(value).Bytes()})
+	return t.ProduceRequest(version, acks, topic, scenario.PartitionToProduce{Records: scenario.BatchOfValues(value).Bytes()})
 }
 
 // describePartition returns what DescribeTopicPartitions says about a topic's only partition.

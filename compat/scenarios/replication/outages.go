@@ -22,9 +22,9 @@ func outageScenario(id, says string, run func(*scenario.T)) scenario.Scenario {
 	return scenario.Scenario{ID: id, Says: says, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: run}
 }
 
-// withFirstBrokerStopped stops the first broker, waits until it is fenced, and runs f with requests directed
+// runWithFirstBrokerStopped stops the first broker, waits until it is fenced, and runs f with requests directed
 // to the second broker.
-func withFirstBrokerStopped(t *scenario.T, f func()) {
+func runWithFirstBrokerStopped(t *scenario.T, f func()) {
 	_, b, _ := requireThreeBrokers(t)
 	t.UseBroker(b)
 	t.RunWhileBrokerStopped(func() {
@@ -39,7 +39,7 @@ func testLeaderFailover(t *scenario.T) {
 	a, b, c := requireThreeBrokers(t)
 	topic := t.NewTopic(1, "min.insync.replicas=2")
 	t.MustProduce(topic, scenario.BatchOfValues("before"))
-	withFirstBrokerStopped(t, func() {
+	runWithFirstBrokerStopped(t, func() {
 		p := singlePartitionMetadata(t, topic)
 		scenario.RequireEqual(t, "leader", p.Leader, b)
 		checkSameNodeIDs(t, "in sync", p.ISR, b, c)
@@ -57,16 +57,16 @@ func testPartitionBelowMinISR(t *scenario.T) {
 	_, b, _ := requireThreeBrokers(t)
 	topic := t.NewTopic(1, "min.insync.replicas=3")
 	t.MustProduce(topic, scenario.BatchOfValues("before"))
-	withFirstBrokerStopped(t, func() {
+	runWithFirstBrokerStopped(t, func() {
 		scenario.RequireEqual(t, "leader", singlePartitionMetadata(t, topic).Leader, b)
 		waitUntilLeader(t, topic)
-		t.ForEachVersion(kmsg.Produce, 3, 13, func(v int16) {
+		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 			t.RequireErrorCode("acks=all", t.Produce(v, topic, scenario.BatchOfValues("rejected").Bytes()).ErrorCode, kerr.NotEnoughReplicas)
 		})
-		t.RequireNoErrorCode("acks=1", singleProducePartition(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, newProduceRequest(t, 9, 1, topic, "during"))).ErrorCode)
+		t.RequireNoErrorCode("acks=1", singleProduceResponsePartition(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, newProduceRequest(t, 9, 1, topic, "during"))).ErrorCode)
 		req := t.FetchRequest(11, topic, scenario.PartitionToFetch{Offset: 1})
 		req.MaxWaitMillis = 500
-		scenario.RequireEqual(t, "visible bytes", len(singleFetchPartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
+		scenario.RequireEqual(t, "visible bytes", len(singleFetchResponsePartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
 	})
 	waitForHighWatermark(t, topic, 2)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"before", "during"})
@@ -81,9 +81,9 @@ func waitUntilLeader(t *scenario.T, topic string) {
 func testPartitionGoesOffline(t *scenario.T) {
 	a, _, _ := requireThreeBrokers(t)
 	topic := t.NewTopic(1)
-	t.Reassign(topic, scenario.ReplicaAssignment{0: {a}})
+	t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {a}})
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	withFirstBrokerStopped(t, func() {
+	runWithFirstBrokerStopped(t, func() {
 		p := singlePartitionMetadata(t, topic)
 		t.RequireErrorCode("partition", p.ErrorCode, kerr.LeaderNotAvailable)
 		scenario.RequireEqual(t, "leader", p.Leader, -1)
@@ -110,13 +110,13 @@ func testReassignToStoppedBroker(t *scenario.T) {
 	a, b, c := requireThreeBrokers(t)
 	topic := t.NewTopic(1)
 	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.Reassign(topic, scenario.ReplicaAssignment{0: {b, c}})
+	t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {b, c}})
 	running := func() []kmsg.ListPartitionReassignmentsResponseTopic {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
 		req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: []int32{0}}}
 		return scenario.RoundTrip[*kmsg.ListPartitionReassignmentsResponse](t, 0, req).Topics
 	}
-	withFirstBrokerStopped(t, func() {
+	runWithFirstBrokerStopped(t, func() {
 		t.StartReassignment(topic, scenario.ReplicaAssignment{0: {b, a}})
 		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", running()).Partitions)
 		scenario.RequireEqualLists(t, "replicas", p.Replicas, []int32{b, a, c})

@@ -28,7 +28,7 @@ func createReplicatedTopic(t *scenario.T, partitions int32, replicas int) kmsg.C
 	req := scenario.CreateTopicRequest(t.UniqueName("t"), partitions)
 	req.Topics[0].ReplicationFactor = int16(replicas)
 	t.DeleteTopicOnCleanup(req.Topics[0].Topic)
-	return t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 7), req)
+	return t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 7), req)
 }
 
 func testNewTopicReplicaPlacement(t *scenario.T) {
@@ -73,7 +73,7 @@ func testAdminRequestsOnEveryBroker(t *scenario.T) {
 func testBrokerConfigsOnEveryBroker(t *scenario.T) {
 	t.RunOnEachBroker(func() {
 		for _, b := range t.Brokers() {
-			req := scenario.IncrementalAlterRequest(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.NodeID)), scenario.SetConfigOp("log.retention.ms", "777777777"))
+			req := scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.NodeID)), scenario.SetConfigOp("log.retention.ms", "777777777"))
 			req.ValidateOnly = true
 			want := kerr.InvalidRequest
 			if b.NodeID == t.NodeID() {
@@ -130,7 +130,7 @@ func testReassignmentCopiesRecords(t *scenario.T) {
 		want = append(want, t.NodeIDString())
 		t.MustProduce(topic, scenario.BatchOfValues(t.NodeIDString()))
 		scenario.RequireEqual(t, "the leader has a log", brokerHasPartitionLog(t, topic), true)
-		t.Reassign(topic, scenario.ReplicaAssignment{0: {node}})
+		t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {node}})
 		t.WaitUntil("the deletion of the old log", func() bool { return !brokerHasPartitionLog(t, topic) })
 		t.RequireErrorCode("fetch from the old replica", t.Fetch(11, topic, 0).ErrorCode, kerr.NotLeaderForPartition)
 		scenario.RequireEqual(t, "leader", singlePartitionMetadata(t, topic).Leader, node)
@@ -143,7 +143,7 @@ func testReassignmentCopiesRecords(t *scenario.T) {
 func testReassignmentKeepsLogStart(t *scenario.T) {
 	a, b, _ := requireThreeBrokers(t)
 	topic := t.NewTopic(1)
-	t.Reassign(topic, scenario.ReplicaAssignment{0: {a}})
+	t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {a}})
 	t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
 	t.MustProduce(topic, scenario.BatchOfValues("c", "d", "e"))
 	t.RequireNoErrorCode("delete records", t.DeleteRecords(topic, 3).ErrorCode)
@@ -159,7 +159,7 @@ func testPreferredLeaderElection(t *scenario.T) {
 	// ElectLeaders does. In that case, retry with a new topic.
 	t.WaitUntil("an election by ElectLeaders", func() bool {
 		topic := t.NewTopic(1)
-		t.Reassign(topic, scenario.ReplicaAssignment{0: {b, c, a}})
+		t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {b, c, a}})
 		before := singlePartitionMetadata(t, topic)
 		code := t.ElectPreferredLeader(topic, 0)
 		if code == kerr.ElectionNotNeeded.Code {

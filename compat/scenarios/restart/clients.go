@@ -106,7 +106,7 @@ func testFranzGoSurvivesBrokerRestart(t *scenario.T) {
 	if err := reader.CommitUncommittedOffsets(t.Context()); err != nil {
 		t.Fatalf("commit after the restart: %v", err)
 	}
-	scenario.RequireEqual(t, "committed", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset, int64(n))
+	scenario.RequireEqual(t, "committed", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 5), group, topic, 0).Offset, int64(n))
 	reader.Close()
 }
 

@@ -17,15 +17,15 @@ var groupsScenarios = []scenario.Scenario{
 
 func testOffsetsSurviveRestart(t *scenario.T) {
 	group, topic := t.NewGroupID(), t.NewTopic(3)
-	version := t.NewestVersion(kmsg.OffsetCommit, 8)
+	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	for partition, metadata := range []*string{new("what it means"), new(""), new("gone")} {
 		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Partition: int32(partition), Offset: int64(10 + partition), Metadata: metadata})))
 	}
-	top, part := t.OffsetDelete(group, topic, 2)
+	top, part := t.DeleteCommittedOffset(group, topic, 2)
 	t.RequireNoErrorCode("delete", top)
 	t.RequireNoErrorCode("delete", part)
 	t.RestartBroker()
-	fetch := t.NewestVersion(kmsg.OffsetFetch, 7)
+	fetch := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
 	t.WaitUntil("the coordinator", func() bool {
 		return !scenario.IsCoordinatorBusy(scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, fetch, t.OffsetFetchRequest(fetch, group, topic, 0)).ErrorCode)
 	})
@@ -38,18 +38,18 @@ func testOffsetsSurviveRestart(t *scenario.T) {
 func testClassicGroupSurvivesRestart(t *scenario.T) {
 	group := t.NewGroupID()
 	leader, follower := t.JoinAndSyncTwoMembers(group)
-	alone := t.NewClassicMember(t.NewGroupID())
+	alone := t.NewClassicGroupMember(t.NewGroupID())
 	alone.Instance = new("instance")
 	alone.JoinAndSync()
 	t.RestartBroker()
-	for _, m := range []*scenario.ClassicMember{leader, follower, alone} {
+	for _, m := range []*scenario.ClassicGroupMember{leader, follower, alone} {
 		m.Conn = t.Dial()
 		t.WaitUntil("the coordinator", func() bool { // While the coordinator loads, heartbeats return NONE.
-			return !scenario.IsCoordinatorBusy(t.DescribeGroup(t.NewestVersion(kmsg.DescribeGroups, 5), m.Group).ErrorCode)
+			return !scenario.IsCoordinatorBusy(t.DescribeGroup(t.NewestAPIVersion(kmsg.DescribeGroups, 5), m.Group).ErrorCode)
 		})
-		t.RequireNoErrorCode("heartbeat", m.HeartbeatNewestVersion())
+		t.RequireNoErrorCode("heartbeat", m.HeartbeatWithNewestVersion())
 	}
-	g := t.DescribeGroup(t.NewestVersion(kmsg.DescribeGroups, 5), group)
+	g := t.DescribeGroup(t.NewestAPIVersion(kmsg.DescribeGroups, 5), group)
 	scenario.RequireEqual(t, "state", g.State, "Stable")
 	assigned := map[string]string{}
 	for _, m := range g.Members {
@@ -59,7 +59,7 @@ func testClassicGroupSurvivesRestart(t *scenario.T) {
 	scenario.RequireEqual(t, "assignment of the follower", assigned[follower.ID], "for the follower")
 	scenario.RequireEqual(t, "members", len(assigned), 2)
 
-	again := t.NewClassicMember(alone.Group)
+	again := t.NewClassicGroupMember(alone.Group)
 	again.Instance = alone.Instance
 	again.LeaveOnCleanup()
 	again.Join()
@@ -69,19 +69,19 @@ func testClassicGroupSurvivesRestart(t *scenario.T) {
 
 func testConsumerGroupSurvivesRestart(t *scenario.T) {
 	topic, group := t.NewTopic(4), t.NewGroupID()
-	a, b := t.NewConsumerMember(group, "a", topic), t.NewConsumerMember(group, "b", topic)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a}, 4)
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 2, 2)
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 4)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 2, 2)
 	epoch, had := a.Epoch, scenario.FormatValue(a.Has)
 	t.RestartBroker()
-	for _, m := range []*scenario.ConsumerMember{a, b} {
+	for _, m := range []*scenario.ConsumerGroupMember{a, b} {
 		m.Conn = t.Dial()
 		var resp *kmsg.ConsumerGroupHeartbeatResponse
 		t.WaitUntil("the coordinator", func() bool { resp = m.TryHeartbeat(nil); return !scenario.IsCoordinatorBusy(resp.ErrorCode) })
 		t.RequireNoErrorCode("heartbeat", resp.ErrorCode)
 		scenario.RequireEqual(t, "epoch", resp.MemberEpoch, epoch)
 	}
-	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerMember{a, b}, 2, 2)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 2, 2)
 	scenario.RequireEqual(t, "partitions of the first member", scenario.FormatValue(a.Has), had)
 	g := t.DescribeConsumerGroup(group)
 	scenario.RequireEqual(t, "state", g.State, "Stable")

@@ -94,7 +94,7 @@ func testLeaderEpochsSurviveRestart(t *scenario.T) {
 		end = 3
 		t.RequireErrorCode("a fetch with the old epoch", fetchErrorCode(t, topic, first), kerr.FencedLeaderEpoch)
 	}
-	p := t.OffsetForLeaderEpoch(t.NewestVersion(kmsg.OffsetForLeaderEpoch, 4), topic, 0, -1, first)
+	p := t.OffsetForLeaderEpoch(t.NewestAPIVersion(kmsg.OffsetForLeaderEpoch, 4), topic, 0, -1, first)
 	t.RequireNoErrorCode("end of the first epoch", p.ErrorCode)
 	scenario.RequireEqual(t, "end of the first epoch", [2]int64{int64(p.LeaderEpoch), p.EndOffset}, [2]int64{int64(first), end})
 	t.RequireErrorCode("a fetch with a future epoch", fetchErrorCode(t, topic, second+1), kerr.UnknownLeaderEpoch)
@@ -104,7 +104,7 @@ func testLeaderEpochsSurviveRestart(t *scenario.T) {
 // fetchErrorCode sends a Fetch request with the given CurrentLeaderEpoch and returns the error
 // code.
 func fetchErrorCode(t *scenario.T, topic string, epoch int32) int16 {
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{})
 	req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
 	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions).ErrorCode
@@ -161,7 +161,7 @@ func testConfigsSurviveRestart(t *scenario.T) {
 	scenario.RequireEqual(t, "max.message.bytes", t.TopicConfigValue(topic, "max.message.bytes"), "5555")
 	scenario.RequireEqual(t, "a deleted config exists", t.TopicConfigValue(topic, "retention.ms") == "111111", false)
 	scenario.RequireEqual(t, "consumer.session.timeout.ms", t.ConfigValue(kind, group, "consumer.session.timeout.ms"), "50000")
-	t.RequireErrorCode("a batch over the limit", t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, scenario.BatchOfSize(10000).Bytes()).ErrorCode, kerr.MessageTooLarge)
+	t.RequireErrorCode("a batch over the limit", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.BatchOfSize(10000).Bytes()).ErrorCode, kerr.MessageTooLarge)
 }
 
 func testRestartDropsFetchSessions(t *scenario.T) {
@@ -169,5 +169,5 @@ func testRestartDropsFetchSessions(t *scenario.T) {
 	s, _ := t.NewFetchSession(11, topic, scenario.PartitionToFetch{})
 	t.RestartBroker()
 	t.WaitForPartitions(topic, 1)
-	t.RequireErrorCode("fetch", s.Poll(nil).ErrorCode, kerr.FetchSessionIDNotFound)
+	t.RequireErrorCode("fetch", s.SendNextFetch(nil).ErrorCode, kerr.FetchSessionIDNotFound)
 }

@@ -13,30 +13,30 @@ var aclScenarios = []scenario.Scenario{
 	{ID: "security.acls.delete", Says: "An ACL that was created twice exists once, and DeleteAcls returns it and ends its effect.", Run: testDeleteACL},
 	{ID: "security.acls.filters", Says: "A MATCH filter finds the literal, prefixed and wildcard ACLs that apply to a name, and other filters compare names exactly.", Refs: []string{"KIP-290"}, Run: testACLFilters},
 	{ID: "security.acls.principal-without-type", Says: "CreateAcls rejects a principal without a type with INVALID_REQUEST and a message.", Refs: []string{"case S15"}, Run: testPrincipalWithoutType},
-	{ID: "security.acls.overlapping-prefixes", Says: "All prefixes of a name apply, also one of a single character, and a denial wins.", Since: "3.3.1", Refs: []string{"case S09"}, Run: testOverlappingPrefixes},
-	{ID: "security.acls.hosts-and-principals", Says: "An ACL for another host does not apply, and an ACL for User:* applies to every user.", Run: testHostsAndPrincipals},
-	{ID: "security.acls.implied-operations", Says: "Allowing Write also allows Describe, but denying Read does not deny it.", Run: testImpliedOperations},
+	{ID: "security.acls.overlapping-prefixes", Says: "All prefixes of a name apply, also one of a single character, and a denial wins.", Since: "3.3.1", Refs: []string{"case S09"}, Run: testOverlappingACLPrefixes},
+	{ID: "security.acls.hosts-and-principals", Says: "An ACL for another host does not apply, and an ACL for User:* applies to every user.", Run: testACLHostAndPrincipalMatching},
+	{ID: "security.acls.implied-operations", Says: "Allowing Write also allows Describe, but denying Read does not deny it.", Run: testImpliedACLOperations},
 }
 
 type acl = kmsg.CreateACLsRequestCreation
 
-func (u user) allow(operation kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) acl {
+func (u user) newAllowACL(operation kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) acl {
 	return acl{
 		ResourceType: kind, ResourceName: name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 		Principal: "User:" + u.User, Host: "*", Operation: operation, PermissionType: kmsg.ACLPermissionTypeAllow,
 	}
 }
 
-func (u user) allowTopic(operation kmsg.ACLOperation, topic string) acl {
-	return u.allow(operation, kmsg.ACLResourceTypeTopic, topic)
+func (u user) newAllowTopicACL(operation kmsg.ACLOperation, topic string) acl {
+	return u.newAllowACL(operation, kmsg.ACLResourceTypeTopic, topic)
 }
 
-func asDenial(a acl) acl {
+func toDenyACL(a acl) acl {
 	a.PermissionType = kmsg.ACLPermissionTypeDeny
 	return a
 }
 
-func asPrefix(a acl) acl {
+func toPrefixedACL(a acl) acl {
 	a.ResourcePatternType = kmsg.ACLResourcePatternTypePrefixed
 	return a
 }
@@ -45,7 +45,7 @@ func asPrefix(a acl) acl {
 // The broker's allow.everyone.if.no.acl.found must be false, which is the default.
 func newUserWithoutRights(t *scenario.T) user {
 	u := newUser(t)
-	findACLs(t, u.allowTopic(kmsg.ACLOperationAny, "*"))
+	findACLs(t, u.newAllowTopicACL(kmsg.ACLOperationAny, "*"))
 	return u
 }
 
@@ -101,7 +101,7 @@ func describeTopic(t *scenario.T, u user, topic string) kmsg.MetadataResponseTop
 
 func testDeleteACL(t *scenario.T) {
 	u, topic := newUserWithoutRights(t), t.NewTopic(1)
-	a := u.allowTopic(kmsg.ACLOperationDescribe, topic)
+	a := u.newAllowTopicACL(kmsg.ACLOperationDescribe, topic)
 	createACLs(t, a, a)
 	t.RequireNoErrorCode("with the ACL", describeTopic(t, u, topic).ErrorCode)
 	scenario.RequireEqual(t, "resource", scenario.RequireSingle(t, "deleted ACLs", deleteACL(t, a).MatchingACLs).ResourceName, topic)
@@ -112,8 +112,8 @@ func testDeleteACL(t *scenario.T) {
 func testACLFilters(t *scenario.T) {
 	u, prefix := newUserWithoutRights(t), t.UniqueName("t")
 	name := prefix + "-a"
-	read := func(topic string) acl { return u.allowTopic(kmsg.ACLOperationRead, topic) }
-	createACLs(t, read(name), read(prefix+"-b"), asPrefix(read(prefix)), read("*"))
+	read := func(topic string) acl { return u.newAllowTopicACL(kmsg.ACLOperationRead, topic) }
+	createACLs(t, read(name), read(prefix+"-b"), toPrefixedACL(read(prefix)), read("*"))
 	for pattern, want := range map[kmsg.ACLResourcePatternType][]string{
 		kmsg.ACLResourcePatternTypeMatch:    {"*", prefix, name},
 		kmsg.ACLResourcePatternTypeAny:      {name},
@@ -128,28 +128,28 @@ func testACLFilters(t *scenario.T) {
 
 func testPrincipalWithoutType(t *scenario.T) {
 	u := newUserWithoutRights(t)
-	a := u.allowTopic(kmsg.ACLOperationRead, t.UniqueName("t"))
+	a := u.newAllowTopicACL(kmsg.ACLOperationRead, t.UniqueName("t"))
 	a.Principal = u.User
 	result := tryCreateACL(t, a)
 	t.RequireErrorCode("CreateAcls", result.ErrorCode, kerr.InvalidRequest)
 	t.RequireContains("the message", result.ErrorMessage, "principal")
 }
 
-func testOverlappingPrefixes(t *scenario.T) {
+func testOverlappingACLPrefixes(t *scenario.T) {
 	u, other, prefix := newUserWithoutRights(t), newUser(t), t.UniqueName("t")
 	topic := prefix + "-z"
 	t.CreateTopic(topic, 1)
 	const describe = kmsg.ACLOperationDescribe
-	createACLs(t, asPrefix(u.allowTopic(describe, topic[:1])), asPrefix(other.allowTopic(describe, prefix)), asPrefix(other.allowTopic(describe, prefix+"-a")))
+	createACLs(t, toPrefixedACL(u.newAllowTopicACL(describe, topic[:1])), toPrefixedACL(other.newAllowTopicACL(describe, prefix)), toPrefixedACL(other.newAllowTopicACL(describe, prefix+"-a")))
 	t.RequireNoErrorCode("the short prefix", describeTopic(t, u, topic).ErrorCode)
-	createACLs(t, u.allowTopic(describe, topic), asDenial(asPrefix(u.allowTopic(describe, prefix))))
+	createACLs(t, u.newAllowTopicACL(describe, topic), toDenyACL(toPrefixedACL(u.newAllowTopicACL(describe, prefix))))
 	t.RequireErrorCode("the denied prefix", describeTopic(t, u, topic).ErrorCode, kerr.TopicAuthorizationFailed)
 	t.RequireNoErrorCode("the other user", describeTopic(t, other, topic).ErrorCode)
 }
 
-func testHostsAndPrincipals(t *scenario.T) {
+func testACLHostAndPrincipalMatching(t *scenario.T) {
 	u, topic := newUserWithoutRights(t), t.NewTopic(1)
-	a := u.allowTopic(kmsg.ACLOperationDescribe, topic)
+	a := u.newAllowTopicACL(kmsg.ACLOperationDescribe, topic)
 	a.Host = "192.0.2.1" // RFC 5737 reserves this address for documentation.
 	createACLs(t, a)
 	t.RequireErrorCode("an ACL for another host", describeTopic(t, u, topic).ErrorCode, kerr.TopicAuthorizationFailed)
@@ -158,8 +158,8 @@ func testHostsAndPrincipals(t *scenario.T) {
 	t.RequireNoErrorCode("an ACL for all users", describeTopic(t, u, topic).ErrorCode)
 }
 
-func testImpliedOperations(t *scenario.T) {
+func testImpliedACLOperations(t *scenario.T) {
 	u, topic := newUserWithoutRights(t), t.NewTopic(1)
-	createACLs(t, u.allowTopic(kmsg.ACLOperationWrite, topic), asDenial(u.allowTopic(kmsg.ACLOperationRead, topic)))
+	createACLs(t, u.newAllowTopicACL(kmsg.ACLOperationWrite, topic), toDenyACL(u.newAllowTopicACL(kmsg.ACLOperationRead, topic)))
 	scenario.RequireEqual(t, "authorized operations", describeTopic(t, u, topic).AuthorizedOperations, 1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationDescribe)
 }

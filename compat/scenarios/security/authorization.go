@@ -10,29 +10,29 @@ import (
 )
 
 var authorizationScenarios = []scenario.Scenario{
-	{ID: "security.authorization.hidden-topics", Says: "Without Describe, Metadata does not list a topic and answers alike whether or not it exists.", Run: testHiddenTopics},
-	{ID: "security.authorization.records", Says: "Produce needs Write on the topic, and Fetch needs Read.", Run: testRecordRights},
-	{ID: "security.authorization.offsets", Says: "OffsetCommit needs Read on the group and on the topic.", Run: testOffsetRights},
-	{ID: "security.authorization.transactions", Says: "FindCoordinator and TxnOffsetCommit check the transactional id, and TxnOffsetCommit then checks the group and the topic.", Refs: []string{"case S11"}, Run: testTransactionRights},
-	{ID: "security.authorization.cluster", Says: "A user without rights on the cluster cannot read ACLs, or change ACLs, users or quotas.", Run: testClusterRights},
+	{ID: "security.authorization.hidden-topics", Says: "Without Describe, Metadata does not list a topic and answers alike whether or not it exists.", Run: testUnauthorizedTopicsAreHidden},
+	{ID: "security.authorization.records", Says: "Produce needs Write on the topic, and Fetch needs Read.", Run: testProduceAndFetchAuthorization},
+	{ID: "security.authorization.offsets", Says: "OffsetCommit needs Read on the group and on the topic.", Run: testOffsetCommitAuthorization},
+	{ID: "security.authorization.transactions", Says: "FindCoordinator and TxnOffsetCommit check the transactional id, and TxnOffsetCommit then checks the group and the topic.", Refs: []string{"case S11"}, Run: testTransactionAuthorization},
+	{ID: "security.authorization.cluster", Says: "A user without rights on the cluster cannot read ACLs, or change ACLs, users or quotas.", Run: testClusterAuthorization},
 }
 
-// requireACLNeeded checks that a user's request fails with the given error, and then creates the
+// requireDeniedThenCreateACL checks that a user's request fails with the given error, and then creates the
 // ACL that the request lacks.
-func requireACLNeeded(t *scenario.T, u user, a acl, want *kerr.Error, request func() int16) {
+func requireDeniedThenCreateACL(t *scenario.T, u user, a acl, want *kerr.Error, request func() int16) {
 	t.RunOnConn(u.conn, func() {
 		t.RequireErrorCode(fmt.Sprintf("without %v on the %v", a.Operation, a.ResourceType), request(), want)
 	})
 	createACLs(t, a)
 }
 
-func requireAllowed(t *scenario.T, u user, request func() int16) {
+func requireRequestAuthorized(t *scenario.T, u user, request func() int16) {
 	t.RunOnConn(u.conn, func() { t.RequireNoErrorCode("with all ACLs", request()) })
 }
 
-func testHiddenTopics(t *scenario.T) {
+func testUnauthorizedTopicsAreHidden(t *scenario.T) {
 	u, visible, hidden := newUserWithoutRights(t), t.NewTopic(1), t.NewTopic(1)
-	createACLs(t, u.allowTopic(kmsg.ACLOperationDescribe, visible))
+	createACLs(t, u.newAllowTopicACL(kmsg.ACLOperationDescribe, visible))
 	for _, topic := range []string{hidden, t.UniqueName("missing")} {
 		got := describeTopic(t, u, topic)
 		t.RequireErrorCode(topic, got.ErrorCode, kerr.TopicAuthorizationFailed)
@@ -41,37 +41,37 @@ func testHiddenTopics(t *scenario.T) {
 	}
 	var listed []string
 	for _, topic := range roundTrip[*kmsg.MetadataResponse](t, u.conn, kmsg.NewPtrMetadataRequest()).Topics {
-		if name := scenario.ValueOr(topic.Topic, ""); name == visible || name == hidden {
+		if name := scenario.ValueOrDefault(topic.Topic, ""); name == visible || name == hidden {
 			listed = append(listed, name)
 		}
 	}
 	scenario.RequireEqualLists(t, "listed topics", listed, []string{visible})
 }
 
-func testRecordRights(t *scenario.T) {
+func testProduceAndFetchAuthorization(t *scenario.T) {
 	u, topic := newUserWithoutRights(t), t.NewTopic(1)
 	produce := func() int16 {
-		return t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, scenario.BatchOfValues("v").Bytes()).ErrorCode
+		return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.BatchOfValues("v").Bytes()).ErrorCode
 	}
-	fetch := func() int16 { return t.Fetch(t.NewestVersion(kmsg.Fetch, 12), topic, 0).ErrorCode }
-	requireACLNeeded(t, u, u.allowTopic(kmsg.ACLOperationWrite, topic), kerr.TopicAuthorizationFailed, produce)
-	requireAllowed(t, u, produce)
+	fetch := func() int16 { return t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 12), topic, 0).ErrorCode }
+	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationWrite, topic), kerr.TopicAuthorizationFailed, produce)
+	requireRequestAuthorized(t, u, produce)
 	scenario.RequireEqual(t, "end offset", t.EndOffset(topic), 1)
-	requireACLNeeded(t, u, u.allowTopic(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, fetch)
-	requireAllowed(t, u, fetch)
+	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, fetch)
+	requireRequestAuthorized(t, u, fetch)
 }
 
-func testOffsetRights(t *scenario.T) {
+func testOffsetCommitAuthorization(t *scenario.T) {
 	u, topic, group := newUserWithoutRights(t), t.NewTopic(1), t.NewGroupID()
 	commit := func() int16 {
-		return scenario.RequireSingle(t, "partitions", t.CommitOffsets(t.NewestVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{}))
+		return scenario.RequireSingle(t, "partitions", t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{}))
 	}
-	requireACLNeeded(t, u, u.allow(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
-	requireACLNeeded(t, u, u.allowTopic(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
-	requireAllowed(t, u, commit)
+	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
+	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
+	requireRequestAuthorized(t, u, commit)
 }
 
-func testTransactionRights(t *scenario.T) {
+func testTransactionAuthorization(t *scenario.T) {
 	u, topic, group, id := newUserWithoutRights(t), t.NewTopic(1), t.NewGroupID(), t.NewTransactionalID()
 	find := func() int16 {
 		return scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, 2, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKey: id}).ErrorCode
@@ -83,22 +83,22 @@ func testTransactionRights(t *scenario.T) {
 		})
 		return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
 	}
-	requireACLNeeded(t, u, u.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, find)
-	requireAllowed(t, u, find)
-	requireACLNeeded(t, u, u.allow(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, commit)
-	requireACLNeeded(t, u, u.allow(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
-	requireACLNeeded(t, u, u.allowTopic(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
+	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, find)
+	requireRequestAuthorized(t, u, find)
+	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, commit)
+	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
+	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
 }
 
-func testClusterRights(t *scenario.T) {
+func testClusterAuthorization(t *scenario.T) {
 	u := newUserWithoutRights(t)
-	a := u.allowTopic(kmsg.ACLOperationAll, t.UniqueName("t"))
+	a := u.newAllowTopicACL(kmsg.ACLOperationAll, t.UniqueName("t"))
 	t.RunOnConn(u.conn, func() {
 		denied := kerr.ClusterAuthorizationFailed
 		t.RequireErrorCode("DescribeAcls", describeACLs(t, a).ErrorCode, denied)
 		t.RequireErrorCode("CreateAcls", tryCreateACL(t, a).ErrorCode, denied)
 		t.RequireErrorCode("DeleteAcls", deleteACL(t, a).ErrorCode, denied)
-		t.RequireErrorCode("AlterUserScramCredentials", setCredentials(t, credentialFor(t, u.Login)), denied)
-		t.RequireErrorCode("AlterClientQuotas", alterQuota(t, entity{"user": u.User}, quotaChange{Key: produceRate, Remove: true}), denied)
+		t.RequireErrorCode("AlterUserScramCredentials", setCredentials(t, scramCredentialForLogin(t, u.Login)), denied)
+		t.RequireErrorCode("AlterClientQuotas", alterQuota(t, quotaEntity{"user": u.User}, quotaChange{Key: produceRate, Remove: true}), denied)
 	})
 }

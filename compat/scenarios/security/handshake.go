@@ -18,12 +18,12 @@ var handshakeScenarios = []scenario.Scenario{
 	{ID: "security.sasl.request-during-login", Says: "After SaslHandshake, a request other than SaslAuthenticate gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRequestDuringLogin},
 	{ID: "security.sasl.unknown-mechanism", Says: "An unknown mechanism gets UNSUPPORTED_SASL_MECHANISM with the enabled mechanisms, and closes the connection.", Run: testUnknownMechanism},
 	{ID: "security.sasl.second-handshake", Says: "A second SaslHandshake during the login gets ILLEGAL_SASL_STATE and closes the connection.", Run: testSecondHandshake},
-	{ID: "security.sasl.message-after-login", Says: "SaslAuthenticate after the login gets ILLEGAL_SASL_STATE, and the connection stays open.", Run: testMessageAfterLogin},
-	{ID: "security.sasl.raw-frames", Says: "After SaslHandshake v0, SASL messages have no Kafka header, and a failed login closes the connection without a response.", Refs: []string{"KIP-43", "case O05"}, Run: testRawFrames},
-	{ID: "security.sasl.oversize", Says: "Before the login, the announcement of a request of 16 MiB closes the connection.", Since: "3.3", Refs: []string{"CVE-2022-34917"}, Run: testOversizeBeforeLogin},
+	{ID: "security.sasl.message-after-login", Says: "SaslAuthenticate after the login gets ILLEGAL_SASL_STATE, and the connection stays open.", Run: testSASLAuthenticateAfterLogin},
+	{ID: "security.sasl.raw-frames", Says: "After SaslHandshake v0, SASL messages have no Kafka header, and a failed login closes the connection without a response.", Refs: []string{"KIP-43", "case O05"}, Run: testSASLWithoutKafkaHeaders},
+	{ID: "security.sasl.oversize", Says: "Before the login, the announcement of a request of 16 MiB closes the connection.", Since: "3.3", Refs: []string{"CVE-2022-34917"}, Run: testOversizedRequestBeforeLogin},
 }
 
-func requireAPIVersions(t *scenario.T, c *scenario.Conn) {
+func requireAPIVersionsSucceeds(t *scenario.T, c *scenario.Conn) {
 	t.RequireNoErrorCode("ApiVersions", scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, c, 0, kmsg.NewPtrApiVersionsRequest()).ErrorCode)
 }
 
@@ -32,13 +32,13 @@ func testAPIVersionsBeforeLogin(t *scenario.T) {
 	sent := t.SendRequest(c, 127, kmsg.NewPtrApiVersionsRequest())
 	sent.Request.SetVersion(0) // The error response has version 0.
 	t.RequireErrorCode("ApiVersions v127", scenario.ReceiveResponse[*kmsg.ApiVersionsResponse](t, c, sent).ErrorCode, kerr.UnsupportedVersion)
-	requireAPIVersions(t, c)
+	requireAPIVersionsSucceeds(t, c)
 	requireError(t, "login", tryLogIn(t, c, t.AdminLogin()), nil)
-	requireServed(t, c)
+	requireBrokerAnswers(t, c)
 }
 
 func testRequestBeforeHandshake(t *scenario.T) {
-	requireNotServed(t, t.DialWithoutLogin(clientID))
+	requireBrokerDisconnects(t, t.DialWithoutLogin(clientID))
 	c := t.DialWithoutLogin(clientID)
 	t.SendRequest(c, 0, kmsg.NewPtrSASLAuthenticateRequest())
 	t.RequireConnClosed(c)
@@ -60,7 +60,7 @@ func testUnknownMechanism(t *scenario.T) {
 	enabled := t.AdminLogin().Mechanism
 	for _, mechanism := range []string{"NO-SUCH-MECHANISM", strings.ToLower(enabled)} {
 		c := t.DialWithoutLogin(clientID)
-		resp := handshake(t, c, mechanism)
+		resp := sendSASLHandshake(t, c, mechanism)
 		t.RequireErrorCode(mechanism, resp.ErrorCode, kerr.UnsupportedSaslMechanism)
 		scenario.RequireEqual(t, "the response lists "+enabled, slices.Contains(resp.SupportedMechanisms, enabled), true)
 		t.RequireConnClosed(c)
@@ -70,27 +70,27 @@ func testUnknownMechanism(t *scenario.T) {
 func testSecondHandshake(t *scenario.T) {
 	mechanism := t.AdminLogin().Mechanism
 	c := dialAndHandshake(t, mechanism)
-	t.RequireErrorCode("the second handshake", handshake(t, c, mechanism).ErrorCode, kerr.IllegalSaslState)
+	t.RequireErrorCode("the second handshake", sendSASLHandshake(t, c, mechanism).ErrorCode, kerr.IllegalSaslState)
 	t.RequireConnClosed(c)
 }
 
-func testMessageAfterLogin(t *scenario.T) {
-	t.RequireErrorCode("SaslAuthenticate", authenticate(t, t.Conn(), []byte("again")).ErrorCode, kerr.IllegalSaslState)
-	requireServed(t, t.Conn())
+func testSASLAuthenticateAfterLogin(t *scenario.T) {
+	t.RequireErrorCode("SaslAuthenticate", sendSASLAuthenticate(t, t.Conn(), []byte("again")).ErrorCode, kerr.IllegalSaslState)
+	requireBrokerAnswers(t, t.Conn())
 }
 
-func testRawFrames(t *scenario.T) {
-	t.NewestVersion(kmsg.SASLHandshake, 0) // Skips the scenario without version 0.
+func testSASLWithoutKafkaHeaders(t *scenario.T) {
+	t.NewestAPIVersion(kmsg.SASLHandshake, 0) // Skips the scenario without version 0.
 	for _, l := range []scenario.Login{t.AdminLogin(), newUser(t).Login} {
 		t.SetFailurePrefix(l.Mechanism)
 		c := t.DialWithoutLogin(clientID)
 		requireError(t, "login", c.LogInWithRawFrames(t.Context(), l), nil)
-		requireServed(t, c)
+		requireBrokerAnswers(t, c)
 		requireError(t, "a wrong password", t.DialWithoutLogin(clientID).LogInWithRawFrames(t.Context(), withNewPassword(l)), scenario.ErrClosed)
 	}
 }
 
-func testOversizeBeforeLogin(t *scenario.T) {
+func testOversizedRequestBeforeLogin(t *scenario.T) {
 	c := t.DialWithoutLogin(clientID)
 	requireError(t, "send", c.SendRaw(binary.BigEndian.AppendUint32(nil, 16<<20)), nil)
 	t.RequireConnClosed(c)

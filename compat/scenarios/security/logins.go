@@ -12,7 +12,7 @@ import (
 
 const clientID = "moldau-compat"
 
-func handshake(t *scenario.T, c *scenario.Conn, mechanism string) *kmsg.SASLHandshakeResponse {
+func sendSASLHandshake(t *scenario.T, c *scenario.Conn, mechanism string) *kmsg.SASLHandshakeResponse {
 	return scenario.RoundTripOnConn[*kmsg.SASLHandshakeResponse](t, c, 1, &kmsg.SASLHandshakeRequest{Mechanism: mechanism})
 }
 
@@ -20,7 +20,7 @@ func handshake(t *scenario.T, c *scenario.Conn, mechanism string) *kmsg.SASLHand
 // skips the scenario if the mechanism is not enabled.
 func dialAndHandshake(t *scenario.T, mechanism string) *scenario.Conn {
 	c := t.DialWithoutLogin(clientID)
-	code := handshake(t, c, mechanism).ErrorCode
+	code := sendSASLHandshake(t, c, mechanism).ErrorCode
 	if code == kerr.UnsupportedSaslMechanism.Code {
 		t.SkipNotApplicable("%s is not enabled", mechanism)
 	}
@@ -28,18 +28,18 @@ func dialAndHandshake(t *scenario.T, mechanism string) *scenario.Conn {
 	return c
 }
 
-func authenticate(t *scenario.T, c *scenario.Conn, message []byte) *kmsg.SASLAuthenticateResponse {
+func sendSASLAuthenticate(t *scenario.T, c *scenario.Conn, message []byte) *kmsg.SASLAuthenticateResponse {
 	return roundTrip[*kmsg.SASLAuthenticateResponse](t, c, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message})
 }
 
 func tryLogIn(t *scenario.T, c *scenario.Conn, l scenario.Login) error {
-	_, err := c.LogIn(t.Context(), l, t.NewestVersion(kmsg.SASLAuthenticate, 2))
+	_, err := c.LogIn(t.Context(), l, t.NewestAPIVersion(kmsg.SASLAuthenticate, 2))
 	return err
 }
 
-// isAccepted logs in and reports whether the broker accepts the credentials. It skips the scenario
+// isLoginAccepted logs in and reports whether the broker accepts the credentials. It skips the scenario
 // if the mechanism is not enabled.
-func isAccepted(t *scenario.T, c *scenario.Conn, l scenario.Login) bool {
+func isLoginAccepted(t *scenario.T, c *scenario.Conn, l scenario.Login) bool {
 	err := tryLogIn(t, c, l)
 	if errors.Is(err, kerr.UnsupportedSaslMechanism) {
 		t.SkipNotApplicable("%s is not enabled", l.Mechanism)
@@ -55,26 +55,26 @@ func isAccepted(t *scenario.T, c *scenario.Conn, l scenario.Login) bool {
 func awaitLogin(t *scenario.T, l scenario.Login) (c *scenario.Conn) {
 	t.WaitUntil("a login of "+l.User, func() bool {
 		c = t.DialWithoutLogin(clientID)
-		return isAccepted(t, c, l)
+		return isLoginAccepted(t, c, l)
 	})
 	return c
 }
 
-// awaitRejection waits until the broker rejects credentials that were valid before.
-func awaitRejection(t *scenario.T, l scenario.Login) {
-	t.WaitUntil("a failed login of "+l.User, func() bool { return !isAccepted(t, t.DialWithoutLogin(clientID), l) })
+// awaitLoginRejected waits until the broker rejects credentials that were valid before.
+func awaitLoginRejected(t *scenario.T, l scenario.Login) {
+	t.WaitUntil("a failed login of "+l.User, func() bool { return !isLoginAccepted(t, t.DialWithoutLogin(clientID), l) })
 }
 
-// requireRejected checks that a login fails and that the broker serves no request afterwards.
-func requireRejected(t *scenario.T, c *scenario.Conn, l scenario.Login) {
-	scenario.RequireEqual(t, "the login of "+l.User+" is accepted", isAccepted(t, c, l), false)
-	requireNotServed(t, c)
+// requireLoginRejected checks that a login fails and that the broker serves no request afterwards.
+func requireLoginRejected(t *scenario.T, c *scenario.Conn, l scenario.Login) {
+	scenario.RequireEqual(t, "the login of "+l.User+" is accepted", isLoginAccepted(t, c, l), false)
+	requireBrokerDisconnects(t, c)
 }
 
-// isServed reports whether the broker answers a Metadata request instead of closing the connection.
-func isServed(t *scenario.T, c *scenario.Conn) bool {
+// brokerAnswersRequests reports whether the broker answers a Metadata request instead of closing the connection.
+func brokerAnswersRequests(t *scenario.T, c *scenario.Conn) bool {
 	req := scenario.MetadataRequest()
-	req.Version = t.NewestVersion(kmsg.Metadata, 9)
+	req.Version = t.NewestAPIVersion(kmsg.Metadata, 9)
 	_, err := c.RoundTrip(req)
 	if err != nil {
 		requireError(t, "Metadata", err, scenario.ErrClosed)
@@ -82,12 +82,12 @@ func isServed(t *scenario.T, c *scenario.Conn) bool {
 	return err == nil
 }
 
-func requireServed(t *scenario.T, c *scenario.Conn) {
-	scenario.RequireEqual(t, "Metadata is answered", isServed(t, c), true)
+func requireBrokerAnswers(t *scenario.T, c *scenario.Conn) {
+	scenario.RequireEqual(t, "Metadata is answered", brokerAnswersRequests(t, c), true)
 }
 
-func requireNotServed(t *scenario.T, c *scenario.Conn) {
-	scenario.RequireEqual(t, "Metadata is answered", isServed(t, c), false)
+func requireBrokerDisconnects(t *scenario.T, c *scenario.Conn) {
+	scenario.RequireEqual(t, "Metadata is answered", brokerAnswersRequests(t, c), false)
 }
 
 func withNewPassword(l scenario.Login) scenario.Login {

@@ -12,18 +12,18 @@ import (
 
 var mechanismScenarios = []scenario.Scenario{
 	{ID: "security.plain.login", Says: "A successful PLAIN login returns bytes that are empty and not null, in every version.", Refs: []string{"case S07", "case S19"}, Run: testPlainLogin},
-	{ID: "security.plain.rejected", Says: "PLAIN rejects a wrong password and an unknown user with the same message, and closes the connection.", Run: testPlainRejected},
-	{ID: "security.sasl.malformed-message", Says: "A malformed message of PLAIN or SCRAM gets SASL_AUTHENTICATION_FAILED and closes the connection.", Run: testMalformedMessage},
-	{ID: "security.sasl.authorization-id", Says: "A client may name its own user as authorization id, but no other user.", Run: testAuthorizationID},
+	{ID: "security.plain.rejected", Says: "PLAIN rejects a wrong password and an unknown user with the same message, and closes the connection.", Run: testPlainRejectsBadCredentials},
+	{ID: "security.sasl.malformed-message", Says: "A malformed message of PLAIN or SCRAM gets SASL_AUTHENTICATION_FAILED and closes the connection.", Run: testMalformedSASLMessage},
+	{ID: "security.sasl.authorization-id", Says: "A client may name its own user as authorization id, but no other user.", Run: testSASLAuthorizationID},
 	{ID: "security.scram.wrong-password", Says: "A wrong SCRAM proof gets SASL_AUTHENTICATION_FAILED, and no further request is served.", Refs: []string{"case S01"}, Run: testSCRAMWrongPassword},
 	{ID: "security.scram.unknown-user", Says: "The first SCRAM message of an unknown user gets SASL_AUTHENTICATION_FAILED.", Run: testSCRAMUnknownUser},
 	{ID: "security.scram.replay", Says: "The messages of a successful SCRAM login do not work on another connection.", Run: testSCRAMReplay},
 	{ID: "security.scram.escaped-name", Says: "A user whose name has a comma and an equals sign can log in with SCRAM.", Refs: []string{"RFC 5802"}, Run: testSCRAMEscapedName},
 }
 
-// plainLogin returns the super user's login, and skips the scenario if that login does not use
+// superUserPlainLoginOrSkip returns the super user's login, and skips the scenario if that login does not use
 // PLAIN. A scenario cannot create its own PLAIN user, because Kafka has no API for that.
-func plainLogin(t *scenario.T) scenario.Login {
+func superUserPlainLoginOrSkip(t *scenario.T) scenario.Login {
 	if t.AdminLogin().Mechanism != scenario.Plain {
 		t.SkipNotApplicable("no user for PLAIN was given")
 	}
@@ -31,8 +31,8 @@ func plainLogin(t *scenario.T) scenario.Login {
 }
 
 func testPlainLogin(t *scenario.T) {
-	t.ForEachVersion(kmsg.SASLAuthenticate, 0, 2, func(v int16) {
-		_, message, err := plainLogin(t).Begin(t.Context())
+	t.ForEachAPIVersion(kmsg.SASLAuthenticate, 0, 2, func(v int16) {
+		_, message, err := superUserPlainLoginOrSkip(t).StartSASLExchange(t.Context())
 		requireError(t, "the first message", err, nil)
 		c := dialAndHandshake(t, scenario.Plain)
 		t.SendRequest(c, v, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message})
@@ -48,70 +48,70 @@ func testPlainLogin(t *scenario.T) {
 		// encoded bytes, because kmsg decodes null as empty.
 		resp.SASLAuthBytes = []byte{}
 		scenario.RequireEqualLists(t, "the encoded response", body, resp.AppendTo(nil))
-		requireServed(t, c)
+		requireBrokerAnswers(t, c)
 	})
 }
 
-// requireMessageRejected sends a SASL message that must end the login, and returns the error message.
-func requireMessageRejected(t *scenario.T, c *scenario.Conn, message []byte) string {
-	resp := authenticate(t, c, message)
+// requireSASLMessageRejected sends a SASL message that must end the login, and returns the error message.
+func requireSASLMessageRejected(t *scenario.T, c *scenario.Conn, message []byte) string {
+	resp := sendSASLAuthenticate(t, c, message)
 	t.RequireErrorCode("SaslAuthenticate", resp.ErrorCode, kerr.SaslAuthenticationFailed)
 	t.RequireConnClosed(c)
-	return scenario.ValueOr(resp.ErrorMessage, "")
+	return scenario.ValueOrDefault(resp.ErrorMessage, "")
 }
 
-func testPlainRejected(t *scenario.T) {
+func testPlainRejectsBadCredentials(t *scenario.T) {
 	errorFor := func(name string) string {
-		return requireMessageRejected(t, dialAndHandshake(t, scenario.Plain), []byte("\x00"+name+"\x00"+rand.Text()))
+		return requireSASLMessageRejected(t, dialAndHandshake(t, scenario.Plain), []byte("\x00"+name+"\x00"+rand.Text()))
 	}
-	scenario.RequireEqual(t, "the message for an unknown user", errorFor(t.UniqueName("u")), errorFor(plainLogin(t).User))
+	scenario.RequireEqual(t, "the message for an unknown user", errorFor(t.UniqueName("u")), errorFor(superUserPlainLoginOrSkip(t).User))
 }
 
-func testMalformedMessage(t *scenario.T) {
+func testMalformedSASLMessage(t *scenario.T) {
 	for _, mechanism := range []string{scenario.Plain, scenario.SCRAM256} {
 		t.SetFailurePrefix(mechanism)
-		requireMessageRejected(t, dialAndHandshake(t, mechanism), []byte("hello"))
+		requireSASLMessageRejected(t, dialAndHandshake(t, mechanism), []byte("hello"))
 	}
 }
 
-func testAuthorizationID(t *scenario.T) {
+func testSASLAuthorizationID(t *scenario.T) {
 	logins := []scenario.Login{t.AdminLogin(), newUser(t).Login}
 	for i, l := range logins {
 		l.AuthorizationID = l.User
 		requireError(t, "login of "+l.User, tryLogIn(t, t.DialWithoutLogin(clientID), l), nil)
 		l.AuthorizationID = logins[1-i].User
-		requireRejected(t, t.DialWithoutLogin(clientID), l)
+		requireLoginRejected(t, t.DialWithoutLogin(clientID), l)
 	}
 }
 
 func testSCRAMWrongPassword(t *scenario.T) {
-	requireRejected(t, t.DialWithoutLogin(clientID), withNewPassword(newUser(t).Login))
+	requireLoginRejected(t, t.DialWithoutLogin(clientID), withNewPassword(newUser(t).Login))
 }
 
 func testSCRAMUnknownUser(t *scenario.T) {
 	l := newLogin(t)
-	requireRejected(t, t.DialWithoutLogin(clientID), l)
-	if authenticate(t, dialAndHandshake(t, l.Mechanism), []byte("n,,n="+l.User+",r=nonce")).ErrorCode == 0 {
+	requireLoginRejected(t, t.DialWithoutLogin(clientID), l)
+	if sendSASLAuthenticate(t, dialAndHandshake(t, l.Mechanism), []byte("n,,n="+l.User+",r=nonce")).ErrorCode == 0 {
 		t.ReportKnownDeviation("scram-unknown-user", "only the second message fails")
 	}
 }
 
 func testSCRAMReplay(t *scenario.T) {
 	u := newUser(t)
-	session, first, err := u.Begin(t.Context())
+	session, first, err := u.StartSASLExchange(t.Context())
 	requireError(t, "the first message", err, nil)
 	c := dialAndHandshake(t, u.Mechanism)
-	_, final, err := session.Challenge(authenticate(t, c, first).SASLAuthBytes)
+	_, final, err := session.Challenge(sendSASLAuthenticate(t, c, first).SASLAuthBytes)
 	requireError(t, "the broker's challenge", err, nil)
-	t.RequireNoErrorCode("the final message", authenticate(t, c, final).ErrorCode)
+	t.RequireNoErrorCode("the final message", sendSASLAuthenticate(t, c, final).ErrorCode)
 
 	attacker := dialAndHandshake(t, u.Mechanism)
-	t.RequireNoErrorCode("the replayed first message", authenticate(t, attacker, first).ErrorCode)
-	requireMessageRejected(t, attacker, final)
+	t.RequireNoErrorCode("the replayed first message", sendSASLAuthenticate(t, attacker, first).ErrorCode)
+	requireSASLMessageRejected(t, attacker, final)
 }
 
 func testSCRAMEscapedName(t *scenario.T) {
 	l := newLogin(t)
 	l.User += ",a=b"
-	requireServed(t, createUser(t, l).conn)
+	requireBrokerAnswers(t, createUser(t, l).conn)
 }

@@ -15,7 +15,7 @@ var quotaScenarios = []scenario.Scenario{
 	{ID: "security.quotas.produce", Says: "A producer over its quota gets a successful response with a throttle time, without waiting for that time.", Refs: []string{"KIP-219"}, Run: testProduceQuota},
 	{ID: "security.quotas.fetch", Says: "A consumer over its quota gets an empty response with a throttle time.", Run: testFetchQuota},
 	{ID: "security.quotas.precedence", Says: "The quota of a user with a client id overrides the quota of the user.", Refs: []string{"KIP-55"}, Run: testQuotaPrecedence},
-	{ID: "security.quotas.mutations", Says: "CreateTopics over controller_mutation_rate gets THROTTLING_QUOTA_EXCEEDED and a throttle time.", Refs: []string{"KIP-599"}, Run: testMutationQuota},
+	{ID: "security.quotas.mutations", Says: "CreateTopics over controller_mutation_rate gets THROTTLING_QUOTA_EXCEEDED and a throttle time.", Refs: []string{"KIP-599"}, Run: testControllerMutationQuota},
 }
 
 const (
@@ -26,12 +26,12 @@ const (
 	lowByteRate = 1000
 )
 
-// entity maps the types of a quota entity to their names.
-type entity map[string]string
+// quotaEntity maps the types of a quota entity to their names.
+type quotaEntity map[string]string
 
 type quotaChange = kmsg.AlterClientQuotasRequestEntryOp
 
-func alterQuota(t *scenario.T, e entity, change quotaChange) int16 {
+func alterQuota(t *scenario.T, e quotaEntity, change quotaChange) int16 {
 	entry := kmsg.AlterClientQuotasRequestEntry{Ops: []quotaChange{change}}
 	for kind, name := range e {
 		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind, Name: &name})
@@ -40,7 +40,7 @@ func alterQuota(t *scenario.T, e entity, change quotaChange) int16 {
 	return scenario.RequireSingle(t, "entries", roundTrip[*kmsg.AlterClientQuotasResponse](t, t.Conn(), req).Entries).ErrorCode
 }
 
-func describeQuotas(t *scenario.T, e entity) []kmsg.DescribeClientQuotasResponseEntry {
+func describeQuotas(t *scenario.T, e quotaEntity) []kmsg.DescribeClientQuotasResponseEntry {
 	req := &kmsg.DescribeClientQuotasRequest{Strict: true}
 	for kind, name := range e {
 		req.Components = append(req.Components, kmsg.DescribeClientQuotasRequestComponent{EntityType: kind, Match: &name})
@@ -52,7 +52,7 @@ func describeQuotas(t *scenario.T, e entity) []kmsg.DescribeClientQuotasResponse
 
 // setQuota sets a quota and waits until DescribeClientQuotas returns it. The entity must have no
 // other quota. The broker may begin to enforce the quota a little later.
-func setQuota(t *scenario.T, e entity, key string, value float64) {
+func setQuota(t *scenario.T, e quotaEntity, key string, value float64) {
 	t.RequireNoErrorCode("set "+key, alterQuota(t, e, quotaChange{Key: key, Value: value}))
 	t.Cleanup(func() { alterQuota(t, e, quotaChange{Key: key, Remove: true}) })
 	t.WaitUntil("the quota "+key, func() bool { return len(describeQuotas(t, e)) > 0 })
@@ -61,7 +61,7 @@ func setQuota(t *scenario.T, e entity, key string, value float64) {
 // newUserWithTopic creates a topic, and a user with all rights on the names that begin with the topic's name.
 func newUserWithTopic(t *scenario.T) (u user, topic string) {
 	u, topic = newUser(t), t.NewTopic(1)
-	if a := asPrefix(u.allowTopic(kmsg.ACLOperationAll, topic)); describeACLs(t, a).ErrorCode != kerr.SecurityDisabled.Code {
+	if a := toPrefixedACL(u.newAllowTopicACL(kmsg.ACLOperationAll, topic)); describeACLs(t, a).ErrorCode != kerr.SecurityDisabled.Code {
 		createACLs(t, a)
 	}
 	return u, topic
@@ -69,15 +69,15 @@ func newUserWithTopic(t *scenario.T) (u user, topic string) {
 
 // isProduceThrottled produces one batch, which must succeed, and reports whether the response has a throttle time.
 func isProduceThrottled(t *scenario.T, c *scenario.Conn, topic string) bool {
-	v := t.NewestVersion(kmsg.Produce, 9)
-	req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Records: scenario.BatchOfSize(batchBytes).Bytes()})
+	v := t.NewestAPIVersion(kmsg.Produce, 9)
+	req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Records: scenario.BatchOfSize(batchBytes).Bytes()})
 	resp := scenario.RoundTripOnConn[*kmsg.ProduceResponse](t, c, v, req)
 	t.RequireNoErrorCode("Produce", scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode)
 	return resp.ThrottleMillis > 0
 }
 
 func testDescribeQuota(t *scenario.T) {
-	e := entity{"user": t.UniqueName("u")}
+	e := quotaEntity{"user": t.UniqueName("u")}
 	setQuota(t, e, produceRate, lowByteRate)
 	got := scenario.RequireSingle(t, "values", scenario.RequireSingle(t, "entries", describeQuotas(t, e)).Values)
 	scenario.RequireEqual(t, "key", got.Key, produceRate)
@@ -89,14 +89,14 @@ func testDescribeQuota(t *scenario.T) {
 func testInvalidQuotas(t *scenario.T) {
 	name := t.UniqueName("u")
 	for _, change := range []quotaChange{{Key: "speed", Value: 1}, {Key: produceRate, Value: 0}, {Key: produceRate, Value: 1.5}} {
-		t.RequireErrorCode(fmt.Sprintf("%s=%v", change.Key, change.Value), alterQuota(t, entity{"user": name}, change), kerr.InvalidRequest)
+		t.RequireErrorCode(fmt.Sprintf("%s=%v", change.Key, change.Value), alterQuota(t, quotaEntity{"user": name}, change), kerr.InvalidRequest)
 	}
-	t.RequireErrorCode("a quota for a topic", alterQuota(t, entity{"topic": name}, quotaChange{Key: produceRate, Value: 1}), kerr.InvalidRequest)
+	t.RequireErrorCode("a quota for a topic", alterQuota(t, quotaEntity{"topic": name}, quotaChange{Key: produceRate, Value: 1}), kerr.InvalidRequest)
 }
 
 func testProduceQuota(t *scenario.T) {
 	u, topic := newUserWithTopic(t)
-	setQuota(t, entity{"user": u.User}, produceRate, lowByteRate)
+	setQuota(t, quotaEntity{"user": u.User}, produceRate, lowByteRate)
 	t.WaitUntil("a throttle time", func() bool { return isProduceThrottled(t, u.conn, topic) })
 	scenario.RequireEqual(t, "another user is throttled", isProduceThrottled(t, t.Conn(), topic), false)
 }
@@ -104,8 +104,8 @@ func testProduceQuota(t *scenario.T) {
 func testFetchQuota(t *scenario.T) {
 	u, topic := newUserWithTopic(t)
 	t.MustProduce(topic, scenario.BatchOfSize(batchBytes))
-	setQuota(t, entity{"user": u.User}, "consumer_byte_rate", lowByteRate)
-	v := t.NewestVersion(kmsg.Fetch, 12)
+	setQuota(t, quotaEntity{"user": u.User}, "consumer_byte_rate", lowByteRate)
+	v := t.NewestAPIVersion(kmsg.Fetch, 12)
 	var resp *kmsg.FetchResponse
 	t.WaitUntil("a throttle time", func() bool {
 		resp = scenario.RoundTripOnConn[*kmsg.FetchResponse](t, u.conn, v, t.FetchRequest(v, topic, scenario.PartitionToFetch{}))
@@ -118,17 +118,17 @@ func testFetchQuota(t *scenario.T) {
 
 func testQuotaPrecedence(t *scenario.T) {
 	u, topic := newUserWithTopic(t)
-	setQuota(t, entity{"user": u.User, "client-id": "fast"}, produceRate, 1e9)
-	setQuota(t, entity{"user": u.User}, produceRate, lowByteRate)
+	setQuota(t, quotaEntity{"user": u.User, "client-id": "fast"}, produceRate, 1e9)
+	setQuota(t, quotaEntity{"user": u.User}, produceRate, lowByteRate)
 	t.WaitUntil("a throttle time", func() bool { return isProduceThrottled(t, u.conn, topic) })
 	fast := t.DialWithoutLogin("fast")
 	requireError(t, "login", tryLogIn(t, fast, u.Login), nil)
 	scenario.RequireEqual(t, "the client with its own quota is throttled", isProduceThrottled(t, fast, topic), false)
 }
 
-func testMutationQuota(t *scenario.T) {
+func testControllerMutationQuota(t *scenario.T) {
 	u, prefix := newUserWithTopic(t)
-	setQuota(t, entity{"user": u.User}, "controller_mutation_rate", 0.01)
+	setQuota(t, quotaEntity{"user": u.User}, "controller_mutation_rate", 0.01)
 	var resp *kmsg.CreateTopicsResponse
 	t.WaitUntil("THROTTLING_QUOTA_EXCEEDED", func() bool {
 		name := prefix + t.UniqueName("t")

@@ -11,13 +11,13 @@ import (
 )
 
 // All lists the scenarios of the area.
-var All = withTimeLimit(slices.Concat(tlsScenarios, skipWithoutSASL(slices.Concat(
+var All = withLongerTimeLimit(slices.Concat(tlsScenarios, skipWithoutSASL(slices.Concat(
 	handshakeScenarios, mechanismScenarios, sessionScenarios, userScenarios,
 	aclScenarios, authorizationScenarios, tokenScenarios, quotaScenarios,
 ))))
 
-// withTimeLimit raises the time limit, because TLS handshakes and logins are slow on a busy machine.
-func withTimeLimit(scenarios []scenario.Scenario) []scenario.Scenario {
+// withLongerTimeLimit raises the time limit, because TLS handshakes and logins are slow on a busy machine.
+func withLongerTimeLimit(scenarios []scenario.Scenario) []scenario.Scenario {
 	for i := range scenarios {
 		scenarios[i].Limit = time.Minute
 	}
@@ -37,7 +37,7 @@ func skipWithoutSASL(scenarios []scenario.Scenario) []scenario.Scenario {
 
 // roundTrip sends a request in the newest version that the broker and kmsg both have.
 func roundTrip[R kmsg.Response](t *scenario.T, c *scenario.Conn, req kmsg.Request) R {
-	return scenario.RoundTripOnConn[R](t, c, t.NewestVersion(kmsg.Key(req.Key()), req.MaxVersion()), req)
+	return scenario.RoundTripOnConn[R](t, c, t.NewestAPIVersion(kmsg.Key(req.Key()), req.MaxVersion()), req)
 }
 
 // requireError fails the scenario unless got matches want, which may be nil.

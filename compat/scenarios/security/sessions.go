@@ -21,7 +21,7 @@ var sessionScenarios = []scenario.Scenario{
 // openExpiringSession logs in. It skips the scenario if the session has no lifetime.
 func openExpiringSession(t *scenario.T, l scenario.Login) *scenario.Conn {
 	c := t.DialWithoutLogin(clientID)
-	resp, err := c.LogIn(t.Context(), l, t.NewestVersion(kmsg.SASLAuthenticate, 2))
+	resp, err := c.LogIn(t.Context(), l, t.NewestAPIVersion(kmsg.SASLAuthenticate, 2))
 	requireError(t, "the first login", err, nil)
 	if resp.SessionLifetimeMillis == 0 {
 		t.SkipNotApplicable("connections.max.reauth.ms is not set")
@@ -35,12 +35,12 @@ func testReauthenticate(t *scenario.T) {
 		resp, err := c.LogIn(t.Context(), l, 1)
 		requireError(t, "the second login", err, nil)
 		scenario.RequireEqual(t, "the new session has a lifetime", resp.SessionLifetimeMillis > 0, true)
-		requireServed(t, c)
+		requireBrokerAnswers(t, c)
 	}
 }
 
 func testReauthenticateAsOtherUser(t *scenario.T) {
-	requireRejected(t, openExpiringSession(t, newUser(t).Login), newUser(t).Login)
+	requireLoginRejected(t, openExpiringSession(t, newUser(t).Login), newUser(t).Login)
 }
 
 func testReauthenticateWithOtherMechanism(t *scenario.T) {
@@ -53,15 +53,15 @@ func testReauthenticateWithOtherMechanism(t *scenario.T) {
 	} else {
 		requireError(t, "the second login", err, scenario.ErrClosed)
 	}
-	requireNotServed(t, c)
+	requireBrokerDisconnects(t, c)
 }
 
 func testReauthenticateWithOldPassword(t *scenario.T) {
 	old := newUser(t).Login
 	c := openExpiringSession(t, old)
 	createUser(t, withNewPassword(old))
-	requireServed(t, c)
-	requireRejected(t, c, old)
+	requireBrokerAnswers(t, c)
+	requireLoginRejected(t, c, old)
 }
 
 func testExpiredSession(t *scenario.T) {
@@ -71,8 +71,8 @@ func testExpiredSession(t *scenario.T) {
 	for lifetime := time.Second; ; lifetime *= 2 {
 		token := createToken(t, owner, &kmsg.CreateDelegationTokenRequest{MaxLifetimeMillis: lifetime.Milliseconds()})
 		t.Sleep(lifetime / 4) // The broker learns the token after the controller has confirmed it.
-		if c := t.DialWithoutLogin(clientID); isAccepted(t, c, tokenLogin(token)) && isServed(t, c) {
-			t.WaitUntil("the end of the session", func() bool { return !isServed(t, c) })
+		if c := t.DialWithoutLogin(clientID); isLoginAccepted(t, c, tokenLogin(token)) && brokerAnswersRequests(t, c) {
+			t.WaitUntil("the end of the session", func() bool { return !brokerAnswersRequests(t, c) })
 			return
 		}
 	}

@@ -13,8 +13,8 @@ import (
 var tlsScenarios = []scenario.Scenario{
 	{ID: "security.tls.versions", Says: "A TLS listener serves TLS 1.2 and TLS 1.3.", Since: "2.6", Refs: []string{"KIP-573"}, Run: testTLSVersions},
 	{ID: "security.tls.old-versions", Says: "A TLS listener rejects TLS 1.0 and TLS 1.1.", Since: "2.5", Refs: []string{"KIP-553"}, Run: testOldTLSVersions},
-	{ID: "security.tls.plaintext-client", Says: "A TLS listener does not answer a request that is not encrypted.", Run: testPlaintextClient},
-	{ID: "security.tls.large-batch", Says: "A batch that fills many TLS records is produced and fetched unchanged.", Run: testLargeBatch},
+	{ID: "security.tls.plaintext-client", Says: "A TLS listener does not answer a request that is not encrypted.", Run: testTLSRejectsPlaintextClient},
+	{ID: "security.tls.large-batch", Says: "A batch that fills many TLS records is produced and fetched unchanged.", Run: testLargeBatchOverTLS},
 }
 
 func testTLSVersions(t *scenario.T) {
@@ -23,7 +23,7 @@ func testTLSVersions(t *scenario.T) {
 		config.MinVersion, config.MaxVersion = version, version
 		c, err := t.TryDialTLS(config)
 		requireError(t, tls.VersionName(version), err, nil)
-		requireAPIVersions(t, c)
+		requireAPIVersionsSucceeds(t, c)
 	}
 }
 
@@ -35,7 +35,7 @@ func testOldTLSVersions(t *scenario.T) {
 	}
 }
 
-func testPlaintextClient(t *scenario.T) {
+func testTLSRejectsPlaintextClient(t *scenario.T) {
 	t.TLSConfig() // Skips the scenario without TLS.
 	c, err := t.TryDialTLS(nil)
 	requireError(t, "connect", err, nil)
@@ -47,7 +47,7 @@ func testPlaintextClient(t *scenario.T) {
 	t.RequireConnClosed(c)
 }
 
-func testLargeBatch(t *scenario.T) {
+func testLargeBatchOverTLS(t *scenario.T) {
 	t.TLSConfig() // Skips the scenario without TLS.
 	topic, value := t.NewTopic(1), strings.Repeat(rand.Text(), 20_000)
 	t.MustProduce(topic, scenario.BatchOfValues(value))

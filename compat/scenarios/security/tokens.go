@@ -12,7 +12,7 @@ import (
 
 var tokenScenarios = []scenario.Scenario{
 	{ID: "security.tokens.login", Says: "A delegation token logs in with the rights of its owner, but only with its HMAC and the extension tokenauth.", Refs: []string{"KIP-48"}, Run: testTokenLogin},
-	{ID: "security.tokens.no-token-from-token", Says: "A client that has logged in with a token cannot create or renew tokens.", Run: testNoTokenFromToken},
+	{ID: "security.tokens.no-token-from-token", Says: "A client that has logged in with a token cannot create or renew tokens.", Run: testTokenLoginCannotCreateTokens},
 	{ID: "security.tokens.renew", Says: "The owner and the renewers can renew a token up to its maximum lifetime, and other users cannot.", Run: testRenewToken},
 	{ID: "security.tokens.expire", Says: "ExpireDelegationToken with a negative period removes the token.", Run: testExpireToken},
 	{ID: "security.tokens.describe", Says: "DescribeDelegationToken returns a token to its owner, but not to a user without rights.", Run: testDescribeTokens},
@@ -33,8 +33,8 @@ func createToken(t *scenario.T, owner user, req *kmsg.CreateDelegationTokenReque
 	return token
 }
 
-// newToken creates a token for an hour and logs in with it.
-func newToken(t *scenario.T, owner user, renewers ...user) (token *delegationToken, holder user) {
+// createTokenAndLogIn creates a token for an hour and logs in with it.
+func createTokenAndLogIn(t *scenario.T, owner user, renewers ...user) (token *delegationToken, holder user) {
 	req := &kmsg.CreateDelegationTokenRequest{MaxLifetimeMillis: hourMs}
 	for _, u := range renewers {
 		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: u.User})
@@ -58,17 +58,17 @@ func removeToken(t *scenario.T, c *scenario.Conn, token *delegationToken) int16 
 
 func testTokenLogin(t *scenario.T) {
 	owner, topic := newUserWithoutRights(t), t.NewTopic(1)
-	_, holder := newToken(t, owner)
+	_, holder := createTokenAndLogIn(t, owner)
 	t.RequireErrorCode("without an ACL", describeTopic(t, holder, topic).ErrorCode, kerr.TopicAuthorizationFailed)
-	createACLs(t, owner.allowTopic(kmsg.ACLOperationDescribe, topic))
+	createACLs(t, owner.newAllowTopicACL(kmsg.ACLOperationDescribe, topic))
 	t.RequireNoErrorCode("with an ACL for the owner", describeTopic(t, holder, topic).ErrorCode)
-	requireRejected(t, t.DialWithoutLogin(clientID), withNewPassword(holder.Login))
+	requireLoginRejected(t, t.DialWithoutLogin(clientID), withNewPassword(holder.Login))
 	holder.IsToken = false
-	requireRejected(t, t.DialWithoutLogin(clientID), holder.Login)
+	requireLoginRejected(t, t.DialWithoutLogin(clientID), holder.Login)
 }
 
-func testNoTokenFromToken(t *scenario.T) {
-	token, holder := newToken(t, newUser(t))
+func testTokenLoginCannotCreateTokens(t *scenario.T) {
+	token, holder := createTokenAndLogIn(t, newUser(t))
 	created := roundTrip[*delegationToken](t, holder.conn, kmsg.NewPtrCreateDelegationTokenRequest())
 	t.RequireErrorCode("create", created.ErrorCode, kerr.DelegationTokenRequestNotAllowed)
 	t.RequireErrorCode("renew", renewToken(t, holder, token).ErrorCode, kerr.DelegationTokenRequestNotAllowed)
@@ -76,7 +76,7 @@ func testNoTokenFromToken(t *scenario.T) {
 
 func testRenewToken(t *scenario.T) {
 	owner, renewer := newUser(t), newUser(t)
-	token, _ := newToken(t, owner, renewer)
+	token, _ := createTokenAndLogIn(t, owner, renewer)
 	scenario.RequireEqual(t, "maximum lifetime in ms", token.MaxTimestamp-token.IssueTimestamp, hourMs)
 	t.RequireErrorCode("another user renews", renewToken(t, newUser(t), token).ErrorCode, kerr.DelegationTokenOwnerMismatch)
 	for _, u := range []user{owner, renewer} {
@@ -88,10 +88,10 @@ func testRenewToken(t *scenario.T) {
 
 func testExpireToken(t *scenario.T) {
 	owner := newUser(t)
-	token, holder := newToken(t, owner)
+	token, holder := createTokenAndLogIn(t, owner)
 	t.RequireErrorCode("another user removes", removeToken(t, newUser(t).conn, token), kerr.DelegationTokenOwnerMismatch)
 	t.RequireNoErrorCode("the owner removes", removeToken(t, owner.conn, token))
-	awaitRejection(t, holder.Login)
+	awaitLoginRejected(t, holder.Login)
 	t.RequireErrorCode("renew", renewToken(t, owner, token).ErrorCode, kerr.DelegationTokenNotFound)
 }
 
@@ -102,7 +102,7 @@ func testDescribeTokens(t *scenario.T) {
 		return resp.TokenDetails
 	}
 	owner := newUserWithoutRights(t)
-	token, _ := newToken(t, owner)
+	token, _ := createTokenAndLogIn(t, owner)
 	got := scenario.RequireSingle(t, "tokens of the owner", describe(owner))
 	scenario.RequireEqual(t, "token id", got.TokenID, token.TokenID)
 	scenario.RequireEqual(t, "owner", got.PrincipalName, owner.User)

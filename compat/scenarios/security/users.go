@@ -28,7 +28,7 @@ var scramMechanisms = map[string]struct {
 	hash func() hash.Hash
 }{scenario.SCRAM256: {1, sha256.New}, scenario.SCRAM512: {2, sha512.New}}
 
-type credential = kmsg.AlterUserSCRAMCredentialsRequestUpsertion
+type scramCredential = kmsg.AlterUserSCRAMCredentialsRequestUpsertion
 
 // user is a SCRAM user with an authenticated connection.
 type user struct {
@@ -45,28 +45,28 @@ func newUser(t *scenario.T) user { return createUser(t, newLogin(t)) }
 
 // createUser creates or replaces a credential, and logs in with it.
 func createUser(t *scenario.T, l scenario.Login) user {
-	t.RequireNoErrorCode("create "+l.User, setCredentials(t, credentialFor(t, l)))
+	t.RequireNoErrorCode("create "+l.User, setCredentials(t, scramCredentialForLogin(t, l)))
 	t.Cleanup(func() { deleteCredential(t, l) })
 	return user{l, awaitLogin(t, l)}
 }
 
-func credentialFor(t *scenario.T, l scenario.Login) credential {
+func scramCredentialForLogin(t *scenario.T, l scenario.Login) scramCredential {
 	m, salt := scramMechanisms[l.Mechanism], []byte(rand.Text())
 	salted, err := pbkdf2.Key(m.hash, l.Password, salt, iterations, m.hash().Size())
 	requireError(t, "salt the password", err, nil)
-	return credential{Name: l.User, Mechanism: m.code, Iterations: iterations, Salt: salt, SaltedPassword: salted}
+	return scramCredential{Name: l.User, Mechanism: m.code, Iterations: iterations, Salt: salt, SaltedPassword: salted}
 }
 
-func alterUser(t *scenario.T, req *kmsg.AlterUserSCRAMCredentialsRequest) int16 {
+func alterSCRAMCredentials(t *scenario.T, req *kmsg.AlterUserSCRAMCredentialsRequest) int16 {
 	return scenario.RequireSingle(t, "results", roundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](t, t.Conn(), req).Results).ErrorCode
 }
 
-func setCredentials(t *scenario.T, credentials ...credential) int16 {
-	return alterUser(t, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: credentials})
+func setCredentials(t *scenario.T, credentials ...scramCredential) int16 {
+	return alterSCRAMCredentials(t, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: credentials})
 }
 
 func deleteCredential(t *scenario.T, l scenario.Login) int16 {
-	return alterUser(t, &kmsg.AlterUserSCRAMCredentialsRequest{
+	return alterSCRAMCredentials(t, &kmsg.AlterUserSCRAMCredentialsRequest{
 		Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: l.User, Mechanism: scramMechanisms[l.Mechanism].code}},
 	})
 }
@@ -76,9 +76,9 @@ func testCredentialPerMechanism(t *scenario.T) {
 	with512 := with256
 	with512.Mechanism = scenario.SCRAM512
 	createUser(t, with512)
-	requireRejected(t, t.DialWithoutLogin(clientID), with256)
+	requireLoginRejected(t, t.DialWithoutLogin(clientID), with256)
 	createUser(t, withNewPassword(with256))
-	requireServed(t, awaitLogin(t, with512))
+	requireBrokerAnswers(t, awaitLogin(t, with512))
 }
 
 func testDescribeUsers(t *scenario.T) {
@@ -100,23 +100,23 @@ func testDescribeUsers(t *scenario.T) {
 func testDeleteUser(t *scenario.T) {
 	u := newUser(t)
 	t.RequireNoErrorCode("delete", deleteCredential(t, u.Login))
-	awaitRejection(t, u.Login)
-	requireServed(t, u.conn)
+	awaitLoginRejected(t, u.Login)
+	requireBrokerAnswers(t, u.conn)
 	t.RequireErrorCode("delete again", deleteCredential(t, u.Login), kerr.ResourceNotFound)
 }
 
 func testInvalidCredentials(t *scenario.T) {
 	l := newLogin(t)
-	valid := credentialFor(t, l)
+	valid := scramCredentialForLogin(t, l)
 	t.Cleanup(func() { deleteCredential(t, l) })
-	setChanged := func(change func(*credential)) int16 {
+	setChanged := func(change func(*scramCredential)) int16 {
 		c := valid
 		change(&c)
 		return setCredentials(t, c)
 	}
-	t.RequireErrorCode("an empty name", setChanged(func(c *credential) { c.Name = "" }), kerr.UnacceptableCredential)
-	t.RequireErrorCode("mechanism 3", setChanged(func(c *credential) { c.Mechanism = 3 }), kerr.UnsupportedSaslMechanism)
-	t.RequireErrorCode("4095 iterations", setChanged(func(c *credential) { c.Iterations = 4095 }), kerr.UnacceptableCredential)
-	t.RequireErrorCode("16385 iterations", setChanged(func(c *credential) { c.Iterations = 16385 }), kerr.UnacceptableCredential)
+	t.RequireErrorCode("an empty name", setChanged(func(c *scramCredential) { c.Name = "" }), kerr.UnacceptableCredential)
+	t.RequireErrorCode("mechanism 3", setChanged(func(c *scramCredential) { c.Mechanism = 3 }), kerr.UnsupportedSaslMechanism)
+	t.RequireErrorCode("4095 iterations", setChanged(func(c *scramCredential) { c.Iterations = 4095 }), kerr.UnacceptableCredential)
+	t.RequireErrorCode("16385 iterations", setChanged(func(c *scramCredential) { c.Iterations = 16385 }), kerr.UnacceptableCredential)
 	t.RequireErrorCode("a repeated user", setCredentials(t, valid, valid), kerr.DuplicateResource)
 }

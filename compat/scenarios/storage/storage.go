@@ -39,7 +39,7 @@ func testDeleteAllRecordsRepeatedly(t *scenario.T) {
 		scenario.RequireEqual(t, "end", t.EndOffset(topic), end)
 		scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, -1).LowWatermark, end)
 		scenario.RequireEqual(t, "start", t.StartOffset(topic), end)
-		p := t.Fetch(t.NewestVersion(kmsg.Fetch, 11), topic, end)
+		p := t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, end)
 		t.RequireNoErrorCode("fetch", p.ErrorCode)
 		scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
 	}
@@ -94,7 +94,7 @@ func testTimestampLookupAcrossSegments(t *scenario.T) {
 		b.Records[0].At = 1000 * (i + 1)
 		t.MustProduce(topic, b)
 	}
-	t.ForEachVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		for i := range int64(6) {
 			t.RequireOffsetForTimestamp(v, topic, 1000*(i+1)-1, i, 1000*(i+1))
 		}

@@ -25,7 +25,7 @@ var createScenarios = []scenario.Scenario{
 }
 
 func testCreateTopicsInAllVersions(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.UniqueName("t")
 		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(name, 3, "retention.ms=12345", "cleanup.policy=compact,delete"))
 		t.DeleteTopicOnCleanup(name)
@@ -66,7 +66,7 @@ func checkCreatedTopicDetails(t *scenario.T, v int16, got kmsg.CreateTopicsRespo
 }
 
 func testCreateValidateOnly(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 1, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 1, 7, func(v int16) {
 		name := t.UniqueName("t")
 		req := scenario.CreateTopicRequest(name, 4, "retention.ms=12345")
 		req.ValidateOnly = true
@@ -78,7 +78,7 @@ func testCreateValidateOnly(t *scenario.T) {
 }
 
 func testCreateUsesBrokerDefaults(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 4, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 4, 7, func(v int16) {
 		name := t.UniqueName("t")
 		req := scenario.CreateTopicRequest(name, -1)
 		req.Topics[0].ReplicationFactor = -1
@@ -87,7 +87,7 @@ func testCreateUsesBrokerDefaults(t *scenario.T) {
 		t.RequireNoErrorCode("create", got.ErrorCode)
 		want := t.ConfigValue(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(t.NodeID())), "num.partitions")
 		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
-		scenario.RequireEqual(t, "partitions", strconv.Itoa(len(t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), name).Partitions)), want)
+		scenario.RequireEqual(t, "partitions", strconv.Itoa(len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), name).Partitions)), want)
 		if v >= 5 {
 			scenario.RequireEqual(t, "partitions", strconv.Itoa(int(got.NumPartitions)), want)
 		}
@@ -111,7 +111,7 @@ func manualAssignmentRequest(name string, replicas map[int32][]int32) *kmsg.Crea
 
 func testCreateWithManualAssignment(t *scenario.T) {
 	node := t.NodeID()
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.UniqueName("t")
 		got := t.TryCreateTopic(v, manualAssignmentRequest(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
 		t.DeleteTopicOnCleanup(name)
@@ -126,7 +126,7 @@ func testCreateWithManualAssignment(t *scenario.T) {
 
 func testCreateWithInvalidAssignment(t *scenario.T) {
 	node := t.NodeID()
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for what, a := range map[string]map[int32][]int32{
 			"a hole": {0: {node}, 2: {node}},
 			"assignment that does not start at partition 0": {1: {node}},
@@ -143,7 +143,7 @@ func testCreateWithInvalidAssignment(t *scenario.T) {
 }
 
 func testCreateWithAssignmentAndCounts(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		req := manualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
 		req.Topics[0].NumPartitions = 1
 		t.RequireErrorCode("with partitions", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
@@ -154,7 +154,7 @@ func testCreateWithAssignmentAndCounts(t *scenario.T) {
 }
 
 func testCreatePartialFailure(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		good, bad := t.UniqueName("t"), t.UniqueName("t")
 		req := scenario.CreateTopicRequest(bad, 0)
 		req.Topics = append(req.Topics, scenario.CreateTopicRequest(good, 1).Topics[0])
@@ -172,14 +172,14 @@ func testCreatePartialFailure(t *scenario.T) {
 }
 
 func testCreateWithoutTopics(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		scenario.RequireEqual(t, "topics", len(scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, kmsg.NewPtrCreateTopicsRequest()).Topics), 0)
 	})
 }
 
 func testCreateTopicsResponseFields(t *scenario.T) {
-	version := t.NewestVersion(kmsg.DescribeConfigs, 2)
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	version := t.NewestAPIVersion(kmsg.DescribeConfigs, 2)
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name, twice := t.UniqueName("t"), t.UniqueName("none")
 		req := scenario.CreateTopicRequest(name, 2, "retention.ms=12345")
 		req.Topics = append(req.Topics, scenario.CreateTopicRequest(twice, 0).Topics...)

@@ -20,7 +20,7 @@ var deleteScenarios = []scenario.Scenario{
 }
 
 func testDeleteTopics(t *scenario.T) {
-	t.ForEachVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
 		name := t.NewTopic(1)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames = []string{name}
@@ -35,7 +35,7 @@ func testDeleteTopics(t *scenario.T) {
 		t.RequireStringEqual("topic", got.Topic, name)
 		t.WaitUntil("the topic to be deleted", func() bool { return !t.TopicExists(name) })
 	})
-	t.ForEachVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		name := t.NewTopic(1)
 		rt := kmsg.NewDeleteTopicsRequestTopic()
 		rt.TopicID = t.TopicID(name)
@@ -52,12 +52,12 @@ func testDeleteTopics(t *scenario.T) {
 
 func testDeleteUnknownTopic(t *scenario.T) {
 	name := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.DeleteTopics, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames = []string{name}
 		t.RequireErrorCode("delete", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
-	t.ForEachVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		byName, byID := kmsg.NewDeleteTopicsRequestTopic(), kmsg.NewDeleteTopicsRequestTopic()
 		byName.Topic, byID.TopicID = &name, [16]byte{8}
 		for want, rt := range map[*kerr.Error]kmsg.DeleteTopicsRequestTopic{kerr.UnknownTopicOrPartition: byName, kerr.UnknownTopicID: byID} {
@@ -74,7 +74,7 @@ func testDeleteUnknownTopic(t *scenario.T) {
 
 func testDeleteWithBothNameAndID(t *scenario.T) {
 	name := t.NewTopic(1)
-	t.ForEachVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		try := func(what string, topics ...kmsg.DeleteTopicsRequestTopic) {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.Topics = topics
@@ -103,7 +103,7 @@ func testDeleteAndRecreate(t *scenario.T) {
 	old := t.TopicID(name)
 	t.RequireNoErrorCode("delete", t.DeleteTopic(name))
 	t.WaitUntil("the topic to be deleted", func() bool {
-		got := t.TryCreateTopic(t.NewestVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1))
+		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1))
 		if got.ErrorCode == kerr.TopicAlreadyExists.Code {
 			return false
 		}
@@ -119,7 +119,7 @@ func testDeleteAndRecreate(t *scenario.T) {
 }
 
 func testDeleteTopicsResponseFields(t *scenario.T) {
-	t.ForEachVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
 		name, missing := t.NewTopic(1), t.UniqueName("missing")
 		id := t.TopicID(name)
 		req := kmsg.NewPtrDeleteTopicsRequest()
@@ -127,7 +127,7 @@ func testDeleteTopicsResponseFields(t *scenario.T) {
 		req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: id}, {Topic: &missing}, {TopicID: [16]byte{8}}}
 		got := scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req)
 		slices.SortFunc(got.Topics, func(a, b kmsg.DeleteTopicsResponseTopic) int {
-			return strings.Compare(scenario.ValueOr(a.Topic, ""), scenario.ValueOr(b.Topic, ""))
+			return strings.Compare(scenario.ValueOrDefault(a.Topic, ""), scenario.ValueOrDefault(b.Topic, ""))
 		})
 		answered := func(name *string, id [16]byte, e *kerr.Error) kmsg.DeleteTopicsResponseTopic {
 			return scenario.BuildMessage(func(rt *kmsg.DeleteTopicsResponseTopic) {

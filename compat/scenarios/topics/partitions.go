@@ -22,11 +22,11 @@ var partitionsScenarios = []scenario.Scenario{
 }
 
 func testCreatePartitionsSetsCount(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		topic := t.NewTopic(3)
 		t.RequireNoErrorCode("3 to 5", t.CreatePartitions(v, topic, 5, nil).ErrorCode)
 		t.WaitForPartitions(topic, 5)
-		scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), topic).Partitions), 5)
+		scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), topic).Partitions), 5)
 		for _, n := range []int32{5, 4, 0, -1} {
 			got := t.CreatePartitions(v, topic, n, nil)
 			t.RequireErrorCode(fmt.Sprintf("5 to %d", n), got.ErrorCode, kerr.InvalidPartitions)
@@ -39,10 +39,10 @@ func testCreatePartitionsSetsCount(t *scenario.T) {
 
 func testNewPartitionsGetNextIDs(t *scenario.T) {
 	topic := t.NewTopic(2)
-	t.RequireNoErrorCode("2 to 5", t.CreatePartitions(t.NewestVersion(kmsg.CreatePartitions, 1), topic, 5, nil).ErrorCode)
+	t.RequireNoErrorCode("2 to 5", t.CreatePartitions(t.NewestAPIVersion(kmsg.CreatePartitions, 1), topic, 5, nil).ErrorCode)
 	t.WaitForPartitions(topic, 5)
 	seen := map[int32]bool{}
-	for _, p := range t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), topic).Partitions {
+	for _, p := range t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), topic).Partitions {
 		seen[p.Partition] = true
 	}
 	for p := range int32(5) {
@@ -53,11 +53,11 @@ func testNewPartitionsGetNextIDs(t *scenario.T) {
 
 func testCreatePartitionsValidateOnly(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		validate := func(r *kmsg.CreatePartitionsRequest) { r.ValidateOnly = true }
 		t.RequireNoErrorCode("validate", t.CreatePartitions(v, topic, 3, validate).ErrorCode)
 		t.RequireErrorCode("validate less", t.CreatePartitions(v, topic, 1, validate).ErrorCode, kerr.InvalidPartitions)
-		scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), topic).Partitions), 1)
+		scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), topic).Partitions), 1)
 	})
 }
 
@@ -73,7 +73,7 @@ func testCreatePartitionsErrors(t *scenario.T) {
 			}
 		}
 	}
-	t.ForEachVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		t.RequireErrorCode("unknown", t.CreatePartitions(v, t.UniqueName("missing"), 3, nil).ErrorCode, kerr.UnknownTopicOrPartition)
 		t.RequireErrorCode("too few assignments", t.CreatePartitions(v, topic, 3, assign(t.DefaultReplicas())).ErrorCode, kerr.InvalidReplicaAssignment)
 		t.RequireErrorCode("too many", t.CreatePartitions(v, topic, 2, assign(t.DefaultReplicas(), t.DefaultReplicas())).ErrorCode, kerr.InvalidReplicaAssignment)
@@ -87,11 +87,11 @@ func testCreatePartitionsErrors(t *scenario.T) {
 		scenario.RequireEqual(t, "topic", got.Topic, topic)
 		t.RequireErrorCode("twice", got.ErrorCode, kerr.InvalidRequest)
 	})
-	scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(t.NewestVersion(kmsg.Metadata, 8), topic).Partitions), 1)
+	scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), topic).Partitions), 1)
 }
 
 func testCreatePartitionsResponseFields(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		name, same, missing := t.NewTopic(1), t.NewTopic(2), t.UniqueName("missing")
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis = 5000

@@ -25,7 +25,7 @@ func testDeleteRecordsOffsetBounds(t *scenario.T) {
 	for range 10 {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
-	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		for _, offset := range []int64{11, -2, 1 << 40} {
 			p := t.DeletePartitionRecords(v, topic, 0, offset)
 			t.RequireErrorCode(fmt.Sprintf("offset %d", offset), p.ErrorCode, kerr.OffsetOutOfRange)
@@ -43,7 +43,7 @@ func testDeleteRecordsErrors(t *scenario.T) {
 	t.NewGroupID() // This creates __consumer_offsets.
 	topic, compacted, both := t.NewTopic(1), t.NewTopic(1, "cleanup.policy=compact"), t.NewTopic(1, "cleanup.policy=compact,delete")
 	t.MustProduce(both, scenario.BatchOfValues("a"))
-	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		t.RequireErrorCode("unknown partition", t.DeletePartitionRecords(v, topic, 3, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 		t.RequireErrorCode("unknown topic", t.DeletePartitionRecords(v, t.UniqueName("missing"), 0, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 		t.RequireErrorCode("compacted", t.DeletePartitionRecords(v, compacted, 0, 0).ErrorCode, kerr.PolicyViolation)
@@ -53,7 +53,7 @@ func testDeleteRecordsErrors(t *scenario.T) {
 }
 
 func testDeleteRecordsDuplicatePartition(t *scenario.T) {
-	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		topic := t.NewTopic(2)
 		for range 5 {
 			t.MustProduce(topic, scenario.BatchOfValues("a"))
@@ -84,7 +84,7 @@ func testDeleteRecordsInAllVersions(t *scenario.T) {
 		t.MustProduce(topic, scenario.BatchOfValues("a"))
 	}
 	start := int64(0)
-	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		start += 2
 		scenario.RequireEqual(t, "low watermark", t.DeletePartitionRecords(v, topic, 0, start).LowWatermark, start)
 		scenario.RequireEqual(t, "log start", t.StartOffset(topic), start)
@@ -96,7 +96,7 @@ func testDeleteRecordsInAllVersions(t *scenario.T) {
 }
 
 func testDeleteRecordsResponseFields(t *scenario.T) {
-	t.ForEachVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		name, missing := t.NewTopic(2), t.UniqueName("missing")
 		t.MustProduce(name, scenario.BatchOfValues("a", "b", "c"))
 		req := kmsg.NewPtrDeleteRecordsRequest()

@@ -46,7 +46,7 @@ func parseTopicConfigs(settings ...string) []kmsg.CreateTopicsRequestTopicConfig
 // topic, and must not create it.
 func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n int, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
-		t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+		t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 			for i := range n {
 				name := t.UniqueName("refused")
 				req := scenario.CreateTopicRequest(name, 1)
@@ -72,7 +72,7 @@ func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n
 // testCreateWithInvalidConfigs tests every invalid config with the newest CreateTopics version, and one
 // invalid config with every version.
 func testCreateWithInvalidConfigs(t *scenario.T) {
-	version := t.NewestVersion(kmsg.CreateTopics, 7)
+	version := t.NewestAPIVersion(kmsg.CreateTopics, 7)
 	for _, s := range badSettings {
 		got := t.TryCreateTopic(version, scenario.CreateTopicRequest(t.UniqueName("refused"), 1, s))
 		t.RequireErrorCode(s, got.ErrorCode, kerr.InvalidConfig)
@@ -82,7 +82,7 @@ func testCreateWithInvalidConfigs(t *scenario.T) {
 
 func testCreateExistingTopic(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(topic, 1))
 		t.RequireErrorCode("create", got.ErrorCode, kerr.TopicAlreadyExists)
 		if v >= 1 {
@@ -95,7 +95,7 @@ func testCreateExistingTopic(t *scenario.T) {
 }
 
 func testCreateWithInvalidNames(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for _, name := range []string{"", ".", "..", "a b", "a/b", "ä", "a\x00b", strings.Repeat("x", 250)} {
 			req := scenario.CreateTopicRequest(name, 1)
 			t.RequireErrorCode(fmt.Sprintf("%q", name), t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidTopicException)
@@ -109,14 +109,14 @@ func testCreateWithInvalidNames(t *scenario.T) {
 func testCreateWithCollidingName(t *scenario.T) {
 	a := t.UniqueName("a.b")
 	t.CreateTopic(a, 1)
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(strings.ReplaceAll(a, ".", "_"), 1))
 		t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidTopicException)
 	})
 }
 
 func testCreateWithTooManyPartitions(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for _, n := range []int32{2_000_000_000, 10_001} {
 			got := t.TryCreateTopic(v, scenario.CreateTopicRequest(t.UniqueName("t"), n))
 			if got.ErrorCode != kerr.PolicyViolation.Code && got.ErrorCode != kerr.InvalidPartitions.Code {
@@ -127,7 +127,7 @@ func testCreateWithTooManyPartitions(t *scenario.T) {
 }
 
 func testCreateRejectsDuplicateNames(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name, other := t.UniqueName("t"), t.UniqueName("t")
 		req := scenario.CreateTopicRequest(name, 1)
 		req.Topics = append(req.Topics, scenario.CreateTopicRequest(name, 1).Topics[0], scenario.CreateTopicRequest(other, 1).Topics[0])
@@ -144,13 +144,13 @@ func testCreateRejectsDuplicateNames(t *scenario.T) {
 }
 
 func testCannotCreateMetadataTopic(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		t.RequireErrorCode("create", t.TryCreateTopic(v, scenario.CreateTopicRequest("__cluster_metadata", 1)).ErrorCode, kerr.InvalidRequest)
 	})
 }
 
 func testRejectedTopicHasEmptyConfigs(t *scenario.T) {
-	t.ForEachVersion(kmsg.CreateTopics, 5, 7, func(v int16) {
+	t.ForEachAPIVersion(kmsg.CreateTopics, 5, 7, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, scenario.CreateTopicRequest("not/a/name", 1))
 		got := scenario.RequireSingle(t, "topics", resp.Topics)
 		t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidTopicException)

@@ -26,7 +26,7 @@ func testListAndDescribeTransactions(p *scenario.TxnProducer) {
 	listed := func(states ...string) []string {
 		req := kmsg.NewPtrListTransactionsRequest()
 		req.StateFilters, req.ProducerIDFilters = states, []int64{p.ID}
-		resp := scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, t.NewestVersion(kmsg.ListTransactions, 1), req)
+		resp := scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, t.NewestAPIVersion(kmsg.ListTransactions, 1), req)
 		t.RequireNoErrorCode("ListTransactions", resp.ErrorCode)
 		var all []string
 		for _, s := range resp.TransactionStates {
@@ -143,7 +143,7 @@ func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 // checkListTransactions checks ListTransactions for the open transaction.
 func checkListTransactions(p *scenario.TxnProducer) {
 	t := p.T
-	t.ForEachVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
 		list := kmsg.NewPtrListTransactionsRequest()
 		list.StateFilters, list.ProducerIDFilters, list.DurationFilterMillis = []string{"Ongoing", "NoSuchState"}, []int64{p.ID}, -1
 		wanted := kmsg.NewPtrListTransactionsResponse()
@@ -173,7 +173,7 @@ func checkListTransactions(p *scenario.TxnProducer) {
 }
 
 func testUnknownStateFilterReportedOnce(t *scenario.T) {
-	t.ForEachVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
 		req := kmsg.NewPtrListTransactionsRequest()
 		req.StateFilters = []string{"Odd", "Odd"}
 		resp := scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, req)

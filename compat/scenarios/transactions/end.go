@@ -65,7 +65,7 @@ func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 
 func testEndTxnResponseFields(t *scenario.T) {
 	topic := t.NewTopic(1)
-	t.ForEachVersion(kmsg.EndTxn, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.EndTxn, 0, 5, func(v int16) {
 		p := &scenario.TxnProducer{T: t, Modern: v >= 5, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
 		end := func(what string, commit bool, epoch int16, want kmsg.EndTxnResponse) {
@@ -102,7 +102,7 @@ func testEndTxnResponseFields(t *scenario.T) {
 
 func testWriteTxnMarkersResponseFields(t *scenario.T) {
 	missing := t.UniqueName("missing")
-	t.ForEachVersion(kmsg.WriteTxnMarkers, 1, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.WriteTxnMarkers, 1, 2, func(v int16) {
 		for _, commit := range []bool{false, true} {
 			topic, other := t.NewTopic(2), t.NewTopic(1)
 			p, q := t.NewTxnV1Producer(), t.NewTxnV1Producer()

@@ -20,7 +20,7 @@ func testInvalidTransactionTimeout(t *scenario.T) {
 		t.SkipNotApplicable("transaction.max.timeout.ms is %s", s)
 	}
 	txnID := t.NewTransactionalID()
-	t.ForEachVersion(kmsg.InitProducerID, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.InitProducerID, 0, 4, func(v int16) {
 		for _, ms := range []int32{3600000, int32(limit) + 1, 0, -1} {
 			resp := t.InitTransactions(v, txnID, ms)
 			t.RequireErrorCode("a timeout of "+scenario.FormatValue(ms), resp.ErrorCode, kerr.InvalidTransactionTimeout)
@@ -34,7 +34,7 @@ func testUnknownTransactionalID(t *scenario.T) {
 	topic := t.NewTopic(1)
 	id, epoch := t.NewProducerID()
 	p := &scenario.TxnProducer{T: t, TxnID: t.NewTransactionalID(), ID: id, Epoch: epoch}
-	t.ForEachVersion(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
 		var code int16
 		t.WaitUntil("an answer of the coordinator", func() bool {
 			resp := scenario.RoundTrip[*kmsg.AddPartitionsToTxnResponse](t, v, p.AddPartitionsRequest(topic, 0))
@@ -43,7 +43,7 @@ func testUnknownTransactionalID(t *scenario.T) {
 		})
 		t.RequireErrorCode("AddPartitionsToTxn", code, kerr.InvalidProducerIDMapping)
 	})
-	t.ForEachVersion(kmsg.EndTxn, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.EndTxn, 0, 5, func(v int16) {
 		req := kmsg.NewPtrEndTxnRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, id, epoch, true
 		t.RequireErrorCode("EndTxn", scenario.RoundTrip[*kmsg.EndTxnResponse](t, v, req).ErrorCode, kerr.InvalidProducerIDMapping)
@@ -61,7 +61,7 @@ func producerFencedErrorCode(version, since int16) int16 {
 }
 
 func testInitProducerIDResponseFields(t *scenario.T) {
-	t.ForEachVersion(kmsg.InitProducerID, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.InitProducerID, 0, 5, func(v int16) {
 		initialize := func(what string, id *string, producer int64, epoch int16, want kmsg.InitProducerIDResponse) *kmsg.InitProducerIDResponse {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = id, 60000, producer, epoch

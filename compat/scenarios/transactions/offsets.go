@@ -28,11 +28,11 @@ func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
 	t, topic, group := p.T, p.T.NewTopic(2), p.T.NewGroupID()
 	version := int16(5)
 	if !p.Modern {
-		version = t.NewestVersion(kmsg.TxnOffsetCommit, 3)
+		version = t.NewestAPIVersion(kmsg.TxnOffsetCommit, 3)
 		req := kmsg.NewPtrAddOffsetsToTxnRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = p.TxnID, p.ID, p.Epoch, group
 		t.WaitUntil("adding the group's offsets", func() bool {
-			resp := scenario.RoundTrip[*kmsg.AddOffsetsToTxnResponse](t, t.NewestVersion(kmsg.AddOffsetsToTxn, 3), req)
+			resp := scenario.RoundTrip[*kmsg.AddOffsetsToTxnResponse](t, t.NewestAPIVersion(kmsg.AddOffsetsToTxn, 3), req)
 			if scenario.IsCoordinatorBusy(resp.ErrorCode) {
 				return false
 			}
@@ -91,7 +91,7 @@ func sendAddOffsetsToTxn(p *scenario.TxnProducer, version int16, group string) *
 
 func testAddOffsetsResponseFields(t *scenario.T) {
 	group := t.NewGroupID()
-	t.ForEachVersion(kmsg.AddOffsetsToTxn, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AddOffsetsToTxn, 0, 4, func(v int16) {
 		p := t.NewTxnV1Producer()
 		scenario.RequireEqualFields(t, "a group", sendAddOffsetsToTxn(p, v, group), &kmsg.AddOffsetsToTxnResponse{})
 		described := kmsg.NewPtrDescribeTransactionsRequest()
@@ -164,11 +164,11 @@ func expectedTxnOffsetCommitResponse(entries ...topicErrorCodes) *kmsg.TxnOffset
 
 func testTxnOffsetCommitResponseFields(t *scenario.T) {
 	topic, missing := t.NewTopic(2), t.UniqueName("missing")
-	t.ForEachVersion(kmsg.TxnOffsetCommit, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.TxnOffsetCommit, 0, 5, func(v int16) {
 		group, p := t.NewGroupID(), &scenario.TxnProducer{T: t, Modern: v >= 5, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
 		if !p.Modern {
-			t.RequireNoErrorCode("AddOffsetsToTxn", sendAddOffsetsToTxn(p, t.NewestVersion(kmsg.AddOffsetsToTxn, 3), group).ErrorCode)
+			t.RequireNoErrorCode("AddOffsetsToTxn", sendAddOffsetsToTxn(p, t.NewestAPIVersion(kmsg.AddOffsetsToTxn, 3), group).ErrorCode)
 		}
 		unknown := kerr.UnknownTopicOrPartition.Code
 		req := newTxnOffsetCommitRequest(p, group, topic, 0, 1, 2, -1)
@@ -177,7 +177,7 @@ func testTxnOffsetCommitResponseFields(t *scenario.T) {
 			expectedTxnOffsetCommitResponse(topicErrorCodes{topic, map[int32]int16{-1: unknown, 0: 0, 1: 0, 2: unknown}}, topicErrorCodes{missing, map[int32]int16{0: unknown}}))
 		scenario.RequireEqualFields(t, "no partition exists", sendTxnOffsetCommit(t, v, newTxnOffsetCommitRequest(p, group, topic, 2)), expectedTxnOffsetCommitResponse(topicErrorCodes{topic, map[int32]int16{2: unknown}}))
 		scenario.RequireEqualFields(t, "nothing to commit", sendTxnOffsetCommit(t, v, newTxnOffsetCommitRequest(p, group, topic)), kmsg.NewPtrTxnOffsetCommitResponse())
-		version := t.NewestVersion(kmsg.OffsetFetch, 7)
+		version := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
 		scenario.RequireEqual(t, "offset during the transaction", t.CommittedOffset(version, group, topic, 1).Offset, -1)
 		p.EndTransaction(true)
 		t.WaitUntil("the offsets", func() bool { return t.CommittedOffset(version, group, topic, 1).Offset != -1 })
@@ -197,7 +197,7 @@ func testTxnOffsetCommitResponseFields(t *scenario.T) {
 func testTxnOffsetCommitErrors(t *scenario.T) {
 	topic, joined := t.NewTopic(1), t.NewGroupID()
 	m := t.NewStableGroupMember(joined)
-	t.ForEachVersion(kmsg.TxnOffsetCommit, 0, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.TxnOffsetCommit, 0, 5, func(v int16) {
 		group, p := t.NewGroupID(), &scenario.TxnProducer{T: t, Modern: v >= 5, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
 		commit := func(what, group string, want int16, change func(req *kmsg.TxnOffsetCommitRequest)) {
@@ -208,7 +208,7 @@ func testTxnOffsetCommitErrors(t *scenario.T) {
 			scenario.RequireEqualFields(t, what, sendTxnOffsetCommit(t, v, req), expectedTxnOffsetCommitResponse(topicErrorCodes{topic, map[int32]int16{0: want}}))
 		}
 		if !p.Modern {
-			t.RequireNoErrorCode("AddOffsetsToTxn", sendAddOffsetsToTxn(p, t.NewestVersion(kmsg.AddOffsetsToTxn, 3), group).ErrorCode)
+			t.RequireNoErrorCode("AddOffsetsToTxn", sendAddOffsetsToTxn(p, t.NewestAPIVersion(kmsg.AddOffsetsToTxn, 3), group).ErrorCode)
 		}
 		commit("a group without a name", "", kerr.InvalidGroupID.Code, nil)
 		// Use a wrong producer id that is far from the real one. A nearby id may belong to another
@@ -222,7 +222,7 @@ func testTxnOffsetCommitErrors(t *scenario.T) {
 		commit("a valid request", group, 0, nil)
 		if v >= 3 {
 			if !p.Modern {
-				t.RequireNoErrorCode("AddOffsetsToTxn", sendAddOffsetsToTxn(p, t.NewestVersion(kmsg.AddOffsetsToTxn, 3), joined).ErrorCode)
+				t.RequireNoErrorCode("AddOffsetsToTxn", sendAddOffsetsToTxn(p, t.NewestAPIVersion(kmsg.AddOffsetsToTxn, 3), joined).ErrorCode)
 			}
 			as := func(id string, generation int32) func(req *kmsg.TxnOffsetCommitRequest) {
 				return func(req *kmsg.TxnOffsetCommitRequest) { req.MemberID, req.Generation = id, generation }
@@ -233,13 +233,13 @@ func testTxnOffsetCommitErrors(t *scenario.T) {
 			commit("the member", joined, 0, as(m.ID, m.Generation))
 		}
 		p.EndTransaction(false)
-		scenario.RequireEqual(t, "offset after an abort", t.CommittedOffset(t.NewestVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
+		scenario.RequireEqual(t, "offset after an abort", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
 	})
 }
 
 func testCommitOffsetsWithoutAddingGroup(t *scenario.T) {
 	topic, group := t.NewTopic(1), t.NewGroupID()
-	t.ForEachVersion(kmsg.TxnOffsetCommit, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.TxnOffsetCommit, 0, 4, func(v int16) {
 		want := kerr.InvalidTxnState.Code
 		if v == 4 {
 			want = kerr.TransactionAbortable.Code

@@ -51,7 +51,7 @@ func testInitProducerIDResetsSequences(p *scenario.TxnProducer) {
 		scenario.RequireEqual(t, "producer id", p.ID, id)
 	}
 	for _, partition := range all {
-		resp := t.ListPartitionOffset(t.NewestVersion(kmsg.ListOffsets, 8), topic, partition, -1, -1)
+		resp := t.ListPartitionOffset(t.NewestAPIVersion(kmsg.ListOffsets, 8), topic, partition, -1, -1)
 		scenario.RequireEqual(t, "end of the log", resp.Offset, 12) // Three rounds of three records and a marker.
 	}
 }
@@ -60,7 +60,7 @@ func testNonTxnBatchDuringTransaction(p *scenario.TxnProducer) {
 	t, topic := p.T, p.T.NewTopic(1)
 	p.Produce(topic, 1, 0)
 	b := scenario.IdempotentBatch(p.ID, p.Epoch, 1, 1)
-	t.RequireErrorCode("a plain batch", t.Produce(t.NewestVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode, kerr.InvalidTxnState)
+	t.RequireErrorCode("a plain batch", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode, kerr.InvalidTxnState)
 	p.EndTransaction(false, topic)
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 2)
 }
@@ -112,7 +112,7 @@ func sortAddPartitionsResponse(resp *kmsg.AddPartitionsToTxnResponse) *kmsg.AddP
 
 func testAddPartitionsResponseFields(t *scenario.T) {
 	topic, other, missing := t.NewTopic(2), t.NewTopic(1), t.UniqueName("missing")
-	t.ForEachVersion(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
 		p := t.NewTxnV1Producer()
 		add := func(what string, want *kmsg.AddPartitionsToTxnResponse, topics ...kmsg.AddPartitionsToTxnRequestTopic) {
 			req := p.AddPartitionsRequest(topic)
@@ -154,7 +154,7 @@ func testAddPartitionsResponseFields(t *scenario.T) {
 
 func testAddPartitionsBatched(t *scenario.T) {
 	topic := t.NewTopic(3)
-	t.ForEachVersion(kmsg.AddPartitionsToTxn, 4, 5, func(v int16) {
+	t.ForEachAPIVersion(kmsg.AddPartitionsToTxn, 4, 5, func(v int16) {
 		p, q := t.NewTxnV1Producer(), t.NewTxnV1Producer()
 		p.AddPartitions(topic, 0)
 		transaction := func(of *scenario.TxnProducer, verify bool, partitions ...int32) kmsg.AddPartitionsToTxnRequestTransaction {
@@ -220,18 +220,18 @@ func testPartitionVerificationDisabled(t *scenario.T) {
 	set(t.Conn(), 0)
 	t.Cleanup(func() { set(t.Dial(), 1) })
 	t.WaitUntil("the setting", func() bool { return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) == "false" })
-	t.ForEachVersion(kmsg.Produce, 3, 11, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Produce, 3, 11, func(v int16) {
 		topic, p := t.NewTopic(1), t.NewTxnV1Producer()
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
-		scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
+		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
 	})
-	t.ForEachVersion(kmsg.Produce, 12, 13, func(v int16) { // In these versions the leader still adds the partition to the transaction.
+	t.ForEachAPIVersion(kmsg.Produce, 12, 13, func(v int16) { // In these versions the leader still adds the partition to the transaction.
 		topic, p := t.NewTopic(1), &scenario.TxnProducer{T: t, Modern: true, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionData{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
+		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
-		scenario.RequireEqualFields(t, "Produce", t.RetryProduce(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
+		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
 		p.EndTransaction(true, topic)
 	})
 }

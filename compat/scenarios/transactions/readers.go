@@ -24,7 +24,7 @@ func testFetchWithReadCommitted(p *scenario.TxnProducer) {
 	scenario.RequireEqual(t, "uncommitted records", len(t.ReadRecords(topic, 0)), 6)
 	req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
 	req.IsolationLevel = 1
-	listed := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestVersion(kmsg.ListOffsets, 8), req).Topics).Partitions)
+	listed := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestAPIVersion(kmsg.ListOffsets, 8), req).Topics).Partitions)
 	scenario.RequireEqual(t, "latest committed offset", listed.Offset, 0)
 
 	id, epoch := p.ID, p.Epoch
@@ -59,7 +59,7 @@ func testAbortedTxnWithoutRecords(p *scenario.TxnProducer) {
 	id := p.ID
 	p.Produce(topic, 2, 0)
 	p.EndTransaction(false, topic)
-	t.ForEachVersion(kmsg.Fetch, 4, 18, func(v int16) {
+	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for offset, want := range []int{1, 1, 1, 0} {
 			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 0, Offset: int64(offset)})
 			req.MaxBytes, req.IsolationLevel = 1, 1

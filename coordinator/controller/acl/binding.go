@@ -1,5 +1,5 @@
 // Package acl decides what a client may do, with the rules of Kafka's StandardAuthorizer (KIP-801).
-// It does no I/O. Start reading at Index.Decide.
+// It does no I/O. Start reading at Index.Authorize.
 //
 // Super users and the audit log are in broker/internal/security.
 package acl
@@ -55,7 +55,9 @@ func hasPrefixedPattern(b *Binding) bool {
 	return b.PatternType == int8(kmsg.ACLResourcePatternTypePrefixed)
 }
 
-func isAllow(b *Binding) bool { return b.PermissionType == int8(kmsg.ACLPermissionTypeAllow) }
+func hasAllowPermission(b *Binding) bool {
+	return b.PermissionType == int8(kmsg.ACLPermissionTypeAllow)
+}
 
 // coversOperation reports whether the ACL applies to the operation. An ALLOW ACL also covers implied
 // operations: for example, READ implies DESCRIBE. A DENY ACL does not cover them.
@@ -64,9 +66,9 @@ func coversOperation(b *Binding, op kmsg.ACLOperation) bool {
 	case op, kmsg.ACLOperationAll:
 		return true
 	case kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationDelete, kmsg.ACLOperationAlter:
-		return isAllow(b) && op == kmsg.ACLOperationDescribe
+		return hasAllowPermission(b) && op == kmsg.ACLOperationDescribe
 	case kmsg.ACLOperationAlterConfigs:
-		return isAllow(b) && op == kmsg.ACLOperationDescribeConfigs
+		return hasAllowPermission(b) && op == kmsg.ACLOperationDescribeConfigs
 	}
 	return false
 }

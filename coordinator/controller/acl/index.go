@@ -13,14 +13,14 @@ import (
 // original.
 type Index struct {
 	// Both arrays are indexed by resource type. The keys of their trees are resource names.
-	literal, prefixed [kmsg.ACLResourceTypeUser + 1]*tree[rulesByPrincipal]
+	literal, prefixed [kmsg.ACLResourceTypeUser + 1]*radixTree[rulesByPrincipal]
 }
 
 // rulesByPrincipal holds the ACLs of one resource pattern.
-type rulesByPrincipal = *tree[[]parsedBinding]
+type rulesByPrincipal = *radixTree[[]bindingWithParsedHost]
 
-// parsedBinding is an ACL with its host parsed. host is invalid if the ACL's host is not an IP address.
-type parsedBinding struct {
+// bindingWithParsedHost is an ACL with its host parsed. host is invalid if the ACL's host is not an IP address.
+type bindingWithParsedHost struct {
 	*Binding
 	host netip.Addr
 }
@@ -28,24 +28,24 @@ type parsedBinding struct {
 // Add adds an ACL, which must not change afterwards.
 func (x *Index) Add(b *Binding) {
 	host, _ := netip.ParseAddr(b.Host) // As in Kafka, a host name matches no client.
-	x.setRules(b, append(slices.Clip(x.rulesForPatternAndPrincipal(b)), parsedBinding{b, host.Unmap().WithZone("")}))
+	x.setRules(b, append(slices.Clip(x.rulesForPatternAndPrincipal(b)), bindingWithParsedHost{b, host.Unmap().WithZone("")}))
 }
 
 // Remove removes an ACL that was added before.
 func (x *Index) Remove(b *Binding) {
-	x.setRules(b, slices.DeleteFunc(slices.Clone(x.rulesForPatternAndPrincipal(b)), func(r parsedBinding) bool { return r.ID == b.ID }))
+	x.setRules(b, slices.DeleteFunc(slices.Clone(x.rulesForPatternAndPrincipal(b)), func(r bindingWithParsedHost) bool { return r.ID == b.ID }))
 }
 
 // Contains reports whether the index has an ACL that equals b in all fields except the id.
 func (x *Index) Contains(b *Binding) bool {
-	return slices.ContainsFunc(x.rulesForPatternAndPrincipal(b), func(r parsedBinding) bool {
+	return slices.ContainsFunc(x.rulesForPatternAndPrincipal(b), func(r bindingWithParsedHost) bool {
 		return r.Host == b.Host && r.Operation == b.Operation && r.PermissionType == b.PermissionType
 	})
 }
 
 // treeForBinding returns the tree for the resource type and pattern type of b. ACLs with an unknown
 // resource type go into a separate tree, and do not affect authorization.
-func (x *Index) treeForBinding(b *Binding) **tree[rulesByPrincipal] {
+func (x *Index) treeForBinding(b *Binding) **radixTree[rulesByPrincipal] {
 	kind := int(b.ResourceType)
 	if kind < 0 || kind >= len(x.literal) {
 		kind = int(kmsg.ACLResourceTypeUnknown)
@@ -58,12 +58,12 @@ func (x *Index) treeForBinding(b *Binding) **tree[rulesByPrincipal] {
 
 // rulesForPatternAndPrincipal returns the ACL rules that have the same resource pattern and principal as the given
 // ACL.
-func (x *Index) rulesForPatternAndPrincipal(b *Binding) []parsedBinding {
+func (x *Index) rulesForPatternAndPrincipal(b *Binding) []bindingWithParsedHost {
 	return (*x.treeForBinding(b)).get(b.ResourceName).get(b.Principal)
 }
 
 // setRules replaces the rules that have the same resource pattern and principal as b.
-func (x *Index) setRules(b *Binding, rules []parsedBinding) {
+func (x *Index) setRules(b *Binding, rules []bindingWithParsedHost) {
 	resources := x.treeForBinding(b)
 	principals := (*resources).get(b.ResourceName).copyWithKeyUpdated(b.Principal, rules, len(rules) > 0)
 	*resources = (*resources).copyWithKeyUpdated(b.ResourceName, principals, principals != nil)
@@ -89,12 +89,12 @@ const (
 	Denied
 )
 
-// Decide applies the ACLs to an action on the named resource. It does not allocate, and its
+// Authorize applies the ACLs to an action on the named resource. It does not allocate, and its
 // time depends on the lengths of the names, not on the number of resources or principals.
-func (x *Index) Decide(a *Action, name string) Decision {
+func (x *Index) Authorize(a *Action, name string) Decision {
 	literal := x.literal[a.ResourceType]
 	d := max(a.evaluateACLs(literal.get(name)), a.evaluateACLs(literal.get(wildcard)))
-	for t, rest := x.prefixed[a.ResourceType], name; t != nil; t, rest = t.descend(rest) {
+	for t, rest := x.prefixed[a.ResourceType], name; t != nil; t, rest = t.findChildForKey(rest) {
 		d = max(d, a.evaluateACLs(t.value))
 	}
 	return d
@@ -110,7 +110,7 @@ func (a *Action) evaluateACLs(rules rulesByPrincipal) Decision {
 			if !coversOperation(r.Binding, a.Operation) || r.Host != wildcard && (r.host != a.Host || !r.host.IsValid()) {
 				continue
 			}
-			if !isAllow(r.Binding) {
+			if !hasAllowPermission(r.Binding) {
 				return Denied
 			}
 			d = Allowed
@@ -125,9 +125,9 @@ const UnusedName = "\x00"
 // AllowsAnyResource reports whether an ACL allows the action on at least one resource (KIP-679).
 // It may visit every resource pattern of the action's type.
 func (x *Index) AllowsAnyResource(a *Action) bool {
-	allows := func(resources *tree[rulesByPrincipal], suffix string) bool {
+	allows := func(resources *radixTree[rulesByPrincipal], suffix string) bool {
 		for rules := range resources.values {
-			if a.evaluateACLs(rules) == Allowed && x.Decide(a, rules.valueOfSmallestKey()[0].ResourceName+suffix) == Allowed {
+			if a.evaluateACLs(rules) == Allowed && x.Authorize(a, rules.valueOfSmallestKey()[0].ResourceName+suffix) == Allowed {
 				return true
 			}
 		}
@@ -136,8 +136,8 @@ func (x *Index) AllowsAnyResource(a *Action) bool {
 	return allows(x.prefixed[a.ResourceType], UnusedName) || allows(x.literal[a.ResourceType], "")
 }
 
-// Select lists the ACLs that match a filter, grouped by resource pattern.
-func (x *Index) Select(f *Filter) iter.Seq[*Binding] {
+// MatchingBindings lists the ACLs that match a filter, grouped by resource pattern.
+func (x *Index) MatchingBindings(f *Filter) iter.Seq[*Binding] {
 	return func(yield func(*Binding) bool) {
 		for _, resources := range slices.Concat(x.literal[:], x.prefixed[:]) {
 			candidates := resources.values

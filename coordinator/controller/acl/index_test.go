@@ -29,7 +29,7 @@ func TestAllPairsOfOperations(t *testing.T) {
 			x.Add(b)
 			for op := kmsg.ACLOperationRead; op <= 15; op++ {
 				a := newAction("User:a", op)
-				if got, want := x.Decide(a, "t"), (naiveList{b}).decide(a, "t"); got != want {
+				if got, want := x.Authorize(a, "t"), (naiveList{b}).decide(a, "t"); got != want {
 					t.Errorf("%v with the ACL %+v: got %d, want %d", op, b, got, want)
 				}
 			}
@@ -55,7 +55,7 @@ func TestHosts(t *testing.T) {
 		a, b := newAction("User:a", read), allowReading("User:a", "t")
 		a.Host, b.Host = tc.client, tc.host
 		x.Add(b)
-		if got := x.Decide(a, "t"); got != tc.want {
+		if got := x.Authorize(a, "t"); got != tc.want {
 			t.Errorf("%s: got %d, want %d", name, got, tc.want)
 		}
 	}
@@ -83,7 +83,7 @@ func TestDecideDoesNotAllocate(t *testing.T) {
 	x, a := exampleIndex(100), newAction("User:service-1", read)
 	for name, want := range map[string]Decision{"team-0.orders-0.eu": Allowed, "team-0.orders-1": NotAllowed, "team": NoACLs} {
 		var got Decision
-		if n := testing.AllocsPerRun(100, func() { got = x.Decide(new(*a), name) }); n != 0 || got != want {
+		if n := testing.AllocsPerRun(100, func() { got = x.Authorize(new(*a), name) }); n != 0 || got != want {
 			t.Errorf("%s: decision %d with %v allocations, want %d with none", name, got, n, want)
 		}
 	}
@@ -99,7 +99,7 @@ func BenchmarkDecide(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i = (i + 1) % size {
-		if x.Decide(&actions[i], names[i]) != Allowed {
+		if x.Authorize(&actions[i], names[i]) != Allowed {
 			b.Fatalf("%s may not read %s", actions[i].Principal, names[i])
 		}
 	}

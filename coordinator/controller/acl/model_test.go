@@ -130,14 +130,14 @@ func compareDecisions(t *rapid.T, x *Index, list naiveList) {
 	for _, base := range append([]string{""}, resourceNames...) {
 		for _, name := range []string{base, base + "z"} {
 			want := list.decide(a, name)
-			if got := x.Decide(a, name); got != want {
+			if got := x.Authorize(a, name); got != want {
 				t.Fatalf("Decide(%+v, %q) is %d, want %d", a, name, got, want)
 			}
 			wantAny = wantAny || want == Allowed
 		}
 	}
 	// Like Kafka, the authorizer first asks for a name that only the wildcard covers.
-	if got := x.Decide(a, UnusedName) == Allowed || x.AllowsAnyResource(a); got != wantAny {
+	if got := x.Authorize(a, UnusedName) == Allowed || x.AllowsAnyResource(a); got != wantAny {
 		t.Fatalf("AllowsAny(%+v) is %v", a, got)
 	}
 }
@@ -151,7 +151,7 @@ func compareSelections(t *rapid.T, x *Index, list naiveList) {
 		Operation: pick[kmsg.ACLOperation](t, anyValue, read, allOperations), PermissionType: pick[kmsg.ACLPermissionType](t, anyValue, allow),
 	}
 	for _, f := range []*Filter{all, some} {
-		got := naiveList(slices.SortedFunc(x.Select(f), func(a, b *Binding) int { return bytes.Compare(a.ID[:], b.ID[:]) }))
+		got := naiveList(slices.SortedFunc(x.MatchingBindings(f), func(a, b *Binding) int { return bytes.Compare(a.ID[:], b.ID[:]) }))
 		if want := list.filter(f); !slices.Equal(want, got) {
 			t.Fatalf("Select(%+v) (-want +got)\n%s", f, cmp.Diff(want, got))
 		}

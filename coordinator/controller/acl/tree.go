@@ -6,21 +6,21 @@ import (
 	"strings"
 )
 
-// tree is an immutable radix tree with string keys; nil is the empty tree. One walk finds all keys
+// radixTree is an immutable radix tree with string keys; nil is the empty tree. One walk finds all keys
 // that are prefixes of a name, which a B-tree or a map cannot do.
 //
 // The root has an empty label. Every other node has a value or at least two children.
-type tree[V any] struct {
+type radixTree[V any] struct {
 	label    string // The part of the key between the parent and this node.
 	value    V      // The zero value unless hasValue is set.
 	hasValue bool
 	initials []byte // The first byte of each child's label, sorted.
-	children []*tree[V]
+	children []*radixTree[V]
 }
 
-// descend returns the child whose label is a prefix of key, and the rest of key. It returns nil if
+// findChildForKey returns the child whose label is a prefix of key, and the rest of key. It returns nil if
 // no child matches.
-func (t *tree[V]) descend(key string) (*tree[V], string) {
+func (t *radixTree[V]) findChildForKey(key string) (*radixTree[V], string) {
 	if key == "" {
 		return nil, ""
 	}
@@ -33,8 +33,8 @@ func (t *tree[V]) descend(key string) (*tree[V], string) {
 }
 
 // get returns the value of key, or the zero value.
-func (t *tree[V]) get(key string) (value V) {
-	for ; t != nil; t, key = t.descend(key) {
+func (t *radixTree[V]) get(key string) (value V) {
+	for ; t != nil; t, key = t.findChildForKey(key) {
 		if key == "" {
 			return t.value
 		}
@@ -44,8 +44,8 @@ func (t *tree[V]) get(key string) (value V) {
 
 // copyWithKeyUpdated returns a copy of the tree in which the key has the given value. If present is false, the key
 // is removed from the copy instead.
-func (t *tree[V]) copyWithKeyUpdated(key string, value V, present bool) *tree[V] {
-	var n tree[V]
+func (t *radixTree[V]) copyWithKeyUpdated(key string, value V, present bool) *radixTree[V] {
+	var n radixTree[V]
 	if t != nil {
 		n = *t
 	}
@@ -63,39 +63,39 @@ func (t *tree[V]) copyWithKeyUpdated(key string, value V, present bool) *tree[V]
 	case len(n.children) == 0:
 		return nil
 	case len(n.children) == 1 && n.label != "":
-		return n.children[0].withLabel(n.label + n.children[0].label)
+		return n.children[0].copyWithLabel(n.label + n.children[0].label)
 	}
 	return &n
 }
 
 // replaceChild sets or removes a key below the node t. It replaces the affected child with an
 // updated copy. It modifies t itself in place, so t must not be shared with another tree.
-func (t *tree[V]) replaceChild(key string, value V, present bool) {
+func (t *radixTree[V]) replaceChild(key string, value V, present bool) {
 	i, found := slices.BinarySearch(t.initials, key[0])
 	t.initials, t.children = slices.Clone(t.initials), slices.Clone(t.children)
 	if !found {
-		t.initials, t.children = slices.Insert(t.initials, i, key[0]), slices.Insert(t.children, i, &tree[V]{label: key})
+		t.initials, t.children = slices.Insert(t.initials, i, key[0]), slices.Insert(t.children, i, &radixTree[V]{label: key})
 	}
 	child, common := t.children[i], 0
 	for common < min(len(key), len(child.label)) && key[common] == child.label[common] {
 		common++
 	}
 	if rest := child.label[common:]; rest != "" {
-		child = &tree[V]{label: key[:common], initials: []byte{rest[0]}, children: []*tree[V]{child.withLabel(rest)}}
+		child = &radixTree[V]{label: key[:common], initials: []byte{rest[0]}, children: []*radixTree[V]{child.copyWithLabel(rest)}}
 	}
 	if t.children[i] = child.copyWithKeyUpdated(key[common:], value, present); t.children[i] == nil {
 		t.initials, t.children = slices.Delete(t.initials, i, i+1), slices.Delete(t.children, i, i+1)
 	}
 }
 
-func (t *tree[V]) withLabel(label string) *tree[V] {
+func (t *radixTree[V]) copyWithLabel(label string) *radixTree[V] {
 	n := *t
 	n.label = label
 	return &n
 }
 
 // valueOfSmallestKey returns the value of the smallest key. The tree must not be empty.
-func (t *tree[V]) valueOfSmallestKey() V {
+func (t *radixTree[V]) valueOfSmallestKey() V {
 	for !t.hasValue {
 		t = t.children[0]
 	}
@@ -103,13 +103,13 @@ func (t *tree[V]) valueOfSmallestKey() V {
 }
 
 // values iterates over the values in the order of their keys.
-func (t *tree[V]) values(yield func(V) bool) {
+func (t *radixTree[V]) values(yield func(V) bool) {
 	if t != nil {
 		t.walk(yield)
 	}
 }
 
-func (t *tree[V]) walk(yield func(V) bool) bool {
+func (t *radixTree[V]) walk(yield func(V) bool) bool {
 	if t.hasValue && !yield(t.value) {
 		return false
 	}

@@ -10,9 +10,9 @@ import (
 // are balanced after one or two passes.
 const balanceRounds = 16
 
-// mixedTopicsAssignor computes a uniform assignment for members that subscribe to different topics.
+// mixedSubscriptionAssignor computes a uniform assignment for members that subscribe to different topics.
 // It identifies a member by its index in the members slice, which is sorted by id.
-type mixedTopicsAssignor struct {
+type mixedSubscriptionAssignor struct {
 	counts  map[TopicID]int32
 	members []Member
 	readers map[TopicID][]int // The subscribers of each topic.
@@ -22,12 +22,12 @@ type mixedTopicsAssignor struct {
 
 const nobody = -1
 
-// assignUniformMixedTopics computes the assignment when members subscribe to different topics. Each member
+// assignUniformMixedSubscription computes the assignment when members subscribe to different topics. Each member
 // keeps its partitions of the topics that it still subscribes to. Each remaining partition
 // goes to the subscriber with the fewest partitions. Then partitions move from the most loaded
 // to the least loaded members, topic by topic, until the balance no longer improves.
-func assignUniformMixedTopics(g Group) map[string]PartitionSet {
-	b := newMixedTopicsAssignor(g)
+func assignUniformMixedSubscription(g Group) map[string]PartitionSet {
+	b := newMixedSubscriptionAssignor(g)
 	topics := b.topicsMostConstrainedFirst()
 	for _, topic := range topics {
 		b.assignUnownedPartitions(topic)
@@ -46,8 +46,8 @@ func assignUniformMixedTopics(g Group) map[string]PartitionSet {
 	return b.buildAssignment()
 }
 
-func newMixedTopicsAssignor(g Group) *mixedTopicsAssignor {
-	b := &mixedTopicsAssignor{
+func newMixedSubscriptionAssignor(g Group) *mixedSubscriptionAssignor {
+	b := &mixedSubscriptionAssignor{
 		counts: g.Counts, members: g.membersSortedByID(),
 		readers: make(map[TopicID][]int), owners: make(map[TopicID][]int),
 		load: make([]int, len(g.Members)),
@@ -79,7 +79,7 @@ func newMixedTopicsAssignor(g Group) *mixedTopicsAssignor {
 
 // topicsMostConstrainedFirst returns the topics sorted by partitions per subscriber, highest first.
 // In a tie, the topic with fewer subscribers comes first.
-func (b *mixedTopicsAssignor) topicsMostConstrainedFirst() []TopicID {
+func (b *mixedSubscriptionAssignor) topicsMostConstrainedFirst() []TopicID {
 	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for topic := range b.readers {
 			if !yield(topic) {
@@ -99,14 +99,14 @@ func (b *mixedTopicsAssignor) topicsMostConstrainedFirst() []TopicID {
 
 // leastLoadedSubscriber returns the subscriber with the fewest partitions; the first one if there are
 // several.
-func (b *mixedTopicsAssignor) leastLoadedSubscriber(topic TopicID) int {
+func (b *mixedSubscriptionAssignor) leastLoadedSubscriber(topic TopicID) int {
 	return slices.MinFunc(b.readers[topic], func(i, j int) int {
 		return cmp.Or(cmp.Compare(b.load[i], b.load[j]), cmp.Compare(i, j))
 	})
 }
 
 // assignUnownedPartitions assigns the partitions of a topic that have no owner.
-func (b *mixedTopicsAssignor) assignUnownedPartitions(topic TopicID) {
+func (b *mixedSubscriptionAssignor) assignUnownedPartitions(topic TopicID) {
 	queue := &memberLoadHeap{members: slices.Clone(b.readers[topic]), load: b.load}
 	heap.Init(queue)
 	for n, owner := range b.owners[topic] {
@@ -141,7 +141,7 @@ func (q *memberLoadHeap) Less(i, j int) bool {
 // balanceTopic moves partitions of one topic from the subscriber with the most partitions to
 // the one with the fewest, as long as that makes them more equal. It reports whether any
 // partition moved.
-func (b *mixedTopicsAssignor) balanceTopic(topic TopicID) (moved bool) {
+func (b *mixedSubscriptionAssignor) balanceTopic(topic TopicID) (moved bool) {
 	has := make(map[int][]int) // The topic's partitions by owner, sorted.
 	for n, owner := range b.owners[topic] {
 		has[owner] = append(has[owner], n)
@@ -167,7 +167,7 @@ func (b *mixedTopicsAssignor) balanceTopic(topic TopicID) (moved bool) {
 	}
 }
 
-func (b *mixedTopicsAssignor) buildAssignment() map[string]PartitionSet {
+func (b *mixedSubscriptionAssignor) buildAssignment() map[string]PartitionSet {
 	out := make(map[string]PartitionSet, len(b.members))
 	for _, m := range b.members {
 		out[m.ID] = make(PartitionSet)

@@ -8,21 +8,21 @@ func Uniform(g Group) map[string]PartitionSet {
 		return nil
 	}
 	if g.allSubscribeToSameTopics() {
-		return assignUniformSameTopics(g)
+		return assignUniformSameSubscription(g)
 	}
-	return assignUniformMixedTopics(g)
+	return assignUniformMixedSubscription(g)
 }
 
-// memberQuota records how many more partitions a member can be assigned.
-type memberQuota struct {
+// memberPartitionQuota records how many more partitions a member can be assigned.
+type memberPartitionQuota struct {
 	member string
 	room   int
 }
 
-// assignUniformSameTopics computes the assignment when all members subscribe to the same topics. Each
+// assignUniformSameSubscription computes the assignment when all members subscribe to the same topics. Each
 // member keeps its current partitions up to its fair share. The remaining partitions go to
 // members that are below their share.
-func assignUniformSameTopics(g Group) map[string]PartitionSet {
+func assignUniformSameSubscription(g Group) map[string]PartitionSet {
 	members := g.membersSortedByID()
 	topics := sortedTopicIDs(func(yield func(TopicID) bool) {
 		for _, id := range members[0].Topics {
@@ -35,7 +35,7 @@ func assignUniformSameTopics(g Group) map[string]PartitionSet {
 	for _, id := range topics {
 		total += int(g.Counts[id])
 	}
-	a := sameTopicsAssignor{
+	a := sameSubscriptionAssignor{
 		share: total / len(members), larger: total % len(members),
 		out: make(map[string]PartitionSet, len(members)), taken: make(PartitionSet),
 	}
@@ -49,19 +49,19 @@ func assignUniformSameTopics(g Group) map[string]PartitionSet {
 	return a.out
 }
 
-// sameTopicsAssignor computes a uniform assignment for members that all subscribe to the same
+// sameSubscriptionAssignor computes a uniform assignment for members that all subscribe to the same
 // topics.
-type sameTopicsAssignor struct {
+type sameSubscriptionAssignor struct {
 	share  int // The number of partitions for each member.
 	larger int // How many of the remaining members get one extra partition.
-	room   []memberQuota
+	room   []memberPartitionQuota
 	out    map[string]PartitionSet
 	taken  PartitionSet
 }
 
 // keepOwnedPartitions lets a member keep its current partitions, up to its fair share. The argument
 // "left" counts the members that still have to be processed, including m.
-func (a *sameTopicsAssignor) keepOwnedPartitions(m Member, counts map[TopicID]int32, topics map[TopicID]bool, left int) {
+func (a *sameSubscriptionAssignor) keepOwnedPartitions(m Member, counts map[TopicID]int32, topics map[TopicID]bool, left int) {
 	room, one := a.share, a.larger > 0
 	if one {
 		room++
@@ -93,13 +93,13 @@ func (a *sameTopicsAssignor) keepOwnedPartitions(m Member, counts map[TopicID]in
 		a.larger--
 	}
 	if room > 0 {
-		a.room = append(a.room, memberQuota{m.ID, room})
+		a.room = append(a.room, memberPartitionQuota{m.ID, room})
 	}
 	a.out[m.ID] = kept
 }
 
 // assignRemainingPartitions assigns the partitions that no member has kept.
-func (a *sameTopicsAssignor) assignRemainingPartitions(topics []TopicID, counts map[TopicID]int32) {
+func (a *sameSubscriptionAssignor) assignRemainingPartitions(topics []TopicID, counts map[TopicID]int32) {
 	for _, topic := range topics {
 		for n := range counts[topic] {
 			if a.taken.Has(topic, n) {

@@ -187,7 +187,7 @@ func (s *Sender) Step(now time.Time, event any) Effects {
 		panic(fmt.Sprintf("BUG: marker sender was given a %T", event))
 	}
 	s.retryDelayedMarkers(now, func(d delayedMarkers) bool { return !d.at.After(now) })
-	s.makeRequests()
+	s.buildRequestsFromQueues()
 	if len(s.retries) > 0 {
 		s.eff.Wake = s.retries[0].at
 	}
@@ -310,9 +310,9 @@ func (s *Sender) retryDelayedMarkers(now time.Time, ready func(delayedMarkers) b
 	}
 }
 
-// makeRequests builds requests from each broker's queued markers, up to the limit of in-flight
+// buildRequestsFromQueues builds requests from each broker's queued markers, up to the limit of in-flight
 // requests.
-func (s *Sender) makeRequests() {
+func (s *Sender) buildRequestsFromQueues() {
 	for _, id := range slices.Sorted(maps.Keys(s.brokers)) {
 		b := s.brokers[id]
 		for b.inFlight < s.cfg.InFlight {

@@ -48,7 +48,7 @@ func third(keys ...string) scenario.Batch {
 // than a batch, and returns the keys and how many answers brought no record.
 func readNarrow(t *scenario.T, topic string) (keys []string, empty int) {
 	const limit = 610_000
-	version := t.NewestVersion(kmsg.Fetch, 11)
+	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	end := t.EndOffset(topic)
 	for at := t.StartOffset(topic); at < end; {
 		req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: at, MaxBytes: limit})

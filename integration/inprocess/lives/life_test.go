@@ -78,7 +78,7 @@ func (l *life) ends() map[string]func(...int) {
 func TestFreshBroker(t *testing.T) {
 	live(t, func(l *life) {
 		began := time.Now()
-		l.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+		l.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 			for name, topics := range map[string][]kmsg.MetadataRequestTopic{"all": nil, "none": {}} {
 				req := kmsg.NewPtrMetadataRequest()
 				req.Topics = topics
@@ -87,7 +87,7 @@ func TestFreshBroker(t *testing.T) {
 				l.RequireValidBrokers(v, resp)
 			}
 		})
-		l.ForEachVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
+		l.ForEachAPIVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
 			resp := scenario.RoundTrip[*kmsg.ListTransactionsResponse](l.T, v, kmsg.NewPtrListTransactionsRequest())
 			l.RequireNoErrorCode("ListTransactions", resp.ErrorCode)
 			scenario.RequireEqual(l.T, "transactions", len(resp.TransactionStates), 0)
@@ -147,19 +147,19 @@ func TestStaticMemberSurvivesRestart(t *testing.T) {
 	live(t, func(l *life) {
 		for name, end := range l.ends() {
 			l.SetFailurePrefix(name)
-			m := l.NewClassicMember(l.NewGroupID())
+			m := l.NewClassicGroupMember(l.NewGroupID())
 			m.Instance = new("instance-" + name)
 			m.Join()
 			l.RequireNoErrorCode("sync", m.Sync(map[string]string{m.ID: "x"}).ErrorCode)
 			l.restart(end)
 			m.Conn = l.Dial()
-			l.WaitUntil("its heartbeat", func() bool { return m.HeartbeatNewestVersion() == 0 })
-			again := l.NewClassicMember(m.Group)
+			l.WaitUntil("its heartbeat", func() bool { return m.HeartbeatWithNewestVersion() == 0 })
+			again := l.NewClassicGroupMember(m.Group)
 			again.Instance = m.Instance
 			again.Join()
 			scenario.RequireEqual(l.T, "the new id is the old one", again.ID == m.ID, false)
 			scenario.RequireEqual(l.T, "generation", again.Generation, m.Generation)
-			l.RequireErrorCode("the old one", m.HeartbeatNewestVersion(), kerr.FencedInstanceID)
+			l.RequireErrorCode("the old one", m.HeartbeatWithNewestVersion(), kerr.FencedInstanceID)
 			scenario.RequireEqual(l.T, "assignment", string(again.Sync(nil).MemberAssignment), "x")
 		}
 	})
@@ -192,14 +192,14 @@ func TestOffsetsExpire(t *testing.T) {
 func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
 	live(t, func(l *life) {
 		group, topic := l.NewGroupID(), l.NewTopic(1)
-		m := l.NewClassicMember(group)
+		m := l.NewClassicGroupMember(group)
 		m.Session = 1800000
 		m.JoinAndSync()
 		l.RequireNoErrorCode("commit", m.CommitOffset(8, topic, 5))
 		for range 10 {
 			l.sleep(20 * time.Minute)
 			m.Conn = l.Dial()
-			l.RequireNoErrorCode("heartbeat", m.HeartbeatNewestVersion())
+			l.RequireNoErrorCode("heartbeat", m.HeartbeatWithNewestVersion())
 		}
 		scenario.RequireEqual(l.T, "offset", l.tryCommitted(group, topic), 5)
 	}, "offsets.retention.minutes=120")
@@ -396,6 +396,6 @@ func TestSessionsEndWithTheBroker(t *testing.T) {
 		topic := l.NewTopic(1)
 		s, _ := l.NewFetchSession(11, topic, scenario.PartitionToFetch{})
 		l.restart(l.mb.Stop)
-		l.RequireErrorCode("fetch", s.Poll(nil).ErrorCode, kerr.FetchSessionIDNotFound)
+		l.RequireErrorCode("fetch", s.SendNextFetch(nil).ErrorCode, kerr.FetchSessionIDNotFound)
 	})
 }

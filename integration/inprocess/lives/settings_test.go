@@ -52,15 +52,15 @@ func TestGroupMaxSize(t *testing.T) {
 	with(t, func(t *scenario.T) {
 		group := t.NewGroupID()
 		leader, follower := t.JoinAndSyncTwoMembers(group)
-		third := t.NewClassicMember(group)
-		t.ForEachVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
+		third := t.NewClassicGroupMember(group)
+		t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 			t.RequireErrorCode("a third member", third.TryJoin(v).ErrorCode, kerr.GroupMaxSizeReached)
 		})
-		t.RequireNoErrorCode("the leader stays", leader.HeartbeatNewestVersion())
+		t.RequireNoErrorCode("the leader stays", leader.HeartbeatWithNewestVersion())
 		t.RequireNoErrorCode("the follower leaves", follower.Leave())
 		leader.Join()
 		p := third.SendJoin()
-		t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatNewestVersion() == kerr.RebalanceInProgress.Code })
+		t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
 		leader.Join()
 		third.AwaitJoinResponse(p)
 	}, "group.max.size=2")
@@ -69,7 +69,7 @@ func TestGroupMaxSize(t *testing.T) {
 func TestTopicDeletionDisabled(t *testing.T) {
 	with(t, func(t *scenario.T) {
 		topic := t.NewTopic(1)
-		t.ForEachVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
+		t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.TopicNames = []string{topic}
 			rt := kmsg.NewDeleteTopicsRequestTopic()
@@ -89,7 +89,7 @@ func TestTopicDeletionDisabled(t *testing.T) {
 
 func TestAutoCreationDisabled(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		t.ForEachVersion(kmsg.Metadata, 0, 13, func(v int16) {
+		t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 			name := t.UniqueName("missing")
 			req := scenario.MetadataRequest(name)
 			req.AllowAutoTopicCreation = true
@@ -135,7 +135,7 @@ func TestSessionTimeoutBounds(t *testing.T) {
 	with(t, func(t *scenario.T) {
 		group := t.NewGroupID()
 		for ms, want := range map[int32]*kerr.Error{99: kerr.InvalidSessionTimeout, 100: kerr.MemberIDRequired, 200: kerr.MemberIDRequired, 201: kerr.InvalidSessionTimeout} {
-			m := t.NewClassicMember(group)
+			m := t.NewClassicGroupMember(group)
 			m.Session = ms
 			t.RequireErrorCode("join", m.TryJoin(8).ErrorCode, want)
 		}

@@ -17,7 +17,7 @@ func TestReplication(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Config("offsets.topic.num.partitions=2", "transaction.state.log.num.partitions=2"))
-				scenarios := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return s.Area() != "replication" })
+				scenarios := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return s.FeatureArea() != "replication" })
 				report, err := compat.Runner{
 					Bootstrap: mb.Addrs()[0], Dial: mb.Dial,
 					Stop:    func(context.Context) error { end(mb, 1); return nil },

@@ -101,7 +101,7 @@ func TestPage(t *testing.T) {
 func TestPageOfTwo(t *testing.T) {
 	here := &compat.Report{Bootstrap: "one:9092", Results: []compat.Result{{ID: "a.x", Area: "a", Outcome: compat.Passed}, {ID: "b.y", Area: "b", Outcome: compat.Failed, Why: "p: got 1, want 2"}}}
 	there := &compat.Report{Bootstrap: "two:9092", Results: []compat.Result{{ID: "a.x", Area: "a", Outcome: compat.Passed}, {ID: "b.y", Area: "b", Outcome: compat.Passed}, {ID: "b.z", Area: "b", Outcome: compat.Deviates}}}
-	there.APIs = []compat.API{{Key: 3, Name: "Metadata", Max: 1, Versions: []scenario.APIVersionResult{{Version: 0, Answered: true}, {Version: 1, Answered: true, Unsound: true}}}}
+	there.APIs = []compat.AdvertisedAPI{{Key: 3, Name: "Metadata", Max: 1, Versions: []scenario.APIVersionResult{{Version: 0, Answered: true}, {Version: 1, Answered: true, Unsound: true}}}}
 	text, ids, elements := pageOf(t, here, there)
 	for _, want := range []string{
 		`<strong>1</strong> of 3 scenarios end differently`, `id="b.y" data-is="failed passed different" open`, `id="a.x" data-is="passed passed">`,
@@ -119,7 +119,7 @@ func TestPageOfTwo(t *testing.T) {
 // TestPageOfAHostileBroker: what a broker says is text, wherever it stands.
 func TestPageOfAHostileBroker(t *testing.T) {
 	r := &compat.Report{
-		Bootstrap: hostile, APIs: []compat.API{{Name: hostile, Versions: []scenario.APIVersionResult{{}}}},
+		Bootstrap: hostile, APIs: []compat.AdvertisedAPI{{Name: hostile, Versions: []scenario.APIVersionResult{{}}}},
 		Results: []compat.Result{{
 			ID: "a.b" + hostile, Area: "a" + hostile, Says: hostile, Refs: []string{hostile}, Since: hostile, Outcome: compat.Failed,
 			Why: "x: got " + hostile + ", want " + hostile, Left: []string{hostile}, Wire: []compat.RequestResponseText{{Request: hostile, Response: hostile}},

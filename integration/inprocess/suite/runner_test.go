@@ -21,7 +21,7 @@ var made = []scenario.Scenario{
 	{ID: "a.passes", Says: "It passes.", Run: func(*scenario.T) {}},
 	{ID: "a.deviates", Says: "It deviates.", Run: func(t *scenario.T) { t.ReportKnownDeviation("null-array", "on purpose") }},
 	{ID: "a.slow", Says: "It is slow.", Slow: true, Run: func(*scenario.T) {}},
-	{ID: "b.not-served", Says: "It is not served.", Run: func(t *scenario.T) { t.ForEachVersion(kmsg.Metadata, 90, 99, func(int16) {}) }},
+	{ID: "b.not-served", Says: "It is not served.", Run: func(t *scenario.T) { t.ForEachAPIVersion(kmsg.Metadata, 90, 99, func(int16) {}) }},
 	{ID: "b.fails", Says: "It fails.", Since: "4.0", Run: func(t *scenario.T) {
 		t.Cleanup(func() { t.Fatalf("a setting") })
 		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, 1, scenario.MetadataRequest())
@@ -107,7 +107,7 @@ func TestFailuresAreReadable(t *testing.T) {
 func TestSettingsAreTakenBack(t *testing.T) {
 	const key = "log.retention.ms"
 	change := func(t *scenario.T) {
-		version := t.NewestVersion(kmsg.IncrementalAlterConfigs, 1)
+		version := t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1)
 		t.ResetConfigsOnCleanup(version, kmsg.ConfigResourceTypeBroker, "", key)
 		t.RequireNoErrorCode("set", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp(key, "7654321")).ErrorCode)
 	}

@@ -86,7 +86,7 @@ func TestSlowScenarios(t *testing.T) {
 func TestKafkasRebalanceDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Config("group.initial.rebalance.delay.ms=3000"))
-		groups := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return s.Area() != "groups" || s.Restarts })
+		groups := slices.DeleteFunc(compat.Scenarios(), func(s compat.Scenario) bool { return s.FeatureArea() != "groups" || s.Restarts })
 		report, err := compat.Runner{Bootstrap: mb.Addr(), Dial: mb.Dial}.Run(t.Context(), groups)
 		if err != nil {
 			t.Fatal(err)

@@ -83,7 +83,7 @@ func (s *Segment) indexBatch(h batch.Batch, pos int64) {
 	s.mu.Unlock()
 	if s.sinceEntry > s.interval {
 		var buf [offsetEntryBytes]byte
-		s.offsets.add(appendOffsetEntry(buf[:0], offsetEntry{int32(last - s.base), int32(pos)}))
+		s.offsets.add(appendOffsetIndexEntry(buf[:0], offsetIndexEntry{int32(last - s.base), int32(pos)}))
 		s.maybeAddTimeIndexEntry(newest, newestOff)
 		s.sinceEntry = 0
 	}
@@ -105,7 +105,7 @@ func (s *Segment) maybeAddTimeIndexEntry(ts, offset int64) {
 		return
 	}
 	var buf [timeEntryBytes]byte
-	s.times.add(appendTimeIndexEntry(buf[:0], timeEntry{ts, int32(offset - s.base)}))
+	s.times.add(appendTimeIndexEntry(buf[:0], timeIndexEntry{ts, int32(offset - s.base)}))
 	s.lastTime.value = ts
 }
 
@@ -218,9 +218,9 @@ func (s *Segment) FirstBatchTimestamp() (int64, bool, error) {
 		return 0, false, nil
 	}
 	if !s.firstTime.known {
-		w := s.newHeaderReader(s.Size())
+		w := s.newBatchHeaderReader(s.Size())
 		defer w.close()
-		h, err := w.header(0)
+		h, err := w.readHeaderAt(0)
 		_, damaged := errors.AsType[*CorruptError](err)
 		switch {
 		case damaged: // Use the age of the segment, as if the batch had no timestamp.
@@ -267,7 +267,7 @@ func (s *Segment) lastTimeIndexEntry() (ts, offset int64, err error) {
 	if err := s.times.readEntry(n-1, b[:]); err != nil {
 		return 0, 0, err
 	}
-	e := parseTimeEntry(b[:])
+	e := parseTimeIndexEntry(b[:])
 	return e.ts, s.base + int64(e.rel), nil
 }
 

@@ -15,7 +15,7 @@ func (s *Segment) Rename(suffix string) error {
 			return err
 		}
 	}
-	s.SetSuffix(suffix)
+	s.SetFileNameSuffix(suffix)
 	return nil
 }
 

@@ -68,7 +68,7 @@ const searchWindowBytes = 64 << 10
 // acceptable base offset.
 func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at int64, ok bool, err error) {
 	const atMagic = 16
-	if h, err := r.bytesAt(pos, batch.HeaderLen); err == nil && s.checkHeader(h, pos, size) == nil {
+	if h, err := r.bytesAt(pos, batch.HeaderLen); err == nil && s.checkBatchHeader(h, pos, size) == nil {
 		after := pos + int64(batch.Batch(h).Size()) // Correct if the length field is not damaged.
 		if b, why, err := s.readValidBatch(r, after, size); why == nil && err == nil && b.BaseOffset() >= from {
 			return after, true, nil
@@ -87,7 +87,7 @@ func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at 
 		}
 		pos += int64(i)
 		if h := batch.Batch(window[i:]); len(h) >= batch.HeaderLen {
-			if h.BaseOffset() < from || s.checkHeader(h, pos, size) != nil {
+			if h.BaseOffset() < from || s.checkBatchHeader(h, pos, size) != nil {
 				pos++
 				continue
 			}

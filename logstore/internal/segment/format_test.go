@@ -16,16 +16,16 @@ func TestFormatPage(t *testing.T) {
 	for name, decode := range map[string]func(in []byte, n *formattest.FieldAnnotations) []byte{
 		"index": func(in []byte, n *formattest.FieldAnnotations) (again []byte) {
 			for ; len(in) > 0; in = in[offsetEntryBytes:] {
-				e := parseOffsetEntry(in)
+				e := parseOffsetIndexEntry(in)
 				n.Add("relativeOffset", e.rel)
 				n.Add("position", e.pos)
-				again = appendOffsetEntry(again, e)
+				again = appendOffsetIndexEntry(again, e)
 			}
 			return again
 		},
 		"timeindex": func(in []byte, n *formattest.FieldAnnotations) (again []byte) {
 			for ; len(in) > 0; in = in[timeEntryBytes:] {
-				e := parseTimeEntry(in)
+				e := parseTimeIndexEntry(in)
 				n.Add("timestamp", e.ts)
 				n.Add("relativeOffset", e.rel)
 				again = appendTimeIndexEntry(again, e)

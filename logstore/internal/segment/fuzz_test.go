@@ -119,8 +119,8 @@ func sealAll(in []byte) []byte {
 func FuzzIndex(f *testing.F) {
 	log := data(100, 20)
 	size := len(log) / 20
-	e := func(rel, pos int32) []byte { return appendOffsetEntry(nil, offsetEntry{rel, pos}) }
-	f.Add(append(e(5, int32(2*size)), e(9, int32(4*size))...), appendTimeIndexEntry(nil, timeEntry{epoch.UnixMilli() + 21, 5}), []byte{})
+	e := func(rel, pos int32) []byte { return appendOffsetIndexEntry(nil, offsetIndexEntry{rel, pos}) }
+	f.Add(append(e(5, int32(2*size)), e(9, int32(4*size))...), appendTimeIndexEntry(nil, timeIndexEntry{epoch.UnixMilli() + 21, 5}), []byte{})
 	f.Add(e(5, 7), []byte{1}, producer.AppendAbortedTxn(nil, producer.AbortedTxn{ProducerID: 1, First: 100, Last: 101, LastStable: 102}))
 	f.Add(bytes.Repeat([]byte{0xff}, 24), []byte{}, []byte{})
 	f.Fuzz(func(t *testing.T, index, timeIndex, txnIndex []byte) {

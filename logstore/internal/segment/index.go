@@ -200,32 +200,32 @@ func (x *index) readEntry(i int64, dst []byte) error {
 	return err
 }
 
-// offsetEntry is an entry of the offset index. The offset is relative to the segment's base.
-type offsetEntry struct {
+// offsetIndexEntry is an entry of the offset index. The offset is relative to the segment's base.
+type offsetIndexEntry struct {
 	rel int32
 	pos int32
 }
 
-func parseOffsetEntry(b []byte) offsetEntry {
-	return offsetEntry{int32(binary.BigEndian.Uint32(b)), int32(binary.BigEndian.Uint32(b[4:]))}
+func parseOffsetIndexEntry(b []byte) offsetIndexEntry {
+	return offsetIndexEntry{int32(binary.BigEndian.Uint32(b)), int32(binary.BigEndian.Uint32(b[4:]))}
 }
 
-func appendOffsetEntry(dst []byte, e offsetEntry) []byte {
+func appendOffsetIndexEntry(dst []byte, e offsetIndexEntry) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(e.rel))
 	return binary.BigEndian.AppendUint32(dst, uint32(e.pos))
 }
 
-// timeEntry is an entry of the time index. The offset is relative to the segment's base.
-type timeEntry struct {
+// timeIndexEntry is an entry of the time index. The offset is relative to the segment's base.
+type timeIndexEntry struct {
 	ts  int64
 	rel int32
 }
 
-func parseTimeEntry(b []byte) timeEntry {
-	return timeEntry{int64(binary.BigEndian.Uint64(b)), int32(binary.BigEndian.Uint32(b[8:]))}
+func parseTimeIndexEntry(b []byte) timeIndexEntry {
+	return timeIndexEntry{int64(binary.BigEndian.Uint64(b)), int32(binary.BigEndian.Uint32(b[8:]))}
 }
 
-func appendTimeIndexEntry(dst []byte, e timeEntry) []byte {
+func appendTimeIndexEntry(dst []byte, e timeIndexEntry) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(e.ts))
 	return binary.BigEndian.AppendUint32(dst, uint32(e.rel))
 }

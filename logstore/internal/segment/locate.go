@@ -20,7 +20,7 @@ type BatchPosition struct {
 // limit is the file position where the search stops. LocateBatch skips damaged bytes. If no valid
 // batch follows them, it returns a *CorruptError.
 func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) {
-	w := s.newHeaderReader(limit)
+	w := s.newBatchHeaderReader(limit)
 	defer w.close()
 	pos, err := s.scanStartPosition(w, offset)
 	if err != nil {
@@ -28,7 +28,7 @@ func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) 
 	}
 	from := s.base
 	for pos < limit {
-		h, err := w.header(pos)
+		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			if pos, err = w.skipDamage(pos, from, err); err != nil {
 				return BatchPosition{}, false, err
@@ -52,32 +52,32 @@ const maxBadEntries = 4
 // position comes from the offset index, or is 0. An index entry is used only if it points to a
 // batch whose base offset does not exceed the entry's offset. So a damaged index makes a search
 // slower, but never hides a batch.
-func (s *Segment) scanStartPosition(w *headerReader, offset int64) (int64, error) {
+func (s *Segment) scanStartPosition(w *batchHeaderReader, offset int64) (int64, error) {
 	rel := min(offset-s.base, math.MaxInt32)
 	if rel <= 0 {
 		return 0, nil
 	}
-	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).rel) > rel })
+	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).rel) > rel })
 	for tried := 0; err == nil && i > 0 && tried < maxBadEntries; tried++ {
 		i--
 		var b [offsetEntryBytes]byte
 		if err := s.offsets.readEntry(i, b[:]); err != nil {
 			return 0, ignoreEOF(err)
 		}
-		e := parseOffsetEntry(b[:])
+		e := parseOffsetIndexEntry(b[:])
 		if e.pos < 0 || int64(e.pos) >= w.limit {
 			continue // The entry is past the reader's limit, or damaged.
 		}
-		if h, err := w.header(int64(e.pos)); err == nil && int64(e.rel) <= rel && h.BaseOffset() <= s.base+int64(e.rel) {
+		if h, err := w.readHeaderAt(int64(e.pos)); err == nil && int64(e.rel) <= rel && h.BaseOffset() <= s.base+int64(e.rel) {
 			return int64(e.pos), nil
 		}
 	}
 	return 0, err
 }
 
-// lookupPosition returns the position of the last index entry at or below offset, or 0.
-func (s *Segment) lookupPosition(offset int64) (int64, error) {
-	w := s.newHeaderReader(s.Size())
+// lookupPositionByOffset returns the position of the last index entry at or below offset, or 0.
+func (s *Segment) lookupPositionByOffset(offset int64) (int64, error) {
+	w := s.newBatchHeaderReader(s.Size())
 	defer w.close()
 	return s.scanStartPosition(w, offset)
 }
@@ -94,7 +94,7 @@ func ignoreEOF(err error) error {
 // OffsetUpperBoundAt returns an exclusive upper bound for the offsets of all batches that begin before the
 // given file position. It returns false if the index has no entry at or after that position.
 func (s *Segment) OffsetUpperBoundAt(position int64) (int64, bool, error) {
-	i, n, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).pos) >= position })
+	i, n, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).pos) >= position })
 	if err != nil || i == n {
 		return 0, false, err
 	}
@@ -102,18 +102,18 @@ func (s *Segment) OffsetUpperBoundAt(position int64) (int64, bool, error) {
 	if err := s.offsets.readEntry(i, b[:]); err != nil {
 		return 0, false, ignoreEOF(err)
 	}
-	return s.base + int64(parseOffsetEntry(b[:]).rel), true, nil
+	return s.base + int64(parseOffsetIndexEntry(b[:]).rel), true, nil
 }
 
 // LastBatchBoundary returns the last batch boundary in the file range [from, limit]. A boundary is
 // a position where a batch starts or ends. The range must start at a boundary and must not be
 // empty.
 func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
-	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).pos) > limit })
+	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).pos) > limit })
 	if err != nil {
 		return 0, err
 	}
-	w := s.newHeaderReader(s.Size())
+	w := s.newBatchHeaderReader(s.Size())
 	defer w.close()
 	pos := from
 	if i > 0 {
@@ -121,14 +121,14 @@ func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
 		if err := s.offsets.readEntry(i-1, b[:]); err != nil {
 			return from, ignoreEOF(err)
 		}
-		if at := int64(parseOffsetEntry(b[:]).pos); at > from && at <= limit {
-			if _, err := w.header(at); err == nil {
+		if at := int64(parseOffsetIndexEntry(b[:]).pos); at > from && at <= limit {
+			if _, err := w.readHeaderAt(at); err == nil {
 				pos = at
 			}
 		}
 	}
 	for pos < limit {
-		h, err := w.header(pos)
+		h, err := w.readHeaderAt(pos)
 		if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
 			return limit, nil // Let the client detect the damaged batch.
 		}
@@ -147,7 +147,7 @@ func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
 // data file, starting at the last indexed batch.
 func (s *Segment) End() (int64, error) {
 	end, size := s.base, s.Size()
-	w := s.newHeaderReader(size)
+	w := s.newBatchHeaderReader(size)
 	defer w.close()
 	start, err := s.scanStartPosition(w, math.MaxInt64)
 	if err != nil {
@@ -155,7 +155,7 @@ func (s *Segment) End() (int64, error) {
 	}
 	w.quiet = true
 	for pos := start; pos < size; {
-		h, err := w.header(pos)
+		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			if pos, err = w.skipDamage(pos, end, err); err != nil {
 				return 0, err
@@ -172,11 +172,11 @@ func (s *Segment) End() (int64, error) {
 // bytes. A header is valid until visit returns.
 func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) error {
 	size, from := s.Size(), s.base
-	w := s.newHeaderReader(size)
+	w := s.newBatchHeaderReader(size)
 	defer w.close()
 	w.quiet = true
 	for pos := int64(0); pos < size; {
-		h, err := w.header(pos)
+		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			pos, err = w.skipDamage(pos, from, err)
 			if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
@@ -196,9 +196,9 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 	return nil
 }
 
-// headerReader reads the batch headers of a segment in file order. If batches are small, one disk
+// batchHeaderReader reads the batch headers of a segment in file order. If batches are small, one disk
 // read covers several of them. If a batch is large, only its header is read.
-type headerReader struct {
+type batchHeaderReader struct {
 	s     *Segment
 	f     *FileHandle
 	limit int64
@@ -211,21 +211,21 @@ type headerReader struct {
 	largest int64  // Size of the last batch.
 }
 
-func (s *Segment) newHeaderReader(limit int64) *headerReader {
-	w := &headerReader{s: s, limit: limit, buf: getBuffer()}
+func (s *Segment) newBatchHeaderReader(limit int64) *batchHeaderReader {
+	w := &batchHeaderReader{s: s, limit: limit, buf: getBuffer()}
 	w.f, w.err = s.data.Pin(false)
 	return w
 }
 
-func (w *headerReader) close() {
+func (w *batchHeaderReader) close() {
 	putBuffer(w.buf)
 	if w.err == nil {
 		w.f.Unpin()
 	}
 }
 
-// header returns the header of the batch at pos. It is valid until the next call.
-func (w *headerReader) header(pos int64) (batch.Batch, error) {
+// readHeaderAt returns the header of the batch at pos. It is valid until the next call.
+func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if w.err != nil {
 		return nil, w.err
 	}
@@ -233,12 +233,12 @@ func (w *headerReader) header(pos int64) (batch.Batch, error) {
 		return nil, &CorruptError{w.s.Path(), pos, "found damaged by a scan"}
 	}
 	if pos < w.at || pos+batch.HeaderLen > w.at+int64(len(w.have)) {
-		if err := w.fill(pos); err != nil {
+		if err := w.fillBuffer(pos); err != nil {
 			return nil, err
 		}
 	}
 	h := batch.Batch(w.have[pos-w.at:])
-	if err := w.s.checkHeader(h, pos, w.limit); err != nil {
+	if err := w.s.checkBatchHeader(h, pos, w.limit); err != nil {
 		return nil, err
 	}
 	w.largest = int64(h.Size())
@@ -247,14 +247,14 @@ func (w *headerReader) header(pos int64) (batch.Batch, error) {
 
 // skipDamage returns the position of the next valid batch after the damaged bytes at pos; see
 // Segment.skipDamage.
-func (w *headerReader) skipDamage(pos, from int64, why error) (next int64, err error) {
+func (w *batchHeaderReader) skipDamage(pos, from int64, why error) (next int64, err error) {
 	if w.err != nil {
 		return 0, w.err
 	}
 	return w.s.skipDamage(w.f, pos, w.limit, from, why, w.quiet)
 }
 
-func (w *headerReader) fill(pos int64) error {
+func (w *batchHeaderReader) fillBuffer(pos int64) error {
 	n := int64(bufferBytes)
 	if w.largest > n {
 		n = batch.HeaderLen
@@ -271,9 +271,9 @@ func (w *headerReader) fill(pos int64) error {
 	return nil
 }
 
-// checkHeader returns an error if h is not a plausible header for a batch at pos. It does not
+// checkBatchHeader returns an error if h is not a plausible header for a batch at pos. It does not
 // verify the checksum.
-func (s *Segment) checkHeader(h batch.Batch, pos, limit int64) error {
+func (s *Segment) checkBatchHeader(h batch.Batch, pos, limit int64) error {
 	corrupt := func(format string, args ...any) error {
 		return &CorruptError{s.Path(), pos, fmt.Sprintf(format, args...)}
 	}

@@ -239,11 +239,11 @@ func (h *FileHandle) close() {
 // mapping.
 const minMapBytes = 1 << 20
 
-// PinMapping maps at least the byte range [0, end) of the file into memory. The returned bytes stay
-// valid until the caller calls Unpin on the mapping. PinMapping returns false if the file cannot be
+// PinMemoryMapping maps at least the byte range [0, end) of the file into memory. The returned bytes stay
+// valid until the caller calls Unpin on the mapping. PinMemoryMapping returns false if the file cannot be
 // mapped or if there are too many mappings. The caller must hold a reference to h (see
 // PooledFile.Pin).
-func (h *FileHandle) PinMapping(end int64) (*mmap.Mapping, []byte, bool) {
+func (h *FileHandle) PinMemoryMapping(end int64) (*mmap.Mapping, []byte, bool) {
 	if !mmap.Supported {
 		return nil, nil, false
 	}

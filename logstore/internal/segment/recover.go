@@ -141,14 +141,14 @@ func (c *recoveryScan) readBatch(pos int64, past bool) (b batch.Batch, why, err 
 	}
 	b, why, err = c.s.readValidBatch(c.r, pos, c.size)
 	if why == nil && err == nil {
-		why = c.checkOrder(b, pos)
+		why = c.checkOffsetAndEpochOrder(b, pos)
 	}
 	return b, why, err
 }
 
-// checkOrder returns an error if the batch's offset or leader epoch goes backwards compared
+// checkOffsetAndEpochOrder returns an error if the batch's offset or leader epoch goes backwards compared
 // with the earlier batches.
-func (c *recoveryScan) checkOrder(h batch.Batch, pos int64) error {
+func (c *recoveryScan) checkOffsetAndEpochOrder(h batch.Batch, pos int64) error {
 	switch {
 	case h.BaseOffset() < c.next:
 		return &CorruptError{c.s.Path(), pos, fmt.Sprintf("offset %d follows %d", h.BaseOffset(), c.next-1)}
@@ -164,7 +164,7 @@ func (c *recoveryScan) checkOrder(h batch.Batch, pos int64) error {
 // damaged.
 func (c *recoveryScan) checkAgainstNextBatch(pos int64) error {
 	h, err := c.r.bytesAt(pos, batch.HeaderLen)
-	if err != nil || c.s.checkHeader(h, pos, c.size) != nil {
+	if err != nil || c.s.checkBatchHeader(h, pos, c.size) != nil {
 		return nil // readValidBatch will report the invalid header.
 	}
 	b := batch.Batch(bytes.Clone(h))
@@ -173,7 +173,7 @@ func (c *recoveryScan) checkAgainstNextBatch(pos int64) error {
 	}
 	after := pos + int64(b.Size())
 	h, err = c.r.bytesAt(after, batch.HeaderLen)
-	if err != nil || c.s.checkHeader(h, after, c.size) != nil || c.checkOrder(h, after) != nil {
+	if err != nil || c.s.checkBatchHeader(h, after, c.size) != nil || c.checkOffsetAndEpochOrder(h, after) != nil {
 		return nil
 	}
 	if a := batch.Batch(h); a.BaseOffset() >= b.NextOffset() && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
@@ -189,8 +189,8 @@ func (s *Segment) readValidBatch(r *chunkReader, pos, size int64) (b batch.Batch
 	if err != nil {
 		return nil, s.tornBatchError(pos, err), ignoreUnexpectedEOF(err)
 	}
-	if err := s.checkHeader(h, pos, size); err != nil {
-		if old, ok := errors.AsType[*OldMagicError](err); ok && s.isOldFormat(r, h, pos) {
+	if err := s.checkBatchHeader(h, pos, size); err != nil {
+		if old, ok := errors.AsType[*OldMagicError](err); ok && s.isLegacyMessageAt(r, h, pos) {
 			return nil, nil, old
 		}
 		return nil, err, nil
@@ -220,9 +220,9 @@ func ignoreUnexpectedEOF(err error) error {
 	return err
 }
 
-// isOldFormat reports whether the bytes at pos are a valid message of format 0 or 1. It returns
+// isLegacyMessageAt reports whether the bytes at pos are a valid message of format 0 or 1. It returns
 // false for a format 2 batch whose magic byte is damaged.
-func (s *Segment) isOldFormat(r *chunkReader, h batch.Batch, pos int64) bool {
+func (s *Segment) isLegacyMessageAt(r *chunkReader, h batch.Batch, pos int64) bool {
 	const crcAt, coveredFrom = 12, 16
 	msg, err := r.bytesAt(pos, int64(h.Size()))
 	return err == nil && binary.BigEndian.Uint32(msg[crcAt:]) == crc32.ChecksumIEEE(msg[coveredFrom:])

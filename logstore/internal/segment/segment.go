@@ -72,9 +72,9 @@ func (s *Segment) path(kind string) string {
 	return s.dir.Join(FileName(s.base, kind) + *s.suffix.Load())
 }
 
-// SetSuffix sets the extra suffix that is appended to the segment's file names, such as
+// SetFileNameSuffix sets the extra suffix that is appended to the segment's file names, such as
 // ".swap".
-func (s *Segment) SetSuffix(suffix string) { s.suffix.Store(&suffix) }
+func (s *Segment) SetFileNameSuffix(suffix string) { s.suffix.Store(&suffix) }
 
 // FileSizes are the sizes of a segment's files in bytes, from a listing of the directory. -1 means
 // that the file does not exist.
@@ -156,10 +156,10 @@ func (s *Segment) SanityCheckIndexes(thorough bool) error {
 	if !thorough {
 		return nil
 	}
-	return errors.Join(s.checkLastOffsetEntry(), s.checkLastTimeIndexEntry())
+	return errors.Join(s.checkLastOffsetIndexEntry(), s.checkLastTimeIndexEntry())
 }
 
-func (s *Segment) checkLastOffsetEntry() error {
+func (s *Segment) checkLastOffsetIndexEntry() error {
 	n := s.offsets.count()
 	if n == 0 {
 		return nil
@@ -168,7 +168,7 @@ func (s *Segment) checkLastOffsetEntry() error {
 	if err := s.offsets.readEntry(n-1, b[:]); err != nil {
 		return err
 	}
-	if e := parseOffsetEntry(b[:]); e.rel <= 0 || int64(e.pos) >= s.Size() || e.pos <= 0 {
+	if e := parseOffsetIndexEntry(b[:]); e.rel <= 0 || int64(e.pos) >= s.Size() || e.pos <= 0 {
 		return fmt.Errorf("last offset index entry (%d, %d) lies outside the segment of %d bytes", e.rel, e.pos, s.Size())
 	}
 	return nil
@@ -183,7 +183,7 @@ func (s *Segment) checkLastTimeIndexEntry() error {
 	if err := errors.Join(s.times.readEntry(0, first[:]), s.times.readEntry(n-1, last[:])); err != nil {
 		return err
 	}
-	f, l := parseTimeEntry(first[:]), parseTimeEntry(last[:])
+	f, l := parseTimeIndexEntry(first[:]), parseTimeIndexEntry(last[:])
 	if l.ts < f.ts || l.rel < f.rel || f.rel < 0 {
 		return fmt.Errorf("last time index entry (%d, %d) is before the first (%d, %d)", l.ts, l.rel, f.ts, f.rel)
 	}

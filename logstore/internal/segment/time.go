@@ -32,7 +32,7 @@ func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampMatch, 
 // FindMaxTimestampRecord returns the first record with the segment's newest timestamp. ts and offset are
 // the results of MaxTimestampAndOffset.
 func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampMatch, bool, error) {
-	start, err := s.lookupPosition(offset)
+	start, err := s.lookupPositionByOffset(offset)
 	if err != nil {
 		return TimestampMatch{}, false, err
 	}
@@ -43,7 +43,7 @@ func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampMatc
 // lookupPositionByTime uses the indexes to find the file position where a search by timestamp
 // should start. No record before this position has both timestamp >= ts and offset >= from.
 func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
-	i, _, err := s.times.search(func(e []byte) bool { return parseTimeEntry(e).ts > ts })
+	i, _, err := s.times.search(func(e []byte) bool { return parseTimeIndexEntry(e).ts > ts })
 	if err != nil {
 		return 0, err
 	}
@@ -52,19 +52,19 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 		if err := s.times.readEntry(i-1, b[:]); err != nil {
 			return 0, ignoreEOF(err)
 		}
-		from = max(from, s.base+int64(parseTimeEntry(b[:]).rel))
+		from = max(from, s.base+int64(parseTimeIndexEntry(b[:]).rel))
 	}
-	return s.lookupPosition(from)
+	return s.lookupPositionByOffset(from)
 }
 
 // findRecord returns the first matching record in the byte range [start, limit). The first callback
 // selects the batches to search, by their header. The second callback decides whether a record
 // matches.
 func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (TimestampMatch, bool, error) {
-	w := s.newHeaderReader(limit)
+	w := s.newBatchHeaderReader(limit)
 	defer w.close()
 	for pos := start; pos < limit; {
-		h, err := w.header(pos)
+		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			if pos, err = w.skipDamage(pos, s.base, err); err != nil {
 				return TimestampMatch{}, false, err
@@ -92,7 +92,7 @@ func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is 
 }
 
 func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset, ts int64, ok bool, err error) {
-	s := b.Scan()
+	s := b.NewRecordScanner()
 	defer s.Close()
 	for s.Next(io.Discard) {
 		if is(s.Offset(), s.Timestamp()) {
@@ -120,7 +120,7 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 		if err != nil {
 			return s.wrapReadError(pos, err)
 		}
-		if err := s.checkHeader(h, pos, limit); err != nil {
+		if err := s.checkBatchHeader(h, pos, limit); err != nil {
 			return err
 		}
 		b, err := r.bytesAt(pos, int64(batch.Batch(h).Size()))

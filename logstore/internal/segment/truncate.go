@@ -45,11 +45,11 @@ func (s *Segment) truncateData(pos int64) error {
 
 func (s *Segment) truncateIndexes(to int64) error {
 	rel := to - s.base
-	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetEntry(e).rel) >= rel })
+	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).rel) >= rel })
 	if err != nil {
 		return err
 	}
-	j, _, err := s.times.search(func(e []byte) bool { return int64(parseTimeEntry(e).rel) >= rel })
+	j, _, err := s.times.search(func(e []byte) bool { return int64(parseTimeIndexEntry(e).rel) >= rel })
 	if err != nil {
 		return err
 	}
@@ -65,15 +65,15 @@ func (s *Segment) reloadMaxTimestamp() error {
 		return err
 	}
 	s.lastTime = optionalInt64{ts, true}
-	start, err := s.lookupPosition(offset)
+	start, err := s.lookupPositionByOffset(offset)
 	if err != nil {
 		return err
 	}
 	limit := s.Size()
-	w := s.newHeaderReader(limit)
+	w := s.newBatchHeaderReader(limit)
 	defer w.close()
 	for pos := start; pos < limit; {
-		h, err := w.header(pos)
+		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			if pos, err = w.skipDamage(pos, s.base, err); err != nil {
 				return err

@@ -8,17 +8,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// CheckIndexes validates index files that may have changed while the broker was stopped, and
+// CheckAllIndexEntries validates index files that may have changed while the broker was stopped, and
 // returns an error if they cannot be used. Unlike SanityCheckIndexes, it reads every entry. It also
 // checks the newest indexed timestamp against its batch, because retention depends on that
 // timestamp.
-func (s *Segment) CheckIndexes() error {
+func (s *Segment) CheckAllIndexEntries() error {
 	if err := s.SanityCheckIndexes(true); err != nil {
 		return err
 	}
-	offset := offsetEntry{}
+	offset := offsetIndexEntry{}
 	err := s.offsets.forEachEntry(func(b []byte) error {
-		e := parseOffsetEntry(b)
+		e := parseOffsetIndexEntry(b)
 		if e.rel <= offset.rel || e.pos <= offset.pos || int64(e.pos) >= s.Size() {
 			return fmt.Errorf("offset index entry (%d, %d) follows (%d, %d)", e.rel, e.pos, offset.rel, offset.pos)
 		}
@@ -28,9 +28,9 @@ func (s *Segment) CheckIndexes() error {
 	if err != nil {
 		return err
 	}
-	last := timeEntry{math.MinInt64, -1}
+	last := timeIndexEntry{math.MinInt64, -1}
 	err = s.times.forEachEntry(func(b []byte) error {
-		e := parseTimeEntry(b)
+		e := parseTimeIndexEntry(b)
 		if e.ts < last.ts || e.rel < last.rel {
 			return fmt.Errorf("time index entry (%d, %d) follows (%d, %d)", e.ts, e.rel, last.ts, last.rel)
 		}
@@ -44,9 +44,9 @@ func (s *Segment) CheckIndexes() error {
 	if err != nil || !ok {
 		return errors.Join(err, errors.New("last time index entry leads to no batch"))
 	}
-	w := s.newHeaderReader(s.Size())
+	w := s.newBatchHeaderReader(s.Size())
 	defer w.close()
-	h, err := w.header(at.Position)
+	h, err := w.readHeaderAt(at.Position)
 	if err == nil && h.MaxTimestamp() != last.ts {
 		err = fmt.Errorf("last time index entry has timestamp %d, its batch %d", last.ts, h.MaxTimestamp())
 	}
@@ -81,7 +81,7 @@ func (x *index) forEachEntry(visit func(entry []byte) error) error {
 // batch headers, starting at the last indexed batch, and then reads the whole last batch.
 func (s *Segment) CheckLastBatch() error {
 	size := s.Size()
-	w := s.newHeaderReader(size)
+	w := s.newBatchHeaderReader(size)
 	defer w.close()
 	pos, err := s.scanStartPosition(w, math.MaxInt64)
 	if err != nil || size == 0 {
@@ -89,7 +89,7 @@ func (s *Segment) CheckLastBatch() error {
 	}
 	last, lastBytes := pos, int64(0)
 	for ; pos < size; pos += lastBytes {
-		h, err := w.header(pos)
+		h, err := w.readHeaderAt(pos)
 		if err != nil {
 			return err
 		}

@@ -52,7 +52,7 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 			// The last node leaves, or returns.
 			added.voters = x.voterSet(2*nodes - 1 - len(s.Voters().Voters))
 		}
-		input = BatchesAppended{batchesOf(s.End(), []entry{added})}
+		input = BatchesAppended{batchesOf(s.LogEndOffset(), []entry{added})}
 		log = append(slices.Clip(log), added)
 	case crashes:
 		log = log[:s.log.Flushed]
@@ -74,7 +74,7 @@ func (x *explorer) step(i int, key stepKey) *outcome {
 		resp := trigger.response
 		if f, ok := resp.(*FetchResponse); ok && len(trigger.entries) > 0 {
 			c := *f
-			c.Batches = batchesOf(s.End(), trigger.entries)
+			c.Batches = batchesOf(s.LogEndOffset(), trigger.entries)
 			resp = &c
 		}
 		input = RequestCompleted{ID: requestID(trigger.to), Response: resp}

@@ -26,7 +26,7 @@ type followerState struct {
 
 // onBeginQuorumEpoch handles a BeginQuorumEpoch request, which announces a newly elected leader.
 func (st *eventHandler) onBeginQuorumEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
-	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
+	if err := st.checkRequestFromVoter(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}
 	st.updateKnownLeader(r.Epoch, r.Leader, r.LeaderEndpoint)

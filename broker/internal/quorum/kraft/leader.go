@@ -103,9 +103,9 @@ func (st *eventHandler) onBatchesAppended(ev BatchesAppended) {
 	}
 }
 
-// checkLeaderRequest performs the checks common to all requests to a leader, such as that the
+// checkRequestToLeader performs the checks common to all requests to a leader, such as that the
 // epoch is current and that this node is the leader.
-func (s *State) checkLeaderRequest(epoch int32) *kerr.Error {
+func (s *State) checkRequestToLeader(epoch int32) *kerr.Error {
 	switch {
 	case epoch < s.election.Epoch:
 		return kerr.FencedLeaderEpoch
@@ -122,7 +122,7 @@ func (s *State) checkLeaderRequest(epoch int32) *kerr.Error {
 func (st *eventHandler) onFetchRequest(t RequestID, r *FetchRequest) {
 	resp, read := st.buildFetchResponse(r)
 	if resp.Err == nil && resp.Diverging == nil && resp.Snapshot == nil {
-		st.recordFetch(r)
+		st.updateReplicaProgress(r)
 		resp.HighWatermark = st.leader.committed
 	}
 	if !hasUpdateForFollower(r, resp, read) && r.MaxWait > 0 {
@@ -146,7 +146,7 @@ func (s *State) buildFetchResponse(r *FetchRequest) (*FetchResponse, OffsetRange
 		resp.Err = kerr.InvalidRequest
 		return resp, OffsetRange{}
 	}
-	if resp.Err = s.checkLeaderRequest(r.Epoch); resp.Err != nil {
+	if resp.Err = s.checkRequestToLeader(r.Epoch); resp.Err != nil {
 		return resp, OffsetRange{}
 	}
 	resp.HighWatermark = s.leader.committed
@@ -176,8 +176,8 @@ func (st *eventHandler) completeDelayedFetches(news bool) {
 	})
 }
 
-// recordFetch updates a replica's replication progress from its fetch request.
-func (st *eventHandler) recordFetch(r *FetchRequest) {
+// updateReplicaProgress updates a replica's replication progress from its fetch request.
+func (st *eventHandler) updateReplicaProgress(r *FetchRequest) {
 	if r.Replica.ID < 0 {
 		return // Not a replica, but a tool that reads the log.
 	}
@@ -208,8 +208,8 @@ func (st *eventHandler) markReplicaAlive(r ReplicaKey) *ReplicaProgress {
 	return &l.progress[i]
 }
 
-// progressOf returns the progress of a voter; the zero ReplicaProgress if it has not fetched.
-func (s *State) progressOf(v *metadata.VoterNode) ReplicaProgress {
+// replicaProgressOf returns the progress of a voter; the zero ReplicaProgress if it has not fetched.
+func (s *State) replicaProgressOf(v *metadata.VoterNode) ReplicaProgress {
 	var newest ReplicaProgress
 	for _, p := range s.leader.progress {
 		if sameReplica(v, p.Replica) && !p.heardAt.Before(newest.heardAt) {
@@ -229,7 +229,7 @@ func (st *eventHandler) resetCheckQuorumTimer() {
 			others--
 			continue
 		}
-		at := st.progressOf(&st.Voters().Voters[i]).heardAt
+		at := st.replicaProgressOf(&st.Voters().Voters[i]).heardAt
 		if at.Before(st.leader.elected) {
 			at = st.leader.elected
 		}
@@ -257,7 +257,7 @@ func (st *eventHandler) updateHighWatermark() {
 			// a power failure.
 			ends[i] = st.log.Flushed
 		} else {
-			ends[i] = st.progressOf(&voters[i]).End
+			ends[i] = st.replicaProgressOf(&voters[i]).End
 		}
 	}
 	slices.SortFunc(ends, func(a, b int64) int { return cmp.Compare(b, a) })
@@ -270,7 +270,7 @@ func (st *eventHandler) updateHighWatermark() {
 // onFetchSnapshotRequest validates a FetchSnapshot request and builds the response. The caller of
 // Step adds the snapshot bytes.
 func (st *eventHandler) onFetchSnapshotRequest(r *FetchSnapshotRequest) *FetchSnapshotResponse {
-	resp := &FetchSnapshotResponse{ResponseHeader: st.responseHeader(st.checkLeaderRequest(r.Epoch)), Snapshot: r.Snapshot, Position: r.Position}
+	resp := &FetchSnapshotResponse{ResponseHeader: st.responseHeader(st.checkRequestToLeader(r.Epoch)), Snapshot: r.Snapshot, Position: r.Position}
 	switch {
 	case resp.Err != nil:
 	case r.Snapshot == SnapshotID{}:
@@ -292,7 +292,7 @@ func (s *State) preferredSuccessors() []ReplicaKey {
 	var others []voter
 	for i, v := range s.Voters().Voters {
 		if !sameReplica(&v, s.cfg.Replica) {
-			others = append(others, voter{replicaKeyOf(&v), s.progressOf(&s.Voters().Voters[i]).End})
+			others = append(others, voter{replicaKeyOf(&v), s.replicaProgressOf(&s.Voters().Voters[i]).End})
 		}
 	}
 	slices.SortStableFunc(others, func(a, b voter) int {
@@ -311,7 +311,7 @@ func (s *State) preferredSuccessors() []ReplicaKey {
 func (s *State) DescribeQuorum(now time.Time) (voters, observers []ReplicaProgress) {
 	set := s.Voters()
 	for i, v := range set.Voters {
-		p := s.progressOf(&set.Voters[i])
+		p := s.replicaProgressOf(&set.Voters[i])
 		switch {
 		case s.role == Leader && sameReplica(&v, s.cfg.Replica):
 			p.End, p.FetchedAt, p.CaughtUpAt = s.log.End, now, now

@@ -300,7 +300,7 @@ func (p *play) next() {
 	case n < 7:
 		p.request()
 	case n == 7 && p.state.role == Leader:
-		end := p.state.End()
+		end := p.state.LogEndOffset()
 		p.log = append(p.log, entry{epoch: p.state.Epoch()})
 		p.compare("append", p.state.Step(p.now, p.zero, BatchesAppended{batchesOf(end, p.log[end:])}), nil, "append")
 	default:
@@ -353,7 +353,7 @@ func (p *play) request() {
 		if v.PreVote {
 			v.LastEpoch = min(v.LastEpoch+p.rand.Int32N(2), epoch)
 		}
-		v.End = max(0, p.state.End()+p.rand.Int64N(3)-1)
+		v.End = max(0, p.state.LogEndOffset()+p.rand.Int64N(3)-1)
 		r = v
 	case 2, 3:
 		leader := p.leaderOf(epoch)
@@ -377,7 +377,7 @@ func (p *play) request() {
 		kind = "fetch"
 		f := &FetchRequest{Replica: testKey(other), Epoch: epoch, HighWatermark: math.MaxInt64}
 		f.MaxWait = []time.Duration{0, 0, 300 * time.Millisecond}[p.rand.IntN(3)]
-		f.Offset = max(0, p.state.End()-p.rand.Int64N(3))
+		f.Offset = max(0, p.state.LogEndOffset()-p.rand.Int64N(3))
 		if f.Offset > 0 && f.Offset <= int64(len(p.log)) {
 			f.LastEpoch = min(p.log[f.Offset-1].epoch+p.rand.Int32N(8)/7, epoch)
 		}

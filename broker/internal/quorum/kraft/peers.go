@@ -50,13 +50,13 @@ func (st *eventHandler) sendRequests() {
 	switch st.role {
 	case Unattached:
 		if st.canFetch() {
-			st.fetchFromAnyNode()
+			st.fetchToDiscoverLeader()
 		}
 	case Follower:
 		switch {
 		case !st.canFetch():
 		case !st.maySendTo(st.election.LeaderID):
-			st.fetchFromAnyNode() // There may be another leader by now.
+			st.fetchToDiscoverLeader() // There may be another leader by now.
 		case st.follower.snapshot != nil:
 			st.send(st.Leader(), st.buildFetchSnapshotRequest())
 		default:
@@ -127,8 +127,8 @@ func (st *eventHandler) announceLeadership() {
 	}
 }
 
-// fetchFromAnyNode fetches from a node that may know the leader.
-func (st *eventHandler) fetchFromAnyNode() {
+// fetchToDiscoverLeader fetches from a node that may know the leader.
+func (st *eventHandler) fetchToDiscoverLeader() {
 	var nodes []Peer
 	for i, at := range st.cfg.Bootstrap {
 		if at != st.ownEndpoint() {
@@ -159,7 +159,7 @@ func (st *eventHandler) onRequestCompleted(ev RequestCompleted) {
 	if ev.Refused && st.role == Follower && id == st.election.LeaderID {
 		st.onLeaderConnectionRefused()
 	}
-	if ev.Response != nil && st.handleResponse(id, ev.Response) {
+	if ev.Response != nil && st.tryApplyPeerResponse(id, ev.Response) {
 		return
 	}
 	if i := slices.IndexFunc(st.peers, func(p peerRequestState) bool { return p.id == id }); i >= 0 {
@@ -167,9 +167,9 @@ func (st *eventHandler) onRequestCompleted(ev RequestCompleted) {
 	}
 }
 
-// handleResponse handles a response and reports whether it was usable. After an unusable
+// tryApplyPeerResponse handles a response and reports whether it was usable. After an unusable
 // response, the next request to that node is delayed briefly.
-func (st *eventHandler) handleResponse(from int32, resp Response) bool {
+func (st *eventHandler) tryApplyPeerResponse(from int32, resp Response) bool {
 	h := resp.header()
 	if _, vote := resp.(*VoteResponse); vote && h.Err == kerr.UnsupportedVersion && st.role == Prospective {
 		st.becomeCandidate() // The voter's software does not support pre-votes.

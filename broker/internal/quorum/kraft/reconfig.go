@@ -24,7 +24,7 @@ func (s *State) BuildAddVoterRecord(now time.Time, v metadata.VoterNode) (*metad
 		return nil, fmt.Errorf("a voter needs a node id, a directory id and the listener %s: %w", s.cfg.Listener, kerr.InvalidRequest)
 	case slices.ContainsFunc(voters, func(o metadata.VoterNode) bool { return o.ID == v.ID }):
 		return nil, fmt.Errorf("node %d is a voter already: %w", v.ID, kerr.DuplicateVoter)
-	case now.Sub(s.progressOf(&v).CaughtUpAt) > s.cfg.FetchTimeout:
+	case now.Sub(s.replicaProgressOf(&v).CaughtUpAt) > s.cfg.FetchTimeout:
 		return nil, fmt.Errorf("node %d does not run with this directory id, or has not caught up yet: %w", v.ID, kerr.RequestTimedOut)
 	}
 	v.MaxKRaftVersion = s.Voters().KRaftVersion // The new voter already reads this log, so it supports the version.

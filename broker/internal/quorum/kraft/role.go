@@ -114,7 +114,7 @@ func (st *eventHandler) resign() {
 // onEndQuorumEpoch handles an EndQuorumEpoch request, which announces that the leader is stepping
 // down.
 func (st *eventHandler) onEndQuorumEpoch(r *EndQuorumEpochRequest) ResponseHeader {
-	if err := st.checkVoterRequest(r.Epoch, r.Leader); err != nil {
+	if err := st.checkRequestFromVoter(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}
 	st.updateKnownLeader(r.Epoch, r.Leader, r.LeaderEndpoint)

@@ -334,8 +334,8 @@ func (c *simCluster) receive(n *simNode, r Request, answer func(Response, []entr
 
 // check compares a node with what is known to be committed.
 func (c *simCluster) check(n *simNode) {
-	if int64(len(n.log)) != n.state.End() && n.state.follower.installing == nil {
-		c.fail("node %d has %d records, its state says %d", n.id, len(n.log), n.state.End())
+	if int64(len(n.log)) != n.state.LogEndOffset() && n.state.follower.installing == nil {
+		c.fail("node %d has %d records, its state says %d", n.id, len(n.log), n.state.LogEndOffset())
 		return
 	}
 	hw := int(max(n.state.HighWatermark(), 0))
@@ -401,7 +401,7 @@ func (c *simCluster) write() {
 		if !c.leads(n) {
 			continue
 		}
-		end := n.state.End()
+		end := n.state.LogEndOffset()
 		for range 1 + c.rand.IntN(3) {
 			c.append(n)
 			c.stats.Appended++
@@ -459,7 +459,7 @@ func (c *simCluster) describe() string {
 	var b strings.Builder
 	for i, n := range c.nodes {
 		fmt.Fprintf(&b, "\nnode %d is %v in epoch %d of leader %d, ends at %d, high watermark %d; cannot ask", n.id, n.state.Role(), n.state.Epoch(), n.state.Leader().ID,
-			n.state.End(), n.state.HighWatermark())
+			n.state.LogEndOffset(), n.state.HighWatermark())
 		for j, l := range c.links[i] {
 			if l.cut {
 				fmt.Fprintf(&b, " %d", j)
@@ -498,7 +498,7 @@ func (c *simCluster) settled() bool {
 	first := c.nodes[0].state
 	for _, n := range c.nodes {
 		s := n.state
-		if s.Leader().ID < 0 || s.Epoch() != first.Epoch() || s.End() != first.End() || s.HighWatermark() != s.End() {
+		if s.Leader().ID < 0 || s.Epoch() != first.Epoch() || s.LogEndOffset() != first.LogEndOffset() || s.HighWatermark() != s.LogEndOffset() {
 			return false
 		}
 	}

@@ -166,7 +166,7 @@ func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*Sta
 	st := &eventHandler{State: s, now: now, rand: rnd}
 	before := *s
 	st.chooseInitialRole()
-	st.runPostEventActions(&before)
+	st.runTimersAndFinalizeEffects(&before)
 	return s, st.eff
 }
 
@@ -234,14 +234,14 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 	default:
 		panic(fmt.Sprintf("BUG: metadata quorum stepped with an unknown event %T", ev))
 	}
-	st.runPostEventActions(&before)
+	st.runTimersAndFinalizeEffects(&before)
 	return st.eff
 }
 
-// runPostEventActions runs after each event. It handles expired timers and sends the requests that
+// runTimersAndFinalizeEffects runs after each event. It handles expired timers and sends the requests that
 // are due. It then records in the Effects result whether the election state, the high watermark or
 // the leader has changed.
-func (st *eventHandler) runPostEventActions(before *State) {
+func (st *eventHandler) runTimersAndFinalizeEffects(before *State) {
 	if st.follower.installing == nil && st.eff.Fatal == nil {
 		for st.handleTimeouts() {
 		}
@@ -417,8 +417,8 @@ func (s *State) ElectionState() ElectionState { return s.election }
 // Endpoint is zero if the leader's address is unknown.
 func (s *State) Leader() Peer { return Peer{s.election.LeaderID, s.leaderEndpoint} }
 
-// End is the offset after the last record of the log.
-func (s *State) End() int64 { return s.log.End }
+// LogEndOffset is the offset after the last record of the log.
+func (s *State) LogEndOffset() int64 { return s.log.End }
 
 // HighWatermark returns the offset below which this node knows all records to be committed; -1
 // if not yet known. The value never decreases.

@@ -53,7 +53,7 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 	if r.End < 0 || r.LastEpoch < 0 || r.LastEpoch > newest {
 		return refuse(kerr.InvalidRequest)
 	}
-	if err := st.checkVoterRequest(r.Epoch, r.Candidate.ID); err != nil {
+	if err := st.checkRequestFromVoter(r.Epoch, r.Candidate.ID); err != nil {
 		return refuse(err)
 	}
 	if r.Epoch > st.election.Epoch {
@@ -123,8 +123,8 @@ func (st *eventHandler) onVoteResponse(from int32, r *VoteResponse) {
 	// A candidate that has lost waits until its election timeout expires.
 }
 
-// checkVoterRequest validates the epoch and the sender id of a request from another voter.
-func (s *State) checkVoterRequest(epoch, sender int32) *kerr.Error {
+// checkRequestFromVoter validates the epoch and the sender id of a request from another voter.
+func (s *State) checkRequestFromVoter(epoch, sender int32) *kerr.Error {
 	switch {
 	case epoch < s.election.Epoch:
 		return kerr.FencedLeaderEpoch

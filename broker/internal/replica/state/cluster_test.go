@@ -21,7 +21,7 @@ type record struct {
 type memLog struct {
 	base    int64
 	records []record
-	epochs  []EpochEnd // End is where the epoch begins.
+	epochs  []EpochEndOffset // End is where the epoch begins.
 	start   int64
 	hw      int64
 	flushed int64
@@ -43,7 +43,7 @@ func (l *memLog) EndOffsetForEpoch(epoch int32) (int32, int64) {
 	if epoch == l.LastEpoch() {
 		return epoch, l.end()
 	}
-	i := slices.IndexFunc(l.epochs, func(e EpochEnd) bool { return e.Epoch > epoch })
+	i := slices.IndexFunc(l.epochs, func(e EpochEndOffset) bool { return e.Epoch > epoch })
 	if i == 0 {
 		return epoch, l.epochs[0].End
 	}
@@ -57,7 +57,7 @@ func (l *memLog) assign(epoch int32, at int64) {
 	for len(l.epochs) > 0 && l.epochs[len(l.epochs)-1].End >= at {
 		l.epochs = l.epochs[:len(l.epochs)-1]
 	}
-	l.epochs = append(l.epochs, EpochEnd{epoch, at})
+	l.epochs = append(l.epochs, EpochEndOffset{epoch, at})
 }
 
 func (l *memLog) append(rs ...record) {
@@ -71,7 +71,7 @@ func (l *memLog) truncate(to int64) {
 	if to < l.end() {
 		l.records = l.records[:to-l.base]
 	}
-	l.epochs = slices.DeleteFunc(l.epochs, func(e EpochEnd) bool { return e.End >= to })
+	l.epochs = slices.DeleteFunc(l.epochs, func(e EpochEndOffset) bool { return e.End >= to })
 	l.flushed = min(l.flushed, l.end())
 	l.hw = min(l.hw, l.end())
 }

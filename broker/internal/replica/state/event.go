@@ -125,7 +125,7 @@ type FetchResponseReceived struct {
 	Failure FetchErrorKind
 	// Diverging is set if the follower's last epoch ends at another offset in the leader's
 	// log. Then there are no records.
-	Diverging     *EpochEnd
+	Diverging     *EpochEndOffset
 	HighWatermark int64
 	LogStart      int64
 	Records       bool // Whether there are records. They begin at Request.Offset.
@@ -286,9 +286,9 @@ type FetchRequest struct {
 	HighWatermark int64
 }
 
-// EpochEnd tells where a leader epoch ends in a log. The end offset is the first offset after that
+// EpochEndOffset tells where a leader epoch ends in a log. The end offset is the first offset after that
 // epoch.
-type EpochEnd struct {
+type EpochEndOffset struct {
 	Epoch int32
 	End   int64
 }

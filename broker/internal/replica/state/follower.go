@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// fetchState is a follower's progress with its leader. The next fetch always begins at the
+// followerFetchState is a follower's progress with its leader. The next fetch always begins at the
 // end of the follower's log.
-type fetchState struct {
+type followerFetchState struct {
 	status fetchStatus
 	after  time.Time     // No fetch before this time, after a failure.
 	early  time.Duration // Last backoff after a failure of kind Early in this leader epoch.
@@ -57,7 +57,7 @@ func (s *State) becomeFollower(a AssignmentReceived) Effects {
 		return eff
 	}
 	eff.Fetch = true
-	s.fetch = fetchState{status: fetching}
+	s.fetch = followerFetchState{status: fetching}
 	if a.Leader < 0 {
 		s.fetch.status = notFetching
 		return eff
@@ -145,7 +145,7 @@ func (s *State) onFetchResponse(now time.Time, ev FetchResponseReceived) Effects
 // the follower's next lower epoch, so the follower truncates there and fetches again with that
 // lower epoch (KIP-279). Truncating to the high watermark, or simply to the leader's offset,
 // would lose committed records or keep diverged records.
-func (s *State) truncationOffset(d EpochEnd) int64 {
+func (s *State) truncationOffset(d EpochEndOffset) int64 {
 	if d.End < 0 {
 		return s.end
 	}

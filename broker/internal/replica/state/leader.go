@@ -69,7 +69,7 @@ func (s *State) becomeLeader(now time.Time, a AssignmentReceived) Effects {
 
 	s.role = Leader
 	s.known = a
-	s.fetch = fetchState{}
+	s.fetch = followerFetchState{}
 	s.isr = slices.Clone(a.ISR)
 	if !same {
 		// The partition epoch has changed, so forget the pending ISR change. The controller has either

@@ -229,8 +229,8 @@ func (s *simulation) checkMember(m *member) error {
 	if m.state == nil {
 		return nil
 	}
-	if m.log.hw != m.state.HighWatermark() || m.log.end() != m.state.End() {
-		return fmt.Errorf("%s: log %d %d, state %d %d", m.name(), m.log.hw, m.log.end(), m.state.HighWatermark(), m.state.End())
+	if m.log.hw != m.state.HighWatermark() || m.log.end() != m.state.LogEndOffset() {
+		return fmt.Errorf("%s: log %d %d, state %d %d", m.name(), m.log.hw, m.log.end(), m.state.HighWatermark(), m.state.LogEndOffset())
 	}
 	if m.view != nil {
 		key := [2]int32{int32(m.brokerEpoch), m.view.LeaderEpoch}

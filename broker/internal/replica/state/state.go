@@ -79,7 +79,7 @@ type State struct {
 	lowWaits   offsetWaiterQueue // Requests waiting for the low watermark.
 	proposals  uint64
 
-	fetch fetchState // Used by a follower.
+	fetch followerFetchState // Used by a follower.
 }
 
 // New returns the initial replication state of a replica. node is this broker's id. The last two
@@ -212,8 +212,8 @@ func (s *State) Role() Role { return s.role }
 // HighWatermark returns the first offset that is not known to be committed.
 func (s *State) HighWatermark() int64 { return s.hw }
 
-// End returns the log end offset that was last reported to the State.
-func (s *State) End() int64 { return s.end }
+// LogEndOffset returns the log end offset that was last reported to the State.
+func (s *State) LogEndOffset() int64 { return s.end }
 
 func (s *State) checkInvariants() {
 	if s.start > s.hw || s.hw > s.end || s.flushed > s.end {

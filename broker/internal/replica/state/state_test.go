@@ -401,20 +401,20 @@ func TestFetchFailures(t *testing.T) {
 
 func TestCompare(t *testing.T) {
 	// Epoch 1 at 0, 3 at 10, 5 at 20; the log ends at 30.
-	l := &memLog{records: make([]record, 30), epochs: []EpochEnd{{1, 0}, {3, 10}, {5, 20}}}
+	l := &memLog{records: make([]record, 30), epochs: []EpochEndOffset{{1, 0}, {3, 10}, {5, 20}}}
 	for name, tc := range map[string]struct {
 		last      int32
 		offset    int64
 		start     int64
-		diverging *EpochEnd
+		diverging *EpochEndOffset
 		ok        bool
 	}{
 		"same epoch, inside":       {3, 15, 0, nil, true},
 		"same epoch, at its end":   {3, 20, 0, nil, true},
-		"same epoch, past its end": {3, 21, 0, &EpochEnd{3, 20}, true},
+		"same epoch, past its end": {3, 21, 0, &EpochEndOffset{3, 20}, true},
 		"newest, at the end":       {5, 30, 0, nil, true},
-		"newest, past the end":     {5, 31, 0, &EpochEnd{5, 30}, true},
-		"an epoch we never had":    {4, 15, 0, &EpochEnd{3, 20}, true},
+		"newest, past the end":     {5, 31, 0, &EpochEndOffset{5, 30}, true},
+		"an epoch we never had":    {4, 15, 0, &EpochEndOffset{3, 20}, true},
 		"newer than any":           {6, 30, 0, nil, false},
 		"older than any":           {0, 0, 0, nil, true},
 		"below the start":          {4, 5, 8, nil, false},

@@ -59,13 +59,13 @@ func (v *LeaderAndISR) CheckFollowerMayFetch(id int32, hasEpoch bool) error {
 // diverged, it returns the newest local epoch <= lastEpoch and its end offset.
 //
 // It returns false if the epoch is unknown or the fetch offset is below the log start offset.
-func CheckLogDivergence(epochs LeaderEpochReader, lastEpoch int32, offset, start int64) (diverging *EpochEnd, ok bool) {
+func CheckLogDivergence(epochs LeaderEpochReader, lastEpoch int32, offset, start int64) (diverging *EpochEndOffset, ok bool) {
 	epoch, epochEnd := epochs.EndOffsetForEpoch(lastEpoch)
 	if epoch < 0 || epochEnd < 0 || offset < start {
 		return nil, false
 	}
 	if epoch < lastEpoch || epochEnd < offset {
-		return &EpochEnd{Epoch: epoch, End: epochEnd}, true
+		return &EpochEndOffset{Epoch: epoch, End: epochEnd}, true
 	}
 	return nil, true
 }

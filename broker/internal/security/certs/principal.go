@@ -11,12 +11,12 @@ import (
 	"strings"
 )
 
-// MappingRules is a parsed ssl.principal.mapping.rules (KIP-371).
-type MappingRules []mappingRule
+// PrincipalMappingRules is a parsed ssl.principal.mapping.rules (KIP-371).
+type PrincipalMappingRules []principalMappingRule
 
-// mappingRule is one rule of the form RULE:pattern/replacement/[LU]. The zero value stands for the
+// principalMappingRule is one rule of the form RULE:pattern/replacement/[LU]. The zero value stands for the
 // rule DEFAULT.
-type mappingRule struct {
+type principalMappingRule struct {
 	pattern, whole *regexp.Regexp // whole is pattern, anchored at both ends.
 	template       string         // The replacement, in the syntax of package regexp.
 	letterCase     string         // L, U or empty.
@@ -30,10 +30,10 @@ var (
 	replacementToken = regexp.MustCompile(`\\.|\$\{\w+\}|\$\d*`)
 )
 
-// ParseMappingRules parses a list of rules. Patterns have Go's syntax, which lacks lookaround and
+// ParsePrincipalMappingRules parses a list of rules. Patterns have Go's syntax, which lacks lookaround and
 // backreferences.
-func ParseMappingRules(text string) (MappingRules, error) {
-	var rules MappingRules
+func ParsePrincipalMappingRules(text string) (PrincipalMappingRules, error) {
+	var rules PrincipalMappingRules
 	for {
 		if text = strings.TrimLeft(text, ", \t\r\n"); text == "" {
 			return rules, nil
@@ -43,7 +43,7 @@ func ParseMappingRules(text string) (MappingRules, error) {
 			return nil, fmt.Errorf("%q does not begin with DEFAULT or RULE:pattern/replacement/[LU]", text)
 		}
 		text = text[len(m[0]):]
-		var r mappingRule
+		var r principalMappingRule
 		if m[1] == "" {
 			var err error
 			if r.pattern, err = regexp.Compile(m[2]); err != nil {
@@ -80,7 +80,7 @@ func convertJavaReplacement(replacement string, groups int) string {
 
 // UserName maps a distinguished name to a user name. It uses the first rule that matches the whole
 // distinguished name.
-func (rules MappingRules) UserName(distinguishedName string) (string, error) {
+func (rules PrincipalMappingRules) UserName(distinguishedName string) (string, error) {
 	for _, r := range rules {
 		if r.pattern == nil {
 			return distinguishedName, nil

@@ -19,7 +19,7 @@ func TestMappingRules(t *testing.T) {
 		"no rule matches":                     {"RULE:^O=.*$/x/", ""},
 		"there is no rule":                    {"", ""},
 	} {
-		rules, err := ParseMappingRules(tc.rules)
+		rules, err := ParsePrincipalMappingRules(tc.rules)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		} else if got, err := rules.UserName(subject); got != tc.want || (err != nil) != (tc.want == "") {
@@ -30,7 +30,7 @@ func TestMappingRules(t *testing.T) {
 
 func TestInvalidMappingRules(t *testing.T) {
 	for _, text := range []string{"default", "DEFAULT/L", "DEFAULT,x", "RULE:a/b", "RULE:a/b/LU", "RULE:a)(b/c/", "RULE:(?!admin).*/b/", `RULE:(a)\1/b/`} {
-		if _, err := ParseMappingRules(text); err == nil {
+		if _, err := ParsePrincipalMappingRules(text); err == nil {
 			t.Errorf("%s is accepted", text)
 		}
 	}

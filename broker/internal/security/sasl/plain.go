@@ -20,8 +20,8 @@ var errUnknownUser = errors.New("the user does not exist")
 
 func wrongPasswordError(user string) error { return fmt.Errorf("the password of %q is wrong", user) }
 
-// FixedPasswords returns a PasswordCheck that uses a fixed map of user names to passwords.
-func FixedPasswords(passwords map[string]string) PasswordCheck {
+// NewStaticPasswordCheck returns a PasswordCheck that uses a fixed map of user names to passwords.
+func NewStaticPasswordCheck(passwords map[string]string) PasswordCheck {
 	hashes := map[string][sha256.Size]byte{} // Comparing hashes hides the length of a password.
 	for user, password := range passwords {
 		hashes[user] = sha256.Sum256([]byte(password))

@@ -31,7 +31,7 @@ var errMalformedSCRAM = errors.New("the SCRAM message is malformed")
 // scramExchange holds the broker's state during one SCRAM authentication.
 type scramExchange struct {
 	mechanism          scram.Mechanism
-	account            account
+	account            scramAccount
 	header             string // The GS2 header of the first message.
 	clientNonce, nonce string // nonce is the client's nonce followed by the broker's.
 	transcript         string // The signed parts of the messages so far.
@@ -39,7 +39,7 @@ type scramExchange struct {
 
 // NewSCRAMExchange starts a SCRAM authentication. An unknown user gets a fake salt and fails only in
 // the last step, so the failure looks like a wrong password.
-func NewSCRAMExchange(m scram.Mechanism, users *Users) Exchange {
+func NewSCRAMExchange(m scram.Mechanism, users *UserAuthenticator) Exchange {
 	x := &scramExchange{mechanism: m}
 	return func(ctx context.Context, now time.Time, message string) (string, *Identity, error) {
 		if x.transcript != "" {
@@ -50,7 +50,7 @@ func NewSCRAMExchange(m scram.Mechanism, users *Users) Exchange {
 	}
 }
 
-func (x *scramExchange) answerClientFirst(ctx context.Context, now time.Time, users *Users, message string) (string, error) {
+func (x *scramExchange) answerClientFirst(ctx context.Context, now time.Time, users *UserAuthenticator, message string) (string, error) {
 	m := scramClientFirst.FindStringSubmatch(message)
 	if m == nil {
 		return "", errMalformedSCRAM

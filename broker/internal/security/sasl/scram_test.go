@@ -50,10 +50,10 @@ var (
 	testCredentials = testStore{
 		scram.SHA256.CredentialFromSaltedPassword("alice", saltedAlice, testSalt, 4096),
 		scram.SHA256.CredentialFromSaltedPassword("a,=2C", saltedAlice, testSalt, 4096),
-		must(scram.SHA256.Credential("weak", "hunter2", testSalt, 1)),
-		must(scram.SHA512.Credential("bob", "hunter2b", testSalt, 4096)),
+		must(scram.SHA256.CredentialFromPassword("weak", "hunter2", testSalt, 1)),
+		must(scram.SHA512.CredentialFromPassword("bob", "hunter2b", testSalt, 4096)),
 	}
-	testUsers = NewUsers(func() CredentialStore { return testCredentials }, "key")
+	testUsers = NewUserAuthenticator(func() CredentialStore { return testCredentials }, "key")
 )
 
 func tokenAuth(secret, id string) scramclient.Auth {
@@ -106,7 +106,7 @@ func TestSCRAMLogin(t *testing.T) {
 		"a user as a token":                {scram.SHA256, scramclient.Auth{User: "alice", Pass: "hunter2", IsToken: true}, "key", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newTestSession(NewUsers(func() CredentialStore { return testCredentials }, tc.secret), 0)
+			s := newTestSession(NewUserAuthenticator(func() CredentialStore { return testCredentials }, tc.secret), 0)
 			if diff := cmp.Diff(tc.want, runSCRAMClient(t, s, tc.mechanism, tc.auth)); diff != "" {
 				t.Errorf("(-want +got)\n%s", diff)
 			}
@@ -149,7 +149,7 @@ func TestSCRAMFinalMessage(t *testing.T) {
 
 func TestInventedSalt(t *testing.T) {
 	store := testCredentials[:1]
-	users := NewUsers(func() CredentialStore { return store }, "")
+	users := NewUserAuthenticator(func() CredentialStore { return store }, "")
 	saltOf := func(user string) string {
 		_, saltAndIterations, _ := strings.Cut(logIn(t, newTestSession(users, 0), testNow, "SCRAM-SHA-256", "n,,n="+user+",r=abc"), ",")
 		return saltAndIterations

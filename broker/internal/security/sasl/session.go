@@ -92,20 +92,20 @@ func (c *Config) NewSession() *Session { return &Session{Config: c} }
 // during re-authentication, and after a failure.
 func (s *Session) Identity() (id *Identity, ok bool) { return s.identity, s.authenticated }
 
-// Expires returns the deadline for re-authentication, or the zero time if the session never expires.
+// ExpiryTime returns the deadline for re-authentication, or the zero time if the session never expires.
 // s may be nil.
-func (s *Session) Expires() time.Time {
+func (s *Session) ExpiryTime() time.Time {
 	if s == nil {
 		return time.Time{}
 	}
 	return s.expires
 }
 
-// ExpectsMessage reports whether the caller may call Authenticate. s may be nil.
-func (s *Session) ExpectsMessage() bool { return s != nil && s.exchange != nil }
+// ExpectsAuthMessage reports whether the caller may call Authenticate. s may be nil.
+func (s *Session) ExpectsAuthMessage() bool { return s != nil && s.exchange != nil }
 
-// ExpectsRawMessage reports whether the client's next frame is a SASL message instead of a request.
-func (s *Session) ExpectsRawMessage() bool { return s.ExpectsMessage() && s.raw }
+// ExpectsRawAuthMessage reports whether the client's next frame is a SASL message instead of a request.
+func (s *Session) ExpectsRawAuthMessage() bool { return s.ExpectsAuthMessage() && s.raw }
 
 // Handshake selects a mechanism. The errors are ILLEGAL_SASL_STATE and UNSUPPORTED_SASL_MECHANISM.
 // s may be nil, for a listener without SASL.

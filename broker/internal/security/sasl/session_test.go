@@ -22,8 +22,8 @@ func checkTestToken(_ context.Context, now time.Time, token string) (string, tim
 	return "", time.Time{}, errors.New("the signature is invalid")
 }
 
-func newTestSession(users *Users, maxSession time.Duration) *Session {
-	passwords := FixedPasswords(map[string]string{"alice": "hunter2", "bob": "hunter2b", "empty": ""})
+func newTestSession(users *UserAuthenticator, maxSession time.Duration) *Session {
+	passwords := NewStaticPasswordCheck(map[string]string{"alice": "hunter2", "bob": "hunter2b", "empty": ""})
 	return (&Config{Mechanisms: []Mechanism{
 		{"PLAIN", maxSession, func() Exchange { return NewPlainExchange(passwords) }},
 		{"OAUTHBEARER", maxSession, func() Exchange { return NewOAuthBearerExchange(checkTestToken) }},
@@ -39,7 +39,7 @@ func logIn(t *testing.T, s *Session, now time.Time, mechanism string, messages .
 		return refusal.Message
 	}
 	for _, m := range messages {
-		if s.ExpectsMessage() {
+		if s.ExpectsAuthMessage() {
 			result = send(t, s, now, m)
 		}
 	}
@@ -52,7 +52,7 @@ func send(t *testing.T, s *Session, now time.Time, message string) string {
 	reply, failure := s.Authenticate(t.Context(), now, []byte(message))
 	switch id, ok := s.Identity(); {
 	case failure != nil:
-		if ok || s.ExpectsMessage() || strings.Contains(failure.Error(), "hunter2") {
+		if ok || s.ExpectsAuthMessage() || strings.Contains(failure.Error(), "hunter2") {
 			t.Errorf("%.80q: the session continues after a failure, or the error has a secret: %v", message, failure)
 		}
 		return failure.Message
@@ -125,7 +125,7 @@ func TestSessionEndsWithTokenOrLimit(t *testing.T) {
 	for limit, want := range map[time.Duration]time.Duration{0: time.Hour, time.Minute: time.Minute, math.MaxInt64: time.Hour} {
 		s := newTestSession(nil, limit)
 		logIn(t, s, testNow, "OAUTHBEARER", bearerAlice)
-		if got := s.Expires().Sub(testNow); got != want {
+		if got := s.ExpiryTime().Sub(testNow); got != want {
 			t.Errorf("limit %v: the session lasts %v, want %v", limit, got, want)
 		}
 	}
@@ -155,8 +155,8 @@ func TestReauthentication(t *testing.T) {
 		if id, ok := s.Identity(); !strings.Contains(got, tc.want) || ok != tc.authenticated || id.User != "alice" {
 			t.Errorf("%s: got %q, want %q; %s is authenticated: %v", name, got, tc.want, id.User, ok)
 		}
-		if extended := s.Expires().Equal(later.Add(tc.limit)); extended != (tc.want == "user alice") {
-			t.Errorf("%s: the session ends after %v", name, s.Expires().Sub(testNow))
+		if extended := s.ExpiryTime().Equal(later.Add(tc.limit)); extended != (tc.want == "user alice") {
+			t.Errorf("%s: the session ends after %v", name, s.ExpiryTime().Sub(testNow))
 		}
 	}
 }
@@ -170,14 +170,14 @@ func FuzzMessages(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, second string) {
 		for _, mechanism := range newTestSession(nil, 0).MechanismNames() {
 			s := newTestSession(testUsers, 0)
-			if reply := logIn(t, s, testNow, mechanism, first); s.ExpectsMessage() {
+			if reply := logIn(t, s, testNow, mechanism, first); s.ExpectsAuthMessage() {
 				nonce, _, _ := strings.Cut(reply, ",")
 				send(t, s, testNow, strings.Replace(second, "r=NONCE", nonce, 1))
 			}
 			if id, ok := s.Identity(); ok && (strings.HasPrefix(mechanism, "SCRAM") || !strings.Contains(first, "hunter2")) {
 				t.Errorf("%s: logged in as %q", mechanism, id.User)
 			}
-			if s.ExpectsMessage() {
+			if s.ExpectsAuthMessage() {
 				t.Errorf("%s expects a third message", mechanism)
 			}
 		}

@@ -23,8 +23,8 @@ type CredentialStore interface {
 	DelegationToken(id string) (*metadata.DelegationTokenRecord, bool)
 }
 
-// Users verifies clients against a CredentialStore. It is safe for concurrent use.
-type Users struct {
+// UserAuthenticator verifies clients against a CredentialStore. It is safe for concurrent use.
+type UserAuthenticator struct {
 	store       func() CredentialStore
 	tokenSecret string
 	// saltKey is a random key from which the fake salts of unknown users are derived. It must not
@@ -36,18 +36,18 @@ type Users struct {
 	hashing chan struct{}
 }
 
-// NewUsers returns a verifier that gets the newest credentials from the store callback. tokenSecret
+// NewUserAuthenticator returns a verifier that gets the newest credentials from the store callback. tokenSecret
 // is Kafka's delegation.token.secret.key. If it is empty, no delegation token is valid.
-func NewUsers(store func() CredentialStore, tokenSecret string) *Users {
-	return &Users{
+func NewUserAuthenticator(store func() CredentialStore, tokenSecret string) *UserAuthenticator {
+	return &UserAuthenticator{
 		store: store, tokenSecret: tokenSecret, saltKey: []byte(rand.Text()),
 		hashing: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 	}
 }
 
-// account holds a SCRAM credential, and the identity that a client gets after it logs in with that
+// scramAccount holds a SCRAM credential, and the identity that a client gets after it logs in with that
 // credential.
-type account struct {
+type scramAccount struct {
 	*metadata.UserScramCredentialRecord
 	identity Identity
 	missing  error // If not nil, the credential is invented, and this is the reason.
@@ -55,7 +55,7 @@ type account struct {
 
 // verifyStoredKey returns an error unless the key derived from the client's password equals the
 // account's StoredKey. It always fails for a fake account.
-func (a account) verifyStoredKey(key []byte) error {
+func (a scramAccount) verifyStoredKey(key []byte) error {
 	switch equal := hmac.Equal(key, a.StoredKey); {
 	case a.missing != nil:
 		return a.missing
@@ -65,17 +65,17 @@ func (a account) verifyStoredKey(key []byte) error {
 	return nil
 }
 
-func (u *Users) userAccount(m scram.Mechanism, name string) account {
+func (u *UserAuthenticator) userAccount(m scram.Mechanism, name string) scramAccount {
 	invented := u.fakeAccount(m, name, errUnknownUser) // For known users too, so that both take the same time.
 	if c, ok := u.store().SCRAMCredential(int8(m), name); ok && c.Iterations >= scram.MinIterations {
-		return account{UserScramCredentialRecord: c, identity: Identity{User: c.Name}}
+		return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: c.Name}}
 	}
 	return invented
 }
 
 // fakeAccount returns a fake account that no password matches. The fake salt looks like a real
 // user's salt, and stays the same while this process runs.
-func (u *Users) fakeAccount(m scram.Mechanism, name string, reason error) account {
+func (u *UserAuthenticator) fakeAccount(m scram.Mechanism, name string, reason error) scramAccount {
 	model := &metadata.UserScramCredentialRecord{Salt: make([]byte, 32), Iterations: scram.MinIterations}
 	for c := range u.store().SCRAMCredentials() {
 		model = c
@@ -90,13 +90,13 @@ func (u *Users) fakeAccount(m scram.Mechanism, name string, reason error) accoun
 			salt[i] = digits[int(b)%len(digits)]
 		}
 	}
-	return account{
+	return scramAccount{
 		UserScramCredentialRecord: &metadata.UserScramCredentialRecord{Salt: salt, Iterations: model.Iterations, StoredKey: m.Hash(nil)},
 		missing:                   reason,
 	}
 }
 
-func (u *Users) tokenAccount(ctx context.Context, now time.Time, m scram.Mechanism, id string) account {
+func (u *UserAuthenticator) tokenAccount(ctx context.Context, now time.Time, m scram.Mechanism, id string) scramAccount {
 	t, ok := u.store().DelegationToken(id)
 	if !ok || u.tokenSecret == "" || t.ExpirationTimestamp < now.UnixMilli() {
 		// Use a fake account for the invalid token. Its salt is derived from its name, so the prefix
@@ -109,12 +109,12 @@ func (u *Users) tokenAccount(ctx context.Context, now time.Time, m scram.Mechani
 		return u.fakeAccount(m, id, err)
 	}
 	_, owner, _ := strings.Cut(t.Owner, ":")
-	return account{UserScramCredentialRecord: c, identity: Identity{User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true}}
+	return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true}}
 }
 
 // CheckPassword verifies a plain password against the user's SCRAM credential. It uses the
 // SCRAM-SHA-512 credential if the user has credentials for both mechanisms.
-func (u *Users) CheckPassword(ctx context.Context, user, password string) error {
+func (u *UserAuthenticator) CheckPassword(ctx context.Context, user, password string) error {
 	m := scram.SHA512
 	a, other := u.userAccount(m, user), u.userAccount(scram.SHA256, user)
 	if a.missing != nil && other.missing == nil {
@@ -127,11 +127,11 @@ func (u *Users) CheckPassword(ctx context.Context, user, password string) error 
 	return a.verifyStoredKey(c.StoredKey)
 }
 
-func (u *Users) hashPassword(ctx context.Context, m scram.Mechanism, password string, salt []byte, iterations int32) (*metadata.UserScramCredentialRecord, error) {
+func (u *UserAuthenticator) hashPassword(ctx context.Context, m scram.Mechanism, password string, salt []byte, iterations int32) (*metadata.UserScramCredentialRecord, error) {
 	select {
 	case u.hashing <- struct{}{}:
 		defer func() { <-u.hashing }()
-		return m.Credential("", password, salt, iterations)
+		return m.CredentialFromPassword("", password, salt, iterations)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}

@@ -25,9 +25,9 @@ type Registry struct {
 	byUse         list.List // Holds *instance, the least recently used first.
 }
 
-type instance struct {
+type clientInstance struct {
 	id                          InstanceID
-	assignment                  Assignment
+	assignment                  MergedSubscription
 	expires                     time.Time
 	nextSubscribe, nextPush     time.Time // Earlier requests are throttled.
 	mustResubscribe, terminated bool
@@ -45,64 +45,64 @@ func (r *Registry) SetSubscriptions(all []Subscription) {
 	r.byUse.Init()
 }
 
-// Subscribe decides a GetTelemetrySubscriptions request.
-func (r *Registry) Subscribe(now time.Time, c Client) (Assignment, *kerr.Error) {
+// HandleGetSubscriptions decides a GetTelemetrySubscriptions request.
+func (r *Registry) HandleGetSubscriptions(now time.Time, c Client) (MergedSubscription, *kerr.Error) {
 	in := r.findOrRegister(now, c)
 	if !now.Before(in.nextSubscribe) {
 		// Allow the first push at any time, because clients send it after a random delay.
 		in.nextSubscribe, in.nextPush = now.Add(in.assignment.Interval), time.Time{}
 	} else if !in.mustResubscribe {
-		return Assignment{}, kerr.ThrottlingQuotaExceeded
+		return MergedSubscription{}, kerr.ThrottlingQuotaExceeded
 	}
 	in.mustResubscribe = false
 	return in.assignment, nil
 }
 
-// Push accepts or rejects a PushTelemetry request. It runs its checks in the same order as Kafka.
-func (r *Registry) Push(now time.Time, c Client, req *kmsg.PushTelemetryRequest) (Assignment, *kerr.Error) {
+// AdmitTelemetryPush accepts or rejects a PushTelemetry request. It runs its checks in the same order as Kafka.
+func (r *Registry) AdmitTelemetryPush(now time.Time, c Client, req *kmsg.PushTelemetryRequest) (MergedSubscription, *kerr.Error) {
 	if c.InstanceID == (InstanceID{}) || c.InstanceID == (InstanceID{15: 1}) { // Kafka reserves these ids.
-		return Assignment{}, kerr.InvalidRequest
+		return MergedSubscription{}, kerr.InvalidRequest
 	}
 	in := r.findOrRegister(now, c)
 	wasTerminated := in.terminated
 	in.terminated, in.mustResubscribe = req.Terminating, false
 	switch {
 	case wasTerminated:
-		return Assignment{}, kerr.InvalidRequest
+		return MergedSubscription{}, kerr.InvalidRequest
 	case !now.Before(in.nextPush):
 		in.nextPush = now.Add(in.assignment.Interval)
 		in.nextSubscribe = in.nextPush
 	case !req.Terminating:
-		return Assignment{}, kerr.ThrottlingQuotaExceeded
+		return MergedSubscription{}, kerr.ThrottlingQuotaExceeded
 	}
 	switch {
 	case req.SubscriptionID != in.assignment.ID:
 		in.mustResubscribe = true
-		return Assignment{}, kerr.UnknownSubscriptionID
+		return MergedSubscription{}, kerr.UnknownSubscriptionID
 	case !codec.Codec(req.CompressionType).IsKnown():
 		in.mustResubscribe = true
-		return Assignment{}, kerr.UnsupportedCompressionType
+		return MergedSubscription{}, kerr.UnsupportedCompressionType
 	case len(req.Metrics) > r.maxPushBytes:
-		return Assignment{}, kerr.TelemetryTooLarge
+		return MergedSubscription{}, kerr.TelemetryTooLarge
 	}
 	return in.assignment, nil
 }
 
 // findOrRegister returns the state of a client and extends its lifetime.
-func (r *Registry) findOrRegister(now time.Time, c Client) *instance {
+func (r *Registry) findOrRegister(now time.Time, c Client) *clientInstance {
 	element, ok := r.byID[c.InstanceID]
 	if !ok {
 		if len(r.byID) == maxInstances {
-			delete(r.byID, r.byUse.Remove(r.byUse.Front()).(*instance).id)
+			delete(r.byID, r.byUse.Remove(r.byUse.Front()).(*clientInstance).id)
 		}
-		element = r.byUse.PushBack(new(instance))
+		element = r.byUse.PushBack(new(clientInstance))
 		r.byID[c.InstanceID] = element
 	}
 	r.byUse.MoveToBack(element)
-	in := element.Value.(*instance)
+	in := element.Value.(*clientInstance)
 	if !ok || !now.Before(in.expires) {
-		*in = instance{id: c.InstanceID, assignment: assign(r.subscriptions, c)}
+		*in = clientInstance{id: c.InstanceID, assignment: mergeMatchingSubscriptions(r.subscriptions, c)}
 	}
-	in.expires = now.Add(in.assignment.Lifetime())
+	in.expires = now.Add(in.assignment.ClientIdleTimeout())
 	return in
 }

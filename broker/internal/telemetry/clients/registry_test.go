@@ -28,12 +28,12 @@ func TestMatchingSubscriptionsAreMerged(t *testing.T) {
 		map[string]string{"metrics": "*", "match": "client_id=debug.*"},
 		map[string]string{"metrics": "c", "match": "client_id=shop,client_source_port=1"},
 	)
-	for id, want := range map[string]Assignment{
+	for id, want := range map[string]MergedSubscription{
 		"shop":   {Prefixes: []string{"a", "b"}, Interval: time.Second},
 		"shops":  {Prefixes: []string{"b"}, Interval: maxInterval},
 		"debug1": {Prefixes: []string{"*"}, Interval: maxInterval},
 	} {
-		if got := assign(all, Client{ID: id}); !slices.Equal(got.Prefixes, want.Prefixes) || got.Interval != want.Interval {
+		if got := mergeMatchingSubscriptions(all, Client{ID: id}); !slices.Equal(got.Prefixes, want.Prefixes) || got.Interval != want.Interval {
 			t.Errorf("%s: got %v, want %v", id, got, want)
 		}
 	}
@@ -41,7 +41,7 @@ func TestMatchingSubscriptionsAreMerged(t *testing.T) {
 
 func TestRequestSequences(t *testing.T) {
 	client, all := Client{InstanceID: InstanceID{7}}, parseAll(t, map[string]string{"interval.ms": "1000"})
-	id, throttled := assign(all, client).ID, kerr.ThrottlingQuotaExceeded
+	id, throttled := mergeMatchingSubscriptions(all, client).ID, kerr.ThrottlingQuotaExceeded
 	type request = kmsg.PushTelemetryRequest
 	var subscribe *request
 	push, final := &request{SubscriptionID: id, Metrics: []byte{1}}, &request{SubscriptionID: id, Terminating: true}
@@ -63,9 +63,9 @@ func TestRequestSequences(t *testing.T) {
 		for i, step := range steps {
 			var got *kerr.Error
 			if now := time.UnixMilli(step.millis); step.req == subscribe {
-				_, got = r.Subscribe(now, client)
+				_, got = r.HandleGetSubscriptions(now, client)
 			} else {
-				_, got = r.Push(now, client, step.req)
+				_, got = r.AdmitTelemetryPush(now, client, step.req)
 			}
 			if got != step.want {
 				t.Errorf("%s, step %d: got %v, want %v", name, i, got, step.want)
@@ -77,7 +77,7 @@ func TestRequestSequences(t *testing.T) {
 func TestLeastRecentlyUsedInstanceIsEvicted(t *testing.T) {
 	r := NewRegistry(1)
 	isKnown := func(i int) bool {
-		_, throttled := r.Subscribe(time.UnixMilli(0), Client{InstanceID: InstanceID{byte(i), byte(i >> 8)}})
+		_, throttled := r.HandleGetSubscriptions(time.UnixMilli(0), Client{InstanceID: InstanceID{byte(i), byte(i >> 8)}})
 		return throttled != nil
 	}
 	for i := range maxInstances {

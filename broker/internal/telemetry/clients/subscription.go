@@ -39,8 +39,8 @@ type Client struct {
 	Address, Port                 string
 }
 
-// properties returns the values that the setting "match" can refer to.
-func (c Client) properties() map[string]string {
+// matchableProperties returns the values that the setting "match" can refer to.
+func (c Client) matchableProperties() map[string]string {
 	return map[string]string{
 		"client_instance_id": c.InstanceID.String(), "client_id": c.ID,
 		"client_software_name": c.SoftwareName, "client_software_version": c.SoftwareVersion,
@@ -88,8 +88,8 @@ func (s Subscription) matches(properties map[string]string) bool {
 	return true
 }
 
-// Assignment is the union of all subscriptions that match one client. It is immutable.
-type Assignment struct {
+// MergedSubscription is the union of all subscriptions that match one client. It is immutable.
+type MergedSubscription struct {
 	// ID is the subscription id of the protocol. Every broker computes the same value, so a
 	// client can push to any of them.
 	ID       int32
@@ -97,8 +97,8 @@ type Assignment struct {
 	Interval time.Duration
 }
 
-func assign(subscriptions []Subscription, c Client) Assignment {
-	a, properties := Assignment{Interval: maxInterval}, c.properties()
+func mergeMatchingSubscriptions(subscriptions []Subscription, c Client) MergedSubscription {
+	a, properties := MergedSubscription{Interval: maxInterval}, c.matchableProperties()
 	for _, s := range subscriptions {
 		if s.matches(properties) {
 			a.Prefixes, a.Interval = append(a.Prefixes, s.prefixes...), min(a.Interval, s.interval)
@@ -117,13 +117,13 @@ func assign(subscriptions []Subscription, c Client) Assignment {
 	return a
 }
 
-// Includes reports whether the client was asked for the metric.
-func (a Assignment) Includes(metric string) bool {
+// IncludesMetric reports whether the client was asked for the metric.
+func (a MergedSubscription) IncludesMetric(metric string) bool {
 	return slices.ContainsFunc(a.Prefixes, func(prefix string) bool { return prefix == allMetrics || strings.HasPrefix(metric, prefix) })
 }
 
 // MinLifetime is the shortest time for which the broker remembers a silent client, as in Kafka.
 const MinLifetime = time.Minute
 
-// Lifetime returns how long the broker remembers the client after its last request.
-func (a Assignment) Lifetime() time.Duration { return max(MinLifetime, 3*a.Interval) }
+// ClientIdleTimeout returns how long the broker remembers the client after its last request.
+func (a MergedSubscription) ClientIdleTimeout() time.Duration { return max(MinLifetime, 3*a.Interval) }

@@ -89,8 +89,8 @@ func Commands() []*cobra.Command {
 	return append(cmds, listKnownConfigsCommand(a), dumpLogCommand())
 }
 
-// withFormatFlag adds the flag --format.
-func (a *app) withFormatFlag(c *cobra.Command) *cobra.Command {
+// addFormatFlag adds the flag --format.
+func (a *app) addFormatFlag(c *cobra.Command) *cobra.Command {
 	c.Flags().StringVar(&a.format, "format", "table", "`table` or json")
 	return c
 }
@@ -122,9 +122,9 @@ func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*cluster.Client, 
 	return cl, nil
 }
 
-// withClient creates a cluster client and calls f with it. The context passed to f expires after
+// runWithClient creates a cluster client and calls f with it. The context passed to f expires after
 // the command's timeout.
-func (a *app) withClient(cmd *cobra.Command, f func(context.Context, *cluster.Client) error) error {
+func (a *app) runWithClient(cmd *cobra.Command, f func(context.Context, *cluster.Client) error) error {
 	if a.format != "" && a.format != "table" && a.format != "json" {
 		return usageErrorf("--format %s: use table or json", a.format)
 	}

@@ -27,7 +27,7 @@ func clusterCommand(a *app) *cobra.Command {
 			if interval <= 0 {
 				return usageErrorf("--interval %v: use a positive time, for example 1s", interval)
 			}
-			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
 				if watch {
 					return a.watchCluster(cmd, cl, interval)
 				}
@@ -37,7 +37,7 @@ func clusterCommand(a *app) *cobra.Command {
 	}
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "keep running, and print the state again whenever it changes")
 	c.Flags().DurationVar(&interval, "interval", time.Second, "how often --watch asks the cluster")
-	return a.withFormatFlag(c)
+	return a.addFormatFlag(c)
 }
 
 // watchCluster prints the cluster's state whenever it changes, until the command is

@@ -55,7 +55,7 @@ func configsDescribeCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var got kadm.ResourceConfigs
 				if r.topic != "" {
 					got, err = adm.DescribeTopicConfigs(ctx, r.topic)
@@ -68,7 +68,7 @@ func configsDescribeCommand(a *app) *cobra.Command {
 				t := newTable("SETTING", "VALUE", "SOURCE")
 				for _, rc := range got {
 					if rc.Err != nil {
-						return wrapNotFound("topic", rc.Name, rc.Err)
+						return wrapIfNotFoundError("topic", rc.Name, rc.Err)
 					}
 					slices.SortFunc(rc.Configs, func(x, y kadm.Config) int { return strings.Compare(x.Key, y.Key) })
 					for _, c := range rc.Configs {
@@ -83,7 +83,7 @@ func configsDescribeCommand(a *app) *cobra.Command {
 	}
 	r.registerFlags(c)
 	c.Flags().BoolVar(&all, "all", false, "also show defaults")
-	return a.withFormatFlag(c)
+	return a.addFormatFlag(c)
 }
 
 func configsAlterCommand(a *app) *cobra.Command {
@@ -103,7 +103,7 @@ func configsAlterCommand(a *app) *cobra.Command {
 			if len(changes) == 0 {
 				return usageErrorf("nothing to change: give --set or --unset")
 			}
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var got kadm.AlterConfigsResponses
 				if r.topic != "" {
 					got, err = adm.AlterTopicConfigs(ctx, changes, r.topic)
@@ -161,5 +161,5 @@ func listKnownConfigsCommand(a *app) *cobra.Command {
 			return a.printTable(cmd, t)
 		},
 	}
-	return a.withFormatFlag(c)
+	return a.addFormatFlag(c)
 }

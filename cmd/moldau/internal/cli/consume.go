@@ -135,22 +135,22 @@ func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlag
 	if f.group != "" {
 		f.from = "beginning" // The client looks up the committed offsets itself.
 	}
-	err = a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+	err = a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 		first, err := adm.ListStartOffsets(ctx, topic)
 		if err != nil {
 			return err
 		}
-		last, err := endOffsets(ctx, adm, topic, f.committed)
+		last, err := listEndOrLastStableOffsets(ctx, adm, topic, f.committed)
 		if err != nil {
 			return err
 		}
 		if first.Error() != nil {
-			return wrapNotFound("topic", topic, first.Error())
+			return wrapIfNotFoundError("topic", topic, first.Error())
 		}
 		if last.Error() != nil { // Ignoring this error would make the partition look empty.
-			return wrapNotFound("topic", topic, last.Error())
+			return wrapIfNotFoundError("topic", topic, last.Error())
 		}
-		at, err := startOffsets(ctx, adm, topic, f.from, first, last)
+		at, err := resolveStartOffsets(ctx, adm, topic, f.from, first, last)
 		if err != nil {
 			return err
 		}
@@ -175,17 +175,17 @@ func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlag
 	return starts, ends, err
 }
 
-// endOffsets returns the end offsets of a topic's partitions, or their last stable offsets if
+// listEndOrLastStableOffsets returns the end offsets of a topic's partitions, or their last stable offsets if
 // committed is true.
-func endOffsets(ctx context.Context, adm *cluster.Client, topic string, committed bool) (kadm.ListedOffsets, error) {
+func listEndOrLastStableOffsets(ctx context.Context, adm *cluster.Client, topic string, committed bool) (kadm.ListedOffsets, error) {
 	if committed {
 		return adm.ListCommittedOffsets(ctx, topic)
 	}
 	return adm.ListEndOffsets(ctx, topic)
 }
 
-// startOffsets resolves the --from flag to a start offset for each partition.
-func startOffsets(ctx context.Context, adm *cluster.Client, topic, from string, first, last kadm.ListedOffsets) (map[int32]int64, error) {
+// resolveStartOffsets resolves the --from flag to a start offset for each partition.
+func resolveStartOffsets(ctx context.Context, adm *cluster.Client, topic, from string, first, last kadm.ListedOffsets) (map[int32]int64, error) {
 	out := map[int32]int64{}
 	number, numErr := strconv.ParseInt(from, 10, 64)
 	when, timeErr := time.Parse(time.RFC3339, from)

@@ -51,7 +51,7 @@ func (a *app) diagnoseConnectivity(cmd *cobra.Command) error {
 		return errors.New("no bootstrap address can be reached")
 	}
 	unwell := false
-	err := a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+	err := a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 		m, err := adm.BrokerMetadata(ctx)
 		if err != nil {
 			fmt.Fprintf(out, "metadata: %v\n  the address accepts connections, but does not answer Kafka's requests: "+

@@ -143,7 +143,7 @@ func batchFlagsText(b batch.Batch) string {
 	if b.IsControl() {
 		s += ", control"
 	}
-	if b.LogAppendTime() {
+	if b.UsesLogAppendTime() {
 		s += ", append time"
 	}
 	return s

@@ -25,7 +25,7 @@ func groupsListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List groups", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				groups, err := adm.ListGroups(ctx, states...)
 				if err != nil {
 					return err
@@ -39,7 +39,7 @@ func groupsListCommand(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`, e.g. Stable,Empty")
-	return a.withFormatFlag(c)
+	return a.addFormatFlag(c)
 }
 
 func groupsDescribeCommand(a *app) *cobra.Command {
@@ -47,12 +47,12 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe GROUP...", Short: "Show the committed offsets of groups and their lag", Args: requireAtLeastOneArg("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var groups []cluster.Group
 				for _, name := range names {
 					g, err := adm.DescribeGroupsOfAnyProtocol(ctx, name)
 					if err != nil {
-						return wrapNotFound("group", name, err)
+						return wrapIfNotFoundError("group", name, err)
 					}
 					if g[0].State == "Dead" {
 						return &NotFoundError{fmt.Sprintf("group %s does not exist", name)}
@@ -71,7 +71,7 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&members, "members", false, "show the members instead of the partitions")
-	return a.withFormatFlag(c)
+	return a.addFormatFlag(c)
 }
 
 func lagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) (*table, error) {
@@ -87,15 +87,15 @@ func lagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) 
 			if r.Member != nil {
 				member, host = r.Member.ID, r.Member.Host
 			}
-			t.addRow(g.Name, g.State, r.Partition.Topic, r.Partition.Partition, valueOrNil(r.Committed), valueOrNil(r.End), valueOrNil(r.Lag), member, host)
+			t.addRow(g.Name, g.State, r.Partition.Topic, r.Partition.Partition, dereferenceOrNil(r.Committed), dereferenceOrNil(r.End), dereferenceOrNil(r.Lag), member, host)
 		}
 	}
 	return t, nil
 }
 
-// valueOrNil returns *v, or an untyped nil if v is nil. A table prints an untyped nil as an empty
+// dereferenceOrNil returns *v, or an untyped nil if v is nil. A table prints an untyped nil as an empty
 // cell.
-func valueOrNil[T any](v *T) any {
+func dereferenceOrNil[T any](v *T) any {
 	if v == nil {
 		return nil
 	}
@@ -128,7 +128,7 @@ func groupsResetCommand(a *app) *cobra.Command {
 			if to == "" {
 				return usageErrorf("--to is needed: beginning, end, an offset, +N or -N from the committed offset, or a time (RFC 3339)")
 			}
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				return a.resetOffsets(ctx, cmd, adm, args[0], to, topics, dryRun)
 			})
 		},
@@ -136,13 +136,13 @@ func groupsResetCommand(a *app) *cobra.Command {
 	c.Flags().StringVar(&to, "to", "", "the new `offset`: beginning, end, a number, +N or -N from the committed offset, or a time (RFC 3339)")
 	c.Flags().StringSliceVar(&topics, "topic", nil, "only these `topics`; default: all topics with committed offsets")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the new offsets, but change nothing")
-	return a.withFormatFlag(c)
+	return a.addFormatFlag(c)
 }
 
 func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster.Client, name, to string, topics []string, dryRun bool) error {
 	committed, err := adm.FetchOffsets(ctx, name)
 	if err != nil {
-		return wrapNotFound("group", name, err)
+		return wrapIfNotFoundError("group", name, err)
 	}
 	if len(topics) == 0 {
 		topics = slices.Sorted(maps.Keys(committed))
@@ -223,7 +223,7 @@ func groupsDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: requireAtLeastOneArg("GROUP"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				resps, err := adm.DeleteGroups(ctx, names...)
 				if err != nil {
 					return err
@@ -231,7 +231,7 @@ func groupsDeleteCommand(a *app) *cobra.Command {
 				var errs []error
 				for _, r := range resps.Sorted() {
 					if r.Err != nil {
-						errs = append(errs, wrapNotFound("group", r.Group, r.Err))
+						errs = append(errs, wrapIfNotFoundError("group", r.Group, r.Err))
 						continue
 					}
 					fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s\n", r.Group)

@@ -11,10 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// probeRemainingRecords fetches once from each given partition to check whether records remain to
+// checkForUnreadRecords fetches once from each given partition to check whether records remain to
 // be read. Compaction or deletion may have removed the last records, and the reader must not wait
 // for them. It returns true if records remain, or if it moved a read position past removed records.
-func (r *topicReader) probeRemainingRecords(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
+func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	adm := kadm.NewClient(cl)

@@ -91,7 +91,7 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	}
 	defer cl.Close()
 
-	s := &lineProducer{cl: cl.Raw, f: f, began: time.Now()}
+	s := &textInputProducer{cl: cl.Raw, f: f, began: time.Now()}
 	for k, v := range headers {
 		s.headers = append(s.headers, kgo.RecordHeader{Key: k, Value: []byte(v)})
 	}
@@ -116,8 +116,8 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	return a.addErrorHint(err)
 }
 
-// lineProducer produces one Kafka record for each input line.
-type lineProducer struct {
+// textInputProducer produces one Kafka record for each input line.
+type textInputProducer struct {
 	cl          *kgo.Client
 	f           produceFlags
 	headers     []kgo.RecordHeader
@@ -126,7 +126,7 @@ type lineProducer struct {
 	sent, acked atomic.Int64
 }
 
-func (s *lineProducer) send(ctx context.Context, in io.Reader) error {
+func (s *textInputProducer) send(ctx context.Context, in io.Reader) error {
 	lines := bufio.NewReaderSize(in, 1<<20)
 	for ctx.Err() == nil {
 		line, err := readLine(lines)
@@ -159,7 +159,7 @@ func (s *lineProducer) send(ctx context.Context, in io.Reader) error {
 // watchForStall calls s.fail if records are outstanding and the broker acknowledges none of
 // them within timeout. This is needed because the Kafka client retries forever while a
 // record's outcome is unknown. Call stop to end the monitoring.
-func (s *lineProducer) watchForStall(timeout time.Duration) (stop func()) {
+func (s *textInputProducer) watchForStall(timeout time.Duration) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		tick := time.NewTicker(max(timeout/10, time.Millisecond))
@@ -204,7 +204,7 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 }
 
 // reportProgress prints the number of records three times a second until stop is called.
-func (s *lineProducer) reportProgress(w io.Writer) (stop func()) {
+func (s *textInputProducer) reportProgress(w io.Writer) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)

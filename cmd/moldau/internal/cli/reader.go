@@ -163,7 +163,7 @@ func (r *topicReader) read(ctx context.Context, cl *kgo.Client, patience time.Du
 		case fs.NumRecords() > 0 || r.ends == nil || !assigned:
 			heard = time.Now()
 			continue
-		case r.probeRemainingRecords(ctx, cl, next, patience):
+		case r.checkForUnreadRecords(ctx, cl, next, patience):
 			heard = time.Now()
 		}
 		if time.Since(heard) >= patience {

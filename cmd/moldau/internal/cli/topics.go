@@ -24,7 +24,7 @@ func topicsListCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List topics", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				topics, err := adm.ListTopicsWithInternal(ctx)
 				if err != nil {
 					return err
@@ -40,7 +40,7 @@ func topicsListCommand(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&internal, "internal", false, "also list internal topics")
-	return a.withFormatFlag(c)
+	return a.addFormatFlag(c)
 }
 
 func topicsCreateCommand(a *app) *cobra.Command {
@@ -59,7 +59,7 @@ func topicsCreateCommand(a *app) *cobra.Command {
 			for k, v := range set {
 				configs[k] = &v
 			}
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				resps, err := adm.CreateTopics(ctx, partitions, replicas, configs, names...)
 				if err != nil {
 					return err
@@ -124,7 +124,7 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "describe TOPIC...", Short: "Show the partitions of topics", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				topics, err := adm.ListTopicsWithInternal(ctx, names...)
 				if err != nil {
 					return err
@@ -140,7 +140,7 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 				t := newTable("TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
 				for _, d := range topics.Sorted() {
 					if d.Err != nil {
-						return wrapNotFound("topic", d.Topic, d.Err)
+						return wrapIfNotFoundError("topic", d.Topic, d.Err)
 					}
 					for _, p := range d.Partitions.Sorted() {
 						start, _ := starts.Lookup(d.Topic, p.Partition)
@@ -152,11 +152,11 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 			})
 		},
 	}
-	return a.withFormatFlag(c)
+	return a.addFormatFlag(c)
 }
 
-// wrapNotFound returns a NotFoundError if err means that the topic or group does not exist.
-func wrapNotFound(kind, name string, err error) error {
+// wrapIfNotFoundError returns a NotFoundError if err means that the topic or group does not exist.
+func wrapIfNotFoundError(kind, name string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.GroupIDNotFound) {
 		return &NotFoundError{fmt.Sprintf("%s %s does not exist", kind, name)}
 	}
@@ -176,7 +176,7 @@ func topicsAlterCommand(a *app) *cobra.Command {
 			if partitions <= 0 && len(changes) == 0 {
 				return usageErrorf("nothing to change: give --partitions, --set or --unset")
 			}
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var errs []error
 				if partitions > 0 {
 					resps, err := adm.UpdatePartitions(ctx, partitions, names...)
@@ -232,7 +232,7 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Short: "Delete topics and their records", Args: requireAtLeastOneArg("TOPIC"),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return a.withClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				resps, err := adm.DeleteTopics(ctx, names...)
 				if err != nil {
 					return err
@@ -242,7 +242,7 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 					switch {
 					case ifExists && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
 					case r.Err != nil:
-						errs = append(errs, wrapNotFound("topic", r.Topic, r.Err))
+						errs = append(errs, wrapIfNotFoundError("topic", r.Topic, r.Err))
 					default:
 						fmt.Fprintf(cmd.OutOrStdout(), "deleted topic %s\n", r.Topic)
 					}

@@ -21,10 +21,10 @@ func usersCommand(a *app) *cobra.Command {
 }
 
 func usersListCommand(a *app) *cobra.Command {
-	return a.withFormatFlag(&cobra.Command{
+	return a.addFormatFlag(&cobra.Command{
 		Use: "list", Short: "List the users and their SCRAM mechanisms", Args: requireArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
 				users, err := cl.DescribeUserSCRAMs(ctx)
 				if err := errors.Join(err, users.Error()); err != nil {
 					return err
@@ -52,10 +52,10 @@ func usersSetCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
 				for _, m := range scram.Mechanisms {
 					set := []kadm.UpsertSCRAM{{User: args[0], Mechanism: kadm.ScramMechanism(m), Iterations: scram.MinIterations, Password: password}}
-					if err := cl.AlterCredentials(ctx, nil, set); err != nil {
+					if err := cl.AlterSCRAMCredentials(ctx, nil, set); err != nil {
 						return fmt.Errorf("the %v password of user %s was not set: %w", m, args[0], err)
 					}
 				}
@@ -82,10 +82,10 @@ func usersDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Short: "Delete a user; its ACLs, quotas, tokens and connections remain", Args: requireArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
+			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
 				found := false
 				for _, m := range scram.Mechanisms {
-					err := cl.AlterCredentials(ctx, []kadm.DeleteSCRAM{{User: args[0], Mechanism: kadm.ScramMechanism(m)}}, nil)
+					err := cl.AlterSCRAMCredentials(ctx, []kadm.DeleteSCRAM{{User: args[0], Mechanism: kadm.ScramMechanism(m)}}, nil)
 					if err != nil && !errors.Is(err, kerr.ResourceNotFound) {
 						return fmt.Errorf("the %v password of user %s was not deleted: %w", m, args[0], err)
 					}

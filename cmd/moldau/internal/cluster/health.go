@@ -68,8 +68,8 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			nodes.addPartition(p)
-			h.addPartition(stringOrEmpty(t.Topic), p)
+			nodes.countLeaderAndReplicas(p)
+			h.recordPartitionHealth(stringOrEmpty(t.Topic), p)
 		}
 	}
 	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
@@ -93,7 +93,7 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	return h, nil
 }
 
-func (h *Health) addPartition(topic string, p kmsg.MetadataResponseTopicPartition) {
+func (h *Health) recordPartitionHealth(topic string, p kmsg.MetadataResponseTopicPartition) {
 	switch {
 	case p.Leader < 0:
 		h.Offline++
@@ -115,7 +115,7 @@ func (s nodeSet) getOrCreate(id int32) *Node {
 	return s[id]
 }
 
-func (s nodeSet) addPartition(p kmsg.MetadataResponseTopicPartition) {
+func (s nodeSet) countLeaderAndReplicas(p kmsg.MetadataResponseTopicPartition) {
 	for _, id := range p.Replicas {
 		n := s.getOrCreate(id)
 		n.Broker = cmp.Or(n.Broker, "down")

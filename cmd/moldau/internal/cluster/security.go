@@ -72,7 +72,7 @@ var errHandshake = errors.New("TLS handshake failed")
 
 // tlsDialer opens TLS connections. It is safe for concurrent use.
 type tlsDialer struct {
-	stores  keystore.Stores
+	stores  keystore.KeyAndTrustStores
 	get     keystore.Settings
 	timeout time.Duration
 }
@@ -82,7 +82,7 @@ func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := d.stores.ClientConfig(d.get, host)
+	cfg, err := d.stores.ClientTLSConfig(d.get, host)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errHandshake, err)
 	}
@@ -102,7 +102,7 @@ func newSASLMechanism(get keystore.Settings) (sasl.Mechanism, error) {
 	if name != "PLAIN" && name != "SCRAM-SHA-256" && name != "SCRAM-SHA-512" && name != "OAUTHBEARER" {
 		return nil, fmt.Errorf("sasl.mechanism=%s is not supported by moldau's tools: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", name)
 	}
-	module, err := readLoginModule(get("sasl.jaas.config"))
+	module, err := readJAASLoginModule(get("sasl.jaas.config"))
 	if err != nil {
 		return nil, err
 	}
@@ -128,30 +128,30 @@ func newSASLMechanism(get keystore.Settings) (sasl.Mechanism, error) {
 
 var jaasFileOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?(\S+)`)
 
-// readLoginModule parses the value of sasl.jaas.config. If that is empty, it reads the JAAS file that
+// readJAASLoginModule parses the value of sasl.jaas.config. If that is empty, it reads the JAAS file that
 // the variable KAFKA_OPTS names, as Kafka's tools do.
-func readLoginModule(setting string) (jaas.Module, error) {
+func readJAASLoginModule(setting string) (jaas.LoginModule, error) {
 	if setting != "" {
-		module, err := jaas.ParseModule(setting)
+		module, err := jaas.ParseLoginModule(setting)
 		if err != nil {
-			return jaas.Module{}, fmt.Errorf("sasl.jaas.config: %w", err)
+			return jaas.LoginModule{}, fmt.Errorf("sasl.jaas.config: %w", err)
 		}
 		return module, nil
 	}
 	option := jaasFileOption.FindStringSubmatch(os.Getenv("KAFKA_OPTS"))
 	if option == nil {
-		return jaas.Module{}, errors.New("SASL needs a login module; set sasl.jaas.config")
+		return jaas.LoginModule{}, errors.New("SASL needs a login module; set sasl.jaas.config")
 	}
 	text, err := os.ReadFile(option[1])
 	if err != nil {
-		return jaas.Module{}, fmt.Errorf("the JAAS file of KAFKA_OPTS: %w", err)
+		return jaas.LoginModule{}, fmt.Errorf("the JAAS file of KAFKA_OPTS: %w", err)
 	}
 	sections, err := jaas.ParseFile(string(text))
 	if err != nil {
-		return jaas.Module{}, fmt.Errorf("%s: %w", option[1], err)
+		return jaas.LoginModule{}, fmt.Errorf("%s: %w", option[1], err)
 	}
 	if len(sections["KafkaClient"]) == 0 {
-		return jaas.Module{}, fmt.Errorf("%s has no section KafkaClient; add one, or set sasl.jaas.config", option[1])
+		return jaas.LoginModule{}, fmt.Errorf("%s has no section KafkaClient; add one, or set sasl.jaas.config", option[1])
 	}
 	return sections["KafkaClient"][0], nil
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// AlterCredentials deletes and sets SCRAM credentials, and returns the first error. Brokers accept
+// AlterSCRAMCredentials deletes and sets SCRAM credentials, and returns the first error. Brokers accept
 // only one change for each user in a call.
-func (cl *Client) AlterCredentials(ctx context.Context, remove []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
+func (cl *Client) AlterSCRAMCredentials(ctx context.Context, remove []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
 	results, err := cl.AlterUserSCRAMs(ctx, remove, set)
 	for _, r := range results.Sorted() {
 		if known, ok := errors.AsType[*kerr.Error](r.Err); ok {

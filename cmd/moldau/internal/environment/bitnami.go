@@ -29,7 +29,7 @@ func isBitnamiSecurityVariable(name string) bool {
 // convertBitnamiVariables converts the Bitnami Docker image's environment variables for users and
 // certificates to broker settings. It returns an error if such a variable would be ignored, so that
 // the user does not wrongly believe that the broker is secured.
-func (c securityConverter) convertBitnamiVariables() error {
+func (c securityEnvConverter) convertBitnamiVariables() error {
 	names := slices.Sorted(maps.Keys(c.env))
 	hasVariables := slices.ContainsFunc(names, func(name string) bool {
 		return strings.HasPrefix(name, bitnamiPrefix) || isBitnamiSecurityVariable(name)
@@ -59,13 +59,13 @@ func (c securityConverter) convertBitnamiVariables() error {
 }
 
 // getEnvAndMarkUsed returns the value of an environment variable, and marks the variable as used.
-func (c securityConverter) getEnvAndMarkUsed(name string) string {
+func (c securityEnvConverter) getEnvAndMarkUsed(name string) string {
 	c.used[name] = true
 	return c.env[name]
 }
 
 // findBitnamiFile returns the path of a file in Bitnami's config directories, or "" if there is none.
-func (c securityConverter) findBitnamiFile(name string) string {
+func (c securityEnvConverter) findBitnamiFile(name string) string {
 	for _, dir := range []string{"/bitnami/kafka/config/", "/opt/bitnami/kafka/config/"} {
 		if _, err := c.src.ReadFile(dir + name); !errors.Is(err, fs.ErrNotExist) {
 			return dir + name
@@ -74,7 +74,7 @@ func (c securityConverter) findBitnamiFile(name string) string {
 	return ""
 }
 
-func (c securityConverter) convertBitnamiTLS() error {
+func (c securityEnvConverter) convertBitnamiTLS() error {
 	listeners := listenersWithProtocol(c.settings, "SSL", "SASL_SSL")
 	if len(listeners) == 0 {
 		return nil
@@ -87,7 +87,7 @@ func (c securityConverter) convertBitnamiTLS() error {
 	c.used["KAFKA_TLS_TYPE"] = true
 	c.setUnlessOverridden("ssl.client.auth", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_CLIENT_AUTH"), "required"))
 	for _, l := range listeners {
-		c.setUnlessOverridden(listenerPrefix(l)+"ssl.client.auth", c.getEnvAndMarkUsed("KAFKA_TLS_"+l+"_CLIENT_AUTH"))
+		c.setUnlessOverridden(listenerSettingPrefix(l)+"ssl.client.auth", c.getEnvAndMarkUsed("KAFKA_TLS_"+l+"_CLIENT_AUTH"))
 	}
 	c.setUnlessOverridden("ssl.truststore.location", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_TRUSTSTORE_FILE"), c.findBitnamiFile("certs/kafka.truststore."+format)))
 	password := c.getEnvAndMarkUsed("KAFKA_CERTIFICATE_PASSWORD")
@@ -114,7 +114,7 @@ type user struct{ name, password string }
 
 // convertBitnamiUsers converts the user variables of Bitnami's container image into JAAS login
 // modules for each SASL listener and into the initial SCRAM users.
-func (c securityConverter) convertBitnamiUsers() error {
+func (c securityEnvConverter) convertBitnamiUsers() error {
 	listeners, controllerNames := saslListeners(c.settings), controllerListenerNames(c.settings)
 	isController := func(l string) bool { return slices.Contains(controllerNames, l) }
 	clientListeners := slices.DeleteFunc(slices.Clone(listeners), isController)
@@ -133,12 +133,12 @@ func (c securityConverter) convertBitnamiUsers() error {
 	for _, l := range listeners {
 		switch {
 		case isController(l):
-			c.setUnlessOverridden(listenerPrefix(l)+"sasl.enabled.mechanisms", controllerMechanism)
-			c.setLoginModules(l, controllers, nil)
+			c.setUnlessOverridden(listenerSettingPrefix(l)+"sasl.enabled.mechanisms", controllerMechanism)
+			c.setJAASLoginModules(l, controllers, nil)
 		case l == interBroker:
-			c.setLoginModules(l, brokers, clients)
+			c.setJAASLoginModules(l, brokers, clients)
 		default:
-			c.setLoginModules(l, nil, clients)
+			c.setJAASLoginModules(l, nil, clients)
 		}
 	}
 	// If brokers or controllers log in with PLAIN, do not create SCRAM credentials for their accounts.
@@ -149,13 +149,13 @@ func (c securityConverter) convertBitnamiUsers() error {
 	if controllerMechanism == "PLAIN" {
 		controllers = nil
 	}
-	return c.setFirstUsers(slices.Concat(clients, brokers, controllers))
+	return c.setInitialUsersConfig(slices.Concat(clients, brokers, controllers))
 }
 
 // readUsers returns the users that an environment variable lists, with their passwords. If the last
 // argument is false, it reads no variable and returns nil. Unlike in Bitnami's container image,
 // there is no default user or password.
-func (c securityConverter) readUsers(variable string, needed bool) ([]user, error) {
+func (c securityEnvConverter) readUsers(variable string, needed bool) ([]user, error) {
 	if !needed {
 		return nil, nil
 	}
@@ -173,10 +173,10 @@ func (c securityConverter) readUsers(variable string, needed bool) ([]user, erro
 	return users, nil
 }
 
-// setLoginModules sets the JAAS login modules of a listener, unless a JAAS file is mounted. The
+// setJAASLoginModules sets the JAAS login modules of a listener, unless a JAAS file is mounted. The
 // PLAIN module accepts the users of both given lists. If the first list is not empty, this node
 // uses its first user to log in to other nodes.
-func (c securityConverter) setLoginModules(listener string, own, others []user) {
+func (c securityEnvConverter) setJAASLoginModules(listener string, own, others []user) {
 	if len(own)+len(others) == 0 || c.findBitnamiFile("kafka_jaas.conf") != "" {
 		return
 	}
@@ -184,17 +184,17 @@ func (c securityConverter) setLoginModules(listener string, own, others []user) 
 	options := " required"
 	if len(own) > 0 {
 		options += ` username="` + escape(own[0].name) + `" password="` + escape(own[0].password) + `"`
-		c.setUnlessOverridden(listenerPrefix(listener)+"scram-sha-256.sasl.jaas.config", jaas.SCRAMModule+options+";")
-		c.setUnlessOverridden(listenerPrefix(listener)+"scram-sha-512.sasl.jaas.config", jaas.SCRAMModule+options+";")
+		c.setUnlessOverridden(listenerSettingPrefix(listener)+"scram-sha-256.sasl.jaas.config", jaas.SCRAMModule+options+";")
+		c.setUnlessOverridden(listenerSettingPrefix(listener)+"scram-sha-512.sasl.jaas.config", jaas.SCRAMModule+options+";")
 	}
 	parts := []string{jaas.PlainModule + options}
 	for _, u := range slices.Concat(others, own) {
 		parts = append(parts, `"user_`+escape(u.name)+`"="`+escape(u.password)+`"`)
 	}
-	c.setUnlessOverridden(listenerPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
+	c.setUnlessOverridden(listenerSettingPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
 }
 
-func (c securityConverter) setFirstUsers(users []user) error {
+func (c securityEnvConverter) setInitialUsersConfig(users []user) error {
 	if len(users) > 0 && cmp.Or(c.env["MOLDAU_USERS"], c.named[config.FirstUsers]) != "" {
 		return errors.New("MOLDAU_USERS and Bitnami's variables, such as KAFKA_CLIENT_USERS, both list users; remove one of the two")
 	}

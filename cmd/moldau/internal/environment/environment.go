@@ -59,10 +59,10 @@ type StartupConfig struct {
 // says how to correct it.
 func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	env := parseEnviron(src.Environ)
-	if err := src.loadFileVariables(env); err != nil {
+	if err := src.loadSecretEnvVarsFromFiles(env); err != nil {
 		return StartupConfig{}, err
 	}
-	topics, err := parseTopics(env["KAFKA_CREATE_TOPICS"], env["KAFKA_CREATE_TOPICS_SEPARATOR"])
+	topics, err := parseTopicsToCreate(env["KAFKA_CREATE_TOPICS"], env["KAFKA_CREATE_TOPICS_SEPARATOR"])
 	if err != nil {
 		return StartupConfig{}, err
 	}
@@ -85,7 +85,7 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	}
 	maps.Copy(start.Settings, named)
 	addDefaultListeners(start.Settings)
-	correctListenerSettingNames(named, start.Settings)
+	repairListenerSettingNames(named, start.Settings)
 	warnings, err := src.addSecuritySettings(env, named, start.Settings)
 	if err != nil {
 		return StartupConfig{}, err

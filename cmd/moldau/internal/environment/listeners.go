@@ -148,7 +148,7 @@ func saslListeners(settings map[string]string) []string {
 	return listenersWithProtocol(settings, "SASL_PLAINTEXT", "SASL_SSL")
 }
 
-// listenerPrefix returns the prefix of the settings that apply to one listener.
-func listenerPrefix(listener string) string {
+// listenerSettingPrefix returns the prefix of the settings that apply to one listener.
+func listenerSettingPrefix(listener string) string {
 	return "listener.name." + strings.ToLower(listener) + "."
 }

@@ -40,10 +40,10 @@ var (
 	mechanismSetting = regexp.MustCompile(`^sasl\.(jaas|login|server\.callback)\.`)
 )
 
-// correctListenerSettingNames repairs the keys of per-listener settings in both maps. A key derived
+// repairListenerSettingNames repairs the keys of per-listener settings in both maps. A key derived
 // from an environment variable may have lost the underscores or dashes in its listener name or SASL
 // mechanism name. Kafka ignores such a key, even if it is a security setting.
-func correctListenerSettingNames(named, settings map[string]string) {
+func repairListenerSettingNames(named, settings map[string]string) {
 	listeners := listenerNames(settings)
 	for _, name := range slices.Sorted(maps.Keys(named)) {
 		correct := listenerSettingName(name, listeners)
@@ -61,10 +61,10 @@ func correctListenerSettingNames(named, settings map[string]string) {
 func listenerSettingName(name string, listeners []string) string {
 	dotted := nameSeparators.ReplaceAllString(name, ".")
 	for _, l := range slices.Backward(listeners) { // Try OUT_SSL before OUT.
-		rest, hasPrefix := strings.CutPrefix(dotted, nameSeparators.ReplaceAllString(listenerPrefix(l), "."))
+		rest, hasPrefix := strings.CutPrefix(dotted, nameSeparators.ReplaceAllString(listenerSettingPrefix(l), "."))
 		_, known := config.LookupBrokerSetting(mechanismPrefix.ReplaceAllString(rest, ""))
 		if hasPrefix && known && !mechanismSetting.MatchString(rest) {
-			return listenerPrefix(l) + strings.Replace(rest, "scram.sha.", "scram-sha-", 1)
+			return listenerSettingPrefix(l) + strings.Replace(rest, "scram.sha.", "scram-sha-", 1)
 		}
 	}
 	return name

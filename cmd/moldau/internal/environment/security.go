@@ -34,9 +34,9 @@ var secretFileVariables = map[string]string{
 // jaasOption matches the JVM option that names the JAAS file. Java also accepts "==" and a file URL.
 var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?["']?(?:file:(?://)?)?([^\s"']+)`)
 
-// securityConverter converts special environment variables for TLS and SASL, such as MOLDAU_USERS,
+// securityEnvConverter converts special environment variables for TLS and SASL, such as MOLDAU_USERS,
 // to broker settings.
-type securityConverter struct {
+type securityEnvConverter struct {
 	src      ConfigSources
 	env      map[string]string
 	named    map[string]string // The settings that have a variable with their own name.
@@ -48,7 +48,7 @@ type securityConverter struct {
 // mounted server.properties. They do not override a setting that the user has set directly with its
 // own environment variable.
 func (src ConfigSources) addSecuritySettings(env, named, settings map[string]string) (warnings []string, err error) {
-	c := securityConverter{src: src, env: env, named: named, settings: settings, used: map[string]bool{}}
+	c := securityEnvConverter{src: src, env: env, named: named, settings: settings, used: map[string]bool{}}
 	c.setUnlessOverridden(config.FirstUsers, env["MOLDAU_USERS"])
 	c.setUnlessOverridden(config.GenerateTLS, env["MOLDAU_TLS"])
 	if _, ok := settings[config.AdminListener]; !ok && strings.EqualFold(strings.TrimSpace(settings[config.GenerateTLS]), "true") {
@@ -67,13 +67,13 @@ func (src ConfigSources) addSecuritySettings(env, named, settings map[string]str
 
 // setUnlessOverridden changes a broker setting. It does nothing if the value is empty, or if an environment
 // variable already configures this setting directly.
-func (c securityConverter) setUnlessOverridden(name, value string) {
+func (c securityEnvConverter) setUnlessOverridden(name, value string) {
 	if value != "" && c.named[name] == "" {
 		c.settings[name] = value
 	}
 }
 
-func (c securityConverter) convertJAASOption() error {
+func (c securityEnvConverter) convertJAASOption() error {
 	for _, variable := range []string{"JAVA_TOOL_OPTIONS", "KAFKA_OPTS"} { // As in the JVM, the last option wins.
 		matches := jaasOption.FindAllStringSubmatch(c.env[variable], -1)
 		if len(matches) != strings.Count(c.env[variable], "java.security.auth.login.config") {
@@ -86,7 +86,7 @@ func (c securityConverter) convertJAASOption() error {
 	return nil
 }
 
-func (c securityConverter) convertSecretFiles() (err error) {
+func (c securityEnvConverter) convertSecretFiles() (err error) {
 	for _, variable := range slices.Sorted(maps.Keys(secretFileVariables)) {
 		name, value := secretFileVariables[variable], secretsDir+c.env[variable]
 		if c.env[variable] == "" || c.named[name] != "" {
@@ -102,8 +102,8 @@ func (c securityConverter) convertSecretFiles() (err error) {
 	return nil
 }
 
-// loadFileVariables replaces each security variable NAME_FILE by NAME, with the file's content as its value.
-func (src ConfigSources) loadFileVariables(env map[string]string) (err error) {
+// loadSecretEnvVarsFromFiles replaces each security variable NAME_FILE by NAME, with the file's content as its value.
+func (src ConfigSources) loadSecretEnvVarsFromFiles(env map[string]string) (err error) {
 	// Reject empty values, because they would silently disable security. Docker Compose passes an
 	// empty value if a variable is not set on the host.
 	for _, name := range []string{"MOLDAU_USERS", "MOLDAU_USERS_FILE", "MOLDAU_TLS"} {

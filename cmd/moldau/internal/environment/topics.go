@@ -8,13 +8,13 @@ import (
 	"github.com/moldau-broker/moldau/broker"
 )
 
-// parseTopics reads wurstmeister's KAFKA_CREATE_TOPICS:
+// parseTopicsToCreate reads wurstmeister's KAFKA_CREATE_TOPICS:
 //
 //	name[:partitions[:replicas[:cleanup.policy]]],...
 //
 // An empty field means the broker's default. The default separator between topics is a comma.
 // White space around a topic is ignored, so each topic can be written on its own line.
-func parseTopics(text, separator string) ([]broker.Topic, error) {
+func parseTopicsToCreate(text, separator string) ([]broker.Topic, error) {
 	if separator == "" {
 		separator = ","
 	}
@@ -24,7 +24,7 @@ func parseTopics(text, separator string) ([]broker.Topic, error) {
 		if item == "" {
 			continue
 		}
-		t, err := parseTopic(item)
+		t, err := parseTopicToCreate(item)
 		if err != nil {
 			return nil, err
 		}
@@ -33,7 +33,7 @@ func parseTopics(text, separator string) ([]broker.Topic, error) {
 	return topics, nil
 }
 
-func parseTopic(item string) (broker.Topic, error) {
+func parseTopicToCreate(item string) (broker.Topic, error) {
 	bad := func(why string) (broker.Topic, error) {
 		return broker.Topic{}, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: %s; write NAME:PARTITIONS:REPLICAS:POLICY, "+
 			"for example orders:3:1:compact", item, why)

@@ -61,8 +61,8 @@ func (t *aclTool) run(ctx context.Context) error {
 	return nil
 }
 
-// describe returns the ACLs of all resources that match a filter.
-func (t *aclTool) describe(ctx context.Context, filter aclPattern) (aclSet, error) {
+// fetchMatchingACLs returns the ACLs of all resources that match a filter.
+func (t *aclTool) fetchMatchingACLs(ctx context.Context, filter aclResourcePattern) (aclsByResourcePattern, error) {
 	req := kmsg.NewPtrDescribeACLsRequest()
 	req.ResourceType, req.ResourcePatternType = filter.resource, filter.patternType
 	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
@@ -73,21 +73,21 @@ func (t *aclTool) describe(ctx context.Context, filter aclPattern) (aclSet, erro
 	if err != nil {
 		return nil, err
 	}
-	found := aclSet{}
+	found := aclsByResourcePattern{}
 	for _, r := range resp.Resources {
 		entries := aclEntries{}
 		for _, a := range r.ACLs {
 			entries[aclEntry{a.Principal, a.Host, aclOperation(a.Operation), a.PermissionType}] = true
 		}
-		found[aclPattern{r.ResourceType, r.ResourceName, r.ResourcePatternType}] = entries
+		found[aclResourcePattern{r.ResourceType, r.ResourceName, r.ResourcePatternType}] = entries
 	}
 	return found, cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
-func (t *aclTool) list(ctx context.Context, filters aclSet) error {
-	all := aclSet{}
+func (t *aclTool) list(ctx context.Context, filters aclsByResourcePattern) error {
+	all := aclsByResourcePattern{}
 	for filter := range filters {
-		found, err := t.describe(ctx, filter)
+		found, err := t.fetchMatchingACLs(ctx, filter)
 		if err != nil {
 			return err
 		}
@@ -105,7 +105,7 @@ func (t *aclTool) list(ctx context.Context, filters aclSet) error {
 }
 
 // printACLs prints the ACLs of one principal, or all ACLs if principal is empty.
-func (t *aclTool) printACLs(acls aclSet, principal string) {
+func (t *aclTool) printACLs(acls aclsByResourcePattern, principal string) {
 	for _, pattern := range keysSortedByText(acls) {
 		entries := maps.Clone(acls[pattern])
 		maps.DeleteFunc(entries, func(a aclEntry, _ bool) bool { return principal != "" && a.principal != principal })
@@ -115,9 +115,9 @@ func (t *aclTool) printACLs(acls aclSet, principal string) {
 	}
 }
 
-func (t *aclTool) add(ctx context.Context, acls aclSet) error {
+func (t *aclTool) add(ctx context.Context, acls aclsByResourcePattern) error {
 	for _, p := range keysSortedByText(acls) {
-		existing, err := t.describe(ctx, p)
+		existing, err := t.fetchMatchingACLs(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -152,7 +152,7 @@ func (t *aclTool) add(ctx context.Context, acls aclSet) error {
 
 // remove deletes the given ACLs. If no ACLs are listed for a resource pattern, it deletes all ACLs
 // that match the pattern.
-func (t *aclTool) remove(ctx context.Context, acls aclSet) error {
+func (t *aclTool) remove(ctx context.Context, acls aclsByResourcePattern) error {
 	for _, p := range keysSortedByText(acls) {
 		req := kmsg.NewPtrDeleteACLsRequest()
 		f := kmsg.DeleteACLsRequestFilter{

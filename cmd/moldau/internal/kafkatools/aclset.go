@@ -9,24 +9,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// aclSet maps resource patterns to their ACL entries. Patterns and entries are printed in the same
+// aclsByResourcePattern maps resource patterns to their ACL entries. Patterns and entries are printed in the same
 // format as in Kafka's Java tools.
-type aclSet map[aclPattern]aclEntries
+type aclsByResourcePattern map[aclResourcePattern]aclEntries
 
-// aclPattern is an ACL resource pattern: a resource type, a name and a pattern type. It is also
+// aclResourcePattern is an ACL resource pattern: a resource type, a name and a pattern type. It is also
 // used as a filter to select ACLs.
-type aclPattern struct {
+type aclResourcePattern struct {
 	resource    kmsg.ACLResourceType
 	name        string
 	patternType kmsg.ACLResourcePatternType
 }
 
 var (
-	everyResource   = aclPattern{kmsg.ACLResourceTypeAny, "", kmsg.ACLResourcePatternTypeAny}
-	clusterResource = aclPattern{kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLResourcePatternTypeLiteral}
+	everyResource   = aclResourcePattern{kmsg.ACLResourceTypeAny, "", kmsg.ACLResourcePatternTypeAny}
+	clusterResource = aclResourcePattern{kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLResourcePatternTypeLiteral}
 )
 
-func (p aclPattern) String() string {
+func (p aclResourcePattern) String() string {
 	return fmt.Sprintf("ResourcePattern(resourceType=%v, name=%s, patternType=%v)", p.resource, p.name, p.patternType)
 }
 

@@ -97,7 +97,7 @@ func parseACLArgs(e *Env, args []string) (*parsedOptions, error) {
 
 // requestedACLs returns the ACLs that the command line describes. If the command line names no
 // principal to allow or deny, the result has resource patterns without entries.
-func (t *aclTool) requestedACLs() (aclSet, error) {
+func (t *aclTool) requestedACLs() (aclsByResourcePattern, error) {
 	if err := t.o.validatePrincipals("principal", "allow-principal", "deny-principal"); err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (t *aclTool) requestedACLs() (aclSet, error) {
 	if err != nil {
 		return nil, err
 	}
-	acls := aclSet{}
+	acls := aclsByResourcePattern{}
 	for _, p := range patterns {
 		operations := t.requestedOperations(p.resource)
 		if len(operations) == 0 {
@@ -124,7 +124,7 @@ func (t *aclTool) requestedACLs() (aclSet, error) {
 	return acls, nil
 }
 
-func (t *aclTool) requestedPatterns() ([]aclPattern, error) {
+func (t *aclTool) requestedPatterns() ([]aclResourcePattern, error) {
 	given := cmp.Or(t.o.stringValue("resource-pattern-type"), "literal")
 	patternType, err := kmsg.ParseACLResourcePatternType(given)
 	if err != nil {
@@ -134,13 +134,13 @@ func (t *aclTool) requestedPatterns() ([]aclPattern, error) {
 	if t.o.has("add") && !literal && patternType != kmsg.ACLResourcePatternTypePrefixed {
 		return nil, t.e.exitWithUsage(aclOptions, "A '--resource-pattern-type' value of '%v' is not valid when adding acls.", patternType)
 	}
-	var patterns []aclPattern
+	var patterns []aclResourcePattern
 	for _, resource := range keysSortedByText(aclResources) {
 		for _, name := range t.o.allValues(aclResources[resource].option) {
 			if resource != kmsg.ACLResourceTypeTransactionalId {
 				name = strings.TrimSpace(name)
 			}
-			patterns = append(patterns, aclPattern{resource, name, patternType})
+			patterns = append(patterns, aclResourcePattern{resource, name, patternType})
 		}
 	}
 	switch {
@@ -149,7 +149,7 @@ func (t *aclTool) requestedPatterns() ([]aclPattern, error) {
 	case len(patterns) > 0:
 		return patterns, nil
 	case t.o.has("list"):
-		return []aclPattern{everyResource}, nil
+		return []aclResourcePattern{everyResource}, nil
 	}
 	return nil, t.e.exitWithUsage(aclOptions,
 		"You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>")

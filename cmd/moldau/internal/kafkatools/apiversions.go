@@ -53,7 +53,7 @@ func apiVersionsMain(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithError(err)
 	}
-	cl, err := e.connect(ctx, connectConfig{
+	cl, err := e.connect(ctx, connectionConfig{
 		seeds: seeds, settings: settings, clientID: apiVersionsClient, opts: []kgo.Opt{kgo.RequestRetries(0)},
 	})
 	if err != nil {

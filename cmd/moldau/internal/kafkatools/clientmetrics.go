@@ -84,7 +84,7 @@ func (t *configTool) runClientMetrics(ctx context.Context) (err error) {
 	}
 	defer t.cl.Close()
 	if t.o.has("alter") || t.o.has("delete") {
-		return t.changeSubscription(ctx)
+		return t.changeMetricsSubscription(ctx)
 	}
 	names, err := t.listEntityNames(ctx, subscriptionEntity)
 	switch name := t.o.stringValue("name"); {
@@ -93,18 +93,18 @@ func (t *configTool) runClientMetrics(ctx context.Context) (err error) {
 	case t.o.has("list"):
 		fmt.Fprintln(t.e.Out, strings.Join(names, "\n"))
 	case !t.o.has("name"):
-		return t.describeSubscriptions(ctx, names...)
+		return t.describeMetricsSubscriptions(ctx, names...)
 	case slices.Contains(names, name):
-		return t.describeSubscriptions(ctx, name)
+		return t.describeMetricsSubscriptions(ctx, name)
 	default:
 		fmt.Fprintf(t.e.Out, "The client metric resource %s doesn't exist and doesn't have dynamic config.\n", name)
 	}
 	return nil
 }
 
-// changeSubscription implements --alter and --delete. It deletes a subscription by removing all of
+// changeMetricsSubscription implements --alter and --delete. It deletes a subscription by removing all of
 // its settings.
-func (t *configTool) changeSubscription(ctx context.Context) error {
+func (t *configTool) changeMetricsSubscription(ctx context.Context) error {
 	name, verb := t.o.stringValue("name"), "Altered"
 	if t.o.has("generate-name") {
 		name = randomID()
@@ -128,7 +128,7 @@ func (t *configTool) changeSubscription(ctx context.Context) error {
 	return nil
 }
 
-func (t *configTool) describeSubscriptions(ctx context.Context, names ...string) error {
+func (t *configTool) describeMetricsSubscriptions(ctx context.Context, names ...string) error {
 	for _, name := range names {
 		described, err := t.describeEntity(ctx, subscriptionEntity, name)
 		if err != nil {

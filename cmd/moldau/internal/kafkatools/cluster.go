@@ -14,16 +14,16 @@ import (
 )
 
 var clusterCommand = &command{prog: "kafka-cluster", help: "Show information about a cluster.", subs: []*command{
-	{prog: "kafka-cluster cluster-id", help: "Print the id of the cluster.", params: commonClusterToolParams()},
-	{prog: "kafka-cluster unregister", help: "Remove the registration of a broker.", params: append(commonClusterToolParams(),
-		paramSpec{long: "--id", short: "-i", required: true, help: "the broker's id"})},
-	{prog: "kafka-cluster list-endpoints", help: "Print the addresses of the brokers.", params: append(commonClusterToolParams(),
-		paramSpec{long: "--include-fenced-brokers", flag: true, help: "also those that are fenced"})},
+	{prog: "kafka-cluster cluster-id", help: "Print the id of the cluster.", params: commonClusterToolArgSpecs()},
+	{prog: "kafka-cluster unregister", help: "Remove the registration of a broker.", params: append(commonClusterToolArgSpecs(),
+		commandLineArgSpec{long: "--id", short: "-i", required: true, help: "the broker's id"})},
+	{prog: "kafka-cluster list-endpoints", help: "Print the addresses of the brokers.", params: append(commonClusterToolArgSpecs(),
+		commandLineArgSpec{long: "--include-fenced-brokers", flag: true, help: "also those that are fenced"})},
 }}
 
-// commonClusterToolParams returns the parameters that all kafka-cluster subcommands share.
-func commonClusterToolParams() []paramSpec {
-	return []paramSpec{
+// commonClusterToolArgSpecs returns the parameters that all kafka-cluster subcommands share.
+func commonClusterToolArgSpecs() []commandLineArgSpec {
+	return []commandLineArgSpec{
 		{long: "--config", help: "the older name of --command-config"},
 		{long: "--command-config", short: "-c", help: "a properties file for the admin client"},
 		{long: "--bootstrap-server", short: "-b", help: "bootstrap brokers, HOST:PORT[,...]"},
@@ -71,7 +71,7 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 	if p.command == "unregister" {
 		call = "unregisterBroker"
 	}
-	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
 		return wrapInExecutionException(err)
 	}

@@ -171,7 +171,7 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 	case t.o.has("all") && len(t.names) > 0 || call == "":
 		call = "describeConfigs"
 	}
-	t.cl, err = t.e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	t.cl, err = t.e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
 		return wrapBrokerError(err)
 	}
@@ -351,7 +351,7 @@ func splitOutsideBrackets(s string, at byte) []string {
 func (t *configTool) alter(ctx context.Context, set properties) error {
 	apply := t.alterSettings
 	if t.hasQuotaEntity() {
-		apply = t.alterQuotaEntity
+		apply = t.alterQuotasOrCredentials
 	}
 	if err := apply(ctx, set, t.o.trimmedValues("delete-config")); err != nil {
 		return err

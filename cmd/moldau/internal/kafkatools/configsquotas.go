@@ -23,8 +23,8 @@ func isClientQuota(name string) bool {
 	return slices.Contains([]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"}, name)
 }
 
-// alterQuotaEntity changes either quotas or SCRAM credentials.
-func (t *configTool) alterQuotaEntity(ctx context.Context, set properties, remove []string) error {
+// alterQuotasOrCredentials changes either quotas or SCRAM credentials.
+func (t *configTool) alterQuotasOrCredentials(ctx context.Context, set properties, remove []string) error {
 	added := slices.Sorted(maps.Keys(set))
 	if err := t.checkQuotaEntitySettings(added, remove); err != nil {
 		return err
@@ -37,7 +37,7 @@ func (t *configTool) alterQuotaEntity(ctx context.Context, set properties, remov
 	case slices.ContainsFunc(names, isClientQuota):
 		return illegalArgumentException("Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.")
 	}
-	return t.alterCredentials(ctx, set, remove)
+	return t.alterSCRAMCredentials(ctx, set, remove)
 }
 
 // checkQuotaEntitySettings returns an error if any added or removed setting is not valid for the
@@ -150,7 +150,7 @@ func (t *configTool) describeQuotaEntities(ctx context.Context) error {
 	slices.Sort(lines)
 	fmt.Fprint(t.e.Out, strings.Join(lines, ""))
 	if slices.Equal(t.types, []string{"users"}) && !slices.Contains(t.names, "") {
-		return t.describeCredentials(ctx)
+		return t.describeSCRAMCredentials(ctx)
 	}
 	return nil
 }

@@ -25,9 +25,9 @@ func isSCRAMMechanism(name string) bool {
 // most nine digits, so that it fits into an int32.
 var credentialPattern = regexp.MustCompile(`^(?:iterations=(-?[0-9]{1,9}),)?password=(.+)$`)
 
-// alterCredentials sets or removes the SCRAM credentials of one user. Each config key is the name
+// alterSCRAMCredentials sets or removes the SCRAM credentials of one user. Each config key is the name
 // of a mechanism, such as SCRAM-SHA-256.
-func (t *configTool) alterCredentials(ctx context.Context, set properties, remove []string) error {
+func (t *configTool) alterSCRAMCredentials(ctx context.Context, set properties, remove []string) error {
 	var deletions []kadm.DeleteSCRAM
 	var upserts []kadm.UpsertSCRAM
 	for _, m := range scram.Mechanisms {
@@ -51,10 +51,10 @@ func (t *configTool) alterCredentials(ctx context.Context, set properties, remov
 		}
 		upserts = append(upserts, kadm.UpsertSCRAM{User: t.names[0], Mechanism: kadm.ScramMechanism(m), Iterations: iterations, Password: parts[2]})
 	}
-	return wrapBrokerError(t.cl.AlterCredentials(ctx, deletions, upserts))
+	return wrapBrokerError(t.cl.AlterSCRAMCredentials(ctx, deletions, upserts))
 }
 
-func (t *configTool) describeCredentials(ctx context.Context) error {
+func (t *configTool) describeSCRAMCredentials(ctx context.Context) error {
 	users, err := t.cl.DescribeUserSCRAMs(ctx, t.names...)
 	if err != nil {
 		return wrapBrokerError(err)

@@ -76,8 +76,8 @@ func (p properties) securityOptions() ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-// newRecordClient creates a producer or consumer. It fails if a broker refuses the login.
-func newRecordClient(ctx context.Context, seeds []string, settings properties, opts []kgo.Opt) (*kgo.Client, error) {
+// newProducerOrConsumer creates a producer or consumer. It fails if a broker refuses the login.
+func newProducerOrConsumer(ctx context.Context, seeds []string, settings properties, opts []kgo.Opt) (*kgo.Client, error) {
 	security, err := settings.securityOptions()
 	if err != nil {
 		return nil, err
@@ -93,8 +93,8 @@ func newRecordClient(ctx context.Context, seeds []string, settings properties, o
 	return cl, nil
 }
 
-// connectConfig holds the parameters for connecting to a cluster.
-type connectConfig struct {
+// connectionConfig holds the parameters for connecting to a cluster.
+type connectionConfig struct {
 	seeds    []string // Bootstrap addresses, from Env.parseBootstrapServers.
 	settings properties
 	clientID string
@@ -106,7 +106,7 @@ type connectConfig struct {
 
 // connect creates a client and waits until a broker responds. Like Kafka's admin client, it gives
 // up after default.api.timeout.ms (default 1 minute).
-func (e *Env) connect(ctx context.Context, c connectConfig) (*cluster.Client, error) {
+func (e *Env) connect(ctx context.Context, c connectionConfig) (*cluster.Client, error) {
 	security, err := c.settings.securityOptions()
 	if err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (
 	if err != nil {
 		return nil, clientCreationError(noAdminClient)
 	}
-	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
 		return nil, wrapInExecutionException(err)
 	}
@@ -145,7 +145,7 @@ func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (
 }
 
 // waitForBroker waits until a broker answers or refuses the login.
-func (e *Env) waitForBroker(ctx context.Context, cl *cluster.Client, c connectConfig) error {
+func (e *Env) waitForBroker(ctx context.Context, cl *cluster.Client, c connectionConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	for backoff := reconnectBackoff; ; backoff = min(2*backoff, reconnectAtMost) {

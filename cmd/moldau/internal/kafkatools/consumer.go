@@ -51,7 +51,7 @@ func consoleConsumerMain(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithUncaughtException(err)
 	}
-	c := &consumerTool{e: e, o: o, out: bufio.NewWriterSize(e.Out, 64<<10)}
+	c := &consoleConsumerTool{e: e, o: o, out: bufio.NewWriterSize(e.Out, 64<<10)}
 	if err := c.configure(); err != nil {
 		return e.exitWithUncaughtException(err)
 	}
@@ -104,7 +104,7 @@ func parseConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return nil, err
 	}
-	names := []renamedOption{
+	names := []deprecatedOptionAlias{
 		{"consumer-property", "command-property", "Option --consumer-property is deprecated and will be removed in a future version. Use --command-property instead."},
 		{"consumer.config", "command-config", "Option --consumer.config is deprecated and will be removed in a future version. Use --command-config instead."},
 	}
@@ -120,8 +120,8 @@ func parseConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 		"topic", "include", "key-deserializer", "value-deserializer", "formatter-config")
 }
 
-// consumerTool holds the state of one run of kafka-console-consumer.
-type consumerTool struct {
+// consoleConsumerTool holds the state of one run of kafka-console-consumer.
+type consoleConsumerTool struct {
 	e        *Env
 	o        *parsedOptions
 	out      *bufio.Writer
@@ -136,7 +136,7 @@ type consumerTool struct {
 
 // configure reads the console consumer's settings from the command-line options and properties
 // files.
-func (c *consumerTool) configure() error {
+func (c *consoleConsumerTool) configure() error {
 	file, err := loadProperties(c.o.stringValue("command-config"))
 	if err != nil {
 		return err
@@ -186,7 +186,7 @@ func (c *consumerTool) configure() error {
 	return err
 }
 
-func (c *consumerTool) parseStartOffset() error {
+func (c *consoleConsumerTool) parseStartOffset() error {
 	c.offset = cluster.Latest
 	if c.o.has("from-beginning") {
 		c.offset = cluster.Earliest
@@ -211,7 +211,7 @@ func (c *consumerTool) parseStartOffset() error {
 }
 
 // clientOptions converts the consumer settings to franz-go client options.
-func (c *consumerTool) clientOptions() ([]kgo.Opt, error) {
+func (c *consoleConsumerTool) clientOptions() ([]kgo.Opt, error) {
 	s := c.settings
 	invalid := func(name, words string) error {
 		return &javaException{
@@ -285,12 +285,12 @@ func (c *consumerTool) clientOptions() ([]kgo.Opt, error) {
 }
 
 // run connects to the cluster and prints records until the tool exits.
-func (c *consumerTool) run(ctx context.Context, opts []kgo.Opt) error {
+func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	seeds, err := c.e.parseBootstrapServers(ctx, c.o.stringValue("bootstrap-server"))
 	if err != nil {
 		return clientCreationError(noConsumer)
 	}
-	cl, err := newRecordClient(ctx, seeds, c.settings, opts)
+	cl, err := newProducerOrConsumer(ctx, seeds, c.settings, opts)
 	if err != nil {
 		return err
 	}
@@ -309,7 +309,7 @@ func (c *consumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	return err
 }
 
-func (c *consumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.Client) error {
+func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.Client) error {
 	last := time.Now()
 	for c.max < 0 || c.count < c.max {
 		wait, cancel := ctx, context.CancelFunc(func() {})

@@ -68,7 +68,7 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	}
 	fmt.Fprintln(e.Out, "Executing records delete operation")
 	fmt.Fprintln(e.Out, "Records delete operation completed:")
-	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "deleteRecords"})
+	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "deleteRecords"})
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
 	if o.has("property") && o.has("formatter-property") {
 		return nil, e.exitWithUsage(consumerOptions, "Options --property and --formatter-property cannot be specified together.")
 	}
-	o.applyDeprecatedAlias(e, renamedOption{
+	o.applyDeprecatedAlias(e, deprecatedOptionAlias{
 		"property", "formatter-property",
 		"Option --property is deprecated and will be removed in a future version. Use --formatter-property instead.",
 	})
@@ -57,9 +57,9 @@ func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
 	case "NoOpMessageFormatter":
 		return noOpFormatter{}, nil
 	case "LoggingMessageFormatter":
-		return loggingMessageFormatter{e, newDefaultFormatter(e, file.withOverrides(o.allValues("formatter-property")))}, nil
+		return loggingMessageFormatter{e, newDefaultMessageFormatter(e, file.withOverrides(o.allValues("formatter-property")))}, nil
 	}
-	return newDefaultFormatter(e, file.withOverrides(o.allValues("formatter-property"))), nil
+	return newDefaultMessageFormatter(e, file.withOverrides(o.allValues("formatter-property"))), nil
 }
 
 // noOpFormatter implements Kafka's NoOpMessageFormatter, which prints nothing.
@@ -79,9 +79,9 @@ func (f loggingMessageFormatter) write(w io.Writer, r *kgo.Record) error {
 	return f.then.write(w, r)
 }
 
-// defaultFormatter implements Kafka's DefaultMessageFormatter, which prints the record fields that
+// defaultMessageFormatter implements Kafka's DefaultMessageFormatter, which prints the record fields that
 // the user selected.
-type defaultFormatter struct {
+type defaultMessageFormatter struct {
 	shown map[string]bool // shown["key"] is the property print.key, and so on.
 
 	keySeparator, lineSeparator, headersSeparator, nullLiteral []byte
@@ -89,11 +89,11 @@ type defaultFormatter struct {
 	key, value, header deserializer
 }
 
-// columns lists the record fields that defaultFormatter can print, from left to right.
+// columns lists the record fields that defaultMessageFormatter can print, from left to right.
 var columns = []string{"timestamp", "partition", "offset", "delivery", "epoch", "headers", "key", "value"}
 
-func newDefaultFormatter(e *Env, p properties) *defaultFormatter {
-	f := &defaultFormatter{shown: map[string]bool{"value": true}}
+func newDefaultMessageFormatter(e *Env, p properties) *defaultMessageFormatter {
+	f := &defaultMessageFormatter{shown: map[string]bool{"value": true}}
 	for _, c := range columns {
 		if v, ok := p["print."+c]; ok {
 			f.shown[c] = strings.EqualFold(strings.TrimSpace(v), "true")
@@ -123,7 +123,7 @@ func newDefaultFormatter(e *Env, p properties) *defaultFormatter {
 	return f
 }
 
-func (f *defaultFormatter) write(w io.Writer, r *kgo.Record) error {
+func (f *defaultMessageFormatter) write(w io.Writer, r *kgo.Record) error {
 	var shown []string
 	for _, c := range columns {
 		if f.shown[c] {
@@ -133,7 +133,7 @@ func (f *defaultFormatter) write(w io.Writer, r *kgo.Record) error {
 	var line []byte
 	for i, c := range shown {
 		var err error
-		if line, err = f.appendColumn(line, c, r); err != nil {
+		if line, err = f.appendRecordField(line, c, r); err != nil {
 			return err
 		}
 		if i < len(shown)-1 {
@@ -148,8 +148,8 @@ func (f *defaultFormatter) write(w io.Writer, r *kgo.Record) error {
 	return nil
 }
 
-// appendColumn appends the named record field, such as "offset", to the output line.
-func (f *defaultFormatter) appendColumn(line []byte, name string, r *kgo.Record) ([]byte, error) {
+// appendRecordField appends the named record field, such as "offset", to the output line.
+func (f *defaultMessageFormatter) appendRecordField(line []byte, name string, r *kgo.Record) ([]byte, error) {
 	switch name {
 	case "timestamp":
 		kind := map[int8]string{0: "CreateTime:", 1: "LogAppendTime:"}[r.Attrs.TimestampType()]
@@ -168,12 +168,12 @@ func (f *defaultFormatter) appendColumn(line []byte, name string, r *kgo.Record)
 	case "headers":
 		return f.appendHeaders(line, r.Headers)
 	case "key":
-		return f.appendField(line, f.key, r.Key)
+		return f.appendDeserializedBytes(line, f.key, r.Key)
 	}
-	return f.appendField(line, f.value, r.Value)
+	return f.appendDeserializedBytes(line, f.value, r.Value)
 }
 
-func (f *defaultFormatter) appendHeaders(line []byte, headers []kgo.RecordHeader) ([]byte, error) {
+func (f *defaultMessageFormatter) appendHeaders(line []byte, headers []kgo.RecordHeader) ([]byte, error) {
 	if len(headers) == 0 {
 		return append(line, "NO_HEADERS"...), nil
 	}
@@ -182,14 +182,14 @@ func (f *defaultFormatter) appendHeaders(line []byte, headers []kgo.RecordHeader
 			line = append(line, f.headersSeparator...)
 		}
 		var err error
-		if line, err = f.appendField(append(append(line, h.Key...), ':'), f.header, h.Value); err != nil {
+		if line, err = f.appendDeserializedBytes(append(append(line, h.Key...), ':'), f.header, h.Value); err != nil {
 			return nil, err
 		}
 	}
 	return line, nil
 }
 
-func (f *defaultFormatter) appendField(line []byte, d deserializer, b []byte) ([]byte, error) {
+func (f *defaultMessageFormatter) appendDeserializedBytes(line []byte, d deserializer, b []byte) ([]byte, error) {
 	if b == nil {
 		b = f.nullLiteral
 	}

@@ -79,7 +79,7 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	if err != nil {
 		return clientCreationError(noAdminClient)
 	}
-	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "GetOffsetShell", call: "listTopics"})
+	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "GetOffsetShell", call: "listTopics"})
 	if err != nil {
 		return err
 	}

@@ -205,7 +205,7 @@ func (t *groupTool) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.cl, err = t.e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"})
+	t.cl, err = t.e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"})
 	if err != nil {
 		if o.has("list") || o.has("all-groups") {
 			return kafkaException("java.util.concurrent.ExecutionException: org.apache.kafka.common.KafkaException: Failed to find brokers to send ListGroups")
@@ -258,9 +258,9 @@ var (
 	groupTypes  = []string{"Classic", "Consumer"}
 )
 
-// listGroups returns the consumer groups. It includes groups without a protocol type, because
+// fetchGroupList returns the consumer groups. It includes groups without a protocol type, because
 // such a group may be used only to commit offsets.
-func (t *groupTool) listGroups(ctx context.Context, types, states []string) ([]kadm.ListedGroup, error) {
+func (t *groupTool) fetchGroupList(ctx context.Context, types, states []string) ([]kadm.ListedGroup, error) {
 	all, err := t.cl.ListGroupsByType(ctx, types, states...)
 	if err != nil {
 		return nil, err
@@ -279,7 +279,7 @@ func formatGroupType(s string) string {
 }
 
 func (t *groupTool) list(ctx context.Context, types, states []string) error {
-	groups, err := t.listGroups(ctx, types, states)
+	groups, err := t.fetchGroupList(ctx, types, states)
 	if err != nil {
 		return err
 	}
@@ -317,7 +317,7 @@ func (t *groupTool) selectedGroups(ctx context.Context) ([]string, error) {
 		slices.Sort(names)
 		return slices.Compact(names), nil
 	}
-	groups, err := t.listGroups(ctx, nil, nil)
+	groups, err := t.fetchGroupList(ctx, nil, nil)
 	var names []string
 	for _, g := range groups {
 		names = append(names, g.Group)

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// describeGroups describes the named groups.
-func (t *groupTool) describeGroups(ctx context.Context, names []string) ([]cluster.Group, error) {
+// fetchGroupDescriptions describes the named groups.
+func (t *groupTool) fetchGroupDescriptions(ctx context.Context, names []string) ([]cluster.Group, error) {
 	found, err := t.cl.DescribeGroupsOfAnyProtocol(ctx, names...)
 	if _, ok := errors.AsType[*cluster.BrokerError](err); ok {
 		err = wrapBrokerError(err)
@@ -26,7 +26,7 @@ func (t *groupTool) describe(ctx context.Context) error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	groups, err := t.describeGroups(ctx, names)
+	groups, err := t.fetchGroupDescriptions(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	}
 	w := struct{ group, topic, id, host int }{max(15, len(g.Name)), 15, 15, 15}
 	for _, r := range rows {
-		m := assignedMember(r)
+		m := memberAssignedToPartition(r)
 		w.topic, w.id, w.host = max(w.topic, len(r.Partition.Topic)), max(w.id, len(m.ID)), max(w.host, len(m.Host))
 	}
 	line := func(group, topic, partition, epoch, at, end, lag, id, host, client string) {
@@ -160,16 +160,16 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	}
 	line("GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
 	for _, r := range rows {
-		p, m := r.Partition, assignedMember(r)
+		p, m := r.Partition, memberAssignedToPartition(r)
 		line(g.Name, p.Topic, strconv.Itoa(int(p.Partition)), valueOrDash(r.Epoch), valueOrDash(r.Committed), valueOrDash(r.End), valueOrDash(r.Lag), m.ID, m.Host, m.Client)
 	}
 	fmt.Fprintln(t.e.Out)
 	return nil
 }
 
-// assignedMember returns the member that a partition is assigned to. For an unassigned partition it
+// memberAssignedToPartition returns the member that a partition is assigned to. For an unassigned partition it
 // returns a placeholder whose fields are "-".
-func assignedMember(p cluster.PartitionLag) cluster.Member {
+func memberAssignedToPartition(p cluster.PartitionLag) cluster.Member {
 	if p.Member == nil {
 		return cluster.Member{ID: "-", Host: "-", Client: "-"}
 	}

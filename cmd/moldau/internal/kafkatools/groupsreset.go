@@ -81,7 +81,7 @@ func (t *groupTool) resetOffsets(ctx context.Context) error {
 		case state != "Empty" && state != "Dead":
 			t.printError("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", name, state)
 		default:
-			if m.to, err = t.targetOffsets(ctx, name); err != nil {
+			if m.to, err = t.computeResetOffsets(ctx, name); err != nil {
 				return err
 			}
 			if t.o.has("execute") && !t.o.has("dry-run") {
@@ -93,7 +93,7 @@ func (t *groupTool) resetOffsets(ctx context.Context) error {
 		moves = append(moves, m)
 	}
 	if t.o.has("export") {
-		return t.exportCSV(moves)
+		return t.exportOffsetsAsCSV(moves)
 	}
 	t.printNewOffsets(moves)
 	return nil
@@ -101,7 +101,7 @@ func (t *groupTool) resetOffsets(ctx context.Context) error {
 
 // fetchGroupState returns the state of a group. A group that does not exist counts as dead.
 func (t *groupTool) fetchGroupState(ctx context.Context, name string) (string, error) {
-	groups, err := t.describeGroups(ctx, []string{name})
+	groups, err := t.fetchGroupDescriptions(ctx, []string{name})
 	if err != nil {
 		if strings.HasSuffix(toJavaException(err).class, "GroupIdNotFoundException") {
 			return "Dead", nil
@@ -149,8 +149,8 @@ func (t *groupTool) printNewOffsets(moves []groupOffsets) {
 	fmt.Fprintln(t.e.Out)
 }
 
-// exportCSV prints the offsets in the CSV format that the --from-file option reads.
-func (t *groupTool) exportCSV(moves []groupOffsets) error {
+// exportOffsetsAsCSV prints the offsets in the CSV format that the --from-file option reads.
+func (t *groupTool) exportOffsetsAsCSV(moves []groupOffsets) error {
 	w := csv.NewWriter(t.e.Out)
 	for _, m := range moves {
 		for _, p := range sortedPartitions(m.to) {
@@ -168,8 +168,8 @@ func (t *groupTool) exportCSV(moves []groupOffsets) error {
 	return w.Error()
 }
 
-// targetOffsets returns the offsets that a group should be reset to.
-func (t *groupTool) targetOffsets(ctx context.Context, group string) (map[cluster.Partition]int64, error) {
+// computeResetOffsets returns the offsets that a group should be reset to.
+func (t *groupTool) computeResetOffsets(ctx context.Context, group string) (map[cluster.Partition]int64, error) {
 	o := t.o
 	committed := kadm.OffsetResponses{}
 	var err error
@@ -187,7 +187,7 @@ func (t *groupTool) targetOffsets(ctx context.Context, group string) (map[cluste
 	}
 	switch {
 	case o.has("to-offset"):
-		return t.clampOffsetsToLogRange(ctx, sameOffsetForAll(partitions, o.intValue("to-offset", 0)))
+		return t.clampOffsetsToLogRange(ctx, sameOffsetForAllPartitions(partitions, o.intValue("to-offset", 0)))
 	case o.has("to-earliest"):
 		return t.listOffsetsAtTimestamp(ctx, partitions, cluster.Earliest)
 	case o.has("to-latest"):
@@ -275,7 +275,7 @@ func (t *groupTool) checkPartitionsExist(ctx context.Context, partitions []clust
 	return nil
 }
 
-func sameOffsetForAll(partitions []cluster.Partition, at int64) map[cluster.Partition]int64 {
+func sameOffsetForAllPartitions(partitions []cluster.Partition, at int64) map[cluster.Partition]int64 {
 	out := map[cluster.Partition]int64{}
 	for _, p := range partitions {
 		out[p] = at

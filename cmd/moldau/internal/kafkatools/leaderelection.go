@@ -69,7 +69,7 @@ func runLeaderElection(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return clientCreationError(noAdminClient)
 	}
-	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "electLeaders"})
+	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "electLeaders"})
 	if err != nil {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// lineReader turns lines into records, as Kafka's LineMessageReader does.
-type lineReader struct {
+// textRecordParser turns lines into records, as Kafka's LineMessageReader does.
+type textRecordParser struct {
 	parseKey, parseHeaders, ignoreError bool
 
 	keySeparator, headersDelimiter, headersKeySeparator string
@@ -23,8 +23,8 @@ func kafkaException(format string, args ...any) error {
 	return &javaException{"org.apache.kafka.common.KafkaException", fmt.Sprintf(format, args...)}
 }
 
-// newLineReader returns a lineReader configured with the given LineMessageReader properties.
-func newLineReader(p properties) (*lineReader, error) {
+// newTextRecordParser returns a textRecordParser configured with the given LineMessageReader properties.
+func newTextRecordParser(p properties) (*textRecordParser, error) {
 	text := func(name, without string) string {
 		if v, ok := p[name]; ok {
 			return v
@@ -32,7 +32,7 @@ func newLineReader(p properties) (*lineReader, error) {
 		return without
 	}
 	yes := func(name string) bool { return strings.EqualFold(strings.TrimSpace(p[name]), "true") }
-	r := &lineReader{
+	r := &textRecordParser{
 		parseKey: yes("parse.key"), parseHeaders: yes("parse.headers"), ignoreError: yes("ignore.error"),
 		keySeparator: text("key.separator", "\t"), headersDelimiter: text("headers.delimiter", "\t"),
 		headersKeySeparator: text("headers.key.separator", ":"),
@@ -67,7 +67,7 @@ func newLineReader(p properties) (*lineReader, error) {
 }
 
 // parseRecord parses a line: optional headers, an optional key, and the value.
-func (r *lineReader) parseRecord(line string, number int) (*kgo.Record, error) {
+func (r *textRecordParser) parseRecord(line string, number int) (*kgo.Record, error) {
 	rest := line
 	cut := func(enabled bool, at, name string) (string, bool, error) {
 		if !enabled {
@@ -91,9 +91,9 @@ func (r *lineReader) parseRecord(line string, number int) (*kgo.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	rec := &kgo.Record{Value: r.bytesOrNull(rest)}
+	rec := &kgo.Record{Value: r.bytesUnlessNullMarker(rest)}
 	if hasKey {
-		rec.Key = r.bytesOrNull(key)
+		rec.Key = r.bytesUnlessNullMarker(key)
 	}
 	if hasHeaders && !(r.hasNullMarker && headers == r.nullMarker) {
 		rec.Headers, err = r.parseHeaderList(headers, number)
@@ -101,16 +101,16 @@ func (r *lineReader) parseRecord(line string, number int) (*kgo.Record, error) {
 	return rec, err
 }
 
-// bytesOrNull returns the field as bytes. It returns nil if the field equals the text that the user
+// bytesUnlessNullMarker returns the field as bytes. It returns nil if the field equals the text that the user
 // configured to mean null (null.marker).
-func (r *lineReader) bytesOrNull(field string) []byte {
+func (r *textRecordParser) bytesUnlessNullMarker(field string) []byte {
 	if r.hasNullMarker && field == r.nullMarker {
 		return nil
 	}
 	return []byte(field)
 }
 
-func (r *lineReader) parseHeaderList(text string, number int) ([]kgo.RecordHeader, error) {
+func (r *textRecordParser) parseHeaderList(text string, number int) ([]kgo.RecordHeader, error) {
 	var out []kgo.RecordHeader
 	pairs := r.headersSeparator.Split(text, -1)
 	for len(pairs) > 1 && pairs[len(pairs)-1] == "" {
@@ -126,7 +126,7 @@ func (r *lineReader) parseHeaderList(text string, number int) ([]kgo.RecordHeade
 		case r.hasNullMarker && key == r.nullMarker:
 			return nil, kafkaException("Header keys should not be equal to the null marker '%s' as they can't be null", r.nullMarker)
 		default:
-			out = append(out, kgo.RecordHeader{Key: key, Value: r.bytesOrNull(value)})
+			out = append(out, kgo.RecordHeader{Key: key, Value: r.bytesUnlessNullMarker(value)})
 		}
 	}
 	return out, nil

@@ -45,8 +45,8 @@ var producerOptions = []optionSpec{
 	{name: "command-config", arity: argument, help: "A properties file for the producer."},
 }
 
-// renamedOption is an option with an old and a new name. Using both is an error.
-type renamedOption struct{ old, now, warning string }
+// deprecatedOptionAlias is an option with an old and a new name. Using both is an error.
+type deprecatedOptionAlias struct{ old, now, warning string }
 
 // consoleProducerMain implements kafka-console-producer. It sends each line of standard input as a
 // record.
@@ -67,12 +67,12 @@ func consoleProducerMain(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithException(clientCreationError(noProducer))
 	}
-	cl, err := newRecordClient(ctx, seeds, settings, opts)
+	cl, err := newProducerOrConsumer(ctx, seeds, settings, opts)
 	if err != nil {
 		return e.exitWithException(err)
 	}
 	defer cl.Close()
-	p := &lineProducer{e: e, cl: cl, topic: o.stringValue("topic"), sync: o.has("sync"), block: settings.durationFromMillis("max.block.ms", time.Minute)}
+	p := &consoleProducerTool{e: e, cl: cl, topic: o.stringValue("topic"), sync: o.has("sync"), block: settings.durationFromMillis("max.block.ms", time.Minute)}
 	err = p.run(ctx, reader)
 	// Flush even after an error, so that the records already read are sent. Kafka's producer
 	// does the same when the process exits.
@@ -108,7 +108,7 @@ func parseProducerArgs(e *Env, args []string) (*parsedOptions, error) {
 	if err := e.checkRequiredOptions(o, "topic"); err != nil {
 		return nil, err
 	}
-	names := []renamedOption{
+	names := []deprecatedOptionAlias{
 		{"producer.config", "command-config", "Warning: --producer.config is deprecated and will be removed in a future version. Use --command-config instead."},
 		{"producer-property", "command-property", "Warning: --producer-property is deprecated and will be removed in a future version. Use --command-property instead."},
 		{"property", "reader-property", "Warning: --property is deprecated and will be removed in a future version. Use --reader-property instead."},
@@ -118,7 +118,7 @@ func parseProducerArgs(e *Env, args []string) (*parsedOptions, error) {
 			return nil, e.exitWithUsage(producerOptions, "Options --%s and --%s cannot be specified together.", r.now, r.old)
 		}
 	}
-	for _, r := range []renamedOption{names[1], names[0], names[2]} {
+	for _, r := range []deprecatedOptionAlias{names[1], names[0], names[2]} {
 		o.applyDeprecatedAlias(e, r)
 	}
 	if o.has("max-partition-memory-bytes") {
@@ -132,7 +132,7 @@ func parseProducerArgs(e *Env, args []string) (*parsedOptions, error) {
 
 // applyDeprecatedAlias copies the arguments of a deprecated option to the option that replaces it, and
 // prints a warning.
-func (o *parsedOptions) applyDeprecatedAlias(e *Env, r renamedOption) {
+func (o *parsedOptions) applyDeprecatedAlias(e *Env, r deprecatedOptionAlias) {
 	if !o.has(r.old) {
 		return
 	}
@@ -156,7 +156,7 @@ func (e *Env) validateBootstrapServers(o *parsedOptions) error {
 }
 
 // producerSettings returns the settings of the producer and the line reader.
-func producerSettings(o *parsedOptions) (properties, *lineReader, error) {
+func producerSettings(o *parsedOptions) (properties, *textRecordParser, error) {
 	if err := o.validateValues("reader-config"); err != nil {
 		return nil, nil, err
 	}
@@ -164,7 +164,7 @@ func producerSettings(o *parsedOptions) (properties, *lineReader, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	reader, err := newLineReader(file.withOverrides(o.allValues("reader-property")))
+	reader, err := newTextRecordParser(file.withOverrides(o.allValues("reader-property")))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -241,8 +241,8 @@ func producerClientOptions(s properties) ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-// lineProducer sends the lines of standard input as records.
-type lineProducer struct {
+// consoleProducerTool sends the lines of standard input as records.
+type consoleProducerTool struct {
 	e     *Env
 	cl    *kgo.Client
 	topic string
@@ -253,7 +253,7 @@ type lineProducer struct {
 
 const callbackLogger = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback"
 
-func (p *lineProducer) run(ctx context.Context, reader *lineReader) error {
+func (p *consoleProducerTool) run(ctx context.Context, reader *textRecordParser) error {
 	lines := bufio.NewReaderSize(p.e.In, 64<<10)
 	for number := 1; ; number++ {
 		line, err := lines.ReadBytes('\n')
@@ -277,7 +277,7 @@ func (p *lineProducer) run(ctx context.Context, reader *lineReader) error {
 
 // send sends one record. If that fails it prints the error, but the exit code stays 0, as in
 // Kafka's tool.
-func (p *lineProducer) send(ctx context.Context, r *kgo.Record) error {
+func (p *consoleProducerTool) send(ctx context.Context, r *kgo.Record) error {
 	// In Kafka's producer, max.block.ms limits the wait for the metadata needed to choose the record's
 	// partition.
 	limited, cancel := context.WithTimeout(ctx, p.block)
@@ -304,7 +304,7 @@ func (p *lineProducer) send(ctx context.Context, r *kgo.Record) error {
 }
 
 // deliveryException returns the exception for a record that was not delivered.
-func (p *lineProducer) deliveryException(err error) *javaException {
+func (p *consoleProducerTool) deliveryException(err error) *javaException {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrRecordTimeout) {
 		return &javaException{
 			errorsPackage + "TimeoutException",

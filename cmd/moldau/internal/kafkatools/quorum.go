@@ -16,7 +16,7 @@ const oneController = "Moldau cannot change the controllers of a cluster"
 
 var quorumCommand = &command{
 	prog: "kafka-metadata-quorum", help: "Show the quorum of the metadata log.",
-	params: []paramSpec{
+	params: []commandLineArgSpec{
 		{long: "--command-config", help: "a properties file for the admin client"},
 		{long: "--bootstrap-server", required: true, help: "bootstrap brokers, HOST:PORT[,...]"},
 		{long: "--bootstrap-controller", refused: "use --bootstrap-server"},
@@ -24,7 +24,7 @@ var quorumCommand = &command{
 	subs: []*command{
 		{
 			prog: "kafka-metadata-quorum describe", help: "Show the leader and the progress of the other nodes.",
-			params: []paramSpec{
+			params: []commandLineArgSpec{
 				{long: "--status", flag: true, help: "a summary"},
 				{long: "--replication", flag: true, help: "a line for each replica"},
 				{long: "--human-readable", flag: true, help: "with --replication: show how long ago each time was"},
@@ -71,7 +71,7 @@ func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 	if p.has("--status") {
 		call = "describeCluster"
 	}
-	cl, err := e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
 		return &javaException{"java.util.concurrent.ExecutionException", toJavaException(err).String()}
 	}

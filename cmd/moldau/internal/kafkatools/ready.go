@@ -131,7 +131,7 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 	seeds, err := e.parseBootstrapServers(ctx, servers)
 	var cl *cluster.Client
 	if err == nil {
-		cl, err = e.connect(ctx, connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listNodes"})
+		cl, err = e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listNodes"})
 	}
 	if err != nil {
 		fmt.Fprintf(e.Err, "Kafka is not ready at %s: %v\n", servers, err)

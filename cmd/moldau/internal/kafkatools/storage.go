@@ -23,10 +23,10 @@ const releaseVersion = "4.2-IV1"
 var storageCommand = &command{prog: "kafka-storage", help: "Show or format the data directory of a broker.", subs: []*command{
 	{
 		prog: "kafka-storage info", help: "Show the data directory of this node.",
-		params: []paramSpec{{long: "--config", short: "-c", required: true, help: "the server.properties"}},
+		params: []commandLineArgSpec{{long: "--config", short: "-c", required: true, help: "the server.properties"}},
 	},
 	{
-		prog: "kafka-storage format", help: "Format the data directory for a new cluster.", params: []paramSpec{
+		prog: "kafka-storage format", help: "Format the data directory for a new cluster.", params: []commandLineArgSpec{
 			{long: "--config", short: "-c", required: true, help: "the server.properties"},
 			{long: "--cluster-id", short: "-t", required: true, help: "the id of the cluster"},
 			{long: "--add-scram", short: "-S", help: "a first user, as SCRAM-SHA-512=[name=NAME,password=PASSWORD]"},
@@ -158,7 +158,7 @@ func printStorageInfo(e *Env, dirs []string) error {
 			problems = append(problems, "Mismatched node IDs between storage directories.")
 		}
 	}
-	printParagraph(e, "Found log directory:", "Found log directories:", found)
+	printLinesUnderHeading(e, "Found log directory:", "Found log directories:", found)
 	if first != nil {
 		var pairs []string
 		for _, key := range slices.Sorted(maps.Keys(first)) {
@@ -166,16 +166,16 @@ func printStorageInfo(e *Env, dirs []string) error {
 		}
 		fmt.Fprintf(e.Out, "Found metadata: {%s}\n\n", strings.Join(pairs, ", "))
 	}
-	printParagraph(e, "Found problem:", "Found problems:", problems)
+	printLinesUnderHeading(e, "Found problem:", "Found problems:", problems)
 	if len(problems) > 0 {
 		return &exitError{1}
 	}
 	return nil
 }
 
-// printParagraph prints indented lines under a heading. It uses the first heading for a single line
+// printLinesUnderHeading prints indented lines under a heading. It uses the first heading for a single line
 // and the second heading for several lines. It prints nothing if there are no lines.
-func printParagraph(e *Env, one, several string, lines []string) {
+func printLinesUnderHeading(e *Env, one, several string, lines []string) {
 	if len(lines) == 0 {
 		return
 	}

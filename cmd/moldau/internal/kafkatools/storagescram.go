@@ -64,7 +64,7 @@ func newSCRAMCredential(m scram.Mechanism, fields properties) (*metadata.UserScr
 		if len(salt) == 0 {
 			salt = []byte(rand.Text())
 		}
-		return m.Credential(fields["name"], fields["password"], salt, int32(iterations))
+		return m.CredentialFromPassword(fields["name"], fields["password"], salt, int32(iterations))
 	case saltedErr != nil:
 		problem = "Failed to decode given saltedPassword"
 	case len(salted) == 0:

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// paramSpec describes a command-line argument of a Kafka tool that uses the Java library
+// commandLineArgSpec describes a command-line argument of a Kafka tool that uses the Java library
 // argparse4j.
-type paramSpec struct {
+type commandLineArgSpec struct {
 	long, short string // With dashes. short may be empty.
 	flag        bool   // Takes no value.
 	required    bool
@@ -23,7 +23,7 @@ type paramSpec struct {
 type command struct {
 	prog   string // The full name, for example "kafka-storage format".
 	help   string
-	params []paramSpec
+	params []commandLineArgSpec
 	subs   []*command
 	// refused is the reason why Moldau does not support the subcommand.
 	refused string
@@ -93,9 +93,9 @@ func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
 // parseArgument parses one option and its value, and returns the remaining command-line arguments.
 func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
-	fits := c.matchingParams(name)
+	fits := c.matchingArgSpecs(name)
 	if len(fits) == 0 && !strings.HasPrefix(word, "--") && len(word) > 2 {
-		if fits = c.matchingParams(word[:2]); len(fits) > 0 { // A short option with an attached value, such as -tVALUE.
+		if fits = c.matchingArgSpecs(word[:2]); len(fits) > 0 { // A short option with an attached value, such as -tVALUE.
 			value, hasValue = strings.TrimPrefix(word[2:], "="), true
 			if fits[0].flag { // Combined short flags, such as -gs.
 				value, hasValue, words = "", false, append([]string{"-" + word[2:]}, words...)
@@ -125,12 +125,12 @@ func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []stri
 	return words, nil
 }
 
-// matchingParams returns the parameters that match name, which may be abbreviated.
-func (c *command) matchingParams(name string) []paramSpec {
-	var fits []paramSpec
+// matchingArgSpecs returns the parameters that match name, which may be abbreviated.
+func (c *command) matchingArgSpecs(name string) []commandLineArgSpec {
+	var fits []commandLineArgSpec
 	for _, it := range c.params {
 		if it.long == name || it.short == name {
-			return []paramSpec{it}
+			return []commandLineArgSpec{it}
 		}
 		if strings.HasPrefix(name, "--") && strings.HasPrefix(it.long, name) {
 			fits = append(fits, it)
@@ -142,7 +142,7 @@ func (c *command) matchingParams(name string) []paramSpec {
 // isFlagName reports whether a command-line word is an option name, as opposed to a value.
 func (c *command) isFlagName(word string) bool {
 	name, _, _ := strings.Cut(word, "=")
-	return strings.HasPrefix(word, "-") && len(c.matchingParams(name)) > 0
+	return strings.HasPrefix(word, "-") && len(c.matchingArgSpecs(name)) > 0
 }
 
 // checkRequiredArgs returns an error if a required argument is missing.
@@ -170,7 +170,7 @@ func (c *command) subcommandNames() []string {
 	return names
 }
 
-func (it paramSpec) names() string {
+func (it commandLineArgSpec) names() string {
 	if it.short == "" {
 		return it.long
 	}

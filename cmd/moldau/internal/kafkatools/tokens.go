@@ -30,21 +30,21 @@ var tokenOptions = []optionSpec{
 // tokenActions maps each action of kafka-delegation-tokens to its handler, its required options and
 // its forbidden options.
 var tokenActions = map[string]struct {
-	run                func(*tokenTool, context.Context) error
+	run                func(*delegationTokenTool, context.Context) error
 	required, excluded []string
 }{
-	"create": {(*tokenTool).create, []string{"max-life-time-period"}, []string{"hmac", "renew-time-period", "expiry-time-period"}},
+	"create": {(*delegationTokenTool).create, []string{"max-life-time-period"}, []string{"hmac", "renew-time-period", "expiry-time-period"}},
 	"renew": {
-		(*tokenTool).renew,
+		(*delegationTokenTool).renew,
 		[]string{"hmac", "renew-time-period"},
 		[]string{"renewer-principal", "max-life-time-period", "expiry-time-period", "owner-principal"},
 	},
-	"expire":   {(*tokenTool).expire, []string{"hmac", "expiry-time-period"}, []string{"max-life-time-period", "renew-time-period", "owner-principal"}},
-	"describe": {(*tokenTool).describe, nil, []string{"renew-time-period", "max-life-time-period", "hmac", "expiry-time-period"}},
+	"expire":   {(*delegationTokenTool).expire, []string{"hmac", "expiry-time-period"}, []string{"max-life-time-period", "renew-time-period", "owner-principal"}},
+	"describe": {(*delegationTokenTool).describe, nil, []string{"renew-time-period", "max-life-time-period", "hmac", "expiry-time-period"}},
 }
 
-// tokenTool holds the state of one run of kafka-delegation-tokens.
-type tokenTool struct {
+// delegationTokenTool holds the state of one run of kafka-delegation-tokens.
+type delegationTokenTool struct {
 	e    *Env
 	o    *parsedOptions
 	cl   *cluster.Client
@@ -76,13 +76,13 @@ func delegationTokensMain(ctx context.Context, e *Env, args []string) error {
 	if err := e.checkExclusiveOptions(o, action, tokenActions[action].excluded...); err != nil {
 		return err
 	}
-	if err := (&tokenTool{e: e, o: o}).run(ctx, action); err != nil {
+	if err := (&delegationTokenTool{e: e, o: o}).run(ctx, action); err != nil {
 		return e.exitWithError(err)
 	}
 	return nil
 }
 
-func (t *tokenTool) run(ctx context.Context, action string) error {
+func (t *delegationTokenTool) run(ctx context.Context, action string) error {
 	err := t.o.validateValues("command-config", "bootstrap-server", "hmac", "max-life-time-period", "renew-time-period", "expiry-time-period")
 	if err != nil {
 		return err
@@ -111,13 +111,13 @@ func decodeBase64(s string) ([]byte, error) {
 // tokenRow is the format of a row in the table of tokens.
 const tokenRow = "\n%-15s %-30s %-15s %-15s %-25s %-15s %-15s %-15s\n"
 
-func (t *tokenTool) printHeading() {
+func (t *delegationTokenTool) printHeading() {
 	fmt.Fprintf(t.e.Out, tokenRow, "TOKENID", "HMAC", "OWNER", "REQUESTER", "RENEWERS", "ISSUEDATE", "EXPIRYDATE", "MAXDATE")
 }
 
 func formatTokenDate(millis int64) string { return time.UnixMilli(millis).Format("2006-01-02T15:04") }
 
-func (t *tokenTool) create(ctx context.Context) error {
+func (t *delegationTokenTool) create(ctx context.Context) error {
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
 	req.MaxLifetimeMillis = t.o.intValue("max-life-time-period", -1)
 	renewers := t.o.trimmedValues("renewer-principal")
@@ -144,7 +144,7 @@ func (t *tokenTool) create(ctx context.Context) error {
 	return nil
 }
 
-func (t *tokenTool) renew(ctx context.Context) error {
+func (t *delegationTokenTool) renew(ctx context.Context) error {
 	req := &kmsg.RenewDelegationTokenRequest{HMAC: t.hmac, RenewTimeMillis: t.o.intValue("renew-time-period", -1)}
 	fmt.Fprintf(t.e.Out, "Calling renew token operation with hmac :%s , renew-time-period :%d\n", cluster.Hidden, req.RenewTimeMillis)
 	resp, err := cluster.SendRequest[*kmsg.RenewDelegationTokenResponse](ctx, t.cl, req)
@@ -154,7 +154,7 @@ func (t *tokenTool) renew(ctx context.Context) error {
 	return t.printNewExpiry("renew", resp.ErrorCode, resp.ExpiryTimestamp)
 }
 
-func (t *tokenTool) expire(ctx context.Context) error {
+func (t *delegationTokenTool) expire(ctx context.Context) error {
 	req := &kmsg.ExpireDelegationTokenRequest{HMAC: t.hmac, ExpiryPeriodMillis: t.o.intValue("expiry-time-period", -1)}
 	fmt.Fprintf(t.e.Out, "Calling expire token operation with hmac :%s , expire-time-period :%d\n", cluster.Hidden, req.ExpiryPeriodMillis)
 	resp, err := cluster.SendRequest[*kmsg.ExpireDelegationTokenResponse](ctx, t.cl, req)
@@ -164,14 +164,14 @@ func (t *tokenTool) expire(ctx context.Context) error {
 	return t.printNewExpiry("expire", resp.ErrorCode, resp.ExpiryTimestamp)
 }
 
-func (t *tokenTool) printNewExpiry(action string, errorCode int16, expiryMillis int64) error {
+func (t *delegationTokenTool) printNewExpiry(action string, errorCode int16, expiryMillis int64) error {
 	if errorCode == 0 {
 		fmt.Fprintf(t.e.Out, "Completed %s operation. New expiry date : %s", action, formatTokenDate(expiryMillis))
 	}
 	return cluster.ErrorFromCode(errorCode, nil)
 }
 
-func (t *tokenTool) describe(ctx context.Context) error {
+func (t *delegationTokenTool) describe(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeDelegationTokenRequest()
 	owners := t.o.trimmedValues("owner-principal")
 	for _, owner := range owners {

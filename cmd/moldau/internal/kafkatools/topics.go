@@ -72,7 +72,7 @@ func topicsToolMain(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.exitWithError(clientCreationError(noAdminClient))
 	}
-	t := &topicTool{e: e, o: o, connection: connectConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
+	t := &topicTool{e: e, o: o, connection: connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
 	if err := t.run(ctx); err != nil {
 		f := toJavaException(err)
 		fmt.Fprintf(e.Out, "Error while executing topic command : %s\n", f.message)
@@ -175,7 +175,7 @@ func validateTopicOptions(e *Env, o *parsedOptions) error {
 type topicTool struct {
 	e          *Env
 	o          *parsedOptions
-	connection connectConfig
+	connection connectionConfig
 	cl         *cluster.Client
 }
 

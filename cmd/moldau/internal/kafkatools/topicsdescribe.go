@@ -37,7 +37,7 @@ func (t *topicTool) describe(ctx context.Context) error {
 	if err := t.o.validateValues("topic-id", "topic", "partition-size-limit-per-response"); err != nil {
 		return err
 	}
-	described, err := t.describeTopics(ctx)
+	described, err := t.fetchTopicDescriptions(ctx)
 	if err != nil {
 		return err
 	}
@@ -150,8 +150,8 @@ func stringOrDefault(s *string, without string) string {
 	return *s
 }
 
-// describeTopics describes the topics selected by --topic-id or --topic.
-func (t *topicTool) describeTopics(ctx context.Context) ([]*topicDescription, error) {
+// fetchTopicDescriptions describes the topics selected by --topic-id or --topic.
+func (t *topicTool) fetchTopicDescriptions(ctx context.Context) ([]*topicDescription, error) {
 	if id := t.o.stringValue("topic-id"); id != "" {
 		parsed, err := parseBase64ID(id)
 		if err != nil {
