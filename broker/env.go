@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -80,16 +81,22 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 
 // featuresForAPIVersions returns the features for ApiVersions.
 func (r *runningNode) featuresForAPIVersions() api.Features {
-	f := api.Features{Epoch: -1, Supported: map[string]api.FeatureLevelRange{}}
+	f := api.Features{Epoch: -1, Supported: advertisedFeatureRanges()}
 	if im := r.control.image.Load(); im != nil { // Nil if another controller asks before metadata is loaded.
 		f.Epoch, f.Finalized = im.Offset-1, im.FeatureLevels()
 		f.Finalized[metadata.FeatureKRaftVersion] = r.control.node.Status().KRaftVersion
 	}
-	for name, levels := range supportedFeatures() {
-		f.Supported[name] = api.FeatureLevelRange{Min: levels.Min, Max: levels.Max}
-	}
 	return f
 }
+
+// advertisedFeatureRanges returns the supported levels of each feature. Callers must not change the map.
+var advertisedFeatureRanges = sync.OnceValue(func() map[string]api.FeatureLevelRange {
+	ranges := map[string]api.FeatureLevelRange{}
+	for name, levels := range supportedFeatures() {
+		ranges[name] = api.FeatureLevelRange{Min: levels.Min, Max: levels.Max}
+	}
+	return ranges
+})
 
 // writeTxnMarkers writes transaction markers on the given broker, which may be this one. It
 // returns nil if the request to another broker fails.

@@ -1,8 +1,8 @@
 package api
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"regexp"
 	"slices"
 
@@ -40,9 +40,12 @@ func apiVersions(_ context.Context, env *Env, call *Call, req *kmsg.ApiVersionsR
 		}
 		call.Conn.SoftwareName, call.Conn.SoftwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
 	}
-	for _, key := range slices.Sorted(maps.Keys(call.table)) {
-		resp.ApiKeys = append(resp.ApiKeys, call.table[key].advertisedVersions(key))
+	// Every connection begins with this request, so its garbage adds to the memory of many connections.
+	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(call.table))
+	for key, r := range call.table {
+		resp.ApiKeys = append(resp.ApiKeys, r.advertisedVersions(key))
 	}
+	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
 	addFeaturesToResponse(resp, env.features(), req.Version >= 4)
 	return resp, nil
 }
@@ -51,7 +54,9 @@ func apiVersions(_ context.Context, env *Env, call *Call, req *kmsg.ApiVersionsR
 var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
 func addFeaturesToResponse(resp *kmsg.ApiVersionsResponse, f Features, withZero bool) {
-	for _, name := range slices.Sorted(maps.Keys(f.Supported)) {
+	resp.SupportedFeatures = slices.Grow(resp.SupportedFeatures, len(f.Supported))
+	resp.FinalizedFeatures = slices.Grow(resp.FinalizedFeatures, len(f.Finalized))
+	for name := range f.Supported {
 		if f.Supported[name].Min == 0 && !withZero {
 			continue
 		}
@@ -59,7 +64,7 @@ func addFeaturesToResponse(resp *kmsg.ApiVersionsResponse, f Features, withZero 
 		sf.Name, sf.MinVersion, sf.MaxVersion = name, f.Supported[name].Min, f.Supported[name].Max
 		resp.SupportedFeatures = append(resp.SupportedFeatures, sf)
 	}
-	for _, name := range slices.Sorted(maps.Keys(f.Finalized)) {
+	for name := range f.Finalized {
 		if f.Finalized[name] == 0 {
 			continue
 		}
@@ -67,6 +72,8 @@ func addFeaturesToResponse(resp *kmsg.ApiVersionsResponse, f Features, withZero 
 		ff.Name, ff.MinVersionLevel, ff.MaxVersionLevel = name, f.Finalized[name], f.Finalized[name]
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, ff)
 	}
+	slices.SortFunc(resp.SupportedFeatures, func(a, b kmsg.ApiVersionsResponseSupportedFeature) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int { return cmp.Compare(a.Name, b.Name) })
 	resp.FinalizedFeaturesEpoch = f.Epoch
 }
 
