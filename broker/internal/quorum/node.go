@@ -392,7 +392,6 @@ func (n *Node) buildStatus() Status {
 	}
 	if l := n.leadership; l != nil && st.Committed > l.begin {
 		st.Leadership = l
-		l.committed.Store(st.Committed)
 	}
 	return st
 }
@@ -403,6 +402,9 @@ func (n *Node) publishStatus() {
 	n.mu.Lock()
 	last := n.mu.status
 	n.mu.status = next
+	if next.Leadership != nil { // Under the lock, so that the controller never sees a commit that Status lacks.
+		next.Leadership.committed.Store(next.Committed)
+	}
 	if next.Committed != last.Committed || next.Epoch != last.Epoch || next.LeaderID != last.LeaderID ||
 		next.Leadership != last.Leadership || next.CatchingUp != last.CatchingUp {
 		close(n.mu.changed)

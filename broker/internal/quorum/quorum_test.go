@@ -501,3 +501,25 @@ func controlsOf(t *testing.T, b batch.Batch) (types []int16) {
 	}
 	return types
 }
+
+// The broker reads Status after the controller has replied, to learn which offset it must apply.
+// Status must therefore never be older than the committed offset that the controller has seen.
+func TestStatusIsNotBehindTheController(t *testing.T) {
+	n := start(t, formatted(t))
+	l := n.leader(t)
+	var seen, published int64
+	if err := n.runOnEventLoop(t.Context(), func() {
+		// Pretend that the last commit is not published yet, and stop halfway through publishStatus.
+		n.mu.Lock()
+		n.mu.status.Committed = n.leadership.committed.Add(-1)
+		n.mu.Unlock()
+		n.buildStatus()
+		seen, published = l.CommittedOffset(), n.Status().Committed
+		n.publishStatus()
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if published < seen {
+		t.Errorf("the controller sees offset %d as committed, but Status has %d", seen, published)
+	}
+}
