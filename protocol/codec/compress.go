@@ -100,7 +100,9 @@ func (w *compressingWriter) Close() error {
 	err := enc.Close()
 	if w.pool != nil {
 		enc.Reset(nil) // Reusable even after an error, because Reset discards all state.
-		w.pool.Put(enc)
+		if !inSynctestBubble() {
+			w.pool.Put(enc)
+		}
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -149,7 +150,7 @@ func (d *zstdDecoder) release() bool {
 		zstdWide.Unlock()
 	}
 	d.in.rest, d.narrowed = nil, nil
-	if d.large || d.zr.Reset(nil) != nil {
+	if d.large || inSynctestBubble() || d.zr.Reset(nil) != nil {
 		d.zr.Close()
 		return false
 	}
@@ -191,3 +192,8 @@ func zstdLevel(level int) zstd.EncoderLevel {
 	}
 	return zstd.EncoderLevelFromZstd(level)
 }
+
+// inSynctestBubble reports whether the caller runs in a testing/synctest bubble, whose clock starts in
+// the year 2000. Users run the broker there with package brokertest. The zstd library uses channels,
+// and the process crashes if a pool passes a channel from one bubble to another.
+func inSynctestBubble() bool { return time.Now().UTC().Year() < 2020 }
