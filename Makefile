@@ -166,7 +166,7 @@ faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rol
 .PHONY: mixed
 mixed: build ## clusters of Moldau and Apache Kafka 4.2 and 4.4 together, judged by Apache's tools
 	compat/apache/control tools
-	APACHE_VERSION=4.4.0 APACHE_HOME=$${APACHE_HOME:-.apache}/4.4.0 compat/apache/control tools
+	APACHE_VERSION=4.2.2 APACHE_HOME=$${APACHE_HOME:-.apache}/4.2.2 compat/apache/control tools
 	cd integration && $(GO) test -tags mixed -count=1 -v -timeout 1h ./mixed
 
 .PHONY: nightly
