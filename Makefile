@@ -66,12 +66,12 @@ fuzz: ## every fuzz test for FUZZTIME (10s) each
 processes: ## the built binary as processes: real clients, kill -9, restarts
 	cd integration && $(GO) test -count=1 -timeout 30m ./...
 
-# image/build reads VERSION from its environment. Both targets run it.
+# deploy/image/build reads VERSION from its environment. Both targets run it.
 image integration: export VERSION := $(VERSION)
 
 .PHONY: image
 image: ## the container image, moldau:dev, and moldau:dev-scratch without a shell; needs an engine
-	image/build
+	deploy/image/build
 
 .PHONY: integration
 integration: ## the image in containers: Testcontainers, compose, kills, restarts; starts an engine if none answers

@@ -34,7 +34,7 @@ func TestAsTool(t *testing.T) {
 
 // Each tool is in the image under its name, and the documents tell of it.
 func TestToolsAreInImage(t *testing.T) {
-	for _, path := range []string{"../../image/Dockerfile", "../../docs/kafka-tools.md", "../../docs/drop-in.md"} {
+	for _, path := range []string{"../../deploy/image/Dockerfile", "../../docs/kafka-tools.md", "../../docs/drop-in.md"} {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-# Moldau's image, which replaces apache/kafka and confluentinc/cp-kafka. image/build ("make
+# Moldau's image, which replaces apache/kafka and confluentinc/cp-kafka. deploy/image/build ("make
 # image") prepares the context: the static binary, Debian's static bash and busybox, and
 # the files of rootfs.
 
