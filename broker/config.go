@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -52,6 +53,9 @@ type Config struct {
 	// Gatherer provides the metrics that the admin listener serves at /metrics. It defaults to the
 	// field Metrics, if that value implements prometheus.Gatherer.
 	Gatherer prometheus.Gatherer
+	// Console returns the handler that the admin listener serves at /console. Default: none. The moldau
+	// command passes its web console.
+	Console func(ConsoleNode) http.Handler
 }
 
 // Topic is a topic to create at startup.

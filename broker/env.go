@@ -215,7 +215,7 @@ func (r *runningNode) startAdminServer() error {
 	next := r.loops.stop
 	r.loops.stop = func() { stop(); next() }
 	r.loops.Go(func() {
-		if err := admin.Serve(ctx, l, admin.Options{Metrics: metrics, Ready: r.Waiting, Logger: r.log, CACertificate: r.CACertificate()}); err != nil {
+		if err := admin.Serve(ctx, l, admin.Options{Metrics: metrics, Ready: r.Waiting, Logger: r.log, CACertificate: r.CACertificate(), Console: r.newConsole()}); err != nil {
 			r.log.Error("admin listener failed", slog.Any("err", err))
 		}
 	})

@@ -23,6 +23,7 @@ type settings struct {
 	// each other through the first one. A single-node cluster may have none.
 	controllers []listener
 	admin       string          // HOST:PORT; empty for none.
+	console     listener        // The listener that the web console connects to.
 	users       []security.User // From moldau.users.
 	static      map[string]string
 	values      config.ValueLookup
@@ -93,7 +94,7 @@ func resolveSettings(c Config) (*settings, error) {
 	if err := s.parseListenerSettings(); err != nil {
 		return nil, err
 	}
-	for _, step := range []func() error{s.checkInterBrokerListener, s.checkControllerProtocols, s.applyUsersAndTLSSettings} {
+	for _, step := range []func() error{s.checkInterBrokerListener, s.checkControllerProtocols, s.applyUsersAndTLSSettings, s.chooseConsoleListener} {
 		if err := step(); err != nil {
 			return nil, err
 		}

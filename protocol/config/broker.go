@@ -98,6 +98,11 @@ const (
 	GenerateTLS       = "moldau.tls"
 	JAASFile          = "moldau.jaas.file"
 	UnsignedTokens    = "moldau.oauthbearer.unsafe"
+	ConsoleMode       = "moldau.console"
+	ConsoleRecords    = "moldau.console.records"
+	ConsolePassword   = "moldau.console.password"
+	ConsoleRemote     = "moldau.console.remote"
+	ConsoleListener   = "moldau.console.listener"
 )
 
 // moldauOnlySettings lists the settings that only Moldau has.
@@ -112,6 +117,27 @@ func moldauOnlySettings() []*Definition {
 		{
 			Name: AdminListener, Type: String, Default: "", Class: Works,
 			Doc: "HOST:PORT where metrics, health checks and profiles are served over HTTP; empty serves none.",
+		},
+		{
+			Name: ConsoleMode, Type: String, Default: "read-only", Class: Works,
+			Doc:   "What the web console at /console of the admin listener allows: read-only, read-write or off.",
+			check: oneOf("read-only", "read-write", "off"),
+		},
+		{
+			Name: ConsoleRecords, Type: Boolean, Default: "true", Class: Works,
+			Doc: "Whether the web console shows and exports records.",
+		},
+		{
+			Name: ConsolePassword, Type: Password, NoDefault: true, Class: Works,
+			Doc: "The password of the web console on a cluster without SASL. If it is set, other machines may use the console.",
+		},
+		{
+			Name: ConsoleRemote, Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether SASL users may log in to the web console from other machines.",
+		},
+		{
+			Name: ConsoleListener, Type: String, Default: "", Class: Works,
+			Doc: "The name of the listener that the web console connects to; empty selects the best protected listener.",
 		},
 		{
 			Name: AutoCreateWait, Type: Boolean, Default: "true", Class: Works,

@@ -1,10 +1,11 @@
 // Package admin serves metrics, health checks and profiles over HTTP. There is no
-// authentication, so it should listen on loopback only. No request changes the broker.
+// authentication, so it should listen on loopback only.
 //
 //	/metrics       Prometheus metrics
 //	/livez         200 while the process runs
 //	/readyz        200 while clients are served, otherwise 503 and the reason
 //	/ca.pem        the certificate that clients must trust, with moldau.tls=true
+//	/console/      the web console, which has its own login and may change the cluster
 //	/debug/pprof/  profiles, only for loopback clients; see net/http/pprof
 //
 // Not here: Kafka's own protocol (server, api).
@@ -34,6 +35,8 @@ type Options struct {
 	Logger *slog.Logger
 	// CACertificate is the generated certificate authority as PEM, or nil.
 	CACertificate []byte
+	// Console serves /console and all paths below it, and checks access itself. It may be nil.
+	Console http.Handler
 }
 
 // maxConcurrentScrapes limits memory, because each request for /metrics holds a copy of all series.
@@ -55,6 +58,11 @@ func Handler(o Options) http.Handler {
 		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) {
 			writeTextResponse(w, http.StatusOK, string(o.CACertificate))
 		})
+	}
+	if o.Console != nil {
+		mux.Handle("/console", o.Console)
+		mux.Handle("/console/", o.Console)
+		mux.Handle("GET /{$}", http.RedirectHandler("/console/", http.StatusFound))
 	}
 	// pprof.Cmdline is not served, because the command line may contain passwords.
 	mux.HandleFunc("GET /debug/pprof/", requireLoopbackClient(pprof.Index))

@@ -99,3 +99,10 @@ func (l *tlsListener) handshake(ctx context.Context, plain net.Conn) (net.Conn, 
 	}
 	return conn, "User:" + user, err
 }
+
+// AnonymousClientTLSConfig returns the configuration for a connection to a TLS listener on the given host.
+// It leaves out the node's certificate, so that the connection does not get the node's rights.
+func (n *Manager) AnonymousClientTLSConfig(listener, host string) (*tls.Config, error) {
+	l := n.tls[listener]
+	return keystore.KeyAndTrustStores{Trusted: l.current.Load().stores.Trusted}.ClientTLSConfig(l.settings.get, host)
+}

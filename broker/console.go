@@ -1,0 +1,108 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// ConsoleNode is what a web console gets from the node that serves it. It grants no rights: the console
+// connects, logs in and is authorized like any other client.
+type ConsoleNode struct {
+	ID       int32
+	Settings config.ValueLookup // The node's static settings, with defaults.
+	Logger   *slog.Logger
+	// Address returns the HOST:PORT to bootstrap from, or an error if the node does not serve clients.
+	Address func() (string, error)
+	// Dial connects to a broker, with TLS if the listener has it. It presents no client certificate.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// SASLMechanisms is empty if the listener has no SASL.
+	SASLMechanisms []string
+}
+
+// chooseConsoleListener selects the listener that the console connects to. Unless a setting names it,
+// that is the best protected listener, so that the console is no way around a login. Without SASL, the
+// inter-broker listener is preferred, because its addresses are reachable from this node.
+func (s *settings) chooseConsoleListener() error {
+	name := s.values(config.ConsoleListener)
+	if len(s.listeners) == 0 {
+		return nil
+	}
+	rank := func(l listener) int {
+		return slices.Index([]bool{
+			strings.EqualFold(l.Name, name), l.Protocol == "SASL_SSL", l.Protocol.UsesSASL(), l.Protocol.UsesTLS(), l.Name == s.interBrokerListener(), true,
+		}, true)
+	}
+	s.console = slices.MinFunc(s.listeners, func(a, b listener) int { return cmp.Compare(rank(a), rank(b)) })
+	if name != "" && !strings.EqualFold(s.console.Name, name) {
+		return &SettingError{config.ConsoleListener, name, "name one of the client listeners in listeners"}
+	}
+	return nil
+}
+
+// newConsole returns the handler of /console, or nil if this node has no console.
+func (r *runningNode) newConsole() http.Handler {
+	if r.cfg.Console == nil || len(r.settings.listeners) == 0 || r.settings.values(config.ConsoleMode) == "off" {
+		return nil
+	}
+	node := ConsoleNode{ID: r.settings.nodeID, Settings: r.settings.values, Logger: r.log, Address: r.consoleAddress, Dial: r.dialForConsole}
+	if sasl := r.security.SASLConfig(r.settings.console.Name); sasl != nil {
+		node.SASLMechanisms = sasl.MechanismNames()
+	}
+	return r.cfg.Console(node)
+}
+
+// consoleAddress returns the address at which this process reaches its own listener.
+func (r *runningNode) consoleAddress() (string, error) {
+	bound := r.ListenerAddr(r.settings.console.Name)
+	if bound == nil {
+		return "", errors.New("this node does not serve clients yet")
+	}
+	host, port, err := net.SplitHostPort(bound.String())
+	if host == "" || isWildcardHost(host) {
+		host = "127.0.0.1"
+	}
+	return net.JoinHostPort(host, port), err
+}
+
+// dialForConsole connects to a broker. It replaces this node's advertised address by the bound address,
+// because a container often cannot reach the address that it advertises.
+func (r *runningNode) dialForConsole(ctx context.Context, network, address string) (net.Conn, error) {
+	l := r.settings.console
+	own, err := r.consoleAddress()
+	if err != nil {
+		return nil, err
+	}
+	_, advertisedPort, _ := net.SplitHostPort(own)
+	if l.AdvertisedPort != 0 {
+		advertisedPort = strconv.Itoa(l.AdvertisedPort)
+	}
+	if address == net.JoinHostPort(l.AdvertisedHost, advertisedPort) {
+		address = own
+	}
+	if !l.Protocol.UsesTLS() {
+		return r.cfg.DialFunc(ctx, network, address)
+	}
+	host, _, _ := net.SplitHostPort(address) // Dialing reports an invalid address.
+	tlsConfig, err := r.security.AnonymousClientTLSConfig(l.Name, host)
+	if err != nil {
+		return nil, err
+	}
+	if address == own {
+		tlsConfig.VerifyConnection = nil // This process holds the port, and its certificate names other addresses.
+	}
+	conn, err := r.cfg.DialFunc(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return tls.Client(conn, tlsConfig), nil
+}
