@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -78,7 +79,7 @@ func (r *runningNode) controllerRegistrationRequest() *kmsg.ControllerRegistrati
 		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.Name, ep.Host, ep.Port, r.settings.controllerSecurityProtocol(ep.Name).ID()
 		req.Listeners = append(req.Listeners, l)
 	}
-	for name, levels := range supportedFeatures() {
+	for name, levels := range controller.SupportedFeatures() {
 		f := kmsg.NewControllerRegistrationRequestFeature()
 		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
 		req.Features = append(req.Features, f)

@@ -116,10 +116,10 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 				MinInsyncReplicas: int(s.values.Int("min.insync.replicas")),
 				NoTopicDeletion:   !s.values.Bool("delete.topic.enable"),
 				SessionTimeout:    s.values.DurationFromMillis("broker.session.timeout.ms"),
-				Bootstrap:         append(bootstrapMetadataRecords(), formattedUsers...),
+				Bootstrap:         append(controller.BootstrapRecords(metadata.NewestLevel), formattedUsers...),
 				FirstUsers:        firstUsers,
 				Tokens:            s.delegationTokenConfig(),
-				Supported:         supportedFeatures(),
+				Supported:         controller.SupportedFeatures(),
 				Voters:            c.voters,
 				KRaftVersion:      func() int16 { return c.node.Status().KRaftVersion },
 				BalanceInterval:   s.leaderRebalanceInterval(),
@@ -184,29 +184,6 @@ func (c *controlPlane) voters() []int32 {
 	return ids
 }
 
-// bootstrapMetadataRecords returns the first metadata records of a new cluster: the metadata
-// version of Kafka 4.2 and the supported features.
-func bootstrapMetadataRecords() []metadata.Record {
-	return []metadata.Record{
-		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.Level42IV1)},
-		&metadata.FeatureLevelRecord{Name: metadata.FeatureELR, FeatureLevel: 1},
-		&metadata.FeatureLevelRecord{Name: metadata.FeatureGroup, FeatureLevel: 1},
-		&metadata.FeatureLevelRecord{Name: metadata.FeatureTransaction, FeatureLevel: 2},
-	}
-}
-
-// supportedFeatures returns the feature levels that this release supports.
-func supportedFeatures() map[string]controller.FeatureRange {
-	all := controller.SupportedFeatures()
-	return map[string]controller.FeatureRange{
-		metadata.FeatureMetadataVersion: all[metadata.FeatureMetadataVersion],
-		metadata.FeatureKRaftVersion:    all[metadata.FeatureKRaftVersion],
-		metadata.FeatureELR:             all[metadata.FeatureELR],
-		metadata.FeatureGroup:           all[metadata.FeatureGroup],
-		metadata.FeatureTransaction:     all[metadata.FeatureTransaction],
-	}
-}
-
 // followMetadataLog builds metadata images from the records that the quorum has committed, and runs
 // the active controller while this node leads the quorum. It returns when ctx is done or the
 // quorum node stops. It returns an error if this node cannot follow the metadata log.
@@ -223,7 +200,7 @@ func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 	last := int64(-1) // Offset of the newest image.
 	for {
 		st, err := reader.Next(ctx,
-			func() { replica = controller.NewImageBuilder(c.clusterID, supportedFeatures()) },
+			func() { replica = controller.NewImageBuilder(c.clusterID, controller.SupportedFeatures()) },
 			func(b batch.Batch) error {
 				_, err := coordinator.ReplayBatch(replica, b)
 				return err

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -131,7 +132,7 @@ func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaPro
 		voters = &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
 	}
 	var records [][]byte
-	for _, r := range bootstrapMetadataRecords() {
+	for _, r := range controller.BootstrapRecords(metadata.NewestLevel) {
 		records = append(records, metadata.Encode(r, 0))
 	}
 	for _, r := range f.users {

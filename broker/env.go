@@ -92,7 +92,7 @@ func (r *runningNode) featuresForAPIVersions() api.Features {
 // advertisedFeatureRanges returns the supported levels of each feature. Callers must not change the map.
 var advertisedFeatureRanges = sync.OnceValue(func() map[string]api.FeatureLevelRange {
 	ranges := map[string]api.FeatureLevelRange{}
-	for name, levels := range supportedFeatures() {
+	for name, levels := range controller.SupportedFeatures() {
 		ranges[name] = api.FeatureLevelRange{Min: levels.Min, Max: levels.Max}
 	}
 	return ranges

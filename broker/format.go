@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/metadata"
@@ -57,7 +58,7 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 		return nil, err
 	}
 	var levels []FeatureLevel
-	for _, r := range bootstrapMetadataRecords() {
+	for _, r := range controller.BootstrapRecords(metadata.NewestLevel) {
 		if f, ok := r.(*metadata.FeatureLevelRecord); ok {
 			levels = append(levels, FeatureLevel{f.Name, f.FeatureLevel})
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 )
 
@@ -75,7 +76,7 @@ func brokerRegistrationRequest(s *settings, meta logstore.MetaProperties, endpoi
 		l.Name, l.Host, l.Port, l.SecurityProtocol = ep.listener, ep.host, ep.port, ep.protocol.ID()
 		req.Listeners = append(req.Listeners, l)
 	}
-	for name, levels := range supportedFeatures() {
+	for name, levels := range controller.SupportedFeatures() {
 		f := kmsg.NewBrokerRegistrationRequestFeature()
 		f.Name, f.MinSupportedVersion, f.MaxSupportedVersion = name, levels.Min, levels.Max
 		req.Features = append(req.Features, f)

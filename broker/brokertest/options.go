@@ -79,7 +79,12 @@ func defaultTestSettings(nodes int) map[string]string {
 	factor, minISR := strconv.Itoa(replicas), strconv.Itoa(max(1, replicas-1))
 	settings := map[string]string{
 		// Kafka's default of 3 s would delay the first member of each group.
-		"group.initial.rebalance.delay.ms": "0",
+		"group.initial.rebalance.delay.ms":         "0",
+		"group.streams.initial.rebalance.delay.ms": "0",
+		// Kafka's default of 1 s would delay the assignment of each further member.
+		"group.consumer.assignment.interval.ms": "0",
+		"group.share.assignment.interval.ms":    "0",
+		"group.streams.assignment.interval.ms":  "0",
 		// Give each internal topic only one partition, because every partition needs its own log and
 		// coordinator state.
 		"offsets.topic.num.partitions":                 "1",

@@ -22,19 +22,19 @@ type featureDefinition struct {
 	needs metadata.VersionLevel
 }
 
-// knownFeatures holds Kafka 4.2's features, with the levels that it supports.
+// knownFeatures holds Kafka 4.4's features, with the levels that it supports.
 var knownFeatures = map[string]featureDefinition{
 	metadata.FeatureTransaction: {2, []metadata.VersionLevel{24, 24}, 0},
 	metadata.FeatureGroup:       {1, []metadata.VersionLevel{22}, 0},
 	metadata.FeatureELR:         {1, []metadata.VersionLevel{26}, metadata.Level40IV1},
-	metadata.FeatureShare:       {1, []metadata.VersionLevel{28}, 0},
+	metadata.FeatureShare:       {2, []metadata.VersionLevel{28, 31}, 0},
 	metadata.FeatureStreams:     {1, []metadata.VersionLevel{29}, 0},
 }
 
-// SupportedFeatures returns the feature levels that Kafka 4.2 supports.
+// SupportedFeatures returns the feature levels that Kafka 4.4 supports.
 func SupportedFeatures() map[string]FeatureRange {
 	out := map[string]FeatureRange{
-		metadata.FeatureMetadataVersion: {int16(metadata.Level33IV3), int16(metadata.Level42IV1)},
+		metadata.FeatureMetadataVersion: {int16(metadata.Level33IV3), int16(metadata.NewestLevel)},
 		metadata.FeatureKRaftVersion:    {0, 1},
 	}
 	for name, f := range knownFeatures {

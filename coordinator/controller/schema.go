@@ -30,82 +30,11 @@ func (s KafkaConfigSchema) Check(r ConfigResource, before, after map[string]stri
 		_, err := config.ValidateTopicSettings(after, config.LayeredSettings{Static: s.Static}.TopicValues())
 		return err
 	case KindGroup:
-		return s.checkGroupConfigs(after)
+		return config.LayeredSettings{Group: after, Static: s.Static}.ValidateGroupSettings()
 	case KindClientMetrics:
 		return checkClientMetricsConfigs(r.Name, after)
 	}
 	return checkBrokerConfigs(r.Name != "", before, after)
-}
-
-// checkGroupConfigs validates a group's settings, also against the broker's bounds. For example,
-// group.consumer.max.session.timeout.ms limits consumer.session.timeout.ms.
-func (s KafkaConfigSchema) checkGroupConfigs(after map[string]string) error {
-	for _, name := range slices.Sorted(maps.Keys(after)) {
-		d, ok := config.LookupGroupSetting(name)
-		if !ok {
-			return fmt.Errorf("Unknown group config name: %s", name) //nolint:staticcheck // Kafka's words.
-		}
-		if _, err := d.Normalize(after[name]); err != nil {
-			return err
-		}
-		if err := s.checkGroupConfigBounds(name, after[name]); err != nil {
-			return err
-		}
-	}
-	return s.checkGroupSessionTimeouts(after)
-}
-
-func (s KafkaConfigSchema) checkGroupConfigBounds(name, value string) error {
-	kind, what, _ := strings.Cut(name, ".")
-	what = strings.TrimPrefix(what, "num.")
-	low, least := s.numericBrokerConfig("group." + kind + ".min." + what)
-	high, most := s.numericBrokerConfig("group." + kind + ".max." + what)
-	if !least && !most {
-		return nil
-	}
-	n, err := strconv.ParseInt(value, 10, 64)
-	if err != nil {
-		return nil //nolint:nilerr // Normalize has accepted a value that is not a number, so there is no bound.
-	}
-	if least && n < low {
-		return fmt.Errorf("%s is %d, the broker's group.%s.min.%s is %d", name, n, kind, what, low)
-	}
-	if most && n > high {
-		return fmt.Errorf("%s is %d, the broker's group.%s.max.%s is %d", name, n, kind, what, high)
-	}
-	return nil
-}
-
-// checkGroupSessionTimeouts rejects a session timeout that is not longer than the heartbeat
-// interval.
-func (s KafkaConfigSchema) checkGroupSessionTimeouts(after map[string]string) error {
-	for _, kind := range []string{"consumer", "share", "streams"} {
-		number := func(what string) (n int64, set bool) {
-			if v, ok := after[kind+"."+what]; ok {
-				n, err := strconv.ParseInt(v, 10, 64)
-				return n, err == nil
-			}
-			n, _ = s.numericBrokerConfig("group." + kind + "." + what)
-			return n, false
-		}
-		session, a := number("session.timeout.ms")
-		heartbeat, b := number("heartbeat.interval.ms")
-		if (a || b) && session <= heartbeat {
-			return fmt.Errorf("%s.session.timeout.ms (%d) must be more than %s.heartbeat.interval.ms (%d)", kind, session, kind, heartbeat)
-		}
-	}
-	return nil
-}
-
-// numericBrokerConfig returns the value of a numeric broker setting; false if there is no such
-// setting.
-func (s KafkaConfigSchema) numericBrokerConfig(name string) (int64, bool) {
-	d, ok := config.LookupBrokerSetting(name)
-	if !ok {
-		return 0, false
-	}
-	n, err := strconv.ParseInt(config.LayeredSettings{Static: s.Static}.BrokerValue(d), 10, 64)
-	return n, err == nil
 }
 
 // checkBrokerConfigs validates only those dynamic broker settings that have changed. The unchanged
@@ -242,4 +171,15 @@ func (s KafkaConfigSchema) TopicConfigs(topic, broker, cluster map[string]string
 		out = append(out, c)
 	}
 	return out
+}
+
+// GroupSettings returns the effective settings of a group on the broker that has the given id and
+// static settings.
+func (im *Image) GroupSettings(groupID string, nodeID int32, static map[string]string) config.ValueLookup {
+	return config.LayeredSettings{
+		Group:          im.Config(KindGroup, groupID),
+		Broker:         im.Config(KindBroker, strconv.Itoa(int(nodeID))),
+		ClusterDefault: im.Config(KindBroker, ""),
+		Static:         static,
+	}.GroupValues()
 }

@@ -7,7 +7,8 @@ import (
 )
 
 var brokerDefs = copyTopicDocsToBrokerSettings(newSettingsTable(slices.Concat(
-	networkSettings(), logSettings(), coordinatorSettings(), clusterSettings(), securitySettings(), miscBrokerSettings(), moldauOnlySettings(),
+	networkSettings(), logSettings(), coordinatorSettings(), shareSettings(), streamsSettings(),
+	clusterSettings(), securitySettings(), miscBrokerSettings(), moldauOnlySettings(),
 )), topicDefs)
 
 // LookupBrokerSetting returns the definition of a broker setting. It ignores a

@@ -69,6 +69,14 @@ func clusterSettings() []*Definition {
 			Doc: "How long an election of the quorum's leader may take, and up to twice as long by chance.",
 		},
 		{
+			Name: "controller.quorum.fetch.max.bytes", Type: Int, Default: "1048576", check: atLeast(1),
+			Doc: "The most bytes of the metadata log that Kafka asks for in one request.",
+		},
+		{
+			Name: "controller.quorum.fetch.snapshot.max.bytes", Type: Int, Default: "1048576", check: atLeast(1),
+			Doc: "The most bytes of a metadata snapshot that Kafka asks for in one request.",
+		},
+		{
 			Name: "controller.quorum.fetch.timeout.ms", Type: Int, Default: "2000", Class: Works,
 			Doc: "How long a controller follows a leader that does not answer.",
 		},

@@ -12,12 +12,24 @@ func coordinatorSettings() []*Definition {
 			Doc: "How long it waits between two such questions.",
 		},
 		{
+			Name: "group.consumer.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, Update: ClusterWide, check: atLeast(0),
+			Doc: "The minimum time between two computations of the assignment of a consumer group.",
+		},
+		{
+			Name: "group.consumer.assignor.offload.enable", Type: Boolean, Default: "true", Update: ClusterWide, Internal: true,
+			Doc: "Whether Kafka computes assignments on a background thread.",
+		},
+		{
 			Name: "group.consumer.assignors", Type: List, Default: "uniform,range", Class: Works,
 			Doc: "The assignors that members of consumer groups may ask for; the first is the default. Only uniform and range are known.",
 		},
 		{
 			Name: "group.consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),
 			Doc: "How often members of consumer groups are told to send heartbeats.",
+		},
+		{
+			Name: "group.consumer.max.assignment.interval.ms", Type: Int, Default: "15000", Class: Works, check: atLeast(0),
+			Doc: "The highest value that a group may set for consumer.assignment.interval.ms.",
 		},
 		{
 			Name: "group.consumer.max.heartbeat.interval.ms", Type: Int, Default: "15000", Class: Works, check: atLeast(1),
@@ -36,6 +48,10 @@ func coordinatorSettings() []*Definition {
 			Doc: "Whether classic groups become consumer groups when a member of the new protocol joins, and classic ones again when the last has gone: bidirectional, upgrade, downgrade or disabled.",
 		},
 		{
+			Name: "group.consumer.min.assignment.interval.ms", Type: Int, Default: "0", Class: Works, check: atLeast(0),
+			Doc: "The lowest value that a group may set for consumer.assignment.interval.ms.",
+		},
+		{
 			Name: "group.consumer.min.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),
 			Doc: "The shortest heartbeat interval that may be set for a single consumer group.",
 		},
@@ -49,6 +65,14 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "group.coordinator.append.linger.ms", Type: Int, Default: "-1",
+			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
+		},
+		{
+			Name: "group.coordinator.background.threads", Type: Int, Default: "2", check: atLeast(1),
+			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
+		},
+		{
+			Name: "group.coordinator.cached.buffer.max.bytes", Type: Int, Default: "1048588", Update: ClusterWide, check: atLeast(524288),
 			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
 		},
 		{
@@ -74,102 +98,6 @@ func coordinatorSettings() []*Definition {
 		{
 			Name: "group.min.session.timeout.ms", Type: Int, Default: "6000", Class: Works,
 			Doc: "The shortest session timeout that a member of a classic group may ask.",
-		},
-		{
-			Name: "group.share.assignors", Type: List, Default: "simple",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.delivery.count.limit", Type: Int, Default: "5",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.heartbeat.interval.ms", Type: Int, Default: "5000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.max.heartbeat.interval.ms", Type: Int, Default: "15000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.max.record.lock.duration.ms", Type: Int, Default: "60000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.max.session.timeout.ms", Type: Int, Default: "60000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.max.share.sessions", Type: Int, Default: "2000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.max.size", Type: Int, Default: "200",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.min.heartbeat.interval.ms", Type: Int, Default: "5000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.min.record.lock.duration.ms", Type: Int, Default: "15000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.min.session.timeout.ms", Type: Int, Default: "45000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.partition.max.record.locks", Type: Int, Default: "2000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.record.lock.duration.ms", Type: Int, Default: "30000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.share.session.timeout.ms", Type: Int, Default: "45000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.heartbeat.interval.ms", Type: Int, Default: "5000",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.initial.rebalance.delay.ms", Type: Int, Default: "3000",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.max.heartbeat.interval.ms", Type: Int, Default: "15000",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.max.session.timeout.ms", Type: Int, Default: "60000",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.max.size", Type: Int, Default: "2147483647",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.max.standby.replicas", Type: Int, Default: "2",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.min.heartbeat.interval.ms", Type: Int, Default: "5000",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.min.session.timeout.ms", Type: Int, Default: "45000",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.num.standby.replicas", Type: Int, Default: "0",
-			Doc: "Setting of streams groups, which are not served yet.",
-		},
-		{
-			Name: "group.streams.session.timeout.ms", Type: Int, Default: "45000",
-			Doc: "Setting of streams groups, which are not served yet.",
 		},
 		{
 			Name: "offset.metadata.max.bytes", Type: Int, Default: "4096", Class: Works,
@@ -210,50 +138,6 @@ func coordinatorSettings() []*Definition {
 		{
 			Name: "producer.id.expiration.ms", Type: Int, Default: "86400000", Class: Works, Update: ClusterWide,
 			Doc: "How long a producer id that writes nothing is remembered.", check: atLeast(1),
-		},
-		{
-			Name: "share.coordinator.append.linger.ms", Type: Int, Default: "-1",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.load.buffer.size", Type: Int, Default: "5242880",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.snapshot.update.records.per.snapshot", Type: Int, Default: "500",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.state.topic.compression.codec", Type: Int, Default: "0",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.state.topic.min.isr", Type: Short, Default: "2",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.state.topic.num.partitions", Type: Int, Default: "50",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.state.topic.replication.factor", Type: Short, Default: "3",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.state.topic.segment.bytes", Type: Int, Default: "104857600",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.threads", Type: Int, Default: "1",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.coordinator.write.timeout.ms", Type: Int, Default: "5000",
-			Doc: "Setting of share groups, which are not served yet.",
-		},
-		{
-			Name: "share.fetch.purgatory.purge.interval.requests", Type: Int, Default: "1000",
-			Doc: "Setting of share groups, which are not served yet.",
 		},
 		{
 			Name: "transaction.abort.timed.out.transaction.cleanup.interval.ms", Type: Int, Default: "10000", Class: Works,

@@ -9,6 +9,14 @@ func logSettings() []*Definition {
 		{Name: "compression.type", Type: String, Default: "producer", Class: Works, Update: ClusterWide, check: oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
 		{Name: "compression.zstd.level", Type: Int, Default: "3", Class: Works, Update: ClusterWide, check: between(-131072, 22)},
 		{
+			Name: "cordoned.log.dirs", Type: List, Class: Works, Update: PerBroker, check: listValidator(true),
+			Doc: "The data directories that get no new replicas; * means all.",
+		},
+		{
+			Name: "follower.fetch.last.tiered.offset.enable", Type: Boolean, Default: "false", Update: ClusterWide,
+			Doc: "Setting of tiered storage, which this broker does not have.",
+		},
+		{
 			Name: "log.cleaner.backoff.ms", Type: Long, Default: "15000", Class: Works, Update: ClusterWide,
 			Doc: "How long compaction waits when there is nothing to do; 100 ms at least.", check: atLeast(0),
 		},
@@ -72,6 +80,14 @@ func logSettings() []*Definition {
 		{Name: "log.message.timestamp.before.max.ms", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: atLeast(0)},
 		{Name: "log.message.timestamp.type", Type: String, Default: "CreateTime", Class: Works, Update: ClusterWide, check: oneOf("CreateTime", "LogAppendTime")},
 		{Name: "log.preallocate", Type: Boolean, Default: "false", Class: Works, Update: ClusterWide},
+		{
+			Name: "log.remote.copy.lag.bytes", Type: Long, Default: "-1", Update: ClusterWide, check: atLeast(-1),
+			Doc: "Setting of tiered storage, which this broker does not have.",
+		},
+		{
+			Name: "log.remote.copy.lag.ms", Type: Long, Default: "0", Update: ClusterWide, check: atLeast(-1),
+			Doc: "Setting of tiered storage, which this broker does not have.",
+		},
 		{Name: "log.retention.bytes", Type: Long, Default: "-1", Class: Works, Update: ClusterWide},
 		{
 			Name: "log.retention.check.interval.ms", Type: Long, Default: "300000", Class: Works,

@@ -10,6 +10,14 @@ func securitySettings() []*Definition {
 			Doc: "Whether every client may use a resource that has no ACL.",
 		},
 		{
+			Name: "sasl.oauthbearer.allow.unverified.audience", Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether a broker with a JWKS URL may start without sasl.oauthbearer.expected.audience.",
+		},
+		{
+			Name: "sasl.oauthbearer.allow.unverified.issuer", Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether a broker with a JWKS URL may start without sasl.oauthbearer.expected.issuer.",
+		},
+		{
 			Name: "super.users", Type: String, Class: Works, Internal: true,
 			Doc: "Principals that may do everything, separated by semicolons.",
 		},

@@ -25,6 +25,7 @@ const (
 // The maps must not be modified.
 type LayeredSettings struct {
 	Topic          map[string]string // Overrides for one topic.
+	Group          map[string]string // Overrides for one group.
 	Broker         map[string]string // Dynamic settings of this broker.
 	ClusterDefault map[string]string // Dynamic cluster-wide defaults.
 	Static         map[string]string // Settings from the broker's configuration file.

@@ -182,6 +182,10 @@ func topicSettings() []*Definition {
 			Doc:      "After how long a record is forced to disk.", check: atLeast(0),
 		},
 		{
+			Name: "errors.deadletterqueue.group.enable", Type: Boolean, Default: "false", Class: Works,
+			Doc: "Whether share groups may use the topic as their dead-letter topic.",
+		},
+		{
 			Name: "follower.replication.throttled.replicas", Type: List, Default: "", Class: Inert,
 			Doc: "The replicas whose fetching is throttled while they are out of sync.", check: throttledReplicasValidator(),
 		},
@@ -246,6 +250,14 @@ func topicSettings() []*Definition {
 		{
 			Name: Preallocate, Type: Boolean, Default: "false", Class: Works, Synonyms: synonymWithLogPrefix(Preallocate),
 			Doc: "Whether a new segment's space is reserved on disk at once.",
+		},
+		{
+			Name: "remote.copy.lag.bytes", Type: Long, Default: "-1", check: atLeast(-1), Synonyms: synonymWithLogPrefix("remote.copy.lag.bytes"),
+			Doc: "Setting of tiered storage, which this broker does not have.",
+		},
+		{
+			Name: "remote.copy.lag.ms", Type: Long, Default: "0", check: atLeast(-1), Synonyms: synonymWithLogPrefix("remote.copy.lag.ms"),
+			Doc: "Setting of tiered storage, which this broker does not have.",
 		},
 		{
 			Name: "remote.log.copy.disable", Type: Boolean, Default: "false", Class: Inert,

@@ -238,34 +238,35 @@ func (d *configDescriber) describeGroupConfigs(name string) ([]kmsg.DescribeConf
 	if name == "" {
 		return nil, newConfigError(kerr.InvalidRequest, "Group name must not be empty")
 	}
-	return d.describeWithoutInheritance(config.GroupSettings(), d.im.Config(controller.KindGroup, name), config.SourceGroup, true), nil
+	layers := d.env.Layers(d.im)
+	layers.Group = d.im.Config(controller.KindGroup, name)
+	var out []kmsg.DescribeConfigsResponseResourceConfig
+	for _, def := range config.GroupSettings() {
+		if d.isRequested(def.Name) {
+			synonyms := layers.GroupSynonyms(def)
+			out = append(out, d.describeSetting(def, synonyms[0].Value, false, synonyms))
+		}
+	}
+	return out, nil
 }
 
 func (d *configDescriber) describeClientMetrics(name string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if name == "" {
 		return nil, newConfigError(kerr.InvalidRequest, "Client metrics subscription name must not be empty")
 	}
-	return d.describeWithoutInheritance(config.ClientMetricsSettings(), d.im.Config(controller.KindClientMetrics, name), config.SourceClientMetrics, false), nil
-}
-
-// describeWithoutInheritance describes the settings of a resource that inherits no values from
-// other resources. Each setting has at most one config synonym: the explicitly configured value or,
-// if there is none and tellsDefault is true, the default value.
-func (d *configDescriber) describeWithoutInheritance(defs []*config.Definition, set map[string]string, source config.Source, tellsDefault bool) []kmsg.DescribeConfigsResponseResourceConfig {
+	set := d.im.Config(controller.KindClientMetrics, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, def := range defs {
+	for _, def := range config.ClientMetricsSettings() {
 		if !d.isRequested(def.Name) {
 			continue
 		}
 		value, synonyms := def.Default, []config.ValueWithSource(nil)
 		if v, ok := set[def.Name]; ok {
-			value, synonyms = v, []config.ValueWithSource{{Name: def.Name, Value: v, Source: source}}
-		} else if tellsDefault {
-			synonyms = []config.ValueWithSource{{Name: def.Name, Value: value, Source: config.SourceDefault}}
+			value, synonyms = v, []config.ValueWithSource{{Name: def.Name, Value: v, Source: config.SourceClientMetrics}}
 		}
 		out = append(out, d.describeSetting(def, value, false, synonyms))
 	}
-	return out
+	return out, nil
 }
 
 // normalizeConfigValue normalizes a config value in the way Kafka displays it. It returns an invalid value

@@ -100,11 +100,15 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 
 // SingleNodeDefaults returns the settings for a broker that was given no configuration. It copies
 // the non-default values from Kafka's sample server.properties, except for listeners and
-// directories. It also sets the initial rebalance delay to 0, as Kafka's sample broker.properties
-// does, so that the first consumer can start reading immediately.
+// directories. It also sets the initial rebalance delays and the assignment intervals to 0,
+// so that a new consumer can start reading immediately.
 func SingleNodeDefaults() map[string]string {
 	return map[string]string{
 		"group.initial.rebalance.delay.ms":                 "0",
+		"group.streams.initial.rebalance.delay.ms":         "0",
+		"group.consumer.assignment.interval.ms":            "0",
+		"group.share.assignment.interval.ms":               "0",
+		"group.streams.assignment.interval.ms":             "0",
 		"offsets.topic.replication.factor":                 "1",
 		"transaction.state.log.replication.factor":         "1",
 		"transaction.state.log.min.isr":                    "1",
