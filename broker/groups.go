@@ -74,6 +74,9 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 			Downgrade:         policy == "bidirectional" || policy == "downgrade",
 			RegexRefresh:      group.DefaultConfig().Consumer.RegexRefresh,
 		},
+		NewTypes: func() []group.Type {
+			return []group.Type{}
+		},
 		Logger: host.Logger,
 	}
 	g := &groupCoordinator{nodeID: s.nodeID, lookups: make(chan struct{}, maxLookups)}
@@ -81,7 +84,7 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 	g.shardedCoordinator = newShardedCoordinator(offsetsTopicCreateRequest(s), control, coordinator.Options{
 		Name:     "group",
 		NewShard: func(int32) coordinator.Shard { return group.New(cfg) },
-		Deliver:  g.resolveTopicPatterns,
+		Deliver:  g.handleShardMessage,
 		Logger:   host.Logger,
 
 		CommitTimeout: s.values.DurationFromMillis("offsets.commit.timeout.ms"),
@@ -101,6 +104,14 @@ func offsetsTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 	)
 }
 
+// handleShardMessage starts the work that a shard asks for. It does not block.
+func (g *groupCoordinator) handleShardMessage(partition, _ int32, message any) {
+	switch message := message.(type) {
+	case group.ResolveRegexRequest:
+		g.resolveTopicPatterns(partition, message)
+	}
+}
+
 // maxLookups limits how many groups can have their subscription patterns matched against
 // topics at the same time. Matching is CPU-bound.
 const maxLookups = 4
@@ -108,7 +119,7 @@ const maxLookups = 4
 // resolveTopicPatterns finds the topics that match a group's subscription patterns and sends them to the
 // group's coordinator shard. If maxLookups lookups are already running, it does nothing, and
 // the shard retries later.
-func (g *groupCoordinator) resolveTopicPatterns(partition, _ int32, message any) {
+func (g *groupCoordinator) resolveTopicPatterns(partition int32, request group.ResolveRegexRequest) {
 	select {
 	case g.lookups <- struct{}{}:
 	default:
@@ -118,7 +129,7 @@ func (g *groupCoordinator) resolveTopicPatterns(partition, _ int32, message any)
 		defer func() { <-g.lookups }()
 		// Ignore errors. If the group coordinator has moved to another broker, the new coordinator
 		// resolves the regexes again.
-		_, _ = g.runtime.SubmitAndWait(g.ctx, partition, message.(group.ResolveRegexRequest).MatchTopics())
+		_, _ = g.runtime.SubmitAndWait(g.ctx, partition, request.MatchTopics())
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// Group types in ListGroups. Kafka also has the types "share" and "streams".
+// Group types in ListGroups. Each Type adds its name.
 const (
 	classicType  = "classic"
 	consumerType = "consumer"
@@ -31,6 +31,8 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 		state, typ, protocol := g.state.String(), classicType, g.protocolType
 		if g.consumers != nil {
 			state, typ, protocol = g.consumers.state(), consumerType, consumerProtocol
+		} else if g.typed != nil {
+			state, typ, protocol = g.typed.State(), g.typeName, g.typeName
 		}
 		if wantsState(state) && wantsType(typ) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
@@ -59,7 +61,7 @@ func (s *Shard) describeGroups(t coordinator.RequestID, req *kmsg.DescribeGroups
 		og := kmsg.NewDescribeGroupsResponseGroup()
 		og.Group = id
 		g := s.findGroupForReadOnlyRequest(id)
-		if g == nil || g.consumers != nil {
+		if g == nil || !g.isClassic() {
 			og.State = "Dead"
 			if req.Version >= describeNotFound {
 				og.ErrorCode = kerr.GroupIDNotFound.Code
@@ -130,6 +132,9 @@ func deleteGroupResult(id string, code int16) kmsg.DeleteGroupsResponseGroup {
 
 // isEmpty reports whether the group has no members.
 func (g *group) isEmpty() bool {
+	if g.typed != nil {
+		return g.typed.IsEmpty()
+	}
 	if g.consumers != nil {
 		return len(g.consumers.members) == 0
 	}
@@ -139,6 +144,9 @@ func (g *group) isEmpty() bool {
 // tombstones returns the tombstones that delete the group's metadata records. They do not
 // delete its committed offsets.
 func (g *group) tombstones() []coordinator.Record {
+	if g.typed != nil {
+		return g.typed.Tombstones()
+	}
 	if g.consumers != nil {
 		return g.consumers.tombstones(g.id)
 	}

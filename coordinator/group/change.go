@@ -66,7 +66,7 @@ func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupU
 		return s.newConsumerGroupUpdate(newGroup(id, s.nowMs())), nil
 	case g.consumers != nil:
 		return s.newConsumerGroupUpdate(g), nil
-	case !joins:
+	case !joins || g.typed != nil:
 		return nil, newAPIError(kerr.GroupIDNotFound, "Group %s is not a consumer group.", id)
 	case g.state != empty:
 		return s.upgradeToConsumerGroup(g)

@@ -40,7 +40,10 @@ type group struct {
 	// consumers is the state of a KIP-848 consumer group, or nil for a classic group. It is
 	// persisted in the log.
 	consumers *consumerGroup
-	memory    consumerGroupTransientState
+	// typed is nil unless the group belongs to a Type. typeName is the name of that Type.
+	typed    TypedGroup
+	typeName string
+	memory   consumerGroupTransientState
 
 	// stored is the last GroupMetadata record; nil if there is none.
 	stored *kmsg.GroupMetadataValue

@@ -31,7 +31,12 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 		s.queueReply(t, offsetCommitErrorResponse(req, code))
 		return
 	}
-	if g != nil && g.consumers != nil {
+	if g != nil && g.typed != nil {
+		if code := g.validateTypedCommit(describeOffsetCommit(req)); code != 0 {
+			s.queueReply(t, offsetCommitErrorResponse(req, code))
+			return
+		}
+	} else if g != nil && g.consumers != nil {
 		if code := g.consumers.validateOffsetCommit(req.MemberID, req.Generation, req.Version); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
@@ -173,7 +178,7 @@ func (s *Shard) deleteOffsets(t coordinator.RequestID, req *kmsg.OffsetDeleteReq
 	switch {
 	case req.Group == "":
 		resp.ErrorCode = kerr.InvalidGroupID.Code
-	case g == nil:
+	case g == nil || !g.canCommitOffsets():
 		resp.ErrorCode = kerr.GroupIDNotFound.Code
 	case g.consumers == nil && g.state != empty && !g.usesConsumerProtocol():
 		resp.ErrorCode = kerr.NonEmptyGroup.Code
@@ -221,4 +226,17 @@ func (g *group) partitionsWithOffsets(topic string) []int32 {
 	ps := slices.AppendSeq(slices.Collect(maps.Keys(g.offsets[topic])), maps.Keys(g.open[topic]))
 	slices.Sort(ps)
 	return slices.Compact(ps)
+}
+
+func describeOffsetCommit(req *kmsg.OffsetCommitRequest) OffsetCommit {
+	commit := OffsetCommit{
+		MemberID: req.MemberID, InstanceID: req.InstanceID, Epoch: req.Generation, Version: req.Version,
+		Partitions: map[string][]int32{},
+	}
+	for _, rt := range req.Topics {
+		for _, rp := range rt.Partitions {
+			commit.Partitions[rt.Topic] = append(commit.Partitions[rt.Topic], rp.Partition)
+		}
+	}
+	return commit
 }

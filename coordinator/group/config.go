@@ -38,6 +38,8 @@ type Config struct {
 	RetentionCheckInterval time.Duration
 	// Consumer configures groups of the consumer protocol (KIP-848).
 	Consumer ConsumerConfig
+	// NewTypes returns the further group types of one shard. Default: none.
+	NewTypes func() []Type
 	// Logger logs what happens to groups. Default: nothing is logged.
 	Logger *slog.Logger
 }

@@ -46,7 +46,13 @@ func (c *consumerGroup) validateTxnOffsetCommit(id string, instance *string, epo
 // if the request has the wrong member epoch.
 func (s *Shard) validateOffsetFetch(rg kmsg.OffsetFetchRequestGroup) int16 {
 	g := s.groups[rg.Group]
-	if g == nil || g.consumers == nil || rg.MemberID == nil && rg.MemberEpoch < 0 {
+	if g == nil || rg.MemberID == nil && rg.MemberEpoch < 0 {
+		return 0
+	}
+	if owner, ok := g.typed.(OffsetOwner); ok {
+		return owner.ValidateOffsetFetch(rg.MemberID, rg.MemberEpoch)
+	}
+	if g.consumers == nil {
 		return 0
 	}
 	var m *consumerMember

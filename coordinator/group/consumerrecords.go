@@ -298,11 +298,7 @@ func (s *Shard) replayConsumerGroupTombstone(g *group, typ int16, about string) 
 	switch typ {
 	case keyEpoch:
 		g.consumers, g.memory = nil, consumerGroupTransientState{}
-		// Delete the group only if it has no offsets, members or other state. It may still have a member,
-		// because a classic JoinGroup request can replace a consumer group with a classic group.
-		if len(g.offsets) == 0 && len(g.open) == 0 && g.stored == nil && len(g.members)+len(g.pendingJoin) == 0 {
-			delete(s.groups, g.id)
-		}
+		s.removeGroupIfStateless(g)
 	case keyOldMetadata:
 		c.oldMetadata = false
 	case keyMember:

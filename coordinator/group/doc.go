@@ -23,6 +23,9 @@
 // upgrade one by one, the remaining ones use the classic protocol in a consumer group
 // (classicmember.go).
 //
+// Share groups and streams groups are packages of their own, behind the interface Type
+// (grouptype.go).
+//
 // Start reading at shard.go. Then read classic.go and join.go for the classic protocol, or
 // consumer.go and consumerbeat.go for the consumer protocol.
 //

@@ -148,7 +148,7 @@ func (s *Shard) expireGroupOffsets(g *group) (done bool) {
 			return false
 		}
 	}
-	if left == 0 && len(g.open) == 0 && g.isEmpty() {
+	if left == 0 && len(g.open) == 0 && g.isEmpty() && g.canCommitOffsets() {
 		return s.tryWriteTombstones(g.tombstones()...)
 	}
 	return true
@@ -163,7 +163,7 @@ func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {
 	}
 	sinceMs := c.commitMs
 	switch {
-	case g.consumers != nil, g.protocolType == "":
+	case !g.isClassic(), g.protocolType == "":
 	case g.state == empty:
 		if g.sinceMs >= 0 {
 			sinceMs = g.sinceMs
@@ -181,6 +181,9 @@ func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {
 // subscribesToTopic reports whether any member may be subscribed to the topic. The offsets of such a topic
 // must not be deleted.
 func (g *group) subscribesToTopic(topic string) bool {
+	if owner, ok := g.typed.(OffsetOwner); ok {
+		return owner.SubscribesToTopic(topic)
+	}
 	if g.consumers != nil {
 		return g.consumers.isAnyMemberSubscribed(topic)
 	}

@@ -42,7 +42,11 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.J
 		s.handleJoinInConsumerGroup(t, rq, req, g)
 		return
 	}
-	isNew := g == nil || g.consumers != nil
+	if g != nil && g.typed != nil && (!g.isEmpty() || !g.canCommitOffsets()) {
+		s.queueReply(t, joinErrorResponse(req, "", kerr.InconsistentGroupProtocol.Code))
+		return
+	}
+	isNew := g == nil || !g.isClassic()
 	if isNew && req.MemberID != "" {
 		s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.UnknownMemberID.Code))
 		return
@@ -51,7 +55,7 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.J
 	if g == nil {
 		g = newGroup(req.Group, s.nowMs())
 		s.groups[req.Group] = g
-	} else if isNew { // An empty consumer group becomes a classic group.
+	} else if isNew { // An empty group of another type becomes a classic group.
 		s.queueRecords(g.tombstones()...)
 		undo = func() { g.classicGroup = classicGroup{sinceMs: s.nowMs()} }
 	}

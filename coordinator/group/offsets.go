@@ -103,7 +103,7 @@ func (s *Shard) dropOffset(k offsetKey) {
 // removeGroupIfUnused removes a group that has no metadata and no offsets left, but only while the
 // shard is loading. After loading, such a group stays until the next cleanup, as in Kafka.
 func (s *Shard) removeGroupIfUnused(g *group) {
-	if !s.loaded && g.stored == nil && g.consumers == nil && len(g.offsets) == 0 && len(g.open) == 0 {
+	if !s.loaded && g.stored == nil && g.isClassic() && len(g.offsets) == 0 && len(g.open) == 0 {
 		delete(s.groups, g.id)
 	}
 }

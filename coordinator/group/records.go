@@ -115,6 +115,11 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 	case keyEpoch, keyOldMetadata, keyMember, keyTargetEpoch, keyTarget, keyCurrent, keyRegex:
 		return s.replayConsumerGroupRecord(at, int16(typ), r)
 	default:
+		for _, owner := range s.types {
+			if owner.OwnsRecordType(int16(typ)) {
+				return s.replayTypedRecord(owner, at, int16(typ), r)
+			}
+		}
 		s.skipUnknownRecord(at, typ)
 		return nil
 	}
@@ -154,7 +159,7 @@ func (s *Shard) replayGroup(at coordinator.RecordMetadata, id string, value []by
 func (s *Shard) clearGroupMetadata(g *group, nowMs int64) {
 	g.stored = nil
 	g.classicGroup = classicGroup{sinceMs: nowMs}
-	if len(g.offsets) == 0 && len(g.open) == 0 {
+	if len(g.offsets) == 0 && len(g.open) == 0 && g.typed == nil {
 		delete(s.groups, g.id)
 	}
 }

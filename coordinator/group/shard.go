@@ -34,8 +34,8 @@ type Request struct {
 	Visible func(topic string) bool
 	// Body is one of ConsumerGroupHeartbeat, ConsumerGroupDescribe, JoinGroup, SyncGroup,
 	// Heartbeat, LeaveGroup, OffsetCommit, TxnOffsetCommit, OffsetFetch (for one group),
-	// OffsetDelete, DescribeGroups, ListGroups and DeleteGroups. All of its groups must
-	// belong to this shard. The shard owns it from now on.
+	// OffsetDelete, DescribeGroups, ListGroups and DeleteGroups, or a request of a Type. All of its
+	// groups must belong to this shard. The shard owns it from now on.
 	Body kmsg.Request
 }
 
@@ -59,6 +59,7 @@ type TopicsDeletedEvent struct {
 type Shard struct {
 	cfg    Config
 	loaded bool
+	types  []Type
 	groups map[string]*group
 	// pending holds the offsets of open transactions by producer id. These offsets are also
 	// stored in the log.
@@ -92,7 +93,12 @@ func New(cfg Config) *Shard {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	var types []Type
+	if cfg.NewTypes != nil {
+		types = cfg.NewTypes()
+	}
 	return &Shard{
+		types:   types,
 		cfg:     cfg,
 		cluster: emptyClusterMetadata{},
 		groups:  make(map[string]*group),
@@ -100,8 +106,8 @@ func New(cfg Config) *Shard {
 	}
 }
 
-// Step implements coordinator.Shard. It handles one input: a Request, TopicsDeletedEvent or
-// ResolveRegexResult.
+// Step implements coordinator.Shard. It handles one input: a Request, TopicsDeletedEvent,
+// ResolveRegexResult, or an input of a Type.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	s.beginInputHandling(m)
 	switch in := in.(type) {
@@ -112,7 +118,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 	case ResolveRegexResult:
 		s.storeResolvedRegexes(t, in)
 	default:
-		panic(fmt.Sprintf("BUG: group shard was given a %T", in))
+		s.passToTypes(t, in)
 	}
 	return s.finishInputHandling()
 }
@@ -147,7 +153,7 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq Request) {
 	case *kmsg.DeleteGroupsRequest:
 		s.deleteGroups(t, req)
 	default:
-		panic(fmt.Sprintf("BUG: group shard was given a request %T", req))
+		s.passToTypes(t, rq)
 	}
 }
 
@@ -220,6 +226,10 @@ func (k timerKey) String() string {
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
 	s.beginInputHandling(m)
+	if k, ok := key.(typeTimerKey); ok {
+		s.handleTypeTimer(k)
+		return s.finishInputHandling()
+	}
 	k := key.(timerKey)
 	g := s.groups[k.group]
 	switch {
@@ -227,7 +237,7 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 		s.cleanUpExpiredOffsets()
 	case k.kind == topicsTimer:
 		s.cleanUpDeletedTopicOffsets()
-	case g == nil: // The group was deleted.
+	case g == nil || g.typed != nil: // The group was deleted or replaced.
 	case g.consumers != nil:
 		s.handleConsumerTimer(g, k)
 	case k.kind == sessionTimer:
@@ -257,6 +267,9 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 		if len(g.members) > s.cfg.MaxSize { // MaxSize was lowered after the members joined.
 			s.prepareRebalance(g, "the group is larger than group.max.size")
 		}
+	}
+	for _, typ := range s.types {
+		typ.OnLoaded(Call{s, typ})
 	}
 	s.setTimer(timerKey{kind: cleanupTimer}, s.cfg.RetentionCheckInterval)
 	return s.finishInputHandling()

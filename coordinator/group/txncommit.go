@@ -20,6 +20,8 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 	g := s.groups[req.Group]
 	code := kerr.IllegalGeneration.Code
 	switch {
+	case g != nil && g.typed != nil:
+		code = g.validateTypedCommit(describeTxnOffsetCommit(req))
 	case g != nil && g.consumers != nil:
 		code = g.consumers.validateTxnOffsetCommit(req.MemberID, req.InstanceID, req.Generation)
 	case g != nil:
@@ -85,4 +87,17 @@ func (s *Shard) writeTxnOffset(req *kmsg.TxnOffsetCommitRequest, rt kmsg.TxnOffs
 	}
 	s.queueRecords(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
 	return 0
+}
+
+func describeTxnOffsetCommit(req *kmsg.TxnOffsetCommitRequest) OffsetCommit {
+	commit := OffsetCommit{
+		MemberID: req.MemberID, InstanceID: req.InstanceID, Epoch: req.Generation, Version: req.Version,
+		Transactional: true, Partitions: map[string][]int32{},
+	}
+	for _, rt := range req.Topics {
+		for _, rp := range rt.Partitions {
+			commit.Partitions[rt.Topic] = append(commit.Partitions[rt.Topic], rp.Partition)
+		}
+	}
+	return commit
 }

@@ -1,0 +1,212 @@
+package group
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/coordinator"
+)
+
+// Type implements a further type of groups, such as share groups, in a package of its own. Each
+// shard has its own instance, which stores the groups of that type. The shard stores committed
+// offsets, lists and deletes groups, and knows the type of each group id.
+//
+// The rules of coordinator.Shard apply. In particular, only Replay changes persistent state.
+type Type interface {
+	// Name returns the name of the type and of its protocol, as ListGroups reports them.
+	Name() string
+	// Handle handles a Request or another input of the shard, and replies to it. It returns false if
+	// the input is not meant for this type.
+	Handle(c Call, t coordinator.RequestID, in any) bool
+	// OnTimer is called when a timer that was set with Call.SetTimer is due.
+	OnTimer(c Call, key any)
+	// OnLoaded is called once, after the log was replayed.
+	OnLoaded(c Call)
+	// OwnsRecordType reports whether Replay understands the records of a type.
+	OwnsRecordType(recordType int16) bool
+	// Replay applies a record. It returns the id of the record's group.
+	Replay(at coordinator.RecordMetadata, recordType int16, r coordinator.Record) (groupID string, err error)
+	// Group returns the group with an id, or nil.
+	Group(id string) TypedGroup
+}
+
+// TypedGroup is a group of a Type.
+type TypedGroup interface {
+	// State returns the name of the group's state, as ListGroups reports it.
+	State() string
+	// IsEmpty reports whether the group has no members.
+	IsEmpty() bool
+	// Tombstones returns the records that delete the empty group, but not its committed offsets.
+	Tombstones() []coordinator.Record
+}
+
+// OffsetOwner is a TypedGroup whose members commit offsets. If such a group is empty, it expires
+// with its last offset, and a classic group can replace it. Other groups reject commits and stay
+// until a client deletes them.
+type OffsetOwner interface {
+	TypedGroup
+	// ValidateOffsetCommit returns an error code unless the member may commit these offsets.
+	ValidateOffsetCommit(commit OffsetCommit) int16
+	// ValidateOffsetFetch returns an error code unless the member may fetch offsets. It is not called
+	// for requests without a member id and epoch.
+	ValidateOffsetFetch(memberID *string, epoch int32) int16
+	// SubscribesToTopic reports whether the group's offsets for a topic must be kept.
+	SubscribesToTopic(topic string) bool
+}
+
+// OffsetCommit describes an OffsetCommit or TxnOffsetCommit request.
+type OffsetCommit struct {
+	MemberID      string
+	InstanceID    *string
+	Epoch         int32
+	Version       int16 // The version of the request.
+	Transactional bool
+	Partitions    map[string][]int32 // By topic name.
+}
+
+// Call is the shard as a Type sees it while it handles one input. The Type must not keep it.
+type Call struct {
+	s   *Shard
+	typ Type
+}
+
+// typeTimerKey is the key of a timer that a Type has set.
+type typeTimerKey struct {
+	typ Type
+	key any
+}
+
+// String returns the timer's name in test scripts.
+func (k typeTimerKey) String() string { return fmt.Sprint(k.typ.Name(), "/", k.key) }
+
+// Now returns the current time.
+func (c Call) Now() time.Time { return c.s.now }
+
+// Logger returns the shard's logger.
+func (c Call) Logger() *slog.Logger { return c.s.cfg.Logger }
+
+// Cluster returns the newest cluster metadata. Its version is negative until the shard has received any.
+func (c Call) Cluster() ClusterMetadata { return c.s.cluster }
+
+// TopicsHash returns Kafka's hash of the metadata of topics (KIP-1101). The names must be sorted.
+func (c Call) TopicsHash(names []string) int64 { return topicsHash(names, c.s.cluster) }
+
+// GroupConfigDuration returns a group's setting in milliseconds, or the given default.
+func (c Call) GroupConfigDuration(groupID, name string, unset time.Duration) time.Duration {
+	return c.s.groupConfigDuration(groupID, name, unset)
+}
+
+// Write queues records. They are appended as one batch and replayed after the input is handled.
+func (c Call) Write(records ...coordinator.Record) { c.s.queueRecords(records...) }
+
+// Reply queues a reply, which is sent when the records are committed.
+func (c Call) Reply(t coordinator.RequestID, body any) { c.s.queueReply(t, body) }
+
+// Send queues a message for the broker, which is delivered when the records are committed.
+func (c Call) Send(message any) { c.s.eff.Sends = append(c.s.eff.Sends, message) }
+
+// SetTimer sets or replaces a timer. The key must be comparable.
+func (c Call) SetTimer(key any, after time.Duration) {
+	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: typeTimerKey{c.typ, key}, At: c.s.now.Add(after)})
+}
+
+// CancelTimer cancels a timer, if it is set.
+func (c Call) CancelTimer(key any) {
+	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: typeTimerKey{c.typ, key}})
+}
+
+// OnRejected registers a function that runs if the log rejects the queued records. All queued
+// effects are then dropped. The function may revert changes in memory, set timers, and reply with the
+// given error code. If it does not reply, the caller receives the log's error. A timer whose records
+// are rejected fires again after a pause.
+func (c Call) OnRejected(undo func(code int16)) {
+	earlier := c.s.undo
+	c.s.undo = func(code int16, err error) {
+		if undo(code); earlier != nil {
+			earlier(code, err)
+		}
+	}
+}
+
+// HasGroup reports whether a group of any type has this id.
+func (c Call) HasGroup(id string) bool { return c.s.groups[id] != nil }
+
+// IsEmptyClassicGroup reports whether the id belongs to a classic group without members.
+func (c Call) IsEmptyClassicGroup(id string) bool {
+	g := c.s.groups[id]
+	return g != nil && g.isClassic() && g.isEmpty()
+}
+
+// DeleteEmptyClassicGroup deletes such a group, but not its offsets, so that the Type can use its id.
+func (c Call) DeleteEmptyClassicGroup(id string) {
+	c.Write(groupTombstone(id))
+	for _, member := range sortedKeys(c.s.groups[id].pendingJoin) {
+		c.s.cancelTimer(timerKey{sessionTimer, id, member})
+	}
+}
+
+func (g *group) isClassic() bool { return g.consumers == nil && g.typed == nil }
+
+// canCommitOffsets reports whether the group is of a type that has committed offsets.
+func (g *group) canCommitOffsets() bool {
+	_, ok := g.typed.(OffsetOwner)
+	return ok || g.typed == nil
+}
+
+// validateTypedCommit returns an error code unless a group of a Type accepts a commit.
+func (g *group) validateTypedCommit(commit OffsetCommit) int16 {
+	if owner, ok := g.typed.(OffsetOwner); ok {
+		return owner.ValidateOffsetCommit(commit)
+	}
+	return kerr.GroupIDNotFound.Code
+}
+
+// passToTypes passes an input to the Type that handles it.
+func (s *Shard) passToTypes(t coordinator.RequestID, in any) {
+	s.undo = func(int16, error) {} // If the append fails, the timers stay as they were.
+	for _, typ := range s.types {
+		if typ.Handle(Call{s, typ}, t, in) {
+			return
+		}
+	}
+	panic(fmt.Sprintf("BUG: group shard was given %#v", in))
+}
+
+func (s *Shard) handleTypeTimer(k typeTimerKey) {
+	c := Call{s, k.typ}
+	c.OnRejected(func(int16) { c.SetTimer(k.key, fenceRetry) })
+	k.typ.OnTimer(c, k.key)
+}
+
+// replayTypedRecord passes a record to its Type, and notes whether the record's group exists now.
+func (s *Shard) replayTypedRecord(typ Type, at coordinator.RecordMetadata, recordType int16, r coordinator.Record) error {
+	id, err := typ.Replay(at, recordType, r)
+	if err != nil {
+		return fmt.Errorf("record of type %d of %s group %q at offset %d: %w", recordType, typ.Name(), id, at.Offset, err)
+	}
+	g := s.groups[id]
+	switch typed := typ.Group(id); {
+	case typed != nil:
+		if g == nil {
+			g = newGroup(id, at.TimestampMs)
+			s.groups[id] = g
+		}
+		g.typed, g.typeName = typed, typ.Name()
+	case g != nil && g.typeName == typ.Name():
+		g.typed, g.typeName = nil, ""
+		s.removeGroupIfStateless(g)
+	}
+	return nil
+}
+
+// removeGroupIfStateless removes a group after its last tombstone, unless it has offsets or has
+// become a group of another type. A JoinGroup request adds its member before the tombstones of the
+// replaced group are replayed.
+func (s *Shard) removeGroupIfStateless(g *group) {
+	if g.isClassic() && g.stored == nil && len(g.offsets)+len(g.open)+len(g.members)+len(g.pendingJoin) == 0 {
+		delete(s.groups, g.id)
+	}
+}
