@@ -85,7 +85,7 @@ func newProject(t *testing.T, file string) *project {
 		name: "moldau" + port, addr: "localhost:" + port,
 		env: []string{"PORT=" + port, "PORT_2=" + freePort(t), "PORT_3=" + freePort(t), "MOLDAU_IMAGE=" + imageName()},
 	}
-	p.command = append(compose, "-f", "../compose/"+file, "-p", p.name)
+	p.command = append(compose, "-f", "../../deploy/compose/"+file, "-p", p.name)
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := p.run(context.Background(), "logs", "--no-color")
