@@ -554,7 +554,7 @@ func (r *runningNode) snapshotMetadataIfDue(ctx context.Context, now time.Time, 
 	switch {
 	case ctx.Err() != nil:
 	case err != nil && !failing:
-		r.log.Error("metadata snapshot failed, it is tried again every ten seconds", slog.Any("err", err))
+		r.log.Error("metadata snapshot failed, it is tried again every ten seconds; check the disk and its free space", slog.Any("err", err))
 	case err == nil && failing:
 		r.log.Info("metadata snapshots are written again")
 	}

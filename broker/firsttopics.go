@@ -25,7 +25,7 @@ func (r *runningNode) createConfiguredTopics(ctx context.Context) {
 			continue
 		}
 		if err := r.createConfiguredTopic(ctx, topic, until); err != nil {
-			r.log.Error("a topic of the configuration could not be created", slog.String("topic", topic.Name), slog.Any("err", err))
+			r.log.Error("a topic of the configuration could not be created; correct it and restart, or use `moldau topics create`", slog.String("topic", topic.Name), slog.Any("err", err))
 		} else {
 			r.log.Info("topic created at the start", slog.String("topic", topic.Name))
 		}

@@ -215,7 +215,7 @@ func (l *Log) write(now time.Time, batches []byte, x batchRange) error {
 	switch refused := err != nil; {
 	case refused == l.writer.refused:
 	case refused:
-		l.logger.Error("appends to a log fail", slog.String("dir", l.Dir()),
+		l.logger.Error("appends to a log fail; check the disk and its free space", slog.String("dir", l.Dir()),
 			slog.Int64("end_offset", l.End().Offset), slog.Any("err", err))
 	default:
 		l.logger.Info("appends to a log succeed again", slog.String("dir", l.Dir()))

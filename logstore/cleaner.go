@@ -142,7 +142,7 @@ func (l *Log) compact(r *plannedCompaction) error {
 		l.logger.Info("compaction interrupted", slog.String("dir", l.Dir()))
 	case corrupt:
 		l.damaged.Store(true)
-		l.logger.Error("log is damaged and is not compacted until the broker starts again",
+		l.logger.Error("log is damaged and is not compacted until the broker starts again; find the damage with `moldau dump-log`",
 			slog.String("dir", l.Dir()), slog.Any("err", err))
 	default:
 		l.logger.Warn("compaction failed, trying again later", slog.String("dir", l.Dir()), slog.Any("err", err))

@@ -246,14 +246,14 @@ func (l *Log) reportLostRecords(seg *segment.Segment, found segment.RecoveryResu
 		l.store.logDamagedRecords(d)
 	}
 	if found.TailBytes > 0 {
-		l.logger.Error("records lost: the end of a segment is damaged", slog.String("path", seg.Path()),
+		l.logger.Error("records lost: the end of a segment is damaged; check the disk, only another replica or a backup has them", slog.String("path", seg.Path()),
 			slog.Int64("from_offset", found.End), slog.Int64("bytes", found.TailBytes), slog.Any("reason", found.Reason))
 	}
 }
 
 // logDamagedRecords logs the range of offsets that were lost because part of a segment is damaged.
 func (s *Store) logDamagedRecords(d segment.DamageReport) {
-	s.logger.Error("records lost: damaged bytes in a segment were skipped", slog.String("path", d.Path), slog.Int64("position", d.Position),
+	s.logger.Error("records lost: damaged bytes in a segment were skipped; check the disk, only another replica or a backup has them", slog.String("path", d.Path), slog.Int64("position", d.Position),
 		slog.Int64("bytes", d.SizeBytes), slog.Int64("from_offset", d.From), slog.Int64("to_offset", d.To), slog.String("reason", d.Reason))
 }
 

@@ -147,7 +147,7 @@ func (l *Log) updateAndPublishState(change func(*logState)) {
 		// the log has a single writer, so no truncation can run concurrently.
 		at, err := l.positionOfOffset(next, missing)
 		if err != nil {
-			l.logger.Error("last stable offset cannot be read from disk, read_committed consumers receive no more records",
+			l.logger.Error("last stable offset cannot be read from disk, read_committed consumers receive no more records; check the disk and restart",
 				slog.String("dir", l.Dir()), slog.Int64("offset", missing), slog.Any("err", err))
 			at = LogPosition{Offset: missing, Segment: -1} // read_committed consumers receive no more records.
 		}
@@ -228,7 +228,7 @@ func (l *Log) SetHighWatermark(offset int64) (changed bool) {
 		}
 		at, err := l.positionOfOffset(st, want)
 		if err != nil {
-			l.logger.Error("high watermark not moved", slog.String("dir", l.Dir()),
+			l.logger.Error("high watermark not moved; check the disk and restart", slog.String("dir", l.Dir()),
 				slog.Int64("offset", want), slog.Any("err", err))
 			return false
 		}
@@ -308,7 +308,7 @@ func (l *Log) Err() error {
 func (l *Log) markFailed(err error) error {
 	f := &LogFailedError{Dir: l.Dir(), Err: err}
 	if l.failed.CompareAndSwap(nil, f) {
-		l.logger.Error("log failed, writes are refused until restart",
+		l.logger.Error("log failed, writes are refused until restart; check the disk first",
 			slog.String("dir", l.Dir()), slog.Any("err", err))
 		l.store.metrics.countFailedLog()
 	}

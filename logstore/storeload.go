@@ -154,7 +154,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	if isBadFileContentError(err) {
 		l.closeIdleFiles()
 		s.mu.failed[key] = &failedLog{id, s.points[key], err}
-		s.logger.Error("log cannot be opened, the partition is offline", slog.String("path", path), slog.Any("err", err))
+		s.logger.Error("log cannot be opened, the partition is offline; correct the cause and restart", slog.String("path", path), slog.Any("err", err))
 		return nil
 	}
 	if err == nil {

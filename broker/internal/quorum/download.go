@@ -85,7 +85,7 @@ func (n *Node) addSnapshotChunkToResponse(p *kmsg.FetchSnapshotResponseTopicPart
 	case errors.Is(err, fs.ErrNotExist):
 		p.ErrorCode = kerr.SnapshotNotFound.Code
 	case err != nil:
-		n.opts.Logger.Error("a metadata snapshot cannot be sent",
+		n.opts.Logger.Error("a metadata snapshot cannot be sent; check the disk, or stop this node so that another controller leads",
 			slog.String("dir", n.log.Dir()), slog.Int64("offset", id.End), slog.Any("err", err))
 		p.ErrorCode = kerr.UnknownServerError.Code
 	case p.Position >= size:

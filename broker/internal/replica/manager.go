@@ -257,7 +257,7 @@ func (m *Manager) maintainStore(now time.Time, failing bool) bool {
 	err := m.store.RunMaintenance(now)
 	switch {
 	case err != nil && !failing:
-		m.logger.Error("maintenance of the data directory failed, it is tried again each second",
+		m.logger.Error("maintenance of the data directory failed, it is tried again each second; check the disk and its free space",
 			slog.String("dir", m.store.Dir()), slog.String("err", firstLine(err.Error())))
 	case err == nil && failing:
 		m.logger.Info("maintenance of the data directory works again", slog.String("dir", m.store.Dir()))

@@ -52,7 +52,7 @@ func (n *Manager) ReloadCertificates() {
 		switch changed, err := l.reload(n.dynamicSettings()); {
 		case err != nil && err.Error() != l.lastFailure:
 			l.lastFailure = err.Error()
-			n.cfg.Logger.Error("new certificates are invalid, the listener keeps the old ones", slog.String("listener", name), slog.Any("err", err))
+			n.cfg.Logger.Error("new certificates are invalid, the listener keeps the old ones; correct the files, no restart is needed", slog.String("listener", name), slog.Any("err", err))
 		case changed:
 			l.lastFailure = ""
 			n.cfg.Logger.Info("certificates reloaded", slog.String("listener", name))
