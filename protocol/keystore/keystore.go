@@ -6,12 +6,15 @@
 package keystore
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 )
 
 // Settings returns the value of a setting such as ssl.keystore.location, or "" if it is not set.
@@ -57,11 +60,22 @@ func readStore(get Settings, prefix, inlineSetting, inline string) (unparsedStor
 	case path == "":
 		return unparsedStore{}, nil
 	}
-	content, err := readSmallFile(path)
+	read := readSmallFile
+	if info, err := os.Stat(path); err == nil && info.IsDir() && prefix == "ssl.keystore" {
+		read = readKubernetesTLSSecret
+	}
+	content, err := read(path)
 	if err != nil {
 		return unparsedStore{}, fmt.Errorf("%s.location: %w", prefix, err)
 	}
 	return unparsedStore{origin: prefix + ".location " + path, content: string(content), password: get(prefix + ".password")}, nil
+}
+
+// readKubernetesTLSSecret returns the files tls.key and tls.crt of a directory as one PEM keystore.
+func readKubernetesTLSSecret(dir string) ([]byte, error) {
+	key, keyErr := readSmallFile(filepath.Join(dir, "tls.key"))
+	chain, chainErr := readSmallFile(filepath.Join(dir, "tls.crt"))
+	return slices.Concat(key, []byte("\n"), chain), cmp.Or(keyErr, chainErr)
 }
 
 // maxStoreBytes limits the size of a keystore or truststore file. Even the truststore of an

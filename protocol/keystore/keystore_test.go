@@ -159,7 +159,8 @@ func TestLoadErrors(t *testing.T) {
 		settings settings
 		want     string
 	}{
-		"a directory":               {settings{"ssl.keystore.location": t.TempDir()}, "not a regular file"},
+		"a directory":               {settings{"ssl.truststore.location": t.TempDir()}, "not a regular file"},
+		"a directory without a key": {settings{"ssl.keystore.location": t.TempDir()}, "tls.key"},
 		"a missing file":            {settings{"ssl.truststore.location": "missing"}, "ssl.truststore.location"},
 		"a file and inline PEM":     {settings{"ssl.keystore.location": "a", "ssl.keystore.key": keyPEM}, "both set"},
 		"no certificate of the key": {settings{"ssl.keystore.key": keyPEM + certificatesPEM(stranger)}, "no certificate"},
