@@ -21,10 +21,12 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
@@ -54,6 +56,7 @@ type Broker struct {
 	mu struct {
 		sync.Mutex
 
+		state     admin.BrokerState
 		waiting   string // See Waiting.
 		server    *server.Server
 		authority []byte // See CACertificate.
@@ -86,7 +89,7 @@ func New(cfg Config) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{cfg: cfg, settings: s, log: cfg.Logger, ready: make(chan struct{})}
-	b.mu.waiting = "not started"
+	b.setPhase(admin.Starting, "not started")
 	return b, nil
 }
 
@@ -119,12 +122,6 @@ func (b *Broker) Waiting() string {
 	return b.mu.waiting
 }
 
-func (b *Broker) setStartupWaitReason(what string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.mu.waiting = what
-}
-
 // Run runs the broker until ctx is done and then shuts it down cleanly. In that case it
 // returns nil, even if startup had not finished. If the broker stops for any other reason, Run
 // returns an error with a one-line message. Run must be called only once.
@@ -133,6 +130,11 @@ func (b *Broker) Run(ctx context.Context) error {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
 	}
 	r := &runningNode{Broker: b, fatal: make(chan error, 1)}
+	r.setPhase(admin.Starting, "the check of its settings")
+	if err := r.openAdminListener(); err != nil {
+		return err
+	}
+	defer r.closeAdminListener()
 	if err := r.setUpSecurity(); err != nil {
 		return err
 	}
@@ -180,6 +182,10 @@ type runningNode struct {
 	fetchers   *replication.Fetchers
 	proposals  *replication.ISRChangeSender
 
+	adminRouter        *admin.Router // Nil without an admin listener.
+	closeAdminListener func()        // May be called more than once.
+	replicasCaughtUp   atomic.Bool   // A health check has seen all replicas in sync since the start.
+
 	fatal chan error // An error that stops the broker, such as a failed metadata log.
 	abort func()     // Cancels startup after a fatal error.
 
@@ -199,7 +205,7 @@ func (r *runningNode) openDataDirectory(f initialQuorum) error {
 	if err := r.checkPortsFree(); err != nil {
 		return err
 	}
-	r.setStartupWaitReason("opening the data directory")
+	r.setPhase(admin.Starting, "opening the data directory")
 	store, meta, err := openOrFormatDataDirectory(r.cfg, r.settings, f, logstore.Options{
 		Dir: r.settings.dir, FS: r.cfg.FS, Logger: r.log,
 		Metrics:               logstore.NewMetrics(r.cfg.Metrics),
@@ -269,10 +275,8 @@ func (r *runningNode) serveControllerOnly(context.Context) error {
 	ctx, stop := context.WithCancel(context.Background())
 	r.loops.stop = stop
 	r.loops.Go(func() { r.metadataSnapshotLoop(ctx) })
-	if err := r.startAdminServer(); err != nil {
-		return err
-	}
-	r.setStartupWaitReason("")
+	r.serveMetricsAndConsole()
+	r.setPhase(admin.Running, "")
 	r.logKafkaStartupLines()
 	close(r.ready)
 	return nil
@@ -280,7 +284,7 @@ func (r *runningNode) serveControllerOnly(context.Context) error {
 
 // startController starts the metadata quorum and the controller.
 func (r *runningNode) startController(ctx context.Context) error {
-	r.setStartupWaitReason("the metadata log")
+	r.setPhase(admin.Starting, "the metadata log")
 	var err error
 	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), func() bool { return r.otherControllerHasMetadata(ctx) }); err != nil {
 		return err
@@ -351,7 +355,7 @@ func (r *runningNode) preferFatalError(err error) error {
 // the controller. It then waits until the broker has caught up with the metadata log, because old
 // metadata may omit replicas that are now assigned to this broker.
 func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
-	r.setStartupWaitReason("the controller")
+	r.setPhase(admin.Starting, "the controller")
 	r.createReplicasAndCoordinators()
 	r.setUpTelemetry()
 	srv, err := r.newClientServer()
@@ -409,7 +413,7 @@ func (r *runningNode) createReplicasAndCoordinators() {
 
 // loadReplicas opens the logs that the metadata assigns to this broker.
 func (r *runningNode) loadReplicas(ctx context.Context) error {
-	r.setStartupWaitReason("loading logs")
+	r.setPhase(admin.Recovery, "loading logs")
 	im := r.control.startTrackingAppliedOffset()
 	r.loaded = true
 	r.updateFetcherEndpoints(im)
@@ -422,7 +426,7 @@ func (r *runningNode) loadReplicas(ctx context.Context) error {
 // joinCluster applies the metadata. It then waits until the controller has unfenced this broker and
 // the coordinators have loaded their state.
 func (r *runningNode) joinCluster(ctx context.Context) error {
-	r.setStartupWaitReason("the controller")
+	r.setPhase(admin.Recovery, "the controller")
 	r.applyMetadataImages()
 	lctx, stop := context.WithCancel(context.Background())
 	next := r.loops.stop
@@ -450,7 +454,7 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 	r.loops.Go(func() { r.replicas.Run(lctx) })
 	r.loops.Go(func() { r.runLogCleaner(lctx) })
 	r.loops.Go(func() { r.metadataSnapshotLoop(lctx) })
-	r.setStartupWaitReason("groups and transactions")
+	r.setPhase(admin.Recovery, "groups and transactions")
 	if err := r.replicas.AwaitFlushes(ctx); err != nil {
 		return err // Serving now would hide records after the last checkpoint.
 	}
@@ -468,10 +472,8 @@ func (r *runningNode) startServingClients(ctx context.Context) error {
 	if err := r.openListeners(); err != nil {
 		return err
 	}
-	if err := r.startAdminServer(); err != nil {
-		return err
-	}
-	r.setStartupWaitReason("")
+	r.serveMetricsAndConsole()
+	r.setPhase(admin.Running, "")
 	r.logListeners()
 	r.logKafkaStartupLines()
 	close(r.ready)

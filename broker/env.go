@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -198,26 +197,14 @@ func (r *runningNode) setUpTelemetry() {
 	})
 }
 
-// startAdminServer opens the admin listener for metrics and health, if one is configured.
-func (r *runningNode) startAdminServer() error {
-	if r.settings.admin == "" {
-		return nil
-	}
-	l, err := r.cfg.ListenFunc("tcp", r.settings.admin)
-	if err != nil {
-		return fmt.Errorf("the admin listener cannot have %s: %w; set another by %s", r.settings.admin, err, config.AdminListener)
+// serveMetricsAndConsole adds the paths that need a started node to the admin listener, if there is one.
+func (r *runningNode) serveMetricsAndConsole() {
+	if r.adminRouter == nil {
+		return
 	}
 	metrics := r.cfg.Gatherer
 	if r.telemetry != nil {
 		metrics = r.telemetry.GathererWithClientMetrics(metrics)
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	next := r.loops.stop
-	r.loops.stop = func() { stop(); next() }
-	r.loops.Go(func() {
-		if err := admin.Serve(ctx, l, admin.Options{Metrics: metrics, Ready: r.Waiting, Logger: r.log, CACertificate: r.CACertificate(), Console: r.newConsole()}); err != nil {
-			r.log.Error("admin listener failed", slog.Any("err", err))
-		}
-	})
-	return nil
+	r.adminRouter.SetStartedHandler(admin.Handler(admin.Options{Metrics: metrics, CACertificate: r.CACertificate(), Console: r.newConsole()}))
 }

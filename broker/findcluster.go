@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/formation"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
@@ -56,7 +57,7 @@ func (r *runningNode) discoverCluster(ctx context.Context) (initialQuorum, error
 	if err := checkNoUnrelatedFiles(r.cfg.FS, s.dir); err != nil {
 		return initialQuorum{}, err
 	}
-	r.setStartupWaitReason("a controller that knows its cluster")
+	r.setPhase(admin.Starting, "a controller that knows its cluster")
 	if dynamic {
 		return r.negotiateClusterBootstrap(ctx)
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/admin"
 )
 
 // brokersWait is how long a starting node waits for enough brokers to hold the replicas of the
@@ -40,7 +42,7 @@ func (r *runningNode) createConfiguredTopic(ctx context.Context, topic Topic, un
 		if r.settings.isSingleNode() || !errors.Is(err, kerr.InvalidReplicationFactor) || time.Now().After(until) {
 			return err
 		}
-		r.setStartupWaitReason("enough brokers for the topic " + topic.Name)
+		r.setPhase(admin.Starting, "enough brokers for the topic "+topic.Name)
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():

@@ -189,6 +189,12 @@ func (m *lifecycleManager) brokerEpoch() int64 {
 	return m.mu.machine.BrokerEpoch()
 }
 
+func (m *lifecycleManager) lastAcceptedHeartbeat() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.machine.LastAcceptedHeartbeat()
+}
+
 // awaitState waits until the broker has reached or passed the given lifecycle state.
 func (m *lifecycleManager) awaitState(ctx context.Context, want lifecycle.BrokerState) error {
 	for {

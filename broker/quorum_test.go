@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -22,6 +23,7 @@ import (
 type nodes struct {
 	t     *testing.T
 	net   *memnet.Network
+	dial  func(ctx context.Context, network, address string) (net.Conn, error) // For the next nodes.
 	disks map[int]*vfs.Mem
 	all   map[int]*member
 	extra map[string]string // Settings of every node.
@@ -40,7 +42,8 @@ type member struct {
 }
 
 func newNodes(t *testing.T) *nodes {
-	return &nodes{t: t, net: memnet.New(), disks: map[int]*vfs.Mem{}, all: map[int]*member{}, extra: map[string]string{}}
+	network := memnet.New()
+	return &nodes{t: t, net: network, dial: network.Dial, disks: map[int]*vfs.Mem{}, all: map[int]*member{}, extra: map[string]string{}}
 }
 
 // launch starts a node with the given roles and does not wait for it.
@@ -64,7 +67,7 @@ func (n *nodes) launch(id int, roles string) *member {
 	m := &member{log: &logLines{}, done: make(chan error, 1)}
 	var err error
 	m.Broker, err = New(Config{
-		Dir: "/data", ClusterID: n.cluster, Settings: settings, FS: n.disks[id], ListenFunc: n.net.Listen, DialFunc: n.net.Dial,
+		Dir: "/data", ClusterID: n.cluster, Settings: settings, FS: n.disks[id], ListenFunc: n.net.Listen, DialFunc: n.dial,
 		Logger: slog.New(slog.NewTextHandler(m.log, nil)), Topics: n.topics,
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
@@ -20,7 +21,7 @@ var ErrAbort = errors.New("the broker was aborted")
 // close stops the broker's components in reverse startup order. After any failure the data
 // directory is not marked as cleanly shut down, so that the next startup checks the logs.
 func (r *runningNode) close(failure error) error {
-	r.setStartupWaitReason("stopping")
+	r.setPhase(admin.PendingControlledShutdown, "stopping")
 	began := time.Now()
 	if r.member != nil && failure == nil {
 		r.member.runControlledShutdown(r.skipsControlledShutdown())
@@ -28,6 +29,7 @@ func (r *runningNode) close(failure error) error {
 	if r.mu.server != nil {
 		r.shutdownServer(r.mu.server)
 	}
+	r.closeAdminListener()
 	if r.loops.stop != nil {
 		r.loops.stop()
 		r.loops.Wait()

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moldau-broker/moldau/logstore/internal/checkpoint"
@@ -106,6 +107,8 @@ type Store struct {
 	brokerEpoch int64 // Saved by the last clean shutdown; -1 if unknown.
 	clean       bool
 	loadBegun   bool // Load was called, and may have changed logs.
+
+	logsToLoad atomic.Int64 // See LogsToLoad.
 
 	// These maps hold the per-partition data that Open read from the checkpoint files and the manifest
 	// file. They are nil after Load.

@@ -47,10 +47,12 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 	if err != nil {
 		return err
 	}
+	s.logsToLoad.Store(int64(len(found)))
 	var loaded atomic.Int64
 	progress := s.newProgressLogger("logs loading", &loaded, len(found))
 	err = forEachParallel(ctx, s.opt.LoadThreads, found, func(key partitionKey) error {
 		defer progress()
+		defer s.logsToLoad.Add(-1)
 		return s.loadPartition(key, cfg)
 	})
 	if err != nil {
@@ -64,6 +66,9 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 	s.mu.loaded = true
 	return nil
 }
+
+// LogsToLoad returns how many logs Load still has to open. Any goroutine may call it.
+func (s *Store) LogsToLoad() int64 { return s.logsToLoad.Load() }
 
 // scanPartitionDirs returns the partitions in the directory, and schedules deleted ones for removal.
 func (s *Store) scanPartitionDirs() ([]partitionKey, error) {

@@ -3,7 +3,8 @@
 //
 //	/metrics       Prometheus metrics
 //	/livez         200 while the process runs
-//	/readyz        200 while clients are served, otherwise 503 and the reason
+//	/readyz        200 if the node is ready, otherwise 503 and the reason; also /healthz
+//	/v1/           the same check as Strimzi's agent and Redpanda answer it
 //	/ca.pem        the certificate that clients must trust, with moldau.tls=true
 //	/console/      the web console, which has its own login and may change the cluster
 //	/debug/pprof/  profiles, only for loopback clients; see net/http/pprof
@@ -29,10 +30,6 @@ import (
 // Options configures the handler.
 type Options struct {
 	Metrics prometheus.Gatherer
-	// Ready returns an empty string if the broker is ready to serve clients. Otherwise it describes
-	// what the broker is waiting for.
-	Ready  func() string
-	Logger *slog.Logger
 	// CACertificate is the generated certificate authority as PEM, or nil.
 	CACertificate []byte
 	// Console serves /console and all paths below it, and checks access itself. It may be nil.
@@ -42,18 +39,10 @@ type Options struct {
 // maxConcurrentScrapes limits memory, because each request for /metrics holds a copy of all series.
 const maxConcurrentScrapes = 4
 
-// Handler returns the HTTP handler.
+// Handler returns the handler for the paths that need a started node. Router serves the health checks.
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxConcurrentScrapes}))
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeTextResponse(w, http.StatusOK, "ok") })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if waiting := o.Ready(); waiting != "" {
-			writeTextResponse(w, http.StatusServiceUnavailable, waiting)
-			return
-		}
-		writeTextResponse(w, http.StatusOK, "ok")
-	})
 	if o.CACertificate != nil {
 		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) {
 			writeTextResponse(w, http.StatusOK, string(o.CACertificate))
@@ -92,14 +81,14 @@ func writeTextResponse(w http.ResponseWriter, status int, text string) {
 
 // Serve serves HTTP on the listener until ctx is done. It then gives running requests one second to
 // finish.
-func Serve(ctx context.Context, l net.Listener, o Options) error {
+func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger) error {
 	s := &http.Server{
-		Handler:        Handler(o),
+		Handler:        h,
 		ReadTimeout:    10 * time.Second,
 		WriteTimeout:   time.Minute, // Package pprof adds the duration of a profile.
 		IdleTimeout:    time.Minute,
 		MaxHeaderBytes: 16 << 10,
-		ErrorLog:       slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {

@@ -24,11 +24,10 @@ func TestHandler(t *testing.T) {
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "moldau_test_total", Help: "A count."})
 	reg.MustRegister(c)
 	c.Inc()
-	waiting := "recovering logs"
-	s := httptest.NewServer(admin.Handler(admin.Options{
-		Metrics: reg, Ready: func() string { return waiting }, Logger: slog.New(slog.DiscardHandler),
-		CACertificate: []byte("the certificate"),
-	}))
+	health := admin.Health{State: admin.Recovery, NotReadyReason: "recovering logs", LogsToLoad: 7}
+	router := admin.NewRouter(func() admin.Health { return health })
+	router.SetStartedHandler(admin.Handler(admin.Options{Metrics: reg, CACertificate: []byte("the certificate")}))
+	s := httptest.NewServer(router)
 	defer s.Close()
 
 	get := func(path string, status int, want string) {
@@ -48,7 +47,10 @@ func TestHandler(t *testing.T) {
 	}
 	get("/livez", 200, "ok")
 	get("/readyz", 503, "recovering logs")
-	waiting = ""
+	get("/v1/ready", 503, "recovering logs")
+	get("/v1/broker-state", 200, `{"brokerState":2,"recoveryState":{"remainingLogsToRecover":7}}`)
+	health = admin.Health{State: admin.Running}
+	get("/v1/status/ready", 200, `{"status":"ready"}`)
 	get("/readyz", 200, "ok")
 	get("/metrics", 200, "moldau_test_total 1")
 	get("/debug/pprof/goroutine?debug=1", 200, "goroutine profile")
@@ -83,10 +85,7 @@ func TestServeWaitsForRequests(t *testing.T) {
 		release := make(chan struct{})
 		served, answered := make(chan error, 1), make(chan error, 1)
 		go func() {
-			served <- admin.Serve(ctx, l, admin.Options{
-				Metrics: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
-				Ready: func() string { <-release; return "" },
-			})
+			served <- admin.Serve(ctx, l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release }), slog.New(slog.DiscardHandler))
 		}()
 		go func() {
 			web := &http.Client{Transport: &http.Transport{DialContext: network.Dial, DisableKeepAlives: true}}
@@ -129,10 +128,10 @@ func TestStalledClientsAreDisconnected(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				go admin.Serve(t.Context(), l, admin.Options{
-					Metrics: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
+				go admin.Serve(t.Context(), l, admin.Handler(admin.Options{
+					Metrics:       prometheus.NewRegistry(),
 					CACertificate: make([]byte, 1<<20), // More than the connection buffers.
-				})
+				}), slog.New(slog.DiscardHandler))
 				conn, err := network.Dial(t.Context(), "tcp", address)
 				if err != nil {
 					t.Fatal(err)

@@ -33,6 +33,7 @@ type StateMachine struct {
 	next     time.Time // When the next request is due.
 	urgent   bool      // Send the next request as soon as the one in flight completes.
 	deadline time.Time // Deadline for the first registration, later for the shutdown; zero if none.
+	accepted time.Time // See LastAcceptedHeartbeat.
 	trouble  string    // The last warning, so that it is not repeated.
 }
 
@@ -47,6 +48,9 @@ func (m *StateMachine) State() BrokerState { return m.state }
 
 // BrokerEpoch is the broker epoch of the current registration, or -1.
 func (m *StateMachine) BrokerEpoch() int64 { return m.epoch }
+
+// LastAcceptedHeartbeat returns when the controller last answered a heartbeat without an error.
+func (m *StateMachine) LastAcceptedHeartbeat() time.Time { return m.accepted }
 
 // Step processes one event and returns the actions that the caller must perform.
 func (m *StateMachine) Step(now time.Time, ev Event) Effects {
@@ -197,7 +201,7 @@ func (m *StateMachine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeart
 		m.scheduleRetry(now, fmt.Errorf("the controller refused a heartbeat: %w", err), out)
 		return
 	}
-	m.trouble = ""
+	m.trouble, m.accepted = "", now
 	wait := m.cfg.HeartbeatInterval
 	switch {
 	case m.state == Starting && resp.IsCaughtUp:

@@ -1,0 +1,106 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/admin"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// openAdminListener starts to answer health checks, if an admin listener is configured. It is the
+// first step of the startup, so that a liveness probe does not kill a node that waits for other
+// nodes or recovers its logs.
+func (r *runningNode) openAdminListener() error {
+	r.closeAdminListener = func() {}
+	if r.settings.admin == "" {
+		return nil
+	}
+	l, err := r.cfg.ListenFunc("tcp", r.settings.admin)
+	if err != nil {
+		return fmt.Errorf("the admin listener cannot have %s: %w; set another by %s", r.settings.admin, err, config.AdminListener)
+	}
+	r.adminRouter = admin.NewRouter(r.checkHealth)
+	ctx, stop := context.WithCancel(context.Background())
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		if err := admin.Serve(ctx, l, r.adminRouter, r.log); err != nil {
+			r.log.Error("admin listener failed; restart the node to get metrics and health checks again", slog.Any("err", err))
+		}
+	})
+	r.closeAdminListener = func() { stop(); serving.Wait() }
+	return nil
+}
+
+// setPhase publishes the node's state and what it waits for. Health checks may then read the
+// components that were created before the call.
+func (b *Broker) setPhase(state admin.BrokerState, waiting string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.state, b.mu.waiting = state, waiting
+}
+
+// checkHealth reports whether the node is ready. Any goroutine may call it at any time.
+func (r *runningNode) checkHealth() admin.Health {
+	r.mu.Lock()
+	health := admin.Health{State: r.mu.state, NotReadyReason: "the node is starting and waits for: " + r.mu.waiting}
+	r.mu.Unlock()
+	switch health.State {
+	case admin.Starting:
+	case admin.Recovery:
+		health.LogsToLoad = r.store.LogsToLoad()
+	case admin.Running:
+		health.NotReadyReason = r.findClusterProblem()
+	case admin.PendingControlledShutdown:
+		health.NotReadyReason = "the node is stopping"
+	}
+	return health
+}
+
+// findClusterProblem returns why a started node is not ready, or "".
+func (r *runningNode) findClusterProblem() string {
+	const advice = "; a majority of the controllers must run and be reachable"
+	if !r.settings.roles.Broker {
+		if r.control.node.Status().LeaderID < 0 {
+			return "the metadata quorum has no leader" + advice
+		}
+		return ""
+	}
+	silence := time.Since(r.member.lastAcceptedHeartbeat())
+	if !r.settings.isSingleNode() && silence > max(r.settings.values.DurationFromMillis("broker.session.timeout.ms"), 2*r.member.interval) {
+		return fmt.Sprintf("no controller has accepted a heartbeat for %v%s", silence.Round(time.Second), advice)
+	}
+	im := r.control.image.Load()
+	if b, ok := im.Broker(r.meta.NodeID); !ok || b.Fenced {
+		return "the controller has fenced this broker"
+	}
+	// A rolling restart stops the next node as soon as this one is ready. So the replicas must be in
+	// sync once. A replica that falls behind later is no reason to keep clients away.
+	if !r.replicasCaughtUp.Load() {
+		if count, example := countLaggingReplicas(im, r.meta.NodeID); count > 0 {
+			return fmt.Sprintf("%d replicas of this broker are not in sync yet, for example %s", count, example)
+		}
+		r.replicasCaughtUp.Store(true)
+	}
+	return ""
+}
+
+// countLaggingReplicas counts a broker's replicas that are not in sync. It leaves out partitions
+// without a leader and replicas that a reassignment adds, because a restart is not their cause.
+func countLaggingReplicas(im *controller.Image, broker int32) (count int, example string) {
+	for t := range im.Topics() {
+		for _, p := range t.Partitions {
+			if p.Leader >= 0 && slices.Contains(p.Replicas, broker) && !slices.Contains(p.ISR, broker) && !slices.Contains(p.Adding, broker) {
+				if count++; count == 1 {
+					example = fmt.Sprintf("%s-%d", t.Name, p.ID)
+				}
+			}
+		}
+	}
+	return count, example
+}
