@@ -9,7 +9,38 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 )
+
+// newLogger returns the logger that --log-format and --log-level ask for.
+func (f *serveFlags) newLogger(out io.Writer) (*slog.Logger, error) {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
+		return nil, &cli.UsageError{Err: fmt.Errorf("--log-level %s: use debug, info, warn or error", f.logLevel)}
+	}
+	switch f.logFormat {
+	case "text":
+		return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level})), nil
+	case "json":
+		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: useStringMethod})), nil
+	case "kafka", "":
+		if f.rootLevel {
+			return slog.New(newContainerLogHandler(out, level)), nil
+		}
+		return slog.New(newKafkaLogHandler(out, level)), nil
+	}
+	return nil, &cli.UsageError{Err: fmt.Errorf("--log-format %s: use text, json or kafka", f.logFormat)}
+}
+
+// useStringMethod makes JSON logs show the same values as the other formats. Without it, a state would
+// appear as a number, and a struct with all its fields.
+func useStringMethod(_ []string, a slog.Attr) slog.Attr {
+	if s, ok := a.Value.Any().(fmt.Stringer); ok && a.Value.Kind() != slog.KindTime {
+		return slog.String(a.Key, s.String())
+	}
+	return a
+}
 
 // kafkaLogHandler writes log lines in the default layout of Kafka's log, because test tools
 // search the log for such lines:

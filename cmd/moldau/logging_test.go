@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"regexp"
 	"testing"
+	"time"
 )
 
 // Harnesses wait for Kafka's lines by regular expression, so the layout is
@@ -39,5 +40,27 @@ func TestImageLevel(t *testing.T) {
 $`)
 	if !want.Match(out.Bytes()) {
 		t.Errorf("wrote\n%s", &out)
+	}
+}
+
+func TestLogFormats(t *testing.T) {
+	for format, want := range map[string]string{
+		"text":  `^time=\S+ level=WARN msg=slow err="a\\nb" limit=1s\n$`,
+		"json":  `^\{"time":"[^" ]+","level":"WARN","msg":"slow","err":"a\\nb","limit":"1s"\}\n$`,
+		"kafka": `^\[.+\] WARN slow err="a\\nb" limit=1s\n$`,
+	} {
+		var out bytes.Buffer
+		log, err := (&serveFlags{logFormat: format, logLevel: "warn"}).newLogger(&out)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log.Info("hidden")
+		log.Warn("slow", slog.Any("err", errors.New("a\nb")), slog.Duration("limit", time.Second))
+		if !regexp.MustCompile(want).Match(out.Bytes()) {
+			t.Errorf("%s wrote %s", format, &out)
+		}
+	}
+	if _, message, code := execute(t, "", "serve", "--log-format=xml"); code != 2 {
+		t.Errorf("an unknown format gives exit code %d: %s", code, message)
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -28,6 +29,7 @@ type serveFlags struct {
 	set             []string
 	portFile        string
 	logLevel        string
+	logFormat       string
 	levelGiven      bool // The command line has --log-level.
 
 	warnings  []string // Warnings about the environment variables.
@@ -59,7 +61,12 @@ func serveCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.levelGiven = cmd.Flags().Changed("log-level")
-			return serve(cmd.Context(), f)
+			err := serve(cmd.Context(), f)
+			if err != nil && f.logFormat == "json" {
+				// Log collectors often drop the plain line that main prints.
+				slog.New(slog.NewJSONHandler(os.Stdout, nil)).Error("the broker failed", slog.Any("err", err))
+			}
+			return err
 		},
 	}
 	flags := cmd.Flags()
@@ -72,6 +79,7 @@ func serveCommand() *cobra.Command {
 	flags.StringArrayVar(&f.set, "set", nil, "a broker setting as `key=value` (overrides the file; may be repeated)")
 	flags.StringVar(&f.portFile, "port-file", "", "write the port number to this `file` when the broker is ready")
 	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
+	flags.StringVar(&f.logFormat, "log-format", cmp.Or(os.Getenv("MOLDAU_LOG_FORMAT"), "kafka"), "text, json or kafka; MOLDAU_LOG_FORMAT sets the default")
 	return cmd
 }
 
@@ -80,13 +88,8 @@ func serve(ctx context.Context, f serveFlags) error {
 	if err != nil {
 		return err
 	}
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(f.logLevel)); err != nil {
-		return &cli.UsageError{Err: fmt.Errorf("--log-level %s: use debug, info, warn or error", f.logLevel)}
-	}
-	cfg.Logger = slog.New(newKafkaLogHandler(os.Stdout, level))
-	if f.rootLevel {
-		cfg.Logger = slog.New(newContainerLogHandler(os.Stdout, level))
+	if cfg.Logger, err = f.newLogger(os.Stdout); err != nil {
+		return err
 	}
 	for _, w := range f.warnings {
 		cfg.Logger.Warn(w) //nolint:sloglint // Each warning is a whole sentence.
@@ -113,6 +116,8 @@ func serve(ctx context.Context, f serveFlags) error {
 			cfg.Logger.Error("the port file was not written", slog.String("path", f.portFile), slog.Any("err", err))
 		}
 	}
+	notifySystemd(cfg.Logger, "READY=1")
+	context.AfterFunc(ctx, func() { notifySystemd(cfg.Logger, "STOPPING=1") })
 	return <-done
 }
 
