@@ -1,0 +1,205 @@
+package instrument
+
+import (
+	"maps"
+	"reflect"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Phase is a part of the time that a request spends in the broker. The names are Kafka's.
+type Phase int
+
+// The phases add up to TotalTime.
+const (
+	RequestQueueTime  Phase = iota // Waiting for earlier requests of the connection, and for memory.
+	LocalTime                      // In the handler, except for RemoteTime.
+	RemoteTime                     // Waiting for replication or for new records.
+	ResponseQueueTime              // Waiting until earlier responses of the connection are written.
+	ResponseSendTime               // Writing the response.
+	TotalTime
+	phaseCount
+)
+
+// RequestTiming describes how one request has spent its time.
+type RequestTiming struct {
+	// The server sets these times, which count from the arrival of the request.
+	HandlerBegan, HandlerEnded, WriteBegan time.Duration
+	// Waited is the RemoteTime. It is valid if WaitMeasured is set, which only Produce and Fetch do.
+	Waited       time.Duration
+	WaitMeasured bool
+	FromFollower bool // The request is a follower's Fetch.
+}
+
+// Requests measures the requests of a node by API. It is safe for concurrent use. A nil *Requests
+// records nothing.
+type Requests struct {
+	apis [followerFetchIndex + 1]atomic.Pointer[apiRequests] // By API key; created on first use.
+
+	mu struct {
+		sync.Mutex
+
+		errors map[ResponseError]int64
+	}
+}
+
+const followerFetchIndex = kmsg.MaxKey + 1
+
+// apiRequests has one lock for all phases, which is cheaper than atomic histograms.
+type apiRequests struct {
+	sync.Mutex
+	window[[phaseCount]Histogram]
+
+	count int64
+}
+
+// Elapsed returns the time since a request arrived. If r is nil, it does not read the clock.
+func (r *Requests) Elapsed(received time.Time) time.Duration {
+	if r == nil {
+		return 0
+	}
+	return time.Since(received)
+}
+
+// Observe records a finished request.
+func (r *Requests) Observe(key int16, received time.Time, total time.Duration, t RequestTiming) {
+	if r == nil || key < 0 || key > kmsg.MaxKey {
+		return
+	}
+	if t.FromFollower {
+		key = followerFetchIndex
+	}
+	if r.apis[key].Load() == nil {
+		r.apis[key].CompareAndSwap(nil, new(apiRequests))
+	}
+	api := r.apis[key].Load()
+	api.Lock()
+	defer api.Unlock()
+	api.count++
+	api.advance(received.Add(total))
+	phases := &api.current
+	phases[RequestQueueTime].add(t.HandlerBegan)
+	if t.WaitMeasured {
+		phases[LocalTime].add(t.HandlerEnded - t.HandlerBegan - t.Waited)
+		phases[RemoteTime].add(t.Waited)
+	}
+	phases[ResponseQueueTime].add(t.WriteBegan - t.HandlerEnded)
+	phases[ResponseSendTime].add(total - t.WriteBegan)
+	phases[TotalTime].add(total)
+}
+
+// RequestStats describes the requests of one API.
+type RequestStats struct {
+	Name   string
+	Count  int64                  // Since the start.
+	Recent [phaseCount]*Histogram // By Phase.
+}
+
+// Stats describes each API that has had a request. As in Kafka, a fetch counts twice: as Fetch, and
+// as FetchConsumer or FetchFollower.
+func (r *Requests) Stats(now time.Time) []RequestStats {
+	consumers := r.apis[kmsg.Fetch].Load().stats(now, "FetchConsumer")
+	followers := r.apis[followerFetchIndex].Load().stats(now, "FetchFollower")
+	fetches := RequestStats{Name: "Fetch", Count: consumers.Count + followers.Count}
+	for phase := range phaseCount {
+		fetches.Recent[phase] = consumers.Recent[phase].mergedWith(followers.Recent[phase])
+	}
+	all := []RequestStats{fetches, consumers, followers}
+	for key := range int16(followerFetchIndex) {
+		if api := r.apis[key].Load(); api != nil && key != int16(kmsg.Fetch) {
+			all = append(all, api.stats(now, kmsg.NameForKey(key)))
+		}
+	}
+	return all
+}
+
+func (api *apiRequests) stats(now time.Time, name string) RequestStats {
+	if api == nil {
+		api = new(apiRequests)
+	}
+	api.Lock()
+	defer api.Unlock()
+	api.advance(now)
+	stats := RequestStats{Name: name, Count: api.count}
+	for phase := range phaseCount {
+		stats.Recent[phase] = api.current[phase].mergedWith(&api.previous[phase])
+	}
+	return stats
+}
+
+// ResponseError is an error code in the responses of one API.
+type ResponseError struct{ Key, Code int16 }
+
+// CountError counts an error code in a response, unless the code is 0.
+func (r *Requests) CountError(key, code int16) {
+	if r == nil || code == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.errors == nil {
+		r.mu.errors = map[ResponseError]int64{}
+	}
+	r.mu.errors[ResponseError{key, code}]++
+}
+
+// Errors returns how often each error code was counted.
+func (r *Requests) Errors() map[ResponseError]int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return maps.Clone(r.mu.errors)
+}
+
+// CountResponseErrors counts the error codes on all levels of a response.
+func (r *Requests) CountResponseErrors(resp kmsg.Response) {
+	if r == nil {
+		return
+	}
+	v := reflect.ValueOf(resp).Elem()
+	fields, ok := errorFieldsByType.Load(v.Type())
+	if !ok {
+		fields = findErrorFields(v.Type())
+		errorFieldsByType.Store(v.Type(), fields)
+	}
+	r.countErrorFields(resp.Key(), v, fields.([]errorField))
+}
+
+// errorField is a field of a struct: an error code, or an array of structs that contain error codes.
+type errorField struct {
+	index      int
+	inElements []errorField
+}
+
+// errorFieldsByType caches findErrorFields, so that counting visits no other fields.
+var errorFieldsByType sync.Map
+
+func findErrorFields(t reflect.Type) (found []errorField) {
+	for i := range t.NumField() {
+		switch f := t.Field(i); {
+		case f.Type.Kind() == reflect.Int16 && strings.HasSuffix(f.Name, "ErrorCode"):
+			found = append(found, errorField{index: i})
+		case f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct:
+			if inner := findErrorFields(f.Type.Elem()); inner != nil {
+				found = append(found, errorField{i, inner})
+			}
+		}
+	}
+	return found
+}
+
+func (r *Requests) countErrorFields(key int16, v reflect.Value, fields []errorField) {
+	for _, f := range fields {
+		field := v.Field(f.index)
+		if f.inElements == nil {
+			r.CountError(key, int16(field.Int()))
+			continue
+		}
+		for i := range field.Len() {
+			r.countErrorFields(key, field.Index(i), f.inElements)
+		}
+	}
+}

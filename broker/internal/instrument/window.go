@@ -1,0 +1,137 @@
+// Package instrument has the measuring tools for Kafka's metrics that Prometheus's client library
+// lacks: rates, quantiles and maximums of the recent past. "Recent" means the last 30 to 60 seconds, as
+// with Kafka's default settings. Recording a value allocates nothing, and no tool needs a goroutine.
+//
+// Package metrics reads the tools and names the results.
+package instrument
+
+import (
+	"math"
+	"math/bits"
+	"sync"
+	"time"
+)
+
+const periodSeconds = 30
+
+// window holds one value for the current period, and one for the period before it.
+type window[T any] struct {
+	period            int64
+	current, previous T
+}
+
+// advance drops the values that are too old. A time from the previous period changes nothing, because
+// concurrent callers read the clock in any order.
+func (w *window[T]) advance(now time.Time) {
+	period := now.Unix() / periodSeconds
+	if period == w.period || period == w.period-1 {
+		return
+	}
+	if period != w.period+1 {
+		w.current = *new(T)
+	}
+	w.previous = w.current
+	w.current = *new(T)
+	w.period = period
+}
+
+// Rate measures how often something has happened recently. It is safe for concurrent use.
+type Rate struct {
+	mu struct {
+		sync.Mutex
+		window[int64]
+	}
+}
+
+// Add counts n events.
+func (r *Rate) Add(now time.Time, n int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.advance(now)
+	r.mu.current += n
+}
+
+// PerSecond returns the recent number of events per second.
+func (r *Rate) PerSecond(now time.Time) float64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.advance(now)
+	elapsed := now.Sub(time.Unix((r.mu.period-1)*periodSeconds, 0))
+	return float64(r.mu.current+r.mu.previous) / max(elapsed.Seconds(), periodSeconds)
+}
+
+// Durations measures the distribution of recent durations. It is safe for concurrent use.
+type Durations struct {
+	mu struct {
+		sync.Mutex
+		window[Histogram]
+	}
+}
+
+// Observe records one duration.
+func (d *Durations) Observe(now time.Time, took time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.advance(now)
+	d.mu.current.add(took)
+}
+
+// Recent returns the distribution of the recent durations.
+func (d *Durations) Recent(now time.Time) *Histogram {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.mu.advance(now)
+	return d.mu.current.mergedWith(&d.mu.previous)
+}
+
+// A Histogram has 2^subBucketBits buckets for each power of two of microseconds, up to 18 minutes.
+const (
+	subBucketBits = 3
+	bucketCount   = 28 << subBucketBits
+)
+
+// Histogram is a distribution of durations. Its methods return NaN if it is empty.
+type Histogram struct {
+	count        int64
+	sum, longest time.Duration
+	buckets      [bucketCount]uint32
+}
+
+func (h *Histogram) add(d time.Duration) {
+	d = max(d, 0)
+	micros := uint64(d.Microseconds())
+	shift := max(bits.Len64(micros)-subBucketBits-1, 0)
+	h.buckets[min(shift<<subBucketBits+int(micros>>shift), bucketCount-1)]++
+	h.count, h.sum, h.longest = h.count+1, h.sum+d, max(h.longest, d)
+}
+
+func (h *Histogram) mergedWith(other *Histogram) *Histogram {
+	both := &Histogram{count: h.count + other.count, sum: h.sum + other.sum, longest: max(h.longest, other.longest)}
+	for i := range both.buckets {
+		both.buckets[i] = h.buckets[i] + other.buckets[i]
+	}
+	return both
+}
+
+// MeanSeconds returns the average duration.
+func (h *Histogram) MeanSeconds() float64 { return h.sum.Seconds() / float64(h.count) }
+
+// MaxSeconds returns the longest duration.
+func (h *Histogram) MaxSeconds() float64 { return h.QuantileSeconds(1) }
+
+// QuantileSeconds returns the duration that the share q of all durations does not exceed, for q in
+// (0, 1]. The result is too high by at most an eighth or a microsecond.
+func (h *Histogram) QuantileSeconds(q float64) float64 {
+	if h.count == 0 {
+		return math.NaN()
+	}
+	rank := int64(math.Ceil(q * float64(h.count)))
+	for i, n := range h.buckets[:bucketCount-1] {
+		if rank -= int64(n); rank <= 0 {
+			shift := max(i>>subBucketBits-1, 0)
+			bucketEnd := time.Duration(i-shift<<subBucketBits+1) << shift * time.Microsecond
+			return min(bucketEnd, h.longest).Seconds()
+		}
+	}
+	return h.longest.Seconds()
+}
