@@ -66,8 +66,9 @@ type shardActor struct {
 
 // queuedInput is a request or event that waits for the coordinator's state machine to handle it.
 type queuedInput struct {
-	ticket RequestID
-	in     any
+	ticket   RequestID
+	in       any
+	queuedAt time.Time // Only for Metrics.QueueTime.
 }
 
 // outputAwaitingCommit holds a reply or an outgoing message that must wait until the log is
@@ -125,7 +126,7 @@ func (a *shardActor) submitInput(in any) (<-chan replyOrError, error) {
 	answers := make(chan replyOrError, 1)
 	a.mu.last++
 	a.mu.waiters[a.mu.last] = answers
-	a.mu.queue = append(a.mu.queue, queuedInput{a.mu.last, in})
+	a.mu.queue = append(a.mu.queue, queuedInput{a.mu.last, in, startTiming(a.rt.opts.Metrics.QueueTime)})
 	wake := a.tryMarkRunningLocked()
 	a.mu.Unlock()
 	if wake {

@@ -61,6 +61,7 @@ func (a *shardActor) replayLog() error {
 	a.shard = shard
 	took := time.Since(began)
 	a.rt.opts.Metrics.LoadSeconds.Observe(took.Seconds())
+	finishTiming(a.rt.opts.Metrics.LoadTime, began)
 	a.logger.LogAttrs(a.ctx, logLevelForLoadTime(took), "shard loaded",
 		slog.Int("records", records), slog.Int64("end", a.log.LogEndOffset()), slog.Int64("took_us", took.Microseconds()))
 	return nil

@@ -1,6 +1,10 @@
 package coordinator
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // Metrics holds the metrics of one Runtime. Their "coordinator" label is set to Options.Name.
 type Metrics struct {
@@ -10,6 +14,30 @@ type Metrics struct {
 	Failures    prometheus.Counter   // moldau_coordinator_shard_failures_total
 	Panics      prometheus.Counter   // moldau_coordinator_shard_panics_total
 	LoadSeconds prometheus.Histogram // moldau_coordinator_load_duration_seconds
+
+	// Each of these observers may be nil. They get the time to load a shard, the time that an input
+	// waited in the queue, and the time to handle an input.
+	LoadTime, QueueTime, ProcessingTime DurationObserver
+}
+
+// DurationObserver records durations. It must be safe for concurrent use.
+type DurationObserver interface {
+	Observe(now time.Time, took time.Duration)
+}
+
+// startTiming returns the current time. Without an observer, it does not read the clock.
+func startTiming(o DurationObserver) (began time.Time) {
+	if o != nil {
+		began = time.Now()
+	}
+	return began
+}
+
+func finishTiming(o DurationObserver, began time.Time) {
+	if o != nil {
+		now := time.Now()
+		o.Observe(now, now.Sub(began))
+	}
 }
 
 // NewMetrics returns the metrics of the coordinator with the given name, registered with

@@ -171,6 +171,31 @@ func (rt *Runtime) SubmitToAllShards(ctx context.Context, newInput func() any) (
 	return bodies, nil
 }
 
+// QueryAvailableShards passes the same read-only input to every shard of this process. It returns the
+// replies that arrive until ctx ends, and the number of shards that are loading, offline or too slow.
+func (rt *Runtime) QueryAvailableShards(ctx context.Context, in any) (replies []any, unavailable int) {
+	var waits []<-chan replyOrError
+	for _, a := range rt.sortedActors() {
+		if w, err := a.submitInput(in); err == nil {
+			waits = append(waits, w)
+		} else if !errors.Is(err, ErrNotCoordinator) {
+			unavailable++
+		}
+	}
+	for _, w := range waits {
+		limit := ctx
+		if len(w) > 0 {
+			limit = context.WithoutCancel(ctx) // A slow shard must not hide the replies of the others.
+		}
+		if body, err := waitForReply(limit, w); err == nil {
+			replies = append(replies, body)
+		} else if !errors.Is(err, ErrNotCoordinator) {
+			unavailable++
+		}
+	}
+	return replies, unavailable
+}
+
 // WaitUntilLoaded waits until no shard is loading, or until ctx ends.
 func (rt *Runtime) WaitUntilLoaded(ctx context.Context) error {
 	for _, a := range rt.sortedActors() {

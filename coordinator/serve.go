@@ -90,6 +90,9 @@ func (a *shardActor) runWorkItem(w workItem) error {
 		return a.writeTxnMarker(w.job.ticket, m)
 	}
 	if w.job.ticket != 0 {
+		metrics := a.rt.opts.Metrics
+		finishTiming(metrics.QueueTime, w.job.queuedAt)
+		defer finishTiming(metrics.ProcessingTime, startTiming(metrics.ProcessingTime))
 		return a.runStateTransition(w.job.ticket, w.job.in, func(m ShardCallContext) Effects {
 			return a.shard.Step(m, w.job.ticket, w.job.in)
 		})

@@ -28,12 +28,7 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 		if g == nil {
 			continue
 		}
-		state, typ, protocol := g.state.String(), classicType, g.protocolType
-		if g.consumers != nil {
-			state, typ, protocol = g.consumers.state(), consumerType, consumerProtocol
-		} else if g.typed != nil {
-			state, typ, protocol = g.typed.State(), g.typeName, g.typeName
-		}
+		state, typ, protocol := g.stateTypeAndProtocol()
 		if wantsState(state) && wantsType(typ) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: id, ProtocolType: protocol, GroupState: state, GroupType: typ,
@@ -41,6 +36,17 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 		}
 	}
 	s.queueReply(t, resp)
+}
+
+// stateTypeAndProtocol describes the group as ListGroups does.
+func (g *group) stateTypeAndProtocol() (state, typ, protocol string) {
+	switch {
+	case g.consumers != nil:
+		return g.consumers.state(), consumerType, consumerProtocol
+	case g.typed != nil:
+		return g.typed.State(), g.typeName, g.typeName
+	}
+	return g.state.String(), classicType, g.protocolType
 }
 
 // newNameFilter returns a function that reports whether a name is in the list, ignoring case. An

@@ -115,6 +115,8 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 		s.handleRequest(t, in)
 	case TopicsDeletedEvent:
 		s.onTopicsDeleted(t, in)
+	case SummaryRequest:
+		s.summarizeGroups(t)
 	case ResolveRegexResult:
 		s.storeResolvedRegexes(t, in)
 	default:

@@ -131,13 +131,15 @@ func New(cfg Config) *Shard {
 }
 
 // Step implements coordinator.Shard. It handles one input: a Request, AddPartitionsRequest,
-// ListRequest, MarkersWrittenEvent or ProducerIDBlock.
+// ListRequest, SummaryRequest, MarkersWrittenEvent or ProducerIDBlock.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	s.beginStep(m)
 	switch in := in.(type) {
 	case MarkersWrittenEvent:
 		s.onMarkersWritten(in)
 		s.reply(t, nil)
+	case SummaryRequest:
+		s.reply(t, s.summarizeTransactions())
 	case ProducerIDBlock:
 		s.onProducerIDBlock(in)
 		s.reply(t, nil)

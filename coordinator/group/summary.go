@@ -1,0 +1,57 @@
+package group
+
+import "github.com/moldau-broker/moldau/coordinator"
+
+// SummaryRequest asks a shard to describe its groups for metrics. The reply is a []Summary in any order.
+type SummaryRequest struct{}
+
+// Summary describes a group. It shares no mutable memory with the shard.
+type Summary struct {
+	ID          string
+	Type, State string // As in ListGroups.
+	Members     int
+	// Offsets holds the committed offsets in any order, without those of open transactions.
+	Offsets []PartitionOffset
+}
+
+// PartitionOffset is a group's position in one partition.
+type PartitionOffset struct {
+	Topic     string
+	TopicID   [16]byte // Zero if the commit did not name it.
+	Partition int32
+	Offset    int64
+}
+
+// MemberCounter is a TypedGroup that reports its size in Summary.
+type MemberCounter interface{ MemberCount() int }
+
+func (s *Shard) summarizeGroups(t coordinator.RequestID) {
+	summaries := make([]Summary, 0, len(s.groups))
+	for id := range s.groups {
+		if g := s.findGroupForReadOnlyRequest(id); g != nil {
+			summaries = append(summaries, g.summarize())
+		}
+	}
+	s.queueReply(t, summaries)
+}
+
+func (g *group) summarize() Summary {
+	summary := Summary{ID: g.id, Members: len(g.members)}
+	summary.State, summary.Type, _ = g.stateTypeAndProtocol()
+	if g.consumers != nil {
+		summary.Members = len(g.consumers.members)
+	} else if typed, ok := g.typed.(MemberCounter); ok {
+		summary.Members = typed.MemberCount()
+	}
+	count := 0
+	for _, partitions := range g.offsets {
+		count += len(partitions)
+	}
+	summary.Offsets = make([]PartitionOffset, 0, count)
+	for topic, partitions := range g.offsets {
+		for partition, c := range partitions {
+			summary.Offsets = append(summary.Offsets, PartitionOffset{topic, c.topicID, partition, c.offset})
+		}
+	}
+	return summary
+}
