@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/security/sasl"
 )
 
@@ -129,6 +130,8 @@ type EncodedResponse struct {
 	Close bool
 	// LoginError is the reason for Close after a failed authentication. The server logs it.
 	LoginError error
+	// Timing describes for the metrics how the request has spent its time.
+	Timing instrument.RequestTiming
 	// Later, if not nil, replaces all other fields: the request has been executed, but its
 	// response is not ready yet. Later blocks until the response is ready and returns it. It
 	// may run on another goroutine while further Produce requests of the connection are

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/telemetry"
@@ -101,6 +102,8 @@ type Env struct {
 	// ProducerID returns a new producer id.
 	ProducerID func(ctx context.Context) (int64, error)
 
+	// Requests counts the error codes in responses. It may be nil.
+	Requests *instrument.Requests
 	// Audit, if not nil, is called with every response that kmsg encodes. Tests use it to
 	// check rules that apply to all handlers.
 	Audit func(*Call, kmsg.Response)

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/session"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -65,6 +66,7 @@ type fetchCall struct {
 	epoch     int64 // The broker epoch of the follower; -1 if the request has none.
 	maxBytes  int
 	minBytes  int
+	waited    time.Duration // For new records.
 
 	reads []partitionFetchState
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
@@ -161,6 +163,7 @@ func (f *fetchCall) readUntilMinBytesOrTimeout(ctx context.Context) error {
 	if expires := f.call.Conn.SASL.ExpiryTime(); !expires.IsZero() && expires.Before(deadline) {
 		deadline = expires // The client must not get records that are written after its session.
 	}
+	defer func(began time.Time) { f.waited = time.Since(began) }(time.Now())
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	changed, passed := f.poll.listener.waiter.WakeupChan(), f.poll.listener.passed
@@ -343,8 +346,13 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResp
 			f.addLeaderHint(r)
 			resp.parts = append(resp.parts, r.out)
 			bytes += r.out.size()
+			f.env.Requests.CountError(f.call.Key, r.out.code)
+			if r.partition != nil {
+				r.partition.CountFetch(r.span.Len(), f.isFromFollower())
+			}
 		}
 	}
+	f.env.Requests.CountError(f.call.Key, errorCode)
 	throttle := f.call.meter.finishFetch(bytes)
 	resp.throttleMs = int32(throttle.Milliseconds())
 	if !f.isFromFollower() { // Followers have the addresses in their metadata.
@@ -359,7 +367,8 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResp
 	}
 	endResponseFrame(out, records)
 	giveBack := f.env.bufferReleaseFunc(buf)
-	return EncodedResponse{Parts: insertFileRanges(out, cuts), Throttle: throttle, Release: func() {
+	timing := instrument.RequestTiming{Waited: f.waited, WaitMeasured: true, FromFollower: f.isFromFollower()}
+	return EncodedResponse{Parts: insertFileRanges(out, cuts), Throttle: throttle, Timing: timing, Release: func() {
 		f.releaseRecords()
 		if giveBack != nil {
 			giveBack()

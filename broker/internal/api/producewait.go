@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 )
 
@@ -43,7 +44,9 @@ func (p *produceCall) copyForDelayedResponse() *produceCall {
 // client gets REQUEST_TIMED_OUT.
 func (p *produceCall) waitUntilBatchesCommitted(ctx context.Context) EncodedResponse {
 	defer p.q.returnToPool()
+	var waitBegan time.Time
 	if !p.allBatchesCommitted() { // Partitions without followers need no timer.
+		waitBegan = time.Now()
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(max(p.q.timeoutMs, 0))*time.Millisecond)
 		defer cancel()
@@ -54,6 +57,15 @@ func (p *produceCall) waitUntilBatchesCommitted(ctx context.Context) EncodedResp
 			p.image = p.env.Image() // Refresh the metadata, because the leader may have changed during the wait.
 		}
 	}
+	timing := instrument.RequestTiming{WaitMeasured: true}
+	if !waitBegan.IsZero() {
+		timing.Waited = time.Since(waitBegan)
+	}
+	for i := range p.q.parts {
+		p.env.Requests.CountError(p.call.Key, p.q.parts[i].code)
+	}
 	p.addLeaderHints()
-	return p.buildResponse()
+	response := p.buildResponse()
+	response.Timing = timing
+	return response
 }

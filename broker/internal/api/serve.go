@@ -112,6 +112,7 @@ func decodeRequest(call *Call) (req kmsg.Request, err error) {
 func (e *Env) serializeResponse(call *Call, version int16, resp kmsg.Response) EncodedResponse {
 	resp.SetVersion(version)
 	throttle := call.meter.applyThrottle(resp)
+	e.Requests.CountResponseErrors(resp)
 	if e.Audit != nil {
 		e.Audit(call, resp)
 	}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -52,12 +53,18 @@ type Options struct {
 	// ReuseMemory reads all responses of a connection into one buffer. The byte slices of a
 	// response are then valid only until the next request.
 	ReuseMemory bool
+	// Traffic counts the requests and responses. It may be nil.
+	Traffic *Traffic
 }
+
+// Traffic counts the frames of connections and their bytes. It is safe for concurrent use.
+type Traffic struct{ Requests, RequestBytes, Responses, ResponseBytes atomic.Int64 }
 
 func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	o.Traffic = cmp.Or(o.Traffic, new(Traffic))
 	o.RequestTimeout = cmp.Or(o.RequestTimeout, 30*time.Second)
 	o.SetupTimeout = cmp.Or(o.SetupTimeout, 10*time.Second)
 	o.BackoffMin = cmp.Or(o.BackoffMin, 50*time.Millisecond)
@@ -206,7 +213,7 @@ func (c *Client) dialAndFetchVersions(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes, reuse: c.opts.ReuseMemory}
+	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes, reuse: c.opts.ReuseMemory, traffic: c.opts.Traffic}
 	if err := c.encryptAndAuthenticate(ctx); err != nil || c.opts.FixedVersions {
 		return err
 	}

@@ -23,6 +23,7 @@ type conn struct {
 	clientID    []byte
 	maxResponse int
 	correlation int32
+	traffic     *Traffic
 	versions    supportedAPIVersions
 	reuse       bool   // Options.ReuseMemory.
 	kept        []byte // The last response's buffer, kept if reuse is true.
@@ -43,13 +44,18 @@ func (c *conn) roundTrip(ctx context.Context, req kmsg.Request, version int16) (
 		}
 	}()
 	c.correlation++
-	if _, err := c.stream.Write(c.encodeRequestFrame(req, version)); err != nil {
+	written, err := c.stream.Write(c.encodeRequestFrame(req, version))
+	if err != nil {
 		return nil, false, err
 	}
+	c.traffic.Requests.Add(1)
+	c.traffic.RequestBytes.Add(int64(written))
 	in, err := c.readResponseFrame()
 	if err != nil {
 		return nil, true, err
 	}
+	c.traffic.Responses.Add(1)
+	c.traffic.ResponseBytes.Add(int64(4 + len(in)))
 	correlation, body, err := protocol.ReadResponseHeader(in, req.Key(), version)
 	if err != nil {
 		return nil, true, err

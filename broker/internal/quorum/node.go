@@ -70,8 +70,9 @@ type Node struct {
 	wire kraft.MessageCodec
 	log  *logstore.Log
 
-	work    chan func() // Functions for the event loop to run, one at a time.
-	stopped chan struct{}
+	work     chan func() // Functions for the event loop to run, one at a time.
+	stopped  chan struct{}
+	activity Activity
 
 	// Only the event loop (Run) accesses these fields.
 	state      *kraft.State
@@ -101,6 +102,8 @@ type Status struct {
 	LeaderID int32 // -1 if unknown.
 	Leader   kraft.Endpoint
 	Epoch    int32
+	Role     kraft.Role
+	VotedFor int32 // In this epoch; -1 if this node has not voted.
 	// Committed is the high watermark: the offset after the last committed record; -1 if
 	// it is not known yet.
 	Committed int64
@@ -182,6 +185,7 @@ func Open(opts Options) (*Node, error) {
 		links: map[int32]*peerConnection{}, tickets: map[kraft.RequestID]chan kraft.OutboundResponse{},
 		foreign: map[kraft.Endpoint]bool{},
 	}
+	n.opts.Peers.Traffic = &n.activity.Traffic
 	n.state, n.begin = kraft.New(time.Now(), n.rand, opts.Quorum, kraft.PersistedState{Election: stored, Log: log})
 	n.begin.Persist = n.begin.Persist || stored.CatchingUp && stored.Epoch > 0 // In epoch 0, the flag is persisted with the next epoch change.
 	// If this node is the only voter, it is already the leader. Otherwise it needs the address
@@ -387,6 +391,7 @@ func (n *Node) buildStatus() Status {
 	leader := n.state.Leader()
 	st := Status{
 		LeaderID: leader.ID, Leader: leader.Endpoint, Epoch: n.state.Epoch(),
+		Role: n.state.Role(), VotedFor: n.state.ElectionState().Voted.ID,
 		Committed: n.state.HighWatermark(), End: n.state.LogEndOffset(), Voters: n.state.Voters().Voters,
 		KRaftVersion: n.state.Voters().KRaftVersion, CatchingUp: n.state.ElectionState().CatchingUp,
 	}
@@ -415,6 +420,7 @@ func (n *Node) publishStatus() {
 		watch = n.leadership.watch
 	}
 	n.mu.Unlock()
+	n.activity.observeStatusChange(time.Now(), last, next)
 	if next.LeaderID >= 0 && (next.LeaderID != last.LeaderID || next.Epoch != last.Epoch) && len(next.Voters) > 1 {
 		n.opts.Logger.Info("metadata quorum elected a leader", slog.Int("leader", int(next.LeaderID)), slog.Int("epoch", int(next.Epoch)))
 	}

@@ -34,14 +34,16 @@ type Manager struct {
 
 		accounts map[uint64]*quotaUsage // By hash, because a client id may have 32 KiB.
 		sweptAt  time.Time
+		reported int // The number of accounts with a report.
 	}
 }
 
 // quotaUsage is the usage of the clients that share a quota.
 type quotaUsage struct {
 	rate    sampledRate
-	bucket  tokenBucket // Only for mutations.
-	expires time.Time   // From then on the account equals a new one.
+	bucket  tokenBucket    // Only for mutations.
+	expires time.Time      // From then on the account equals a new one.
+	report  *accountReport // Nil if the metrics do not show the account.
 }
 
 // NewManager returns a Manager with no quotas set. The arguments are the time windows over which
@@ -81,7 +83,13 @@ func (m *Manager) accessClientUsage(now time.Time, quota string, c Client, use f
 	defer m.mu.Unlock()
 	if now.Sub(m.mu.sweptAt) >= m.window.length() {
 		m.mu.sweptAt = now
-		maps.DeleteFunc(m.mu.accounts, func(_ uint64, a *quotaUsage) bool { return now.After(a.expires) })
+		maps.DeleteFunc(m.mu.accounts, func(_ uint64, a *quotaUsage) bool {
+			expired := now.After(a.expires)
+			if expired && a.report != nil {
+				m.mu.reported--
+			}
+			return expired
+		})
 	}
 	if len(m.mu.accounts) >= maxAccounts && m.mu.accounts[hash] == nil {
 		key.client = entitySelector{kind: eachName}
@@ -92,6 +100,9 @@ func (m *Manager) accessClientUsage(now time.Time, quota string, c Client, use f
 		a = new(quotaUsage)
 		m.mu.accounts[hash] = a
 	}
+	if a.report == nil {
+		m.startReportLocked(a, key)
+	}
 	use(a, limit)
 	a.expires = now.Add(m.window.length() + throttleTime(-a.bucket.used, limit))
 }
@@ -101,6 +112,10 @@ func (m *Manager) ChargeUsage(now time.Time, quota string, c Client, amount floa
 	m.accessClientUsage(now, quota, c, func(a *quotaUsage, limit float64) {
 		a.rate.add(m.window, now, amount)
 		throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit), limit)
+		if quota == metadata.QuotaRequestPercent {
+			throttle = min(throttle, m.window.Period) // See ChargeRequestTime.
+		}
+		a.report.countRequest(m.window, now, throttle)
 	})
 	return throttle
 }
@@ -109,7 +124,7 @@ func (m *Manager) ChargeUsage(now time.Time, quota string, c Client, amount floa
 // and returns the throttle time. As in Kafka, that is at most quota.window.size.seconds, because a
 // pause of the broker can inflate the measured time.
 func (m *Manager) ChargeRequestTime(now time.Time, c Client, busy time.Duration) time.Duration {
-	return min(m.ChargeUsage(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds()), m.window.Period)
+	return m.ChargeUsage(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds())
 }
 
 // RemainingFetchBytes returns how many bytes a consumer's quota allows it to fetch now, at most

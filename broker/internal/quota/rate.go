@@ -26,6 +26,7 @@ type usageSample struct {
 
 func (r *sampledRate) add(w SamplingWindow, now time.Time, amount float64) {
 	if n := len(r.samples); n == 0 || now.Sub(r.samples[n-1].start) >= w.Period {
+		r.dropOldSamples(w, now)
 		r.samples = append(r.samples, usageSample{start: now})
 	}
 	newest := &r.samples[len(r.samples)-1]
@@ -34,16 +35,23 @@ func (r *sampledRate) add(w SamplingWindow, now time.Time, amount float64) {
 
 // remainingQuota returns how much more the client may use now. It is negative if the client has used too much.
 func (r *sampledRate) remainingQuota(w SamplingWindow, now time.Time, perSecond float64) float64 {
+	used, elapsed := r.sum(w, now)
+	return perSecond*elapsed.Seconds() - used
+}
+
+func (r *sampledRate) dropOldSamples(w SamplingWindow, now time.Time) {
 	r.samples = slices.DeleteFunc(r.samples, func(s usageSample) bool { return now.Sub(s.last) >= w.length() })
-	var elapsed time.Duration
-	used := 0.0
+}
+
+// sum returns the usage in the window, and the time over which it is averaged.
+func (r *sampledRate) sum(w SamplingWindow, now time.Time) (used float64, elapsed time.Duration) {
+	r.dropOldSamples(w, now)
 	for _, s := range r.samples {
 		elapsed, used = max(elapsed, now.Sub(s.start)), used+s.amount
 	}
 	// Average the usage over nearly the whole quota window, even if the client is new. Otherwise a
 	// client's first request would look like a very high rate.
-	elapsed = max(elapsed, w.length()-w.Period+elapsed%w.Period, w.Period)
-	return perSecond*elapsed.Seconds() - used
+	return used, max(elapsed, w.length()-w.Period+elapsed%w.Period, w.Period)
 }
 
 // tokenBucket limits a rate. A client may use the quota of a whole window in one burst. The balance

@@ -66,7 +66,9 @@ type AppendResult struct {
 // duplicate. Produce modifies the input slice.
 //
 // It returns this package's errors, or an error from batch.ValidateForAppend or logstore.Log.Append.
-func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (AppendResult, error) {
+func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ AppendResult, err error) {
+	p.countTraffic(Produces, 1)
+	defer func() { p.countFailure(FailedProduces, err) }()
 	// Like Kafka, check leadership and in-sync replicas before validating the batch. Append
 	// repeats both checks.
 	if err := p.checkAppendAllowed(o.Acks); err != nil {
@@ -161,6 +163,10 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 			p.reportWriteFailure(err)
 		}
 		return logstore.AppendResult{}, p.handleLogErrorLocked(err)
+	}
+	if !a.Duplicate {
+		p.countTraffic(BytesIn, len(b))
+		p.countTraffic(RecordsIn, int(b.RecordCount()))
 	}
 	return a, nil
 }

@@ -288,7 +288,7 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 		into.broken[n] = off
 		return
 	}
-	p := newPartition(a.m.opt.NodeID, log, cfg, &a.m.opt)
+	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
 	p.step(a.now, a.m.apply.brokers)
 	into.partitions[n] = p
 }
@@ -345,9 +345,10 @@ func (a *metadataImageApplier) logFailure(message string, off *OfflineError) {
 func (m *Manager) cloneTopicReplicas(topic string) *topicReplicas {
 	h, ok := m.table.Load(topic)
 	if !ok {
-		return &topicReplicas{partitions: map[int32]*Partition{}, broken: map[int32]*OfflineError{}}
+		return &topicReplicas{partitions: map[int32]*Partition{}, broken: map[int32]*OfflineError{}, traffic: new(Traffic)}
 	}
-	return &topicReplicas{partitions: maps.Clone(h.(*topicReplicas).partitions), broken: maps.Clone(h.(*topicReplicas).broken)}
+	old := h.(*topicReplicas)
+	return &topicReplicas{partitions: maps.Clone(old.partitions), broken: maps.Clone(old.broken), traffic: old.traffic}
 }
 
 func (m *Manager) setTopicReplicas(topic string, h *topicReplicas) {

@@ -36,9 +36,13 @@ func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived
 		p.owner.Unlock()
 		return false
 	}
+	if f.HighWatermark > 0 { // A failed fetch has none.
+		p.leaderHighWatermark.Store(f.HighWatermark)
+	}
 	eff := p.stepLocked(now, f)
 	flush := eff.Flush
 	if eff.Append {
+		p.countTraffic(ReplicationBytesIn, len(records))
 		flush = p.appendAsFollowerLocked(now, records)
 	}
 	p.owner.Unlock()

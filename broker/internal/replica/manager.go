@@ -45,6 +45,7 @@ type Options struct {
 	CannotLead func(error)
 
 	background *sync.WaitGroup // Tracks the partitions' background goroutines.
+	traffic    *Traffic        // Of the whole broker.
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -70,7 +71,7 @@ func (o Options) withDefaults() Options {
 		o.Leadership = func(LeadershipChange) {}
 	}
 	o.Timing = o.Timing.withDefaults()
-	o.background = &sync.WaitGroup{}
+	o.background, o.traffic = &sync.WaitGroup{}, new(Traffic)
 	return o
 }
 
@@ -84,6 +85,8 @@ type Manager struct {
 
 	// table maps a topic name to a *topicReplicas. Entries are replaced, never modified.
 	table sync.Map
+	// history is the result of TrafficHistory. Only Run changes it.
+	history atomic.Pointer[[]TrafficSample]
 
 	apply struct { // All fields except flushed are used only by ApplyMetadataImage.
 		offset  int64 // Offset of the last applied image; -1 before the first.
@@ -99,6 +102,7 @@ type Manager struct {
 type topicReplicas struct {
 	partitions map[int32]*Partition
 	broken     map[int32]*OfflineError // Partitions whose log could not be opened.
+	traffic    *Traffic
 }
 
 // hasOtherTopicID reports whether a replica belongs to a topic with the same name but another id.
@@ -242,6 +246,7 @@ func (m *Manager) Run(ctx context.Context) {
 			if now.Sub(refreshed) >= refreshEvery {
 				refreshed = now
 				m.refreshPartitionsAndMetrics(now)
+				m.sampleTraffic(now)
 			}
 			if now.Sub(ticked) >= m.opt.Timing.LagTime/2 {
 				ticked = now

@@ -1,12 +1,18 @@
 package replica
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+)
 
 // Metrics of one broker's partitions.
 type Metrics struct {
 	Leaders    prometheus.Gauge   // moldau_replica_leaders
 	Offline    prometheus.Gauge   // moldau_replica_offline
 	ISRChanges prometheus.Counter // moldau_replica_isr_proposals_total
+	ISRShrinks prometheus.Counter // moldau_replica_isr_shrinks_total
+	ISRExpands prometheus.Counter // moldau_replica_isr_expands_total
 }
 
 // NewMetrics makes the metrics and registers them with reg, if it is not nil.
@@ -21,9 +27,25 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		ISRChanges: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "moldau_replica_isr_proposals_total", Help: "Changes of in-sync replicas that were proposed to the controller.",
 		}),
+		ISRShrinks: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "moldau_replica_isr_shrinks_total", Help: "Times that a partition led by this broker lost in-sync replicas.",
+		}),
+		ISRExpands: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "moldau_replica_isr_expands_total", Help: "Times that a partition led by this broker gained in-sync replicas.",
+		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.Leaders, m.Offline, m.ISRChanges)
+		reg.MustRegister(m.Leaders, m.Offline, m.ISRChanges, m.ISRShrinks, m.ISRExpands)
 	}
 	return m
+}
+
+func (m *Metrics) countISRChange(before, after *state.LeaderAndISR) {
+	switch {
+	case before.Role != state.Leader || after.Role != state.Leader:
+	case len(after.ISR) < len(before.ISR):
+		m.ISRShrinks.Inc()
+	case len(after.ISR) > len(before.ISR):
+		m.ISRExpands.Inc()
+	}
 }

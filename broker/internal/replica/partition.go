@@ -35,6 +35,9 @@ type Partition struct {
 	flushing atomic.Bool           // True while a background flush is in progress.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
 
+	traffic             *Traffic     // Shared by the replicas of the topic.
+	leaderHighWatermark atomic.Int64 // From the last response that this replica got as a follower.
+
 	// resignations counts how many times the replica has lost leadership. It is changed only
 	// while the mutex p.owner is held.
 	resignations atomic.Uint32
@@ -55,10 +58,10 @@ type Partition struct {
 // watchedOffsets are the partition offsets whose changes are reported to watchers.
 type watchedOffsets struct{ start, end, watermark, stable int64 }
 
-func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, o *Options) *Partition {
+func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traffic, o *Options) *Partition {
 	p := &Partition{
 		topic: log.Topic(), number: log.Partition(), id: log.TopicID(), log: log,
-		logger: o.Logger, opt: o,
+		logger: o.Logger, opt: o, traffic: traffic,
 	}
 	p.config.Store(cfg)
 	p.started.Store(log.StartOffset())
@@ -157,6 +160,7 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 		if was.Role == state.Leader && v.Role != state.Leader {
 			p.resignations.Add(1)
 		}
+		p.opt.Metrics.countISRChange(was, v)
 		if v.Role != was.Role || v.Leader != was.Leader || v.LeaderEpoch != was.LeaderEpoch {
 			what |= changedRole
 		}

@@ -59,7 +59,8 @@ type ReadResult struct {
 // end. An offset between the high watermark and the end is valid and gives no records:
 // after an election the new leader may not know yet what was committed, and a consumer that
 // was told OFFSET_OUT_OF_RANGE would reset its position.
-func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
+func (p *Partition) Read(now time.Time, q ReadRequest) (_ ReadResult, err error) {
+	defer func() { p.countFailure(FailedFetches, err) }()
 	if err := p.checkReadable(q.CurrentEpoch, q.AnyReplica && q.Follower == nil); err != nil {
 		return ReadResult{}, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -31,10 +32,11 @@ const firstBackoff = 10 * time.Millisecond
 
 // fetcher copies the partitions of one leader broker.
 type fetcher struct {
-	opt    *FetcherOptions
-	leader int32
-	stop   context.CancelFunc
-	wake   chan struct{}
+	opt      *FetcherOptions
+	leader   int32
+	stop     context.CancelFunc
+	answered instrument.Rate // Fetches that got a response.
+	wake     chan struct{}
 
 	mu struct {
 		sync.Mutex
@@ -209,6 +211,9 @@ func (f *fetcher) fetch(ctx context.Context) {
 	f.mu.arrive = cut
 	f.mu.Unlock()
 	resp, err := f.client.Do(ctx, f.buildFetchRequest())
+	if err == nil {
+		f.answered.Add(time.Now(), 1)
+	}
 	f.mu.Lock()
 	f.mu.arrive = nil
 	f.mu.Unlock()

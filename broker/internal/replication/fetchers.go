@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -109,6 +110,23 @@ func (f *Fetchers) SetBrokerAddresses(endpoints map[int32]peer.Endpoint) {
 	for id, leader := range f.mu.leaders {
 		leader.setAddress(endpoints[id])
 	}
+}
+
+// MinFetchRate returns the recent fetches per second of the slowest fetcher that has partitions, or 0
+// if there is none.
+func (f *Fetchers) MinFetchRate(now time.Time) float64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	rates := map[*fetcher]float64{}
+	for _, leader := range f.mu.at {
+		if _, ok := rates[leader]; !ok {
+			rates[leader] = leader.answered.PerSecond(now)
+		}
+	}
+	if len(rates) == 0 {
+		return 0
+	}
+	return slices.Min(slices.Collect(maps.Values(rates)))
 }
 
 // Close ends all fetchers.

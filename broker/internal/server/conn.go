@@ -108,10 +108,11 @@ func (c *conn) serveNextRequest() error {
 	}
 	throttle := answer.Throttle
 	if answer.Later != nil {
-		err = c.respondAsync(answer.Later)
+		err = c.respondAsync(answer.Later, answer.Timing.HandlerBegan)
 	} else {
+		answer.Timing.WriteBegan = c.server.cfg.Metrics.Requests.Elapsed(c.call.Received)
 		err = c.finishRequest(answer, c.in.HasCompleteFrame())
-		c.server.cfg.Metrics.observeRequestDuration(c.call.Key, time.Since(c.call.Received).Seconds())
+		c.server.cfg.Metrics.observeRequestDuration(c.call.Key, c.call.Received, answer.Timing)
 	}
 	c.in.ReleaseBuffer()
 	c.unreadPeekedByte()
@@ -163,7 +164,14 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error
 	if c.made.bytes > 0 || c.reserved > 0 {
 		c.call.Wanted = c.server.demand.hasWaitersChan()
 	}
+	defer c.recountClientSoftware(c.clientSoftware())
+	requests := c.server.cfg.Metrics.Requests
+	began := requests.Elapsed(c.call.Received)
 	answer, err := c.server.cfg.Handler.Serve(c.ctx, &c.call)
+	answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = began, requests.Elapsed(c.call.Received)
+	if c.info.Controller && c.call.Key == int16(kmsg.Fetch) {
+		answer.Timing.FromFollower = true // Only nodes fetch the metadata log.
+	}
 	if _, known := errors.AsType[*clientCausedError](err); err != nil && !known {
 		err = &clientCausedError{"request", err}
 	}

@@ -1,10 +1,14 @@
 package server
 
 import (
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 )
 
 // Metrics holds the server's connection and request metrics. They are labeled by API or
@@ -24,6 +28,15 @@ type Metrics struct {
 	QueuedBytes   *prometheus.GaugeVec     // moldau_server_queued_bytes{use}
 
 	seconds [kmsg.MaxKey + 1]atomic.Pointer[prometheus.Observer] // The observers of Seconds, by API key.
+
+	// Requests measures the phases of requests. If nobody can read it, leave it nil to save the work.
+	Requests *instrument.Requests
+
+	mu struct {
+		sync.Mutex
+
+		listeners map[string]*ListenerActivity
+	}
 }
 
 // NewMetrics creates the metrics and registers them with reg, unless reg is nil.
@@ -54,6 +67,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		Throttled:   counter("throttled_seconds_total", "Time that connections were not read from because of quotas."),
 		QueuedBytes: prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("queued_bytes", "Memory set aside for requests (queued.max.request.bytes).")), []string{"use"}),
 	}
+	m.mu.listeners = map[string]*ListenerActivity{}
 	if reg != nil {
 		reg.MustRegister(m.Connections, m.Accepted, m.Refused, m.BrokenPeers, m.Panics,
 			m.RequestBytes, m.ResponseBytes, m.Seconds, m.Throttled, m.QueuedBytes)
@@ -62,7 +76,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 }
 
 // observeRequestDuration records the duration of one request. Any goroutine may call it.
-func (m *Metrics) observeRequestDuration(key int16, seconds float64) {
+func (m *Metrics) observeRequestDuration(key int16, received time.Time, timing instrument.RequestTiming) {
 	if key < 0 || int(key) >= len(m.seconds) {
 		return
 	}
@@ -72,5 +86,7 @@ func (m *Metrics) observeRequestDuration(key int16, seconds float64) {
 		o = &made
 		m.seconds[key].Store(o)
 	}
-	(*o).Observe(seconds)
+	total := time.Since(received)
+	(*o).Observe(total.Seconds())
+	m.Requests.Observe(key, received, total, timing)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 )
 
 // counted is the value of a counter or gauge, summed over its labels.
@@ -43,10 +44,10 @@ func TestMetricsLint(t *testing.T) {
 	m.BrokenPeers.WithLabelValues("size")
 	m.QueuedBytes.WithLabelValues("frames")
 	for range 2 {
-		m.observeRequestDuration(kmsg.Fetch.Int16(), 0.01)
+		m.observeRequestDuration(kmsg.Fetch.Int16(), time.Now(), instrument.RequestTiming{})
 	}
-	m.observeRequestDuration(-1, 1)
-	m.observeRequestDuration(9999, 1)
+	m.observeRequestDuration(-1, time.Now(), instrument.RequestTiming{})
+	m.observeRequestDuration(9999, time.Now(), instrument.RequestTiming{})
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)

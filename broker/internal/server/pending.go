@@ -22,7 +22,7 @@ var errDefect = errors.New("a pending response panicked")
 // respondAsync starts a goroutine that completes a response and writes it after all earlier
 // pending responses. The connection's main goroutine writes nothing while responses are
 // pending, so writes need no lock.
-func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse) error {
+func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse, handlerBegan time.Duration) error {
 	if err := c.flush(); err != nil {
 		return err
 	}
@@ -43,12 +43,15 @@ func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse) 
 		defer awaitTurn() // After a panic, too, the next response must not run beside an earlier one.
 		defer c.recoverPendingResponsePanic()
 		answer := complete(c.life)
+		requests := c.server.cfg.Metrics.Requests
+		answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = handlerBegan, requests.Elapsed(received)
 		awaitTurn()
+		answer.Timing.WriteBegan = requests.Elapsed(received)
 		answer.None = answer.None || c.life.Err() != nil
 		if err := c.finishRequest(answer, false); err != nil {
 			c.abort(err)
 		}
-		c.server.cfg.Metrics.observeRequestDuration(key, time.Since(received).Seconds())
+		c.server.cfg.Metrics.observeRequestDuration(key, received, answer.Timing)
 	}()
 	return nil
 }

@@ -223,7 +223,9 @@ func (s *Server) interruptReads() {
 // acceptLoop accepts connections from one listener until it is closed.
 func (s *Server) acceptLoop(l Listener, bound net.Listener) {
 	failures := 0
-	for s.admission.waitForCapacity(s.accepting, l) == nil {
+	activity := s.cfg.Metrics.listenerActivity(l.Name)
+	for began := time.Now(); s.admission.waitForCapacity(s.accepting, l) == nil; began = time.Now() {
+		activity.BlockedNanos.Add(int64(time.Since(began)))
 		nc, err := bound.Accept()
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
@@ -284,6 +286,9 @@ func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 	s.mu.Unlock()
 	s.cfg.Metrics.Accepted.WithLabelValues(l.Name).Inc()
 	s.cfg.Metrics.Connections.WithLabelValues(l.Name).Inc()
+	activity := s.cfg.Metrics.listenerActivity(l.Name)
+	activity.Opened.Add(time.Now(), 1)
+	activity.addConnections(ClientSoftware{}, 1)
 	go c.serve(s.ctx)
 }
 
@@ -294,5 +299,8 @@ func (s *Server) removeConn(c *conn) {
 	s.mu.Unlock()
 	s.admission.removeConn(c.listener, clientIP(c.raw))
 	s.cfg.Metrics.Connections.WithLabelValues(c.listener.Name).Dec()
+	activity := s.cfg.Metrics.listenerActivity(c.listener.Name)
+	activity.Closed.Add(time.Now(), 1)
+	activity.addConnections(c.clientSoftware(), -1)
 	s.running.Done()
 }

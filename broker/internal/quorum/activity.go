@@ -1,0 +1,65 @@
+package quorum
+
+import (
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
+)
+
+// Activity measures a node's part in the quorum, for Kafka's raft-metrics. Any goroutine may read the
+// exported fields.
+type Activity struct {
+	AppendedRecords, FetchedRecords instrument.Rate
+	// CommitLatency is the time from an append by this leader to its commit.
+	CommitLatency instrument.Durations
+	// ElectionLatency is the time from asking for votes until this node leads or follows.
+	ElectionLatency instrument.Durations
+	Traffic         peer.Traffic
+
+	// Only the event loop uses these fields.
+	uncommitted   []timedAppend
+	electionBegan time.Time
+}
+
+type timedAppend struct {
+	end int64
+	at  time.Time
+}
+
+// maxTimedAppends bounds Activity.uncommitted while nothing is committed. Further appends are not timed.
+const maxTimedAppends = 256
+
+// Activity returns the measurements of this node.
+func (n *Node) Activity() *Activity { return &n.activity }
+
+// observeStatusChange derives the measurements from two successive states of the node.
+func (a *Activity) observeStatusChange(now time.Time, last, next Status) {
+	switch next.Role {
+	case kraft.Prospective, kraft.Candidate:
+		if a.electionBegan.IsZero() {
+			a.electionBegan = now
+		}
+	case kraft.Leader, kraft.Follower:
+		if !a.electionBegan.IsZero() {
+			a.ElectionLatency.Observe(now, now.Sub(a.electionBegan))
+			a.electionBegan = time.Time{}
+		}
+	}
+	added := max(next.End-last.End, 0)
+	if next.Role != kraft.Leader {
+		a.FetchedRecords.Add(now, added)
+		a.uncommitted = nil
+		return
+	}
+	a.AppendedRecords.Add(now, added)
+	if added > 0 && len(a.uncommitted) < maxTimedAppends {
+		a.uncommitted = append(a.uncommitted, timedAppend{next.End, now})
+	}
+	for len(a.uncommitted) > 0 && a.uncommitted[0].end <= next.Committed {
+		a.CommitLatency.Observe(now, now.Sub(a.uncommitted[0].at))
+		a.uncommitted = slices.Delete(a.uncommitted, 0, 1)
+	}
+}

@@ -1,0 +1,103 @@
+package replica
+
+import (
+	"iter"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica/state"
+)
+
+// TrafficCounter selects one counter of Traffic.
+type TrafficCounter int
+
+// The counters are those of Kafka's BrokerTopicMetrics. A request counts once for each partition.
+const (
+	BytesIn   TrafficCounter = iota // Appended as the leader, without duplicates.
+	RecordsIn                       // Like BytesIn.
+	BytesOut                        // Sent to consumers.
+	ReplicationBytesIn
+	ReplicationBytesOut
+	Produces
+	FailedProduces
+	Fetches
+	FailedFetches
+	trafficCounterCount
+)
+
+// Traffic holds the counters of one topic on this broker, or of the whole broker. It is safe for
+// concurrent use.
+type Traffic [trafficCounterCount]atomic.Int64
+
+// countTraffic adds to the counters of the topic and of the broker. The broker has its own, because a
+// sum over topics would decrease when a topic is deleted.
+func (p *Partition) countTraffic(counter TrafficCounter, n int) {
+	if n > 0 {
+		p.traffic[counter].Add(int64(n))
+		p.opt.traffic[counter].Add(int64(n))
+	}
+}
+
+// countFailure counts err unless it is nil or, as in Kafka, only shows that the client's view of the
+// partition is outdated.
+func (p *Partition) countFailure(counter TrafficCounter, err error) {
+	if err != nil && !isErrorOfType[*NotLeaderError](err) && !isErrorOfType[*LeaderEpochMismatchError](err) &&
+		!isErrorOfType[*UnknownReplicaError](err) && !isErrorOfType[*OffsetError](err) {
+		p.countTraffic(counter, 1)
+	}
+}
+
+// CountFetch counts the records of this partition in a response. Read cannot count them, because a
+// waiting fetch reads the same records several times.
+func (p *Partition) CountFetch(bytes int, byFollower bool) {
+	p.countTraffic(Fetches, 1)
+	if byFollower {
+		p.countTraffic(ReplicationBytesOut, bytes)
+	} else {
+		p.countTraffic(BytesOut, bytes)
+	}
+}
+
+// FollowerLag returns how many committed records this follower lacked after its last fetch. It is 0
+// for a leader.
+func (p *Partition) FollowerLag() int64 {
+	if p.LeaderAndISR().Role != state.Follower {
+		return 0
+	}
+	return max(p.leaderHighWatermark.Load()-p.LogEndOffset(), 0)
+}
+
+// Traffic returns the counters of the whole broker.
+func (m *Manager) Traffic() *Traffic { return m.opt.traffic }
+
+// TopicTraffic lists the counters of the topics that have a replica here, in any order.
+func (m *Manager) TopicTraffic() iter.Seq2[string, *Traffic] {
+	return func(yield func(string, *Traffic) bool) {
+		m.table.Range(func(topic, h any) bool { return yield(topic.(string), h.(*topicReplicas).traffic) })
+	}
+}
+
+// TrafficSample holds the broker's totals at one time.
+type TrafficSample struct {
+	At                           time.Time
+	BytesIn, RecordsIn, BytesOut int64
+}
+
+const maxTrafficSamples = int(10 * time.Minute / refreshEvery)
+
+// TrafficHistory returns the samples of the last ten minutes, oldest first. The caller must not
+// change them.
+func (m *Manager) TrafficHistory() []TrafficSample {
+	if samples := m.history.Load(); samples != nil {
+		return *samples
+	}
+	return nil
+}
+
+// sampleTraffic extends the history. It writes only behind the samples that readers have.
+func (m *Manager) sampleTraffic(now time.Time) {
+	t := m.opt.traffic
+	samples := append(m.TrafficHistory(), TrafficSample{now, t[BytesIn].Load(), t[RecordsIn].Load(), t[BytesOut].Load()})
+	samples = samples[max(len(samples)-maxTrafficSamples, 0):]
+	m.history.Store(&samples)
+}

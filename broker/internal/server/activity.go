@@ -1,0 +1,72 @@
+package server
+
+import (
+	"maps"
+	"sync"
+	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
+)
+
+// ListenerActivity measures the connections of one listener. It is safe for concurrent use.
+type ListenerActivity struct {
+	Opened, Closed instrument.Rate
+	// BlockedNanos is the time in which the listener accepted nothing because of connection limits.
+	BlockedNanos atomic.Int64
+
+	mu struct {
+		sync.Mutex
+
+		software map[ClientSoftware]int // Has at most one entry for each open connection.
+	}
+}
+
+// ClientSoftware is the library that a client names in ApiVersions (KIP-511). It is zero until then.
+type ClientSoftware struct{ Name, Version string }
+
+// ConnectionsBySoftware returns the number of open connections of each client library.
+func (a *ListenerActivity) ConnectionsBySoftware() map[ClientSoftware]int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.mu.software)
+}
+
+func (a *ListenerActivity) addConnections(software ClientSoftware, n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.mu.software == nil {
+		a.mu.software = map[ClientSoftware]int{}
+	}
+	if a.mu.software[software] += n; a.mu.software[software] == 0 {
+		delete(a.mu.software, software)
+	}
+}
+
+// Listeners returns the activity of the listeners that have been started, by name.
+func (m *Metrics) Listeners() map[string]*ListenerActivity {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.mu.listeners)
+}
+
+func (m *Metrics) listenerActivity(name string) *ListenerActivity {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.mu.listeners[name] == nil {
+		m.mu.listeners[name] = new(ListenerActivity)
+	}
+	return m.mu.listeners[name]
+}
+
+func (c *conn) clientSoftware() ClientSoftware {
+	return ClientSoftware{c.info.SoftwareName, c.info.SoftwareVersion}
+}
+
+// recountClientSoftware updates the count of connections if a request has named another library.
+func (c *conn) recountClientSoftware(before ClientSoftware) {
+	if after := c.clientSoftware(); after != before {
+		activity := c.server.cfg.Metrics.listenerActivity(c.listener.Name)
+		activity.addConnections(before, -1)
+		activity.addConnections(after, 1)
+	}
+}
