@@ -77,6 +77,10 @@ image: ## the container image, moldau:dev, and moldau:dev-scratch without a shel
 integration: ## the image in containers: Testcontainers, compose, kills, restarts; starts an engine if none answers
 	.ci/docker --else integration/containers/processes integration/containers/run
 
+.PHONY: deployment
+deployment: ## render the Helm chart, check it with Kubernetes' types, and run its pods in namespaces; needs Linux
+	cd integration/deployment && $(GO) test -count=1 -v -timeout 30m .
+
 .PHONY: cross
 cross: ## compile for linux, darwin and windows on amd64 and arm64
 	.ci/cross

@@ -43,6 +43,12 @@ func NewHost(t *testing.T, n int) Host {
 	return h
 }
 
+// RemoveAddress takes the host's address away. The host does not answer packets to it any more.
+func (h Host) RemoveAddress(t *testing.T) {
+	t.Helper()
+	runCommand(t, append(h.Exec, "ip", "address", "flush", "dev", "eth0")...)
+}
+
 // DropPackets drops the packets from one host to another until StopDroppingPackets is called. If
 // ports are given, it drops only packets to these ports. The sender gets no error, and TCP delivers
 // the data late if the connection survives. The sender must not be Router.

@@ -1,0 +1,57 @@
+{{- $name := include "moldau.fullname" . }}
+{{- $nodes := int .Values.controller.replicaCount }}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace $name }}
+{{- if ne (int .data.replicaCount) $nodes }}
+{{- fail (printf "controller.replicaCount must stay %s, because the list of voters cannot change" .data.replicaCount) }}
+{{- end }}
+{{- end }}
+{{- $voters := list }}
+{{- range until $nodes }}
+{{- $voters = append $voters (printf "%d@%s-%d.%s:9093" . $name . (include "moldau.podDomain" $)) }}
+{{- end }}
+{{- $replicas := min $nodes 3 }}
+{{- $minInSync := max 1 (sub $replicas 1) }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  {{- include "moldau.metadata" . | nindent 2 }}
+data:
+  replicaCount: {{ quote $nodes }}
+  server.properties: |
+    process.roles=broker,controller
+    controller.quorum.voters={{ join "," $voters }}
+    listeners=CLIENT://:9092,CONTROLLER://:9093,INTERNAL://:9094
+    listener.security.protocol.map={{ include "moldau.protocolMap" . }}
+    controller.listener.names=CONTROLLER
+    inter.broker.listener.name=INTERNAL
+    moldau.admin.listener=:9464
+    log.dirs=/var/lib/kafka/data/moldau
+    default.replication.factor={{ $replicas }}
+    min.insync.replicas={{ $minInSync }}
+    offsets.topic.replication.factor={{ $replicas }}
+    transaction.state.log.replication.factor={{ $replicas }}
+    transaction.state.log.min.isr={{ $minInSync }}
+    share.coordinator.state.topic.replication.factor={{ $replicas }}
+    share.coordinator.state.topic.min.isr={{ $minInSync }}
+    {{- if include "moldau.tlsSecret" . }}
+    ssl.keystore.location=/etc/kafka/secrets
+    ssl.truststore.location=/etc/kafka/secrets/ca.crt
+    {{- end }}
+    {{- with .Values.listeners }}
+    {{- if contains "SSL" .client.protocol }}
+    listener.name.client.ssl.client.auth={{ .client.sslClientAuth }}
+    {{- else if ne .client.sslClientAuth "none" }}
+    {{- fail "listeners.client.sslClientAuth needs the protocol SSL or SASL_SSL" }}
+    {{- end }}
+    {{- if eq .interbroker.protocol "SSL" }}
+    listener.name.internal.ssl.client.auth=required
+    {{- end }}
+    {{- if eq .controller.protocol "SSL" }}
+    listener.name.controller.ssl.client.auth=required
+    {{- end }}
+    {{- end }}
+    {{- range $key, $value := .Values.overrideConfiguration }}
+    {{- /* toJson writes large numbers without an exponent. */}}
+    {{ $key }}={{ kindIs "string" $value | ternary $value (toJson $value) | replace "\\" "\\\\" | replace "\n" "\\n" }}
+    {{- end }}

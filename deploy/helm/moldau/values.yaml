@@ -1,0 +1,84 @@
+# The names are those of Bitnami's Kafka chart where that chart has the same feature.
+# An unknown name is an error, so that no value is ignored silently.
+
+image:
+  registry: ""
+  repository: moldau
+  tag: "" # The default is the chart's appVersion.
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# Broker settings by Kafka's names, such as "log.retention.hours: 24". They override the chart's settings.
+overrideConfiguration: {}
+extraEnvVars: []
+logFormat: json # text, json or kafka
+
+# Each protocol is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
+listeners:
+  client:
+    protocol: SASL_PLAINTEXT
+    sslClientAuth: none # none, requested or required
+  # With SSL, these two listeners require client certificates.
+  interbroker:
+    protocol: SASL_PLAINTEXT
+  controller:
+    protocol: SASL_PLAINTEXT
+
+# Empty passwords are generated at the installation and kept by upgrades. Tools that only render
+# the chart, such as Argo CD, cannot keep them: give them passwords or existingSecret.
+sasl:
+  client:
+    users: [user1]
+    passwords: [] # A list, or one string with commas.
+  interbroker:
+    user: inter_broker_user
+    password: ""
+  controller:
+    user: controller_user
+    password: ""
+  # A Secret with the keys client-passwords, inter-broker-password and controller-password.
+  existingSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. The certificate must be
+  # valid for *.FULLNAME-headless.NAMESPACE.svc.CLUSTER_DOMAIN and for the name of the Service.
+  # Without this value, the chart generates a certificate that is valid for ten years.
+  existingSecret: ""
+
+# The nodes. Each is a controller and a broker.
+controller:
+  replicaCount: 3 # It cannot be changed after the installation.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 128Mi
+  persistence:
+    enabled: true
+    size: 8Gi
+    storageClass: ""
+  pdb:
+    create: true
+    maxUnavailable: 1
+  podSecurityContext:
+    enabled: true # Use false on OpenShift, which chooses the user itself.
+    runAsUser: 1000
+    fsGroup: 1000
+    fsGroupChangePolicy: OnRootMismatch
+  terminationGracePeriodSeconds: 60
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {} # The default prefers a different machine for each node.
+  topologySpreadConstraints: []
+
+metrics:
+  serviceMonitor:
+    enabled: false # It needs the Prometheus operator.
+    interval: 30s
+    labels: {}
+    # Add at most one of /metrics/jmx, /metrics/confluent and /metrics/strimzi, because they share names.
+    paths: [/metrics, /metrics/kafka-exporter]

@@ -1,0 +1,145 @@
+package deployment
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
+	apps "k8s.io/api/apps/v1"
+	core "k8s.io/api/core/v1"
+	policy "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/labels"
+)
+
+func valuesWithProtocol(protocol string) string {
+	return strings.ReplaceAll("listeners: {client: {protocol: ?}, interbroker: {protocol: ?}, controller: {protocol: ?}}\n", "?", protocol)
+}
+
+const optionalValues = `
+image: {registry: registry.example, tag: "1.0", pullSecrets: [pull]}
+extraEnvVars: [{name: GOMEMLIMIT, value: 1GiB}]
+sasl: {existingSecret: passwords}
+tls: {existingSecret: certificate}
+metrics: {serviceMonitor: {enabled: true, labels: {release: prometheus}}}
+controller:
+  replicaCount: 5
+  persistence: {storageClass: fast}
+  podSecurityContext: {enabled: false}
+  podLabels: {team: a}
+  podAnnotations: {note: b}
+  nodeSelector: {disk: ssd}
+  tolerations: [{operator: Exists}]
+  affinity: {nodeAffinity: {}}
+  topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule}]
+`
+
+func TestObjectsAreValidAndSelectThePods(t *testing.T) {
+	for name, c := range map[string]struct {
+		release release
+		objects int
+	}{
+		"the plain file":      {readPlainManifest(), 4},
+		"the default values":  {must(renderChart("", nil)), 6},
+		"no security":         {must(renderChart(valuesWithProtocol("PLAINTEXT"), nil)), 5},
+		"TLS and SASL":        {must(renderChart(valuesWithProtocol("SASL_SSL"), nil)), 7},
+		"the optional values": {must(renderChart(valuesWithProtocol("SASL_SSL")+optionalValues, nil)), 6},
+		"no volume or budget": {must(renderChart("controller: {persistence: {enabled: false}, pdb: {create: false}}", nil)), 5},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if len(c.release) != c.objects {
+				t.Errorf("%d objects, want %d", len(c.release), c.objects)
+			}
+			pod := findObject[*apps.StatefulSet](t, c.release, "moldau").Spec.Template
+			checkSelector := func(selector, of labels.Set) {
+				if len(selector) == 0 || !selector.AsSelector().Matches(of) {
+					t.Errorf("the selector %v does not fit the labels %v", selector, of)
+				}
+			}
+			for _, object := range c.release {
+				switch o := object.(type) {
+				case *apps.StatefulSet:
+					checkSelector(o.Spec.Selector.MatchLabels, pod.Labels)
+				case *policy.PodDisruptionBudget:
+					checkSelector(o.Spec.Selector.MatchLabels, pod.Labels)
+				case *core.Service:
+					checkSelector(o.Spec.Selector, pod.Labels)
+					for _, port := range o.Spec.Ports {
+						if got := findContainerPort(pod.Spec.Containers[0], port.TargetPort.StrVal); got != port.Port {
+							t.Errorf("port %d of %s leads to container port %d", port.Port, o.Name, got)
+						}
+					}
+				case *monitoring.ServiceMonitor:
+					headless := findObject[*core.Service](t, c.release, "moldau-headless")
+					checkSelector(o.Spec.Selector.MatchLabels, headless.Labels)
+					if !slices.ContainsFunc(headless.Spec.Ports, func(p core.ServicePort) bool { return p.Name == o.Spec.Endpoints[0].Port }) {
+						t.Errorf("the Service has no port %s", o.Spec.Endpoints[0].Port)
+					}
+				}
+			}
+		})
+	}
+}
+
+// findContainerPort returns the number of a named port, or 0.
+func findContainerPort(c core.Container, name string) int32 {
+	for _, port := range c.Ports {
+		if port.Name == name {
+			return port.ContainerPort
+		}
+	}
+	return 0
+}
+
+func TestWrongValuesAreRefused(t *testing.T) {
+	installed := must(renderChart("", nil))
+	for values, want := range map[string]string{
+		"externalAccess: {enabled: true}":                "externalAccess",
+		"listeners: {client: {protocol: TLS}}":           "protocol",
+		"listeners: {client: {sslClientAuth: required}}": "needs the protocol SSL",
+		"sasl: {client: {passwords: 'a,b'}}":             "one password for each user",
+		"controller: {replicaCount: 5}":                  "must stay 3",
+		"controller: {resources: {limit: {}}}":           "unknown field",
+	} {
+		if _, err := renderChart(values, installed); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", values, err, want)
+		}
+	}
+}
+
+func TestUpgradeKeepsGeneratedSecrets(t *testing.T) {
+	values := valuesWithProtocol("SASL_SSL")
+	installed := must(renderChart(values, nil))
+	if diff := cmp.Diff(selectObjectsToKeep(t, installed), selectObjectsToKeep(t, must(renderChart(values, installed)))); diff != "" {
+		t.Errorf("an upgrade with the same values changes objects:\n%s", diff)
+	}
+	before := readClientPasswords(t, installed)
+	after := readClientPasswords(t, must(renderChart(values+"sasl: {client: {users: [new, user1]}}", installed)))
+	if after[1] != before[0] || after[0] == before[0] {
+		t.Errorf("the passwords %q became %q after a user was inserted", before, after)
+	}
+}
+
+func selectObjectsToKeep(t *testing.T, r release) map[string]any {
+	return map[string]any{
+		"passwords":   findObject[*core.Secret](t, r, "moldau-user-passwords"),
+		"certificate": findObject[*core.Secret](t, r, "moldau-tls"),
+		"pods":        findObject[*apps.StatefulSet](t, r, "moldau"),
+	}
+}
+
+func readClientPasswords(t *testing.T, r release) []string {
+	return strings.Split(string(findObject[*core.Secret](t, r, "moldau-user-passwords").Data["client-passwords"]), ",")
+}
+
+func TestOverridesReachTheSettingsAndRestartThePods(t *testing.T) {
+	changed := must(renderChart(`overrideConfiguration: {log.retention.ms: 604800000, auto.create.topics.enable: false, rule: 'a\b'}`, nil))
+	settings := findObject[*core.ConfigMap](t, changed, "moldau").Data["server.properties"]
+	if want := "auto.create.topics.enable=false\nlog.retention.ms=604800000\nrule=a\\\\b\n"; !strings.HasSuffix(settings, want) {
+		t.Errorf("the settings are\n%s", settings)
+	}
+	if cmp.Equal(findObject[*apps.StatefulSet](t, changed, "moldau"), findObject[*apps.StatefulSet](t, must(renderChart("", nil)), "moldau")) {
+		t.Error("the StatefulSet is unchanged, so the pods keep their old settings")
+	}
+}
