@@ -2,6 +2,9 @@ package scenario
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -120,4 +123,23 @@ func (t *T) WaitForTopicConfig(topic, key, want string) {
 		got = t.TopicConfigValue(topic, key)
 		return got == want
 	})
+}
+
+// SetConfigsAndWait sets configs of the form NAME=VALUE, and waits until the broker reports them.
+// The last value for a name counts. The configs are reset at the end of the scenario.
+func (t *T) SetConfigsAndWait(kind kmsg.ConfigResourceType, name string, settings ...string) {
+	values := map[string]string{}
+	for _, setting := range settings {
+		key, value, _ := strings.Cut(setting, "=")
+		values[key] = value
+	}
+	var changes []ConfigChange
+	for key, value := range values {
+		changes = append(changes, SetConfigOp(key, value))
+	}
+	t.RequireNoErrorCode(fmt.Sprintf("set %v", settings), t.AlterConfigs(1, kind, name, changes...).ErrorCode)
+	t.ResetConfigsOnCleanup(1, kind, name, slices.Collect(maps.Keys(values))...)
+	for key, value := range values {
+		t.WaitUntil(fmt.Sprintf("%s of %s becoming %q", key, name, value), func() bool { return t.ConfigValue(kind, name, key) == value })
+	}
 }

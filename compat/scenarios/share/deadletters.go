@@ -1,0 +1,114 @@
+package share
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+var deadLetterScenarios = []scenario.Scenario{
+	{ID: "share.dead-letter.reject", Says: "Only a rejected record gets a dead letter, which names its origin and has no key or value.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testRejectWritesDeadLetter},
+	{ID: "share.dead-letter.delivery-limit", Says: "A record that reaches the delivery limit gets a dead letter.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeliveryLimitWritesDeadLetter},
+	{ID: "share.dead-letter.copy", Says: "If the group asks for copies, dead letters have the keys and values of the records, also of compressed ones.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeadLetterCopiesRecord},
+	{ID: "share.dead-letter.partition", Says: "The partition of a dead letter is that of the record, modulo the number of partitions.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeadLetterPartition},
+	{ID: "share.dead-letter.unsuitable-topic", Says: "A topic gets no dead letters unless it allows them and has the configured prefix, and the group still goes on.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testUnsuitableDeadLetterTopic},
+	{ID: "share.dead-letter.missing-topic", Says: "By default, the broker does not create a missing dead-letter topic, and the group still goes on.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testMissingDeadLetterTopic},
+}
+
+const (
+	deadLetterTopicSetting = "errors.deadletterqueue.topic.name="
+	acceptsDeadLetters     = "errors.deadletterqueue.group.enable=true"
+)
+
+func newDeadLetterTopic(t *scenario.T, partitions int32, settings ...string) string {
+	t.NewestAPIVersion(kmsg.ShareFetch, 2) // It skips the scenario if the broker has no share groups.
+	topic := "dlq." + t.UniqueName("t")
+	t.CreateTopic(topic, partitions, settings...)
+	return topic
+}
+
+func waitForDeadLetters(t *scenario.T, topic string, partition int32, count int) (letters []scenario.DecodedRecord) {
+	t.WaitUntil("dead letters", func() bool {
+		letters = t.ReadPartition(topic, partition, 0)
+		return len(letters) >= count
+	})
+	scenario.RequireEqual(t, "dead letters", len(letters), count)
+	return letters
+}
+
+// requireDeadLetterHeaders checks all headers of a dead letter from partition 0.
+func (q *queue) requireDeadLetterHeaders(letter scenario.DecodedRecord, offset, deliveryCount int, message string) {
+	var got []string
+	for _, header := range letter.Headers {
+		got = append(got, header.Key+"="+string(header.Value))
+	}
+	scenario.RequireEqualLists(q.t, "headers", got, []string{
+		"__dlq.errors.topic=" + q.topic, "__dlq.errors.partition=0", "__dlq.errors.offset=" + strconv.Itoa(offset),
+		"__dlq.errors.group=" + q.group, "__dlq.errors.delivery.count=" + strconv.Itoa(deliveryCount), "__dlq.errors.message=" + message,
+	})
+}
+
+func testRejectWritesDeadLetter(t *scenario.T) {
+	topic := newDeadLetterTopic(t, 1, acceptsDeadLetters)
+	m := newMemberWithRecords(t, 3, deadLetterTopicSetting+topic)
+	m.acknowledge(ack(0, 2, accept, reject, gap))
+	m.waitForLag(0)
+	letter := waitForDeadLetters(t, topic, 0, 1)[0]
+	m.requireDeadLetterHeaders(letter, 1, 1, "Offset rejected by client.")
+	scenario.RequireEqual(t, "key and value are null", letter.Key == nil && letter.Value == nil, true)
+}
+
+func testDeliveryLimitWritesDeadLetter(t *scenario.T) {
+	topic := newDeadLetterTopic(t, 1, acceptsDeadLetters)
+	m := newMemberWithRecords(t, 1, deadLetterTopicSetting+topic, "share.delivery.count.limit=2")
+	m.acknowledge(ack(0, 0, release))
+	m.acquire("0#2")
+	m.acknowledge(ack(0, 0, release))
+	m.requireDeadLetterHeaders(waitForDeadLetters(t, topic, 0, 1)[0], 0, 2, "Offset delivery count exceeded the threshold.")
+	m.requireNothingToAcquire()
+}
+
+func testDeadLetterCopiesRecord(t *scenario.T) {
+	topic := newDeadLetterTopic(t, 1, acceptsDeadLetters)
+	m := newQueue(t, 1, deadLetterTopicSetting+topic, "errors.deadletterqueue.copy.record.enable=true").join()
+	batch := scenario.BatchOfValues("a", "b")
+	batch.Codec = scenario.CodecGzip
+	t.MustProduce(m.topic, batch)
+	m.acquire("0-1#1")
+	m.acknowledge(ack(0, 1, reject))
+	letters := waitForDeadLetters(t, topic, 0, 2)
+	scenario.RequireEqualLists(t, "values", scenario.RecordValues(letters), []string{"a", "b"})
+	scenario.RequireEqual(t, "key", string(letters[1].Key), "k1")
+}
+
+func testDeadLetterPartition(t *scenario.T) {
+	topic := newDeadLetterTopic(t, 2, acceptsDeadLetters)
+	t.MoveLeaders(topic, slices.Max(t.DefaultReplicas())) // In a cluster, the dead letter may have to go to another broker.
+	m := newQueue(t, 4, deadLetterTopicSetting+topic).join()
+	m.produceToPartition(3, 1)
+	m.acquire("0#1")
+	req := m.acknowledgeRequest(ack(0, 0, reject))
+	req.Topics[0].Partitions[0].Partition = 3
+	t.RequireNoErrorCode("reject", m.acknowledgeErrorCode(req))
+	t.RunOnBroker(slices.Max(t.DefaultReplicas()), func() { waitForDeadLetters(t, topic, 1, 1) })
+}
+
+func testUnsuitableDeadLetterTopic(t *scenario.T) {
+	for _, topic := range []string{newDeadLetterTopic(t, 1), t.NewTopic(1, acceptsDeadLetters)} {
+		m := newMemberWithRecords(t, 1, deadLetterTopicSetting+topic)
+		m.acknowledge(ack(0, 0, reject))
+		m.waitForLag(0)
+		scenario.RequireEqual(t, "records in "+topic, t.EndOffset(topic), 0)
+	}
+}
+
+func testMissingDeadLetterTopic(t *scenario.T) {
+	topic := "dlq." + t.UniqueName("t")
+	m := newMemberWithRecords(t, 1, deadLetterTopicSetting+topic)
+	m.acknowledge(ack(0, 0, reject))
+	m.waitForLag(0)
+	scenario.RequireEqual(t, "the topic exists", t.TopicExists(topic), false)
+}

@@ -1,0 +1,254 @@
+package share
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+// The types of acknowledgements.
+const (
+	gap int8 = iota
+	accept
+	release
+	reject
+	renew
+)
+
+// finalEpoch is the session epoch that closes a share session.
+const finalEpoch = -1
+
+type (
+	acknowledgement  = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
+	acquiredRange    = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord
+	fetchedPartition = kmsg.ShareFetchResponseTopicPartition
+	fetchOption      = func(*kmsg.ShareFetchRequest)
+)
+
+// ack acknowledges a range of offsets with one type, or with one type for each offset.
+func ack(first, last int64, types ...int8) acknowledgement {
+	return acknowledgement{FirstOffset: first, LastOffset: last, AcknowledgeTypes: types}
+}
+
+// member is a share consumer. Its share session has a connection of its own.
+type member struct {
+	*queue
+	id           string
+	epoch        int32
+	conn         *scenario.Conn
+	version      int16 // Of ShareFetch and ShareAcknowledge.
+	sessionEpoch int32 // For the next request.
+}
+
+// newMember returns a consumer that has not joined the group. It can still fetch, because
+// partition leaders do not check membership.
+func (q *queue) newMember() *member {
+	var id [16]byte
+	_, _ = rand.Read(id[:]) // It never fails.
+	return &member{queue: q, id: base64.RawURLEncoding.EncodeToString(id[:]), conn: q.t.Dial(), version: 2}
+}
+
+// join adds a member to the group, and waits until it has an assignment. The state of the
+// partitions is then initialized.
+func (q *queue) join() *member {
+	m := q.newMember()
+	q.t.Cleanup(m.leave)
+	q.t.WaitUntil("an assignment", func() bool {
+		resp := m.heartbeat()
+		q.t.RequireNoErrorCode("ShareGroupHeartbeat", resp.ErrorCode)
+		return resp.Assignment != nil && len(resp.Assignment.TopicPartitions) > 0
+	})
+	return m
+}
+
+func (m *member) heartbeat() *kmsg.ShareGroupHeartbeatResponse {
+	req := &kmsg.ShareGroupHeartbeatRequest{GroupID: m.group, MemberID: m.id, MemberEpoch: m.epoch}
+	if m.epoch == 0 {
+		req.SubscribedTopicNames = []string{m.topic}
+	}
+	resp := scenario.RetryWhileCoordinatorBusy(m.t, 1, req, func(r *kmsg.ShareGroupHeartbeatResponse) []int16 { return []int16{r.ErrorCode} })
+	if resp.ErrorCode == 0 {
+		m.epoch = resp.MemberEpoch
+	}
+	return resp
+}
+
+// leave leaves the group, if the member is still in it.
+func (m *member) leave() {
+	m.epoch = -1
+	m.heartbeat()
+}
+
+// fetchRequest returns a request for all partitions, which waits only briefly.
+func (m *member) fetchRequest(options ...fetchOption) *kmsg.ShareFetchRequest {
+	topic := kmsg.ShareFetchRequestTopic{TopicID: m.t.TopicID(m.topic)}
+	for p := range m.partitions {
+		topic.Partitions = append(topic.Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p})
+	}
+	req := &kmsg.ShareFetchRequest{
+		GroupID: &m.group, MemberID: &m.id, ShareSessionEpoch: m.sessionEpoch, Topics: []kmsg.ShareFetchRequestTopic{topic},
+		MaxWaitMillis: 30, MinBytes: 1, MaxBytes: 1 << 20, MaxRecords: 500, BatchSize: 500,
+	}
+	for _, option := range options {
+		option(req)
+	}
+	return req
+}
+
+func withMaxRecords(count int32) fetchOption {
+	return func(r *kmsg.ShareFetchRequest) { r.MaxRecords = count }
+}
+
+// withRecordLimit selects the acquire mode in which MaxRecords is a strict limit.
+func withRecordLimit(count int32) fetchOption {
+	return func(r *kmsg.ShareFetchRequest) { r.MaxRecords, r.ShareAcquireMode = count, 1 }
+}
+
+func withSessionEpoch(epoch int32) fetchOption {
+	return func(r *kmsg.ShareFetchRequest) { r.ShareSessionEpoch = epoch }
+}
+
+func withAcknowledgement(a acknowledgement) fetchOption {
+	return func(r *kmsg.ShareFetchRequest) {
+		p := &r.Topics[0].Partitions[0]
+		p.AcknowledgementBatches = append(p.AcknowledgementBatches, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch(a))
+	}
+}
+
+func withoutTopics(r *kmsg.ShareFetchRequest) { r.Topics = nil }
+
+// tryFetch sends one ShareFetch request. The response may have an error.
+func (m *member) tryFetch(options ...fetchOption) *kmsg.ShareFetchResponse {
+	req := m.fetchRequest(options...)
+	resp := scenario.RoundTripOnConn[*kmsg.ShareFetchResponse](m.t, m.conn, m.version, req)
+	if resp.ErrorCode == 0 {
+		m.sessionEpoch = req.ShareSessionEpoch + 1
+	}
+	return resp
+}
+
+// fetch sends one ShareFetch request and returns the partitions of the response.
+func (m *member) fetch(options ...fetchOption) []fetchedPartition {
+	return m.partitionsOf(m.tryFetch(options...))
+}
+
+func (m *member) partitionsOf(resp *kmsg.ShareFetchResponse) (all []fetchedPartition) {
+	m.t.RequireNoErrorCode("ShareFetch", resp.ErrorCode)
+	for _, topic := range resp.Topics {
+		all = append(all, topic.Partitions...)
+	}
+	return all
+}
+
+// fetchOnePartition is like fetch for a response that must have exactly one partition.
+func (m *member) fetchOnePartition(options ...fetchOption) fetchedPartition {
+	return scenario.RequireSingle(m.t, "partitions", m.fetch(options...))
+}
+
+// fetchUntilAcquired returns the first partition with acquired records. A leader may answer without
+// records, or with a retriable error, while it loads the state of a partition.
+func (m *member) fetchUntilAcquired(options ...fetchOption) (found fetchedPartition) {
+	m.t.WaitUntil("acquired records", func() bool {
+		for _, found = range m.fetch(options...) {
+			if !kerr.IsRetriable(kerr.ErrorForCode(found.ErrorCode)) {
+				m.t.RequireNoErrorCode("the partition of ShareFetch", found.ErrorCode)
+			}
+			if len(found.AcquiredRecords) > 0 {
+				return true
+			}
+		}
+		return false
+	})
+	return found
+}
+
+// acquire requires that the next records that the member acquires are exactly the wanted ones.
+func (m *member) acquire(want string, options ...fetchOption) fetchedPartition {
+	p := m.fetchUntilAcquired(options...)
+	scenario.RequireEqual(m.t, "acquired records", formatAcquired(p.AcquiredRecords), want)
+	return p
+}
+
+// acquireThrough fetches until the member has acquired the given offset, and returns the sum of all responses.
+func (m *member) acquireThrough(offset int64) (sum fetchedPartition) {
+	for !containsOffset(sum.AcquiredRecords, offset) {
+		p := m.fetchUntilAcquired()
+		sum.AcquiredRecords, sum.Records = append(sum.AcquiredRecords, p.AcquiredRecords...), append(sum.Records, p.Records...)
+	}
+	return sum
+}
+
+func (m *member) requireNothingToAcquire(options ...fetchOption) {
+	for _, p := range m.fetch(options...) {
+		m.t.RequireNoErrorCode("the partition of ShareFetch", p.ErrorCode)
+		scenario.RequireEqual(m.t, "acquired records", formatAcquired(p.AcquiredRecords), "")
+	}
+}
+
+func containsOffset(ranges []acquiredRange, offset int64) bool {
+	return slices.ContainsFunc(ranges, func(r acquiredRange) bool { return r.FirstOffset <= offset && offset <= r.LastOffset })
+}
+
+// formatAcquired returns text such as "0-2#1 5#2". It joins adjacent ranges with the same delivery
+// count, because their boundaries depend on the broker's data structures.
+func formatAcquired(ranges []acquiredRange) string {
+	var words []string
+	for i := 0; i < len(ranges); i++ {
+		r := ranges[i]
+		for ; i+1 < len(ranges) && ranges[i+1].FirstOffset == r.LastOffset+1 && ranges[i+1].DeliveryCount == r.DeliveryCount; i++ {
+			r.LastOffset = ranges[i+1].LastOffset
+		}
+		if r.FirstOffset == r.LastOffset {
+			words = append(words, fmt.Sprintf("%d#%d", r.FirstOffset, r.DeliveryCount))
+		} else {
+			words = append(words, fmt.Sprintf("%d-%d#%d", r.FirstOffset, r.LastOffset, r.DeliveryCount))
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// acknowledgeRequest returns a request for partition 0.
+func (m *member) acknowledgeRequest(batches ...acknowledgement) *kmsg.ShareAcknowledgeRequest {
+	return &kmsg.ShareAcknowledgeRequest{
+		GroupID: &m.group, MemberID: &m.id, ShareSessionEpoch: m.sessionEpoch,
+		IsRenewAck: slices.ContainsFunc(batches, func(a acknowledgement) bool { return slices.Contains(a.AcknowledgeTypes, renew) }),
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{
+			TopicID: m.t.TopicID(m.topic), Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{AcknowledgementBatches: batches}},
+		}},
+	}
+}
+
+func (m *member) tryAcknowledge(req *kmsg.ShareAcknowledgeRequest) *kmsg.ShareAcknowledgeResponse {
+	resp := scenario.RoundTripOnConn[*kmsg.ShareAcknowledgeResponse](m.t, m.conn, m.version, req)
+	if resp.ErrorCode == 0 {
+		m.sessionEpoch = req.ShareSessionEpoch + 1
+	}
+	return resp
+}
+
+// acknowledgeErrorCode sends the request and returns the error code of its only partition.
+func (m *member) acknowledgeErrorCode(req *kmsg.ShareAcknowledgeRequest) int16 {
+	resp := m.tryAcknowledge(req)
+	m.t.RequireNoErrorCode("ShareAcknowledge", resp.ErrorCode)
+	return scenario.RequireSingle(m.t, "partitions", scenario.RequireSingle(m.t, "topics", resp.Topics).Partitions).ErrorCode
+}
+
+func (m *member) acknowledge(batches ...acknowledgement) { m.requireAcknowledgeError(nil, batches...) }
+
+func (m *member) requireAcknowledgeError(want *kerr.Error, batches ...acknowledgement) {
+	m.t.RequireErrorCode("acknowledge "+scenario.FormatValue(batches), m.acknowledgeErrorCode(m.acknowledgeRequest(batches...)), want)
+}
+
+// newMemberWithRecords returns the only member of a new queue. It has acquired one batch of count records.
+func newMemberWithRecords(t *scenario.T, count int, groupSettings ...string) *member {
+	m := newQueue(t, 1, groupSettings...).produce(count).join()
+	m.acquire(formatAcquired([]acquiredRange{{LastOffset: int64(count) - 1, DeliveryCount: 1}}))
+	return m
+}

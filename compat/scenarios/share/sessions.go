@@ -1,0 +1,126 @@
+package share
+
+import (
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+var sessionScenarios = []scenario.Scenario{
+	{ID: "share.session.not-found", Says: "A request that continues or closes a session that does not exist gets SHARE_SESSION_NOT_FOUND.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testSessionNotFound},
+	{ID: "share.session.wrong-epoch", Says: "Fetches and acknowledgements share one sequence of epochs, and a wrong epoch changes nothing.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testWrongSessionEpoch},
+	{ID: "share.session.open-with-acknowledgements", Says: "A request with session epoch 0 cannot acknowledge records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOpenSessionWithAcknowledgements},
+	{ID: "share.session.invalid-ids", Says: "A null group id, and a member id that is empty or longer than 36 characters, are invalid.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testInvalidSessionIDs},
+	{ID: "share.session.remembers-partitions", Says: "A session remembers its partitions, and a response leaves out those without news.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testSessionRemembersPartitions},
+	{ID: "share.session.forget", Says: "A forgotten partition is not fetched until it is added again, and its records stay acquired.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testForgetPartition},
+	{ID: "share.session.reopen", Says: "Epoch 0 replaces the session of a member, and the member keeps its acquired records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testReopenSession},
+	{ID: "share.session.close-by-acknowledge", Says: "A final ShareAcknowledge applies its acknowledgements and releases the other records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testCloseSessionByAcknowledge},
+	{ID: "share.session.close-by-fetch", Says: "A final ShareFetch applies its acknowledgements and acquires nothing.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testCloseSessionByFetch},
+	{ID: "share.session.disconnect", Says: "A closed connection ends its session and releases the acquired records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDisconnectReleasesRecords},
+	{ID: "share.session.other-connection", Says: "A member can continue its session on a second connection.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testSessionOnOtherConnection},
+	{ID: "share.session.outlives-membership", Says: "A member that has left the group can still acknowledge its records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testSessionOutlivesMembership},
+}
+
+func testSessionNotFound(t *scenario.T) {
+	m := newQueue(t, 1).newMember()
+	for _, m.sessionEpoch = range []int32{1, finalEpoch} {
+		t.RequireErrorCode("ShareFetch", m.tryFetch().ErrorCode, kerr.ShareSessionNotFound)
+		t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.acknowledgeRequest()).ErrorCode, kerr.ShareSessionNotFound)
+	}
+}
+
+func testWrongSessionEpoch(t *scenario.T) {
+	m := newMemberWithRecords(t, 2)
+	m.acknowledge(ack(0, 0, accept))
+	next := m.sessionEpoch
+	for _, m.sessionEpoch = range []int32{next - 1, next + 1, -2} {
+		t.RequireErrorCode("ShareFetch", m.tryFetch().ErrorCode, kerr.InvalidShareSessionEpoch)
+		t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.acknowledgeRequest(ack(1, 1, accept))).ErrorCode, kerr.InvalidShareSessionEpoch)
+	}
+	m.sessionEpoch = next
+	m.acknowledge(ack(1, 1, release))
+	m.acquire("1#2")
+}
+
+func testOpenSessionWithAcknowledgements(t *scenario.T) {
+	m := newQueue(t, 1).newMember()
+	t.RequireErrorCode("ShareFetch", m.tryFetch(withAcknowledgement(ack(0, 0, accept))).ErrorCode, kerr.InvalidRequest)
+	t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.acknowledgeRequest(ack(0, 0, accept))).ErrorCode, kerr.InvalidShareSessionEpoch)
+}
+
+func testInvalidSessionIDs(t *scenario.T) {
+	m := newQueue(t, 1).newMember()
+	t.RequireErrorCode("a null group id", m.tryFetch(func(r *kmsg.ShareFetchRequest) { r.GroupID = nil }).ErrorCode, kerr.InvalidRequest)
+	for _, m.id = range []string{"", strings.Repeat("m", 37)} {
+		t.RequireErrorCode("ShareFetch of "+m.id, m.tryFetch().ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("ShareAcknowledge of "+m.id, m.tryAcknowledge(m.acknowledgeRequest()).ErrorCode, kerr.InvalidRequest)
+	}
+	m.id = strings.Repeat("m", 36)
+	m.fetch(withoutTopics)
+}
+
+func testSessionRemembersPartitions(t *scenario.T) {
+	m := newMemberWithRecords(t, 1)
+	scenario.RequireEqual(t, "partitions without news", len(m.fetch(withoutTopics)), 0)
+	m.produce(1)
+	m.acquire("1#1", withoutTopics)
+}
+
+func testForgetPartition(t *scenario.T) {
+	m := newMemberWithRecords(t, 1)
+	m.produce(1)
+	m.requireNothingToAcquire(withoutTopics, func(r *kmsg.ShareFetchRequest) {
+		r.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: t.TopicID(m.topic), Partitions: []int32{0}}}
+	})
+	m.requireNothingToAcquire(withoutTopics)
+	m.acquire("1#1")
+	m.acknowledge(ack(0, 1, accept))
+}
+
+func testReopenSession(t *scenario.T) {
+	m := newMemberWithRecords(t, 2)
+	m.requireNothingToAcquire(withSessionEpoch(0))
+	m.acknowledge(ack(0, 1, accept))
+	m.waitForLag(0)
+}
+
+func testCloseSessionByAcknowledge(t *scenario.T) {
+	m := newMemberWithRecords(t, 2)
+	m.sessionEpoch = finalEpoch
+	m.acknowledge(ack(0, 0, accept))
+	m.newMember().acquire("1#2")
+	t.RequireErrorCode("ShareFetch", m.tryFetch(withSessionEpoch(1)).ErrorCode, kerr.ShareSessionNotFound)
+}
+
+func testCloseSessionByFetch(t *scenario.T) {
+	m := newMemberWithRecords(t, 2)
+	m.produce(1)
+	m.requireNothingToAcquire(withSessionEpoch(finalEpoch), withAcknowledgement(ack(0, 1, accept)))
+	m.newMember().acquire("2#1")
+	m.waitForLag(1)
+}
+
+func testDisconnectReleasesRecords(t *scenario.T) {
+	m := newMemberWithRecords(t, 3)
+	_ = m.conn.Close()
+	m.newMember().acquire("0-2#2")
+	m.conn = t.Dial()
+	t.RequireErrorCode("ShareFetch", m.tryFetch().ErrorCode, kerr.ShareSessionNotFound)
+}
+
+func testSessionOnOtherConnection(t *scenario.T) {
+	m := newMemberWithRecords(t, 1)
+	m.conn = t.Dial()
+	m.acknowledge(ack(0, 0, release))
+	m.acquire("0#2")
+}
+
+func testSessionOutlivesMembership(t *scenario.T) {
+	m := newMemberWithRecords(t, 1)
+	m.leave()
+	m.acknowledge(ack(0, 0, accept))
+	m.waitForLag(0)
+}

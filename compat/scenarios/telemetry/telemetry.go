@@ -1,0 +1,183 @@
+package telemetry
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+// All lists all scenarios of this package.
+var All = []scenario.Scenario{
+	{ID: "telemetry.instance.new-id", Says: "The broker gives each new client an instance id, and tells it how to push.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testNewInstanceID},
+	{ID: "telemetry.instance.own-id", Says: "A client keeps an instance id that the broker has not seen before.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testOwnInstanceID},
+	{ID: "telemetry.instance.throttled", Says: "A client that asks for its subscription twice within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscribeTooEarly},
+	{ID: "telemetry.push.throttled", Says: "The first push may come at any time, but a second one within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushTooEarly},
+	{ID: "telemetry.push.terminating", Says: "The final push of a client is not throttled, and no push may follow it.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testTerminatingPush},
+	{ID: "telemetry.push.no-instance-id", Says: "A push without an instance id is invalid.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testPushWithoutInstanceID},
+	{ID: "telemetry.push.unknown-subscription", Says: "After a push with a wrong subscription id, the client may ask for its subscription at once.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushWithUnknownSubscription},
+	{ID: "telemetry.push.compressed", Says: "The broker accepts metrics in each compression type that it offers.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testCompressedPush},
+	{ID: "telemetry.push.bad-compression", Says: "The broker rejects an unknown compression type, and data that it cannot decompress.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushWithBadCompression},
+	{ID: "telemetry.push.too-large", Says: "A push with more bytes than the announced limit gets TELEMETRY_TOO_LARGE.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushTooLarge},
+	{ID: "telemetry.subscription.match", Says: "A pattern must match the whole client id. Other clients push nothing, and ask again after five minutes.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscriptionMatchesWholeClientID},
+	{ID: "telemetry.subscription.union", Says: "A client pushes the metrics of all matching subscriptions at the shortest interval, and * replaces all prefixes.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testUnionOfSubscriptions},
+	{ID: "telemetry.subscription.change", Says: "A client learns of a new subscription because its next push gets UNKNOWN_SUBSCRIPTION_ID.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscriptionChanges},
+	{ID: "telemetry.subscription.interval", Says: "A client can push again after the interval, to any broker.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushAfterInterval},
+}
+
+// emptyMetrics is a valid OpenTelemetry MetricsData message with one empty resource.
+var emptyMetrics = []byte{0x0a, 0}
+
+// instance is a client that has asked for its subscription.
+type instance struct {
+	t            *scenario.T
+	conn         *scenario.Conn
+	subscription *kmsg.GetTelemetrySubscriptionsResponse
+}
+
+func getSubscription(t *scenario.T, conn *scenario.Conn, id [16]byte) *kmsg.GetTelemetrySubscriptionsResponse {
+	return scenario.RoundTripOnConn[*kmsg.GetTelemetrySubscriptionsResponse](t, conn, 0, &kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: id})
+}
+
+func newInstance(t *scenario.T, conn *scenario.Conn) *instance {
+	in := &instance{t, conn, getSubscription(t, conn, [16]byte{})}
+	t.RequireNoErrorCode("GetTelemetrySubscriptions", in.subscription.ErrorCode)
+	return in
+}
+
+func (in *instance) subscribeAgain() *kmsg.GetTelemetrySubscriptionsResponse {
+	return getSubscription(in.t, in.conn, in.subscription.ClientInstanceID)
+}
+
+// push sends metrics and returns the error code.
+func (in *instance) push(changes ...func(*kmsg.PushTelemetryRequest)) int16 {
+	req := &kmsg.PushTelemetryRequest{ClientInstanceID: in.subscription.ClientInstanceID, SubscriptionID: in.subscription.SubscriptionID, Metrics: emptyMetrics}
+	for _, change := range changes {
+		change(req)
+	}
+	return scenario.RoundTripOnConn[*kmsg.PushTelemetryResponse](in.t, in.conn, 0, req).ErrorCode
+}
+
+// addSubscription creates a subscription for the client ids that match a pattern.
+func addSubscription(t *scenario.T, clientIDPattern string, settings ...string) {
+	t.NewestAPIVersion(kmsg.PushTelemetry, 0) // It skips the scenario if the broker has no telemetry.
+	t.SetConfigsAndWait(kmsg.ConfigResourceTypeClientMetrics, t.UniqueName("subscription"), append(settings, "match=client_id="+clientIDPattern)...)
+}
+
+// waitForRequestedMetrics returns a new instance as soon as the broker asks it for exactly the sorted prefixes.
+func waitForRequestedMetrics(t *scenario.T, clientID string, prefixes ...string) (in *instance) {
+	conn := t.DialWithClientID(clientID)
+	t.WaitUntil(fmt.Sprintf("a subscription to %v", prefixes), func() bool {
+		in = newInstance(t, conn)
+		return slices.Equal(slices.Sorted(slices.Values(in.subscription.RequestedMetrics)), prefixes)
+	})
+	return in
+}
+
+func testNewInstanceID(t *scenario.T) {
+	first, second := newInstance(t, t.Conn()).subscription, newInstance(t, t.Dial()).subscription
+	scenario.RequireEqual(t, "two clients have the same id", first.ClientInstanceID == second.ClientInstanceID, false)
+	scenario.RequireEqual(t, "delta temporality", first.DeltaTemporality, true)
+	scenario.RequireEqualLists(t, "compression types", first.AcceptedCompressionTypes, []int8{scenario.CodecZstd, scenario.CodecLz4, scenario.CodecGzip, scenario.CodecSnappy})
+}
+
+func testOwnInstanceID(t *scenario.T) {
+	id := [16]byte([]byte(rand.Text()))
+	resp := getSubscription(t, t.Conn(), id)
+	t.RequireNoErrorCode("GetTelemetrySubscriptions", resp.ErrorCode)
+	scenario.RequireEqual(t, "instance id", resp.ClientInstanceID, id)
+}
+
+func testSubscribeTooEarly(t *scenario.T) {
+	t.RequireErrorCode("the second request", newInstance(t, t.Conn()).subscribeAgain().ErrorCode, kerr.ThrottlingQuotaExceeded)
+}
+
+func testPushTooEarly(t *scenario.T) {
+	in := newInstance(t, t.Conn())
+	t.RequireNoErrorCode("the first push", in.push())
+	t.RequireErrorCode("the second push", in.push(), kerr.ThrottlingQuotaExceeded)
+}
+
+func testTerminatingPush(t *scenario.T) {
+	in, terminating := newInstance(t, t.Conn()), func(r *kmsg.PushTelemetryRequest) { r.Terminating = true }
+	t.RequireNoErrorCode("the first push", in.push())
+	t.RequireNoErrorCode("the final push", in.push(terminating))
+	t.RequireErrorCode("another push", in.push(terminating), kerr.InvalidRequest)
+}
+
+func testPushWithoutInstanceID(t *scenario.T) {
+	t.RequireErrorCode("push", newInstance(t, t.Conn()).push(func(r *kmsg.PushTelemetryRequest) { r.ClientInstanceID = [16]byte{} }), kerr.InvalidRequest)
+}
+
+func testPushWithUnknownSubscription(t *scenario.T) {
+	in := newInstance(t, t.Conn())
+	t.RequireErrorCode("push", in.push(func(r *kmsg.PushTelemetryRequest) { r.SubscriptionID++ }), kerr.UnknownSubscriptionID)
+	scenario.RequireEqual(t, "subscription id", in.subscribeAgain().SubscriptionID, in.subscription.SubscriptionID)
+}
+
+func testCompressedPush(t *scenario.T) {
+	for _, codec := range []kgo.CompressionCodec{kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
+		compressor, err := kgo.DefaultCompressor(codec)
+		if err != nil {
+			t.Fatalf("BUG: %v", err)
+		}
+		data, kind := compressor.Compress(new(bytes.Buffer), bytes.Repeat(emptyMetrics, 100))
+		code := newInstance(t, t.Dial()).push(func(r *kmsg.PushTelemetryRequest) { r.CompressionType, r.Metrics = int8(kind), data })
+		t.RequireNoErrorCode(fmt.Sprintf("compression type %d", kind), code)
+	}
+}
+
+func testPushWithBadCompression(t *scenario.T) {
+	for kind, want := range map[int8]*kerr.Error{5: kerr.UnsupportedCompressionType, scenario.CodecGzip: kerr.InvalidRecord} {
+		t.RequireErrorCode("push", newInstance(t, t.Dial()).push(func(r *kmsg.PushTelemetryRequest) { r.CompressionType = kind }), want)
+	}
+}
+
+func testPushTooLarge(t *scenario.T) {
+	in := newInstance(t, t.Conn())
+	t.RequireErrorCode("push", in.push(func(r *kmsg.PushTelemetryRequest) { r.Metrics = make([]byte, in.subscription.TelemetryMaxBytes+1) }), kerr.TelemetryTooLarge)
+}
+
+func testSubscriptionMatchesWholeClientID(t *scenario.T) {
+	prefix := t.UniqueName("client")
+	addSubscription(t, prefix+"-[0-9]", "metrics=a.", "interval.ms=60000")
+	scenario.RequireEqual(t, "interval", waitForRequestedMetrics(t, prefix+"-1", "a.").subscription.PushIntervalMillis, 60_000)
+	scenario.RequireEqual(t, "interval of another client", waitForRequestedMetrics(t, prefix+"-12").subscription.PushIntervalMillis, 300_000)
+}
+
+func testUnionOfSubscriptions(t *scenario.T) {
+	client := t.UniqueName("client")
+	addSubscription(t, client, "metrics=a.,b.", "interval.ms=60000")
+	addSubscription(t, client, "metrics=b.,c.", "interval.ms=90000")
+	scenario.RequireEqual(t, "interval", waitForRequestedMetrics(t, client, "a.", "b.", "c.").subscription.PushIntervalMillis, 60_000)
+	addSubscription(t, client, "metrics=*")
+	waitForRequestedMetrics(t, client, "*")
+}
+
+func testSubscriptionChanges(t *scenario.T) {
+	client := t.UniqueName("client")
+	in := waitForRequestedMetrics(t, client)
+	addSubscription(t, client, "metrics=a.")
+	waitForRequestedMetrics(t, client, "a.")
+	t.RequireErrorCode("push", in.push(), kerr.UnknownSubscriptionID)
+	scenario.RequireEqualLists(t, "metrics", in.subscribeAgain().RequestedMetrics, []string{"a."})
+}
+
+func testPushAfterInterval(t *scenario.T) {
+	client := t.UniqueName("client")
+	addSubscription(t, client, "metrics=a.", "interval.ms=100")
+	in := waitForRequestedMetrics(t, client, "a.")
+	t.RequireNoErrorCode("the first push", in.push())
+	t.Sleep(110 * time.Millisecond)
+	t.RunOnEachBroker(func() {
+		in.conn = waitForRequestedMetrics(t, client, "a.").conn
+		t.RequireNoErrorCode("push to broker "+t.NodeIDString(), in.push())
+	})
+}
