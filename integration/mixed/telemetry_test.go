@@ -26,7 +26,7 @@ const telemetryMaxBytes = 100_000
 // sequence as a new client instance. The interval is so long that it never ends within a sequence.
 func TestTelemetryMatchesApache(t *testing.T) {
 	plugin := t.TempDir()
-	if out, err := exec.Command("javac", "-proc:none", "-d", plugin, "-cp", filepath.Join(apache.home(), "libs", "*"), "testdata/TelemetryReceiver.java").CombinedOutput(); err != nil {
+	if out, err := exec.Command("javac", "-proc:none", "-d", plugin, "-cp", filepath.Join(apache.home(), "libs", "*"), "../../compat/apache/TelemetryReceiver.java").CombinedOutput(); err != nil {
 		t.Fatalf("javac: %v\n%s", err, out)
 	}
 	var conns [2]*wire
