@@ -123,6 +123,7 @@ var homes = []home{
 var pure = []string{
 	"coordinator/controller",
 	"coordinator/group",
+	"coordinator/share",
 	"coordinator/txn",
 	"broker/internal/formation", "broker/internal/lifecycle", "broker/internal/replica/state", "broker/internal/session",
 	"broker/internal/quorum/kraft",

@@ -1,0 +1,92 @@
+package share
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/coordinator"
+)
+
+// PruneRequest asks the broker to delete the shard's log before an offset. Like every message of a
+// shard, it is delivered only after the snapshots that replace these records are committed.
+type PruneRequest struct{ End int64 }
+
+type timerKey string
+
+const (
+	pruneTimer        timerKey = "prune"
+	coldSnapshotTimer timerKey = "cold snapshots"
+)
+
+// cleanupBytes is the size at which a batch of cold snapshots ends. It is far below any sensible
+// max.message.bytes, and lets requests run between batches.
+const cleanupBytes = 128 << 10
+
+// OnLoaded implements coordinator.Shard. A shard has no timers until its log has a record.
+func (s *Shard) OnLoaded(m coordinator.ShardCallContext) (eff coordinator.Effects) {
+	if m.NextOffset > 0 {
+		eff.Timers = s.startCleanupTimers(m.Now)
+	}
+	return eff
+}
+
+func (s *Shard) startCleanupTimers(now time.Time) []coordinator.Timer {
+	return []coordinator.Timer{s.nextColdSnapshotTimer(now), s.nextPruneTimer(now)}
+}
+
+func (s *Shard) nextColdSnapshotTimer(now time.Time) coordinator.Timer {
+	return coordinator.Timer{Key: coldSnapshotTimer, At: now.Add(s.cfg.ColdSnapshotInterval)}
+}
+
+func (s *Shard) nextPruneTimer(now time.Time) coordinator.Timer {
+	return coordinator.Timer{Key: pruneTimer, At: now.Add(s.cfg.PruneInterval)}
+}
+
+// OnTimer implements coordinator.Shard.
+func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
+	if key == coldSnapshotTimer {
+		return s.cleanUpColdStates(m)
+	}
+	end := m.NextOffset - 1
+	for _, stored := range s.states {
+		end = min(end, stored.snapshotOffset)
+	}
+	return coordinator.Effects{Sends: []any{PruneRequest{end}}, Timers: []coordinator.Timer{s.nextPruneTimer(m.Now)}}
+}
+
+// cleanUpColdStates handles the states whose snapshot is old. It deletes those of deleted topics. It
+// repeats the snapshot of another state if records follow it that can then be pruned.
+//
+// Looking for missing topics also finds those that were deleted while the shard had no leader. The age
+// of the snapshot ensures that a topic is not merely too new for this broker's metadata.
+func (s *Shard) cleanUpColdStates(m coordinator.ShardCallContext) coordinator.Effects {
+	eff := coordinator.Effects{Timers: []coordinator.Timer{s.nextColdSnapshotTimer(m.Now)}}
+	oldestFirst := slices.SortedFunc(maps.Keys(s.states), func(a, b Key) int {
+		return cmp.Compare(s.states[a].snapshotOffset, s.states[b].snapshotOffset)
+	})
+	writtenBytes := 0
+	for i, k := range oldestFirst {
+		stored := *s.states[k]
+		onlySnapshotsFollow := m.NextOffset-stored.snapshotOffset == int64(len(oldestFirst)-i)
+		var record coordinator.Record
+		switch {
+		case m.Now.Sub(time.UnixMilli(stored.writtenMs)).Abs() < s.cfg.ColdSnapshotInterval: // The clock may have gone back.
+			continue
+		case s.cfg.CountPartitions(k.TopicID) == 0:
+			record = tombstone(k)
+		case onlySnapshotsFollow:
+			continue
+		default:
+			stored.snapshotEpoch, stored.writtenMs = stored.snapshotEpoch+1, m.Now.UnixMilli()
+			record = snapshotRecord(k, stored)
+		}
+		eff.Records = append(eff.Records, record)
+		if writtenBytes += len(record.Key) + len(record.Value); writtenBytes >= cleanupBytes {
+			eff.Timers[0].At = m.Now
+			break
+		}
+	}
+	return eff
+}

@@ -1,0 +1,123 @@
+package share
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+)
+
+// The record types of __share_group_state; see docs/format/share-records.md.
+const (
+	keySnapshot = 0
+	keyUpdate   = 1
+)
+
+const tagDeliveryCompleteCount = 0
+
+func recordKey(recordType int16, k Key) []byte {
+	return kbin.AppendInt32(kbin.AppendUuid(flex.Key(recordType, k.Group), k.TopicID), k.Partition)
+}
+
+func tombstone(k Key) coordinator.Record { return coordinator.Record{Key: recordKey(keySnapshot, k)} }
+
+func snapshotRecord(k Key, stored storedState) coordinator.Record {
+	v := kbin.AppendInt32(flex.NewValue(), stored.snapshotEpoch)
+	v = kbin.AppendInt32(v, stored.StateEpoch)
+	v = kbin.AppendInt32(v, stored.LeaderEpoch)
+	v = kbin.AppendInt64(v, stored.StartOffset)
+	v = kbin.AppendInt64(v, stored.createdMs)
+	v = kbin.AppendInt64(v, stored.writtenMs)
+	return coordinator.Record{Key: recordKey(keySnapshot, k), Value: appendBatchesAndCount(v, stored.State)}
+}
+
+func updateRecord(k Key, snapshotEpoch int32, change State) coordinator.Record {
+	v := kbin.AppendInt32(flex.NewValue(), snapshotEpoch)
+	v = kbin.AppendInt32(v, change.LeaderEpoch)
+	v = kbin.AppendInt64(v, change.StartOffset)
+	return coordinator.Record{Key: recordKey(keyUpdate, k), Value: appendBatchesAndCount(v, change)}
+}
+
+// appendBatchesAndCount appends the fields that end both types of record values.
+func appendBatchesAndCount(v []byte, state State) []byte {
+	v = kbin.AppendCompactArrayLen(v, len(state.Batches))
+	for _, b := range state.Batches {
+		v = kbin.AppendInt64(kbin.AppendInt64(v, b.First), b.Last)
+		v = flex.EndStruct(kbin.AppendInt16(kbin.AppendInt8(v, b.DeliveryState), b.DeliveryCount))
+	}
+	if state.DeliveryCompleteCount == Unknown {
+		return flex.EndStruct(v)
+	}
+	return flex.EndStruct(v, flex.TaggedField{Tag: tagDeliveryCompleteCount, Value: kbin.AppendInt32(nil, state.DeliveryCompleteCount)})
+}
+
+// readBatchesAndCount reads the fields that end both types of record values. It merges the batches
+// into those of the state.
+func (state *State) readBatchesAndCount(v *flex.Reader) {
+	var batches []Batch
+	v.ReadArray(func() {
+		batches = append(batches, Batch{First: v.Int64(), Last: v.Int64(), DeliveryState: v.Int8(), DeliveryCount: v.Int16()})
+		v.ReadTaggedFields(nil)
+	})
+	state.Batches = mergeBatches(state.Batches, normalizeBatches(batches, state.StartOffset), state.StartOffset)
+	state.DeliveryCompleteCount = Unknown
+	v.ReadTaggedFields(func(tag uint32, field *flex.Reader) {
+		if tag == tagDeliveryCompleteCount {
+			state.DeliveryCompleteCount = field.Int32()
+		}
+	})
+}
+
+func (stored *storedState) readSnapshot(v *flex.Reader) {
+	stored.snapshotEpoch, stored.updates = v.Int32(), 0
+	stored.State = State{StateEpoch: v.Int32(), LeaderEpoch: v.Int32(), StartOffset: v.Int64()}
+	stored.createdMs, stored.writtenMs = v.Int64(), v.Int64()
+	stored.readBatchesAndCount(v)
+}
+
+// readUpdate applies an update. The value -1 means that a field does not change.
+func (stored *storedState) readUpdate(v *flex.Reader) {
+	stored.snapshotEpoch = v.Int32()
+	stored.updates++
+	if epoch := v.Int32(); epoch != Unknown {
+		stored.LeaderEpoch = epoch
+	}
+	if start := v.Int64(); start != Unknown {
+		stored.StartOffset = start
+	}
+	stored.readBatchesAndCount(v)
+}
+
+// Replay implements coordinator.Shard. It skips unknown record types, because a newer release may
+// have written them before a downgrade.
+func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) error {
+	key := flex.NewReader(r.Key)
+	recordType := key.Int16()
+	if recordType != keySnapshot && recordType != keyUpdate {
+		return nil
+	}
+	k := Key{Group: key.String(), TopicID: key.Uuid(), Partition: key.Int32()}
+	if err := key.Complete(); err != nil {
+		return fmt.Errorf("key of a share partition's record: %w", err)
+	}
+	if r.Value == nil && recordType == keySnapshot {
+		delete(s.states, k)
+		return nil
+	}
+	stored := s.states[k]
+	if stored == nil { // In a pruned log, updates may come before the first snapshot of their state.
+		stored = &storedState{State: State{StartOffset: Unknown}, snapshotOffset: at.Offset}
+		s.states[k] = stored
+	}
+	read := stored.readUpdate
+	if recordType == keySnapshot {
+		read, stored.snapshotOffset = stored.readSnapshot, at.Offset
+	}
+	if err := flex.ReadValue(r.Value, read); err != nil {
+		return fmt.Errorf("record of share partition %s: %w", k, err)
+	}
+	stored.highestLeaderEpoch = max(stored.highestLeaderEpoch, stored.LeaderEpoch)
+	return nil
+}

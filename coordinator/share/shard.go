@@ -1,0 +1,196 @@
+package share
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/coordinator"
+)
+
+// Config configures a Shard. All fields are required.
+type Config struct {
+	// UpdatesPerSnapshot is how many update records may follow a snapshot. Kafka's
+	// share.coordinator.snapshot.update.records.per.snapshot.
+	UpdatesPerSnapshot int
+	// PruneInterval is how often the unneeded beginning of the log is deleted. Kafka's
+	// share.coordinator.state.topic.prune.interval.ms.
+	PruneInterval time.Duration
+	// ColdSnapshotInterval is the age at which a snapshot is repeated, if that allows pruning. Kafka's
+	// share.coordinator.cold.partition.snapshot.interval.ms.
+	ColdSnapshotInterval time.Duration
+	// CountPartitions returns the number of a topic's partitions in the newest metadata, or 0.
+	CountPartitions func(topicID [16]byte) int32
+}
+
+// Operation is what a Request does. Each operation is one API of Kafka.
+type Operation int8
+
+// The operations, with the fields of Request.State that they use.
+const (
+	Initialize  Operation = iota // Creates or replaces a state: StateEpoch, StartOffset.
+	Read                         // Returns a state and fences earlier leaders: LeaderEpoch.
+	Write                        // Merges changes into a state: all fields.
+	Delete                       // Deletes a state.
+	ReadSummary                  // Returns a state without its batches.
+)
+
+// Request is the only input of a Shard. The reply is a Result.
+type Request struct {
+	Key
+	State
+
+	Operation Operation
+}
+
+// Result is the reply to a Request. Only Read and ReadSummary return a state.
+type Result struct {
+	State
+
+	ErrorCode    int16
+	ErrorMessage *string
+}
+
+// ErrorResult returns the result of a failed request.
+func ErrorResult(code int16, message string) Result {
+	return Result{ErrorCode: code, ErrorMessage: &message, State: State{DeliveryCompleteCount: Unknown}}
+}
+
+// storedState is a state with the details of its records.
+type storedState struct {
+	State
+
+	snapshotEpoch int32
+	// createdMs is the time of the last snapshot that a request caused. writtenMs also counts the
+	// repeated snapshots of an idle state.
+	createdMs, writtenMs int64
+
+	snapshotOffset int64 // The log is needed from this offset on.
+	updates        int   // The number of update records since the snapshot.
+	// highestLeaderEpoch fences leaders. It differs from LeaderEpoch after Initialize has reset that.
+	highestLeaderEpoch int32
+}
+
+// Shard is the state machine of one partition of __share_group_state. It implements
+// coordinator.Shard and must be called as that interface says.
+type Shard struct {
+	cfg    Config
+	states map[Key]*storedState
+}
+
+// New returns a shard without states.
+func New(cfg Config) *Shard { return &Shard{cfg: cfg, states: map[Key]*storedState{}} }
+
+// Step implements coordinator.Shard.
+func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) (eff coordinator.Effects) {
+	req := in.(Request)
+	result := s.validateRequest(req)
+	if result.ErrorCode == 0 {
+		result.State, eff.Records = s.executeRequest(req, m.Now.UnixMilli())
+	}
+	if m.NextOffset == 0 && len(eff.Records) > 0 {
+		eff.Timers = s.startCleanupTimers(m.Now)
+	}
+	eff.Replies = []coordinator.Reply{{To: t, Body: result}}
+	return eff
+}
+
+// validateRequest returns a result with an error code if the request must be rejected.
+func (s *Shard) validateRequest(req Request) Result {
+	stored, invalid := s.states[req.Key], kerr.InvalidRequest.Code
+	hasLeaderEpoch := req.Operation == Read || req.Operation == Write
+	hasStateEpoch := req.Operation == Initialize || req.Operation == Write
+	switch {
+	case req.Partition < 0:
+		return ErrorResult(invalid, "The partition id cannot be a negative number.")
+	case hasLeaderEpoch && req.LeaderEpoch < 0:
+		return ErrorResult(invalid, "The leader epoch cannot be a negative number.")
+	case hasStateEpoch && req.StateEpoch < 0:
+		return ErrorResult(invalid, "The state epoch cannot be a negative number.")
+	case stored == nil && req.Operation == Read:
+		return ErrorResult(invalid, "Read operation on uninitialized share partition not allowed.")
+	case stored == nil && req.Operation == Write:
+		return ErrorResult(invalid, "Write operation on uninitialized share partition not allowed.")
+	case hasLeaderEpoch && req.LeaderEpoch < stored.highestLeaderEpoch:
+		return ErrorResult(kerr.FencedLeaderEpoch.Code, "The leader epoch in the request is older than the epoch on the broker.")
+	case hasStateEpoch && stored != nil && req.StateEpoch < stored.StateEpoch:
+		return ErrorResult(kerr.FencedStateEpoch.Code, kerr.FencedStateEpoch.Description)
+	case req.Partition >= s.cfg.CountPartitions(req.TopicID):
+		return ErrorResult(kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicOrPartition.Description)
+	}
+	return Result{}
+}
+
+// executeRequest returns the state for the reply to a valid request, and the records to write.
+func (s *Shard) executeRequest(req Request, nowMs int64) (reply State, records []coordinator.Record) {
+	stored := s.states[req.Key]
+	switch req.Operation {
+	case Initialize:
+		records = append(records, initialSnapshotRecord(req, stored, nowMs))
+	case Read:
+		reply = stored.State
+		if req.LeaderEpoch != stored.LeaderEpoch {
+			change := stored.State
+			change.LeaderEpoch, change.Batches = req.LeaderEpoch, nil
+			records = append(records, s.recordForChange(req.Key, change, nowMs))
+		}
+	case Write:
+		records = append(records, s.recordForChange(req.Key, changeForWrite(stored.State, req.State), nowMs))
+	case Delete:
+		if stored != nil {
+			records = append(records, tombstone(req.Key))
+		}
+	case ReadSummary:
+		reply = State{StartOffset: Unknown, DeliveryCompleteCount: Unknown}
+		if stored != nil {
+			reply = stored.State
+			reply.Batches = nil
+		}
+	}
+	return reply, records
+}
+
+func initialSnapshotRecord(req Request, replaced *storedState, nowMs int64) coordinator.Record {
+	initial := storedState{State: State{StateEpoch: req.StateEpoch, StartOffset: req.StartOffset}, createdMs: nowMs, writtenMs: nowMs}
+	if req.StartOffset == Unknown {
+		initial.DeliveryCompleteCount = Unknown
+	}
+	if replaced != nil {
+		initial.snapshotEpoch = replaced.snapshotEpoch + 1
+	}
+	return snapshotRecord(req.Key, initial)
+}
+
+// changeForWrite returns the state after a write, but only with the written batches. Writes of one
+// leader may overtake each other, so an older start offset or count is ignored.
+func changeForWrite(stored, written State) State {
+	switch {
+	case written.StartOffset > stored.StartOffset:
+		stored.StartOffset, stored.DeliveryCompleteCount = written.StartOffset, written.DeliveryCompleteCount
+	case written.StartOffset == stored.StartOffset:
+		stored.DeliveryCompleteCount = max(stored.DeliveryCompleteCount, written.DeliveryCompleteCount)
+	}
+	stored.Batches = normalizeBatches(written.Batches, stored.StartOffset)
+	return stored
+}
+
+// recordForChange returns an update record, or a snapshot if enough updates were written.
+func (s *Shard) recordForChange(k Key, change State, nowMs int64) coordinator.Record {
+	stored := s.states[k]
+	if stored.updates < s.cfg.UpdatesPerSnapshot {
+		return updateRecord(k, stored.snapshotEpoch, change)
+	}
+	change.Batches = mergeBatches(stored.Batches, change.Batches, change.StartOffset)
+	return snapshotRecord(k, storedState{State: change, snapshotEpoch: stored.snapshotEpoch + 1, createdMs: nowMs, writtenMs: nowMs})
+}
+
+// OnAppendRejected implements coordinator.Shard.
+func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
+	if t == 0 {
+		return coordinator.Effects{Timers: []coordinator.Timer{s.nextColdSnapshotTimer(m.Now)}}
+	}
+	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
+}
+
+// ReplayMarker implements coordinator.Shard. The log has no transactions.
+func (*Shard) ReplayMarker(int64, int16, bool) {}

@@ -1,0 +1,118 @@
+package share
+
+import (
+	"cmp"
+	"encoding/base64"
+	"strconv"
+	"strings"
+)
+
+// Key identifies a share partition: one partition as one share group consumes it.
+type Key struct {
+	Group     string
+	TopicID   [16]byte
+	Partition int32
+}
+
+// String returns the key as FindCoordinator takes it. Its hash selects the shard.
+func (k Key) String() string {
+	return k.Group + ":" + base64.RawURLEncoding.EncodeToString(k.TopicID[:]) + ":" + strconv.Itoa(int(k.Partition))
+}
+
+// ParseKey parses the result of Key.String. The group id may contain colons.
+func ParseKey(text string) (k Key, ok bool) {
+	rest, number := cutAtLastColon(text)
+	group, topic := cutAtLastColon(rest)
+	id, err := base64.RawURLEncoding.DecodeString(strings.TrimSuffix(topic, "=="))
+	if err != nil || len(id) != len(k.TopicID) || strings.TrimSpace(group) == "" {
+		return k, false
+	}
+	partition, err := strconv.ParseInt(number, 10, 32)
+	return Key{group, [16]byte(id), int32(partition)}, err == nil
+}
+
+func cutAtLastColon(text string) (before, after string) {
+	i := strings.LastIndexByte(text, ':')
+	return text[:max(i, 0)], text[i+1:]
+}
+
+// Unknown is the value of a start offset or a count that no partition leader has written yet.
+const Unknown = -1
+
+// State is the stored state of a share partition.
+type State struct {
+	StateEpoch, LeaderEpoch int32
+	// StartOffset is the first offset that may still be delivered. If it is Unknown, the partition's
+	// leader applies share.auto.offset.reset.
+	StartOffset int64
+	// DeliveryCompleteCount counts the records after StartOffset that are done (KIP-1226).
+	DeliveryCompleteCount int32
+	// Batches is never modified in place, so replies can share it with the shard.
+	Batches []Batch
+}
+
+// Batch is a range of offsets with the same delivery state and count.
+type Batch struct {
+	First, Last int64
+	// DeliveryState is 0 (available), 2 (acknowledged), 3 (being copied to the dead-letter topic) or
+	// 4 (archived). The coordinator only compares these numbers.
+	DeliveryState int8
+	DeliveryCount int16
+}
+
+// compareProgress orders two batches by how far the delivery of their records has come.
+func compareProgress(a, b Batch) int {
+	return cmp.Or(cmp.Compare(a.DeliveryCount, b.DeliveryCount), cmp.Compare(a.DeliveryState, b.DeliveryState))
+}
+
+// normalizeBatches turns any batches into a sorted list without overlaps and without offsets before start.
+func normalizeBatches(batches []Batch, start int64) []Batch {
+	for i := 1; i < len(batches); i++ {
+		if before := batches[i-1]; batches[i].First <= before.Last || before.First > before.Last {
+			half := len(batches) / 2
+			return mergeBatches(normalizeBatches(batches[:half], start), normalizeBatches(batches[half:], start), start)
+		}
+	}
+	return mergeBatches(batches, nil, start)
+}
+
+// mergeBatches merges two sorted lists without overlaps into a new one, from the offset start on. If
+// both lists have an offset, the batch with more progress wins. Equal neighbours become one batch.
+func mergeBatches(a, b []Batch, start int64) (merged []Batch) {
+	done := max(start, 0) - 1 // The last offset that needs no more work.
+	for {
+		a, b = skipBatchesUpTo(a, done), skipBatchesUpTo(b, done)
+		if len(a) == 0 || len(b) > 0 && b[0].First < a[0].First {
+			a, b = b, a
+		}
+		if len(a) == 0 {
+			return merged
+		}
+		next := a[0]
+		next.First = max(next.First, done+1)
+		switch {
+		case len(b) == 0:
+		case b[0].First > next.First:
+			next.Last = min(next.Last, b[0].First-1)
+		default:
+			next.Last = min(next.Last, b[0].Last)
+			if compareProgress(b[0], next) > 0 {
+				next.DeliveryState, next.DeliveryCount = b[0].DeliveryState, b[0].DeliveryCount
+			}
+		}
+		if n := len(merged); n > 0 && next.First == done+1 && compareProgress(merged[n-1], next) == 0 {
+			merged[n-1].Last = next.Last
+		} else {
+			merged = append(merged, next)
+		}
+		done = next.Last
+	}
+}
+
+// skipBatchesUpTo skips the leading batches that have no offset after last.
+func skipBatchesUpTo(batches []Batch, last int64) []Batch {
+	for len(batches) > 0 && (batches[0].Last <= last || batches[0].Last < batches[0].First) {
+		batches = batches[1:]
+	}
+	return batches
+}
