@@ -111,6 +111,9 @@ func (s *Shard) tryWriteTombstones(tombstones ...coordinator.Record) (wrote bool
 // offsets did not fit into the batch. An offset with a different topic id is kept, because it
 // belongs to a new topic with the same name.
 func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeletedEvent) (done bool) {
+	if tracker, ok := g.typed.(TopicTracker); ok && !s.tryWriteTombstones(tracker.RecordsToForgetTopics(d.IDs)...) {
+		return false
+	}
 	var none [16]byte
 	for i, topic := range d.Names {
 		for _, p := range g.partitionsWithOffsets(topic) {

@@ -57,6 +57,12 @@ type OffsetOwner interface {
 	SubscribesToTopic(topic string) bool
 }
 
+// TopicTracker is a TypedGroup whose records name topics even while the group is empty.
+type TopicTracker interface {
+	// RecordsToForgetTopics returns the records that remove deleted topics from the group.
+	RecordsToForgetTopics(ids [][16]byte) []coordinator.Record
+}
+
 // OffsetCommit describes an OffsetCommit or TxnOffsetCommit request.
 type OffsetCommit struct {
 	MemberID      string

@@ -77,7 +77,7 @@ type Shard struct {
 	now     time.Time
 	rand    interface{ Uint64() uint64 }
 	eff     coordinator.Effects
-	written int // The size of the keys in eff.Records, in bytes.
+	written int // The size of the keys and values in eff.Records, in bytes.
 	undo    func(code int16, err error)
 	kept    coordinator.Effects // The effects of the previous input, kept for OnAppendRejected.
 }
@@ -297,7 +297,7 @@ func (s *Shard) queueReply(t coordinator.RequestID, body any) {
 func (s *Shard) queueRecords(recs ...coordinator.Record) {
 	s.eff.Records = append(s.eff.Records, recs...)
 	for _, r := range recs {
-		s.written += len(r.Key)
+		s.written += len(r.Key) + len(r.Value)
 	}
 }
 

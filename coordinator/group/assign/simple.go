@@ -1,0 +1,107 @@
+package assign
+
+import "slices"
+
+// SimpleName is the name of the assignor of share groups.
+const SimpleName = "simple"
+
+// Simple assigns partitions to the members of a share group (KIP-932), in which several members may
+// read the same partition. It assigns only the given partitions, and does not use Group.Counts.
+//
+// All partitions get the same number of members: the smallest number that leaves no member idle. The
+// members' numbers of partitions differ by at most one, and members keep their partitions as far as
+// these rules allow. If the subscriptions differ, the rules hold for each topic by itself.
+func Simple(g Group, assignable PartitionSet) map[string]PartitionSet {
+	members, target := g.membersSortedByID(), map[string]PartitionSet{}
+	subscribers, subscribed := map[TopicID][]Member{}, PartitionSet{}
+	for _, m := range members {
+		target[m.ID] = PartitionSet{}
+		for _, topic := range m.Topics {
+			if partitions := assignable[topic]; len(partitions) > 0 {
+				subscribers[topic], subscribed[topic] = append(subscribers[topic], m), partitions
+			}
+		}
+	}
+	if len(subscribed) > 0 && g.allSubscribeToSameTopics() {
+		sharePartitions(members, subscribed, target)
+		return target
+	}
+	for topic, partitions := range subscribed {
+		sharePartitions(subscribers[topic], PartitionSet{topic: partitions}, target)
+	}
+	return target
+}
+
+// partitionSharing is an unfinished assignment to members that all subscribe to the same partitions.
+type partitionSharing struct {
+	members             []Member
+	partitions          PartitionSet
+	topics              []TopicID // The topics of partitions, sorted.
+	membersPerPartition int
+	readers             map[sharedPartition][]int // Indexes into members.
+	loads               []int                     // The number of partitions of each member.
+}
+
+type sharedPartition struct {
+	topic  TopicID
+	number int32
+}
+
+// sharePartitions adds an assignment of partitions to target. Neither members nor partitions is empty.
+func sharePartitions(members []Member, partitions PartitionSet, target map[string]PartitionSet) {
+	count := partitions.Len()
+	s := partitionSharing{
+		members: members, partitions: partitions, topics: partitions.Topics(),
+		membersPerPartition: (len(members) + count - 1) / count,
+		readers:             map[sharedPartition][]int{}, loads: make([]int, len(members)),
+	}
+	total := count * s.membersPerPartition
+	minLoad, extras := total/len(members), total%len(members)
+	for i := range members {
+		s.keepPreviousPartitions(i, minLoad)
+	}
+	for i := 0; i < len(members) && extras > 0; i++ {
+		if s.keepPreviousPartitions(i, minLoad+1); s.loads[i] > minLoad {
+			extras--
+		}
+	}
+	for _, topic := range s.topics {
+		for _, n := range partitions[topic] {
+			p := sharedPartition{topic, n}
+			for len(s.readers[p]) < s.membersPerPartition {
+				s.addReader(p, s.findLeastLoadedMember(s.readers[p]))
+			}
+			for _, i := range s.readers[p] {
+				target[members[i].ID].Add(topic, n)
+			}
+		}
+	}
+}
+
+func (s *partitionSharing) addReader(p sharedPartition, member int) {
+	s.readers[p] = append(s.readers[p], member)
+	s.loads[member]++
+}
+
+// keepPreviousPartitions gives a member its previous partitions, until it has maxLoad partitions.
+func (s *partitionSharing) keepPreviousPartitions(member, maxLoad int) {
+	for _, topic := range s.topics {
+		for _, n := range s.members[member].Assigned[topic] {
+			p := sharedPartition{topic, n}
+			if s.loads[member] < maxLoad && s.partitions.Has(topic, n) &&
+				len(s.readers[p]) < s.membersPerPartition && !slices.Contains(s.readers[p], member) {
+				s.addReader(p, member)
+			}
+		}
+	}
+}
+
+func (s *partitionSharing) findLeastLoadedMember(except []int) int {
+	best := -1
+	for i, load := range s.loads {
+		if (best < 0 || load < s.loads[best]) && !slices.Contains(except, i) {
+			best = i
+		}
+	}
+	return best
+}

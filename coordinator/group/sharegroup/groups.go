@@ -1,0 +1,203 @@
+package sharegroup
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/assign"
+)
+
+// Config configures share groups. All fields are required.
+type Config struct {
+	// MaxSize is how many members a group may have. Kafka's group.share.max.size.
+	MaxSize int
+	// RetryInterval is how long the coordinator waits for the result of a call to the share
+	// coordinator. Kafka's group.share.initialize.retry.interval.ms.
+	RetryInterval time.Duration
+	// GroupSetting returns the current value of a group's setting, or else the broker's default.
+	GroupSetting func(groupID, name string) time.Duration
+}
+
+// The names that Config.GroupSetting is called with.
+const (
+	settingSessionTimeout     = "share.session.timeout.ms"
+	settingHeartbeatInterval  = "share.heartbeat.interval.ms"
+	settingAssignmentInterval = "share.assignment.interval.ms"
+)
+
+// Groups holds the share groups of one shard. It implements group.Type, and only that shard calls it.
+type Groups struct {
+	cfg    Config
+	groups map[string]*shareGroup
+}
+
+// New returns an empty set of share groups.
+func New(cfg Config) *Groups { return &Groups{cfg: cfg, groups: map[string]*shareGroup{}} }
+
+// shareGroup is one share group. It implements group.TypedGroup.
+type shareGroup struct {
+	id string
+	// epoch increases when the group needs a new assignment. assignmentEpoch is the epoch for which
+	// target was computed.
+	epoch, assignmentEpoch int32
+	assignedAtMs           int64 // When target was computed; 0 if the next assignment need not wait.
+	topicsHash             int64
+	members                map[string]member
+	target                 map[string]assign.PartitionSet // By member id.
+	partitions             statePartitions
+
+	// The remaining fields are not in the log.
+
+	// calls holds the last call to the share coordinator for each topic.
+	calls map[assign.TopicID]stateCall
+	// settledAt is the version of the cluster metadata at which a heartbeat found nothing to do for the
+	// group as a whole. Every record resets it to 0. It makes the usual heartbeat cheap.
+	settledAt int64
+}
+
+// member is a member of a share group. Its slice and map are never modified in place.
+type member struct {
+	rack                 *string
+	clientID, clientHost string
+	topics               []string // Sorted, without duplicates.
+
+	epoch, previousEpoch int32
+	assigned             assign.PartitionSet
+}
+
+// newShareGroup returns a group without members. Its empty assignment has the epoch 1, because the
+// member epoch 0 means that a member joins (KIP-1263).
+func newShareGroup(id string) *shareGroup {
+	return &shareGroup{
+		id: id, epoch: 1, assignmentEpoch: 1, members: map[string]member{}, target: map[string]assign.PartitionSet{},
+		partitions: statePartitions{}, calls: map[assign.TopicID]stateCall{},
+	}
+}
+
+// IsEmpty implements group.TypedGroup.
+func (g *shareGroup) IsEmpty() bool { return len(g.members) == 0 }
+
+// MemberCount returns the number of members, for metrics.
+func (g *shareGroup) MemberCount() int { return len(g.members) }
+
+// State implements group.TypedGroup.
+func (g *shareGroup) State() string {
+	if g.IsEmpty() {
+		return "Empty"
+	}
+	return "Stable"
+}
+
+func (g *shareGroup) sortedMemberIDs() []string { return slices.Sorted(maps.Keys(g.members)) }
+
+// subscribedTopicNames returns the topics to which any member subscribes, sorted.
+func (g *shareGroup) subscribedTopicNames() []string {
+	names := map[string]bool{}
+	for _, m := range g.members {
+		for _, name := range m.topics {
+			names[name] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(names))
+}
+
+// newDraft returns a copy in which a request can compute the group's next state.
+func (g *shareGroup) newDraft() *shareGroup {
+	draft := *g
+	draft.members = maps.Clone(g.members)
+	return &draft
+}
+
+// Name implements group.Type.
+func (*Groups) Name() string { return "share" }
+
+// Group implements group.Type.
+func (gs *Groups) Group(id string) group.TypedGroup {
+	if g := gs.groups[id]; g != nil {
+		return g
+	}
+	return nil
+}
+
+// createGroup adds a group, so that it keeps its soft state when its first records are replayed. The
+// caller must write at least one record.
+func (gs *Groups) createGroup(c group.Call, id string) *shareGroup {
+	gs.groups[id] = newShareGroup(id)
+	c.OnRejected(func(int16) { delete(gs.groups, id) })
+	return gs.groups[id]
+}
+
+// explainMissingGroup returns Kafka's message for an id that is not a share group.
+func explainMissingGroup(c group.Call, id string) string {
+	if c.HasGroup(id) {
+		return "Group " + id + " is not a share group."
+	}
+	return "Group " + id + " not found."
+}
+
+// Handle implements group.Type.
+func (gs *Groups) Handle(c group.Call, t coordinator.RequestID, in any) bool {
+	rq, isRequest := in.(group.Request)
+	if isRequest {
+		in = rq.Body
+	}
+	var reply any
+	switch in := in.(type) {
+	case *kmsg.ShareGroupHeartbeatRequest:
+		resp := gs.handleHeartbeat(c, rq, in)
+		resp.Version, reply = in.Version, resp
+	case *kmsg.ShareGroupDescribeRequest:
+		reply = gs.describeGroups(c, in)
+	case *kmsg.AlterShareGroupOffsetsRequest:
+		reply = gs.beginOffsetsAlteration(c, in)
+	case *kmsg.DeleteShareGroupOffsetsRequest:
+		reply = gs.beginOffsetsDeletion(c, in)
+	case GroupDeletionRequest:
+		reply = gs.beginGroupDeletion(c, in.Group)
+	case InitializedPartitionsRequest:
+		reply = gs.listInitializedPartitions(in.Group)
+	case InitializationResult:
+		reply = gs.finishInitialization(c, in)
+	case DeletionResult:
+		gs.finishDeletion(c, in)
+	default:
+		return false
+	}
+	c.Reply(t, reply)
+	return true
+}
+
+// sessionTimerKey is the key of the timer that removes a silent member.
+type sessionTimerKey struct{ group, member string }
+
+func (gs *Groups) restartSession(c group.Call, groupID, memberID string) {
+	c.SetTimer(sessionTimerKey{groupID, memberID}, gs.cfg.GroupSetting(groupID, settingSessionTimeout))
+}
+
+// OnTimer implements group.Type. Only members have timers.
+func (gs *Groups) OnTimer(c group.Call, key any) {
+	k := key.(sessionTimerKey)
+	c.Logger().Info("member's session expired", slog.String("group", k.group), slog.String("member", k.member))
+	gs.groups[k.group].removeMember(c, k.member)
+}
+
+// OnLoaded implements group.Type.
+func (gs *Groups) OnLoaded(c group.Call) {
+	for _, id := range slices.Sorted(maps.Keys(gs.groups)) {
+		g := gs.groups[id]
+		for _, memberID := range g.sortedMemberIDs() {
+			gs.restartSession(c, id, memberID)
+		}
+		for topicID, topic := range g.partitions {
+			if topic.deleting { // The previous coordinator may still be deleting, and no epoch fences that.
+				gs.noteStateCall(c, g, topicID)
+			}
+		}
+	}
+}

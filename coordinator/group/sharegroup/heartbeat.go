@@ -1,0 +1,221 @@
+package sharegroup
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/assign"
+)
+
+// Special member epochs in a heartbeat.
+const (
+	epochJoins  = 0
+	epochLeaves = -1
+)
+
+// handleHeartbeat handles ShareGroupHeartbeat (76), version 1.
+func (gs *Groups) handleHeartbeat(c group.Call, rq group.Request, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+	if rejection := validateHeartbeatFields(req); rejection != nil {
+		return rejection
+	}
+	g := gs.groups[req.GroupID]
+	switch {
+	case g != nil:
+	case c.HasGroup(req.GroupID) || req.MemberEpoch == epochLeaves:
+		return rejectHeartbeat(kerr.GroupIDNotFound, "%s", explainMissingGroup(c, req.GroupID))
+	case req.MemberEpoch != epochJoins:
+		return rejectHeartbeat(kerr.GroupIDNotFound, "Share group %s not found.", req.GroupID)
+	default:
+		g = gs.createGroup(c, req.GroupID)
+	}
+	if rejection := gs.validateMember(g, req); rejection != nil {
+		return rejection
+	}
+	resp := &kmsg.ShareGroupHeartbeatResponse{MemberID: &req.MemberID, MemberEpoch: epochLeaves}
+	if req.MemberEpoch == epochLeaves {
+		c.Logger().Info("member left", slog.String("group", g.id), slog.String("member", req.MemberID))
+		g.removeMember(c, req.MemberID)
+		return resp
+	}
+	m := gs.updateMember(c, g, rq, req)
+	gs.restartSession(c, g.id, req.MemberID)
+	resp.MemberEpoch = m.epoch
+	resp.HeartbeatIntervalMillis = int32(gs.cfg.GroupSetting(g.id, settingHeartbeatInterval).Milliseconds())
+	if req.SubscribedTopicNames != nil || !m.assigned.Equal(g.members[req.MemberID].assigned) {
+		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
+		for _, topic := range m.assigned.Topics() {
+			resp.Assignment.TopicPartitions = append(resp.Assignment.TopicPartitions,
+				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{TopicID: topic, Partitions: m.assigned[topic]})
+		}
+	}
+	return resp
+}
+
+// rejectHeartbeat returns an error response. The messages are Kafka's, because clients show them.
+func rejectHeartbeat(err *kerr.Error, format string, args ...any) *kmsg.ShareGroupHeartbeatResponse {
+	return &kmsg.ShareGroupHeartbeatResponse{ErrorCode: err.Code, ErrorMessage: new(fmt.Sprintf(format, args...))}
+}
+
+// validateHeartbeatFields returns an error response if the request is invalid for every group.
+func validateHeartbeatFields(req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+	switch {
+	case strings.TrimSpace(req.MemberID) == "":
+		return rejectHeartbeat(kerr.InvalidRequest, "MemberId can't be empty.")
+	case strings.TrimSpace(req.GroupID) == "":
+		return rejectHeartbeat(kerr.InvalidRequest, "GroupId can't be empty.")
+	case req.RackID != nil && strings.TrimSpace(*req.RackID) == "":
+		return rejectHeartbeat(kerr.InvalidRequest, "RackId can't be empty.")
+	case req.MemberEpoch == epochJoins && len(req.SubscribedTopicNames) == 0:
+		return rejectHeartbeat(kerr.InvalidRequest, "SubscribedTopicNames must be set in first request.")
+	case req.MemberEpoch < epochLeaves:
+		return rejectHeartbeat(kerr.InvalidRequest, "MemberEpoch is invalid.")
+	}
+	return nil
+}
+
+// validateMember returns an error response if the group does not accept the member id or epoch. It
+// accepts the previous epoch, because the member may have missed a response.
+func (gs *Groups) validateMember(g *shareGroup, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+	const fenced = "The share group member has a %s member epoch (%d) than the one known by the group coordinator (%d)%s. " +
+		"The member must abandon all its partitions and rejoin."
+	m, known := g.members[req.MemberID]
+	switch epoch := req.MemberEpoch; {
+	case !known && epoch != epochLeaves && len(g.members) >= gs.cfg.MaxSize:
+		return rejectHeartbeat(kerr.GroupMaxSizeReached, "The share group has reached its maximum capacity of %d members.", gs.cfg.MaxSize)
+	case !known && epoch != epochJoins:
+		return rejectHeartbeat(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, g.id)
+	case epoch == epochJoins || epoch == epochLeaves || epoch == m.epoch || epoch == m.previousEpoch:
+		return nil
+	case epoch > m.epoch:
+		return rejectHeartbeat(kerr.FencedMemberEpoch, fenced, "greater", epoch, m.epoch, "")
+	default:
+		return rejectHeartbeat(kerr.FencedMemberEpoch, fenced, "smaller", epoch, m.epoch,
+			fmt.Sprintf(", and it does not match the previous member epoch (%d)", m.previousEpoch))
+	}
+}
+
+// updateMember writes the records for a heartbeat and returns the member's next state.
+func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, req *kmsg.ShareGroupHeartbeatRequest) member {
+	id, old := req.MemberID, g.members[req.MemberID]
+	m := old
+	m.clientID, m.clientHost = rq.ClientID, rq.ClientHost
+	if req.RackID != nil {
+		m.rack = req.RackID
+	}
+	if req.SubscribedTopicNames != nil {
+		m.topics = slices.Compact(slices.Sorted(slices.Values(req.SubscribedTopicNames)))
+	}
+	if record := memberRecord(g.id, id, m); !bytes.Equal(record.Value, memberRecord(g.id, id, old).Value) {
+		c.Write(record)
+	}
+	next, newSubscription := g, !slices.Equal(m.topics, old.topics)
+	if version := c.Cluster().Version(); newSubscription || g.settledAt != version {
+		next = g.newDraft()
+		next.members[id] = m
+		if gs.updateGroup(c, next, newSubscription) {
+			g.settledAt = version
+		}
+	}
+	if m.epoch != next.assignmentEpoch {
+		m.epoch, m.previousEpoch = next.assignmentEpoch, m.epoch
+	} else if next.epoch == g.epoch {
+		return m
+	}
+	// The target may be older than the subscription, because of the assignment interval.
+	m.assigned = assign.PartitionSet{}
+	for _, topic := range findTopics(c, m.topics) {
+		if partitions := next.target[id][topic.ID]; partitions != nil {
+			m.assigned[topic.ID] = partitions
+		}
+	}
+	if m.epoch != old.epoch || !m.assigned.Equal(old.assigned) {
+		c.Write(currentAssignmentRecord(g.id, id, m))
+	}
+	return m
+}
+
+// findTopics returns those of the named topics that exist.
+func findTopics(c group.Call, names []string) (topics []group.Topic) {
+	for _, name := range names {
+		if topic, ok := c.Cluster().Topic(name); ok {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
+}
+
+// updateGroup brings the epoch, the target assignment and the state partitions of a draft up to date.
+// It returns true if there was nothing to do and the group waits for nothing.
+func (gs *Groups) updateGroup(c group.Call, draft *shareGroup, newSubscription bool) (settled bool) {
+	names := draft.subscribedTopicNames()
+	topics, hash := findTopics(c, names), c.TopicsHash(names)
+	startOffsets, isRetry := draft.findPartitionsToInitialize(topics, c.Now())
+	if newSubscription || isRetry || hash != draft.topicsHash || draft.hasUnassignedPartitions(topics) {
+		draft.epoch++
+		c.Write(groupEpochRecord(draft.id, draft.epoch, hash))
+	}
+	needsAssignment := draft.assignmentEpoch < draft.epoch
+	sinceAssignment := c.Now().Sub(time.UnixMilli(draft.assignedAtMs)).Abs() // The clock may have gone back.
+	if needsAssignment && sinceAssignment >= gs.cfg.GroupSetting(draft.id, settingAssignmentInterval) {
+		draft.computeTargetAssignment(c)
+	}
+	if len(startOffsets) > 0 {
+		c.Send(gs.beginInitialization(c, draft, startOffsets))
+	}
+	return !needsAssignment && !slices.ContainsFunc(topics, func(t group.Topic) bool {
+		return len(draft.partitions[t.ID].initialized) < int(t.Partitions)
+	})
+}
+
+// hasUnassignedPartitions reports whether the target assignment has the group's epoch, but lacks
+// partitions that were initialized after it was computed.
+func (g *shareGroup) hasUnassignedPartitions(subscribed []group.Topic) bool {
+	return g.assignmentEpoch >= g.epoch && slices.ContainsFunc(subscribed, func(topic group.Topic) bool {
+		var assigned []int32
+		for _, target := range g.target {
+			assigned = append(assigned, target[topic.ID]...)
+		}
+		return !slices.Equal(sortedUnion(assigned, nil), g.partitions[topic.ID].initialized)
+	})
+}
+
+// computeTargetAssignment gives a draft the target assignment for its epoch.
+func (g *shareGroup) computeTargetAssignment(c group.Call) {
+	var input assign.Group
+	for _, id := range g.sortedMemberIDs() {
+		m := assign.Member{ID: id, Assigned: g.target[id]}
+		for _, topic := range findTopics(c, g.members[id].topics) {
+			m.Topics = append(m.Topics, topic.ID)
+		}
+		input.Members = append(input.Members, m)
+	}
+	g.target, g.assignmentEpoch = assign.Simple(input, g.partitions.initializedSet()), g.epoch
+	for _, m := range input.Members {
+		if m.Assigned == nil || !m.Assigned.Equal(g.target[m.ID]) {
+			c.Write(targetAssignmentRecord(g.id, m.ID, g.target[m.ID]))
+		}
+	}
+	c.Write(assignmentEpochRecord(g.id, g.epoch, c.Now().UnixMilli()))
+	c.Logger().Info("group got a new target assignment", slog.String("group", g.id), slog.Int("epoch", int(g.epoch)),
+		slog.String("assignor", assign.SimpleName), slog.Int("members", len(g.members)))
+}
+
+// removeMember removes a member. The next heartbeat of another member computes a new assignment.
+func (g *shareGroup) removeMember(c group.Call, id string) {
+	draft := g.newDraft()
+	delete(draft.members, id)
+	c.Write(memberTombstones(g.id, id)...)
+	c.Write(groupEpochRecord(g.id, g.epoch+1, c.TopicsHash(draft.subscribedTopicNames())))
+	if draft.IsEmpty() {
+		c.Write(assignmentEpochRecord(g.id, g.epoch+1, 0))
+	}
+	c.CancelTimer(sessionTimerKey{g.id, id})
+}

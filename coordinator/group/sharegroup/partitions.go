@@ -1,0 +1,208 @@
+package sharegroup
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// statePartitions records for which partitions the share coordinator may have a state of the group.
+type statePartitions map[assign.TopicID]stateTopic
+
+// stateTopic is one topic of statePartitions. Its lists are sorted and never modified in place. A
+// partition is in both lists while its start offset is altered.
+type stateTopic struct {
+	name                      string
+	initializing, initialized []int32
+	deleting                  bool
+}
+
+// sortedTopicIDs returns the ids of the topics for which wanted is true.
+func (p statePartitions) sortedTopicIDs(wanted func(stateTopic) bool) (ids []assign.TopicID) {
+	for id, topic := range p {
+		if wanted(topic) {
+			ids = append(ids, id)
+		}
+	}
+	slices.SortFunc(ids, func(a, b assign.TopicID) int { return bytes.Compare(a[:], b[:]) })
+	return ids
+}
+
+func (p statePartitions) initializedSet() assign.PartitionSet {
+	set := assign.PartitionSet{}
+	for id, topic := range p {
+		if len(topic.initialized) > 0 {
+			set[id] = topic.initialized
+		}
+	}
+	return set
+}
+
+func sortedUnion(a, b []int32) []int32 {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// stateCall is a call to the share coordinator that initializes or deletes states of one topic.
+type stateCall struct {
+	epoch    int32     // The group epoch at which the call began.
+	deadline time.Time // Until then, heartbeats begin no other call. It is zero after the call has ended.
+}
+
+func (gs *Groups) noteStateCall(c group.Call, g *shareGroup, topic assign.TopicID) {
+	earlier := g.calls[topic]
+	g.calls[topic] = stateCall{epoch: g.epoch, deadline: c.Now().Add(gs.cfg.RetryInterval)}
+	c.OnRejected(func(int16) { g.calls[topic] = earlier })
+}
+
+// StartOffsets holds start offsets by topic and partition.
+type StartOffsets map[assign.TopicID]map[int32]int64
+
+func (s StartOffsets) set(topic assign.TopicID, partition int32, offset int64) {
+	if s[topic] == nil {
+		s[topic] = map[int32]int64{}
+	}
+	s[topic][partition] = offset
+}
+
+// Initialization asks the broker to initialize states at the share coordinator, and then to send an
+// InitializationResult to the group's shard.
+type Initialization struct {
+	Group        string
+	StateEpoch   int32
+	StartOffsets StartOffsets
+}
+
+// InitializationResult reports the end of an Initialization. The reply is a bool. It is false if a
+// later initialization or deletion may have replaced the states.
+type InitializationResult struct {
+	Initialization
+
+	// Errors holds an error code for each topic in which a partition has failed.
+	Errors map[assign.TopicID]int16
+}
+
+// findPartitionsToInitialize returns the partitions that have no state, unless a call for their topic
+// is running. isRetry is true if an earlier attempt for one of the topics has not succeeded.
+func (g *shareGroup) findPartitionsToInitialize(subscribed []group.Topic, now time.Time) (offsets StartOffsets, isRetry bool) {
+	offsets = StartOffsets{}
+	for _, topic := range subscribed {
+		known := g.partitions[topic.ID]
+		if now.Before(g.calls[topic.ID].deadline) {
+			continue
+		}
+		start := int64(share.Unknown)
+		if len(known.initialized) > 0 {
+			start = 0 // The topic has grown. The group must not miss the first records of the new partitions.
+		}
+		for n := range topic.Partitions {
+			if _, initialized := slices.BinarySearch(known.initialized, n); !initialized {
+				offsets.set(topic.ID, n, start)
+				isRetry = isRetry || len(known.initializing) > 0
+			}
+		}
+	}
+	return offsets, isRetry
+}
+
+// beginInitialization marks partitions of existing topics as initializing.
+func (gs *Groups) beginInitialization(c group.Call, g *shareGroup, offsets StartOffsets) Initialization {
+	next := maps.Clone(g.partitions)
+	for id, partitions := range offsets {
+		topic, _ := c.Cluster().TopicByID(id)
+		next[id] = stateTopic{
+			name: topic.Name, initialized: next[id].initialized,
+			initializing: sortedUnion(next[id].initializing, slices.Collect(maps.Keys(partitions))),
+		}
+		gs.noteStateCall(c, g, id)
+	}
+	c.Write(statePartitionsRecord(g.id, next))
+	return Initialization{Group: g.id, StateEpoch: g.epoch, StartOffsets: offsets}
+}
+
+// finishInitialization marks partitions as initialized. The partitions of a failed topic remain
+// initializing, because some of their states may exist, and the next heartbeat tries again.
+func (gs *Groups) finishInitialization(c group.Call, result InitializationResult) (current bool) {
+	g := gs.groups[result.Group]
+	if g == nil {
+		return false
+	}
+	next, changed := maps.Clone(g.partitions), false
+	current = true
+	for id, offsets := range result.StartOffsets {
+		topic, failed := next[id], result.Errors[id] != 0
+		if topic.deleting || g.calls[id].epoch != result.StateEpoch {
+			current = false
+			continue
+		}
+		if !failed {
+			topic.initialized = sortedUnion(topic.initialized, slices.Collect(maps.Keys(offsets)))
+			topic.initializing = slices.DeleteFunc(slices.Clone(topic.initializing), func(n int32) bool {
+				_, done := offsets[n]
+				return done
+			})
+			next[id], changed = topic, true
+		}
+		if failed || len(topic.initializing) == 0 {
+			g.calls[id] = stateCall{epoch: result.StateEpoch}
+		}
+	}
+	if changed {
+		c.Write(statePartitionsRecord(g.id, next))
+	}
+	return current
+}
+
+// Deletion asks the broker to delete the group's states of whole topics at the share coordinator, and
+// then to send a DeletionResult to the group's shard.
+type Deletion struct {
+	Group  string
+	Topics []assign.TopicID
+}
+
+// DeletionResult reports the end of a Deletion. The reply is nil.
+type DeletionResult struct {
+	Deletion
+
+	// Errors holds an error code for each topic in which a partition has failed.
+	Errors map[assign.TopicID]int16
+}
+
+// beginDeletion marks topics of the group as deleting.
+func (gs *Groups) beginDeletion(c group.Call, g *shareGroup, topics []assign.TopicID) Deletion {
+	next := maps.Clone(g.partitions)
+	for _, id := range topics {
+		next[id] = stateTopic{name: next[id].name, deleting: true}
+		gs.noteStateCall(c, g, id)
+	}
+	if len(topics) > 0 {
+		c.Write(statePartitionsRecord(g.id, next))
+	}
+	return Deletion{Group: g.id, Topics: topics}
+}
+
+// finishDeletion forgets the topics whose states are gone. The client can delete the others again.
+func (gs *Groups) finishDeletion(c group.Call, result DeletionResult) {
+	if g := gs.groups[result.Group]; g != nil {
+		c.Write(g.RecordsToForgetTopics(slices.DeleteFunc(slices.Clone(result.Topics), func(id assign.TopicID) bool {
+			return result.Errors[id] != 0 || !g.partitions[id].deleting
+		}))...)
+	}
+}
+
+// RecordsToForgetTopics implements group.TopicTracker.
+func (g *shareGroup) RecordsToForgetTopics(ids []assign.TopicID) []coordinator.Record {
+	next := maps.Clone(g.partitions)
+	for _, id := range ids {
+		delete(next, id)
+	}
+	if len(next) == len(g.partitions) {
+		return nil
+	}
+	return []coordinator.Record{statePartitionsRecord(g.id, next)}
+}
