@@ -35,6 +35,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replication"
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/sharestate"
 	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
@@ -167,8 +168,12 @@ type runningNode struct {
 	loaded   bool // The logs of replicas are open.
 	groups   *groupCoordinator
 	txns     *txnCoordinator
-	ids      *api.ProducerIDManager
-	member   *lifecycleManager
+
+	shareCoordinator *shareCoordinator
+	shareState       *sharestate.Client
+
+	ids    *api.ProducerIDManager
+	member *lifecycleManager
 
 	// controllers is the server for the controller listeners, or nil if the node has none.
 	controllers *server.Server
@@ -390,6 +395,7 @@ func (r *runningNode) createReplicasAndCoordinators() {
 	r.groups = newGroupCoordinator(r.settings, r.control, r.cfg)
 	r.ids = api.NewProducerIDManager(r.allocateProducerIDs)
 	r.txns = newTxnCoordinator(r.settings, r.control, r.cfg, r.ids.NextRange, r.writeTxnMarkers)
+	r.setUpShareCoordinator()
 	r.setUpReplication()
 	r.replicas = replica.New(replica.Options{
 		Store: r.store, NodeID: r.meta.NodeID, Logger: r.log,
@@ -403,6 +409,7 @@ func (r *runningNode) createReplicasAndCoordinators() {
 		Leadership: func(l replica.LeadershipChange) {
 			r.groups.onLeadershipChange(l)
 			r.txns.onLeadershipChange(l)
+			r.shareCoordinator.onLeadershipChange(l)
 		},
 		// Kafka, too, stops when its only log directory fails.
 		CannotLead: func(err error) {
@@ -461,7 +468,7 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 	if err := r.groups.runtime.WaitUntilLoaded(ctx); err != nil {
 		return err
 	}
-	return r.txns.runtime.WaitUntilLoaded(ctx)
+	return errors.Join(r.txns.runtime.WaitUntilLoaded(ctx), r.shareCoordinator.runtime.WaitUntilLoaded(ctx))
 }
 
 // startServingClients creates the configured topics, opens the client listeners and reports that the
@@ -516,6 +523,7 @@ func (r *runningNode) applyMetadataImages() {
 		r.updateConnLimits(im)
 		r.groups.countPartitions(im)
 		r.txns.countPartitions(im)
+		r.shareCoordinator.countPartitions(im)
 		if d := im.Delta(); d.Full || len(d.Brokers) > 0 {
 			r.updateFetcherEndpoints(im)
 		}

@@ -56,6 +56,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		Quorum: r.describeQuorum,
 		Groups: r.groups,
 
+		ShareState:       r.shareState,
 		Transactions:     r.txns,
 		AddAtCoordinator: r.addPartitionsToTxn,
 

@@ -9,9 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/sharestate"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -24,6 +26,8 @@ type groupCoordinator struct {
 	*shardedCoordinator
 	nodeID  int32
 	lookups chan struct{} // Semaphore that limits calls of resolveTopicPatterns.
+
+	shareState *sharestate.Client
 
 	deletions struct {
 		sync.Mutex
@@ -75,7 +79,7 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 			RegexRefresh:      group.DefaultConfig().Consumer.RegexRefresh,
 		},
 		NewTypes: func() []group.Type {
-			return []group.Type{}
+			return []group.Type{newShareGroups(s, control)}
 		},
 		Logger: host.Logger,
 	}
@@ -107,6 +111,9 @@ func offsetsTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 // handleShardMessage starts the work that a shard asks for. It does not block.
 func (g *groupCoordinator) handleShardMessage(partition, _ int32, message any) {
 	switch message := message.(type) {
+	case sharegroup.Initialization:
+		// Ignore errors, because a later heartbeat of the group asks again.
+		g.work.Go(func() { _, _ = g.shareState.Initialize(g.ctx, message) })
 	case group.ResolveRegexRequest:
 		g.resolveTopicPatterns(partition, message)
 	}

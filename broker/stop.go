@@ -43,6 +43,7 @@ func (r *runningNode) close(failure error) error {
 	}
 	if r.groups != nil {
 		r.groups.close()
+		r.shareCoordinator.close()
 	}
 	var err error
 	if r.control != nil {

@@ -177,6 +177,10 @@ func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGro
 	}
 	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDelete, removeDuplicates(req.Groups))
 	for _, id := range may {
+		if code := env.ShareState.DeleteGroupStates(ctx, id); code != 0 {
+			add(id, code)
+			continue
+		}
 		one := kmsg.NewPtrDeleteGroupsRequest()
 		one.Version, one.Groups = req.Version, []string{id}
 		out, err := env.Groups.CallShard(ctx, id, group.Request{ClientID: call.ClientIDOrEmpty(), Body: one})

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/sharestate"
 	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/txn"
@@ -84,6 +85,8 @@ type Env struct {
 	Quorum func(context.Context) (QuorumState, error)
 	// Groups is the group coordinator.
 	Groups GroupCoordinator
+	// ShareState reaches the share coordinators.
+	ShareState *sharestate.Client
 	// Transactions is the transaction coordinator.
 	Transactions TxnCoordinator
 

@@ -11,6 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
 // GroupCoordinator is the group coordinator on this broker.
@@ -35,6 +36,7 @@ type GroupCoordinator interface {
 const (
 	coordinatorOfGroups       = 0
 	coordinatorOfTransactions = 1
+	coordinatorOfShareStates  = 2
 )
 
 // coordinatorErrorCode returns the code for a request that the coordinator did not answer.
@@ -72,7 +74,7 @@ func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *
 
 // findCoordinator serves FindCoordinator (10), versions 0 to 6. It returns the broker that
 // coordinates a group or a transactional id. Version 1 adds the coordinator type. Version 4 allows
-// several keys per request.
+// several keys per request. Version 6 adds the coordinators of share partitions.
 func findCoordinator(ctx context.Context, env *Env, call *Call, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	keys := req.CoordinatorKeys
@@ -97,7 +99,7 @@ func (e *Env) findCoordinatorForKey(ctx context.Context, call *Call, kind int8, 
 	c.Key, c.NodeID, c.Port = key, -1, -1
 	refuse := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
 		c.ErrorCode, c.ErrorMessage = err.Code, kmsg.StringPtr(err.Description)
-		if err == kerr.CoordinatorNotAvailable && call.Version >= 4 {
+		if (err == kerr.CoordinatorNotAvailable || kind == coordinatorOfShareStates) && call.Version >= 4 {
 			c.ErrorMessage = kmsg.StringPtr("") // Kafka sets a message only if an exception was thrown.
 		}
 		return c
@@ -120,6 +122,18 @@ func (e *Env) findCoordinatorForKey(ctx context.Context, call *Call, kind int8, 
 			return deny(kerr.TransactionalIDAuthorizationFailed)
 		}
 		find = e.Transactions.FindCoordinator
+	case kind == coordinatorOfShareStates:
+		partition, valid := share.ParseKey(key)
+		if call.Version >= 6 && !e.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+			c.ErrorCode, c.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
+			return c
+		}
+		if call.Version < 6 || !valid {
+			return refuse(kerr.InvalidRequest)
+		}
+		find = func(ctx context.Context, _ string) (int32, error) {
+			return e.ShareState.FindCoordinator(ctx, partition)
+		}
 	default:
 		return refuse(kerr.InvalidRequest)
 	}

@@ -69,6 +69,17 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.ConsumerGroupHeartbeat: newDecodedRequestRoute(0, 1, readGroup, consumerGroupHeartbeat),
 	kmsg.ConsumerGroupDescribe:  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
 
+	kmsg.ShareGroupHeartbeat:        newDecodedRequestRoute(1, 1, readGroup, shareGroupHeartbeat),
+	kmsg.ShareGroupDescribe:         newDecodedRequestRoute(1, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, shareGroupDescribe),
+	kmsg.DescribeShareGroupOffsets:  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, describeShareGroupOffsets),
+	kmsg.AlterShareGroupOffsets:     newDecodedRequestRoute(0, 0, readGroup, alterShareGroupOffsets),
+	kmsg.DeleteShareGroupOffsets:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteShareGroupOffsets),
+	kmsg.InitializeShareGroupState:  newDecodedRequestRoute(0, 0, clusterAction, serveShareGroupState),
+	kmsg.ReadShareGroupState:        newDecodedRequestRoute(0, 0, clusterAction, serveShareGroupState),
+	kmsg.WriteShareGroupState:       newDecodedRequestRoute(0, 1, clusterAction, serveShareGroupState),
+	kmsg.DeleteShareGroupState:      newDecodedRequestRoute(0, 0, clusterAction, serveShareGroupState),
+	kmsg.ReadShareGroupStateSummary: newDecodedRequestRoute(0, 1, clusterAction, serveShareGroupState),
+
 	kmsg.SASLHandshake:    newRawRequestRoute(0, 1, nothing, saslHandshake).servedOnAllListeners().allowedBeforeAuthentication(),
 	kmsg.SASLAuthenticate: newRawRequestRoute(0, 2, nothing, saslAuthenticate).servedOnAllListeners().allowedBeforeAuthentication(),
 

@@ -1,0 +1,227 @@
+package api
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/sharestate"
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// maxShareMemberIDBytes is the length of a UUID with dashes.
+const maxShareMemberIDBytes = 36
+
+// checkShareGroupAccess returns an error unless share groups are enabled and the client may do an
+// operation on the group.
+func (e *Env) checkShareGroupAccess(call *Call, op kmsg.ACLOperation, groupID string) *kerr.Error {
+	switch {
+	case e.features().Finalized["share.version"] < 1:
+		return kerr.UnsupportedVersion
+	case !e.mayAccessGroup(call.Conn, op, groupID):
+		return kerr.GroupAuthorizationFailed
+	}
+	return nil
+}
+
+// shareGroupHeartbeat serves ShareGroupHeartbeat (76), version 1 (KIP-932). A member joins, stays or
+// leaves, and gets its assignment.
+func shareGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
+	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
+	isHidden := func(topic string) bool { return !env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, topic) }
+	switch err := env.checkShareGroupAccess(call, kmsg.ACLOperationRead, req.GroupID); {
+	case err != nil:
+		resp.ErrorCode = err.Code
+	case req.MemberID == "" || len(req.MemberID) > maxShareMemberIDBytes:
+		resp.ErrorCode = kerr.InvalidRequest.Code
+	case slices.ContainsFunc(req.SubscribedTopicNames, isHidden):
+		resp.ErrorCode = kerr.TopicAuthorizationFailed.Code
+	default:
+		return callGroupCoordinator(ctx, env, call, req.GroupID, req, func(resp *kmsg.ShareGroupHeartbeatResponse, errorCode int16) {
+			resp.ErrorCode = errorCode
+		})
+	}
+	return resp, nil
+}
+
+// shareGroupDescribe serves ShareGroupDescribe (77), version 1: state, members and assignments of share
+// groups. As in Kafka, groups that the client may not describe come first, then those with an empty id.
+func shareGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
+	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)
+	var denied, invalid, described []kmsg.ShareGroupDescribeResponseGroup
+	for _, id := range req.GroupIDs {
+		g, list := shareGroupErrorResult(id, kerr.InvalidGroupID.Code), &invalid
+		if err := env.checkShareGroupAccess(call, kmsg.ACLOperationDescribe, id); err != nil {
+			g.ErrorCode, list = err.Code, &denied
+		} else if id != "" {
+			g, list = env.describeShareGroup(ctx, call, req, id), &described
+		}
+		if err := call.reserveResponseMemory(&g); err != nil {
+			return resp, err
+		}
+		*list = append(*list, g)
+	}
+	resp.Groups = slices.Concat(denied, invalid, described)
+	return resp, nil
+}
+
+func (e *Env) describeShareGroup(ctx context.Context, call *Call, req *kmsg.ShareGroupDescribeRequest, id string) kmsg.ShareGroupDescribeResponseGroup {
+	one := &kmsg.ShareGroupDescribeRequest{Version: req.Version, GroupIDs: []string{id}}
+	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, one))
+	if err != nil {
+		return shareGroupErrorResult(id, coordinatorErrorCode(err))
+	}
+	g := out.(*kmsg.ShareGroupDescribeResponse).Groups[0]
+	for _, m := range g.Members {
+		for _, t := range m.Assignment.TopicPartitions {
+			if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
+				g = shareGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+				g.ErrorMessage = new("The group has described topic(s) that the client is not authorized to describe.")
+				return g
+			}
+		}
+	}
+	g.AuthorizedOperations = unasked
+	if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
+		g.AuthorizedOperations = e.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
+	}
+	return g
+}
+
+func shareGroupErrorResult(id string, errorCode int16) kmsg.ShareGroupDescribeResponseGroup {
+	return kmsg.ShareGroupDescribeResponseGroup{GroupID: id, ErrorCode: errorCode, AuthorizedOperations: unasked}
+}
+
+// serveShareGroupState serves the five APIs with which brokers call the share coordinator:
+// InitializeShareGroupState (83), ReadShareGroupState (84), WriteShareGroupState (85),
+// DeleteShareGroupState (86) and ReadShareGroupStateSummary (87).
+func serveShareGroupState(ctx context.Context, env *Env, call *Call, req kmsg.Request) (kmsg.Response, error) {
+	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+		return sharestate.Reject(req, kerr.ClusterAuthorizationFailed.Code, *authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
+	}
+	return env.ShareState.Serve(ctx, req), nil
+}
+
+// describeShareGroupOffsets serves DescribeShareGroupOffsets (90), versions 0 and 1. It returns the start
+// offsets of share groups. Version 1 adds the lag (KIP-1226).
+func describeShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeShareGroupOffsetsRequest) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
+	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
+	for _, rg := range req.Groups {
+		g := env.describeOffsetsOfShareGroup(ctx, call, rg)
+		if err := call.reserveResponseMemory(&g); err != nil {
+			return resp, err
+		}
+		resp.Groups = append(resp.Groups, g)
+	}
+	return resp, nil
+}
+
+// describeOffsetsOfShareGroup describes the requested topics. A null list selects all topics of the
+// group that the client may describe.
+func (e *Env) describeOffsetsOfShareGroup(ctx context.Context, call *Call, rg kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
+	g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: rg.GroupID}
+	if err := e.checkShareGroupAccess(call, kmsg.ACLOperationDescribe, rg.GroupID); err != nil {
+		g.ErrorCode = err.Code
+		return g
+	}
+	var allowed []kmsg.DescribeShareGroupOffsetsRequestGroupTopic
+	if rg.Topics == nil {
+		all, err := e.ShareState.ListGroupTopics(ctx, rg.GroupID)
+		g.ErrorCode = coordinatorErrorCode(err)
+		allowed = slices.DeleteFunc(all, func(t kmsg.DescribeShareGroupOffsetsRequestGroupTopic) bool {
+			return !e.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic)
+		})
+	}
+	var denied []kmsg.DescribeShareGroupOffsetsResponseGroupTopic
+	for _, rt := range rg.Topics {
+		if e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, rt.Topic) {
+			allowed = append(allowed, rt)
+			continue
+		}
+		t, message := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: rt.Topic}, authorizationFailedMessage(kerr.TopicAuthorizationFailed)
+		for _, n := range rt.Partitions {
+			t.Partitions = append(t.Partitions, kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{
+				Partition: n, StartOffset: share.Unknown, Lag: share.Unknown, ErrorCode: kerr.TopicAuthorizationFailed.Code, ErrorMessage: message,
+			})
+		}
+		denied = append(denied, t)
+	}
+	g.Topics = append(e.ShareState.DescribeOffsets(ctx, rg.GroupID, allowed), denied...)
+	return g
+}
+
+// checkShareOffsetsChange returns an error code and message unless the client may change a group's offsets.
+func (e *Env) checkShareOffsetsChange(call *Call, op kmsg.ACLOperation, groupID string) (int16, *string) {
+	switch err := e.checkShareGroupAccess(call, op, groupID); {
+	case err == kerr.GroupAuthorizationFailed:
+		return err.Code, authorizationFailedMessage(err)
+	case err != nil:
+		return err.Code, new(err.Description)
+	case groupID == "":
+		return kerr.InvalidGroupID.Code, new("The group id is invalid.")
+	}
+	return 0, nil
+}
+
+// alterShareGroupOffsets serves AlterShareGroupOffsets (91), version 0. It sets the start offsets of an
+// empty or new share group, and forgets all deliveries in these partitions.
+func alterShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
+	if code, message := env.checkShareOffsetsChange(call, kmsg.ACLOperationRead, req.GroupID); code != 0 {
+		return &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: code, ErrorMessage: message}, nil
+	}
+	allowed := &kmsg.AlterShareGroupOffsetsRequest{Version: req.Version, GroupID: req.GroupID}
+	var denied []kmsg.AlterShareGroupOffsetsResponseTopic
+	for _, rt := range req.Topics {
+		if env.mayAccessTopic(call.Conn, kmsg.ACLOperationRead, rt.Topic) {
+			allowed.Topics = append(allowed.Topics, rt)
+			continue
+		}
+		t, message := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: rt.Topic}, authorizationFailedMessage(kerr.TopicAuthorizationFailed)
+		for _, rp := range rt.Partitions {
+			t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{
+				Partition: rp.Partition, ErrorCode: kerr.TopicAuthorizationFailed.Code, ErrorMessage: message,
+			})
+		}
+		denied = append(denied, t)
+	}
+	resp, err := env.ShareState.AlterOffsets(ctx, req.GroupID, env.newGroupCoordinatorRequest(call, allowed))
+	if err != nil {
+		return &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: coordinatorErrorCode(err)}, ctx.Err()
+	}
+	if resp.ErrorCode == 0 {
+		resp.Topics = append(denied, resp.Topics...)
+	}
+	return resp, nil
+}
+
+// deleteShareGroupOffsets serves DeleteShareGroupOffsets (92), version 0. It deletes the states of an
+// empty share group for whole topics.
+func deleteShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteShareGroupOffsetsRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
+	if code, message := env.checkShareOffsetsChange(call, kmsg.ACLOperationDelete, req.GroupID); code != 0 {
+		return &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: code, ErrorMessage: message}, nil
+	}
+	allowed := &kmsg.DeleteShareGroupOffsetsRequest{Version: req.Version, GroupID: req.GroupID}
+	var denied []kmsg.DeleteShareGroupOffsetsResponseTopic
+	for _, rt := range req.Topics {
+		if env.mayAccessTopic(call.Conn, kmsg.ACLOperationRead, rt.Topic) {
+			allowed.Topics = append(allowed.Topics, rt)
+			continue
+		}
+		denied = append(denied, kmsg.DeleteShareGroupOffsetsResponseTopic{
+			Topic: rt.Topic, ErrorCode: kerr.TopicAuthorizationFailed.Code, ErrorMessage: authorizationFailedMessage(kerr.TopicAuthorizationFailed),
+		})
+	}
+	resp, err := env.ShareState.DeleteOffsets(ctx, req.GroupID, env.newGroupCoordinatorRequest(call, allowed))
+	if err != nil {
+		return &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: coordinatorErrorCode(err)}, ctx.Err()
+	}
+	if resp.ErrorCode == 0 {
+		resp.Topics = append(denied, resp.Topics...)
+	}
+	return resp, nil
+}
+
+// CoordinatorErrorCode returns the Kafka error code for a request that a coordinator did not answer.
+func CoordinatorErrorCode(err error) int16 { return coordinatorErrorCode(err) }

@@ -1,0 +1,196 @@
+// Package sharestate connects a broker with the share coordinators of its cluster (KIP-932).
+//
+// Client (client.go) sends each request to the coordinator of its share partition, which may be on this
+// broker, and retries while coordinators move. Requests for another broker wait in a queue and travel
+// together (remote.go). wire.go converts between share.Request and Kafka's five state APIs.
+//
+// groups.go and offsets.go hold the operations that need both the group coordinator and the share
+// coordinator. The callers check authorization.
+package sharestate
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// Coordinator is the part of the group coordinator or the share coordinator that runs on this broker.
+type Coordinator interface {
+	// FindCoordinator returns the broker that coordinates a key. It creates the internal topic if necessary.
+	FindCoordinator(ctx context.Context, key string) (nodeID int32, err error)
+	// CallShard sends an input to the shard of a key on this broker, and waits for the reply.
+	CallShard(ctx context.Context, key string, in any) (any, error)
+}
+
+// Options are the dependencies of a Client. All fields are required.
+type Options struct {
+	NodeID         int32
+	Logger         *slog.Logger
+	Shares, Groups Coordinator
+	// ErrorCode returns Kafka's code for an error of a Coordinator.
+	ErrorCode func(error) int16
+	// Image returns the newest metadata.
+	Image func() *controller.Image
+	// Send sends a request to another broker once. It must fail after a time limit, and when the broker stops.
+	Send func(ctx context.Context, nodeID int32, req kmsg.Request) (kmsg.Response, error)
+	// HighWatermark returns the high watermark of a partition that this broker leads.
+	HighWatermark func(topic string, partition int32) (int64, error)
+}
+
+// Client sends requests to share coordinators. Any goroutine may call it.
+type Client struct {
+	opts Options
+
+	mu struct {
+		sync.Mutex
+
+		// queues holds the unsent requests for each other broker. A broker is in the map while a
+		// goroutine sends to it.
+		queues map[int32][]*remoteCall
+	}
+}
+
+// NewClient returns a client. It has no goroutine while it is unused.
+func NewClient(opts Options) *Client {
+	c := &Client{opts: opts}
+	c.mu.queues = map[int32][]*remoteCall{}
+	return c
+}
+
+const (
+	// retryTime is how long a request is repeated. It is longer than the 9 s in which a cluster replaces
+	// a crashed broker, and shorter than the 30 s for which clients and the group coordinator wait.
+	retryTime                    = 15 * time.Second
+	minRetryPause, maxRetryPause = 20 * time.Millisecond, time.Second
+	// maxParallelRequests limits the goroutines for the partitions of one call.
+	maxParallelRequests = 128
+)
+
+// FindCoordinator returns the broker that stores the state of a share partition.
+func (c *Client) FindCoordinator(ctx context.Context, key share.Key) (nodeID int32, err error) {
+	return c.opts.Shares.FindCoordinator(ctx, key.String())
+}
+
+// Read reads states from their coordinators. The response has the partitions in the request's order.
+func (c *Client) Read(ctx context.Context, req *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
+	requests := splitRequest(req)
+	return buildResponse(req, requests, c.executeAll(ctx, requests)).(*kmsg.ReadShareGroupStateResponse)
+}
+
+// Write writes states and waits until they are committed. The response has the partitions in the
+// request's order. After an error, a write may still have taken effect.
+func (c *Client) Write(ctx context.Context, req *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse {
+	requests := splitRequest(req)
+	return buildResponse(req, requests, c.executeAll(ctx, requests)).(*kmsg.WriteShareGroupStateResponse)
+}
+
+// Serve answers a request of the five state APIs with the shards of this broker.
+func (c *Client) Serve(ctx context.Context, req kmsg.Request) kmsg.Response {
+	requests := splitRequest(req)
+	if len(requests) == 0 || requests[0].Group == "" {
+		return req.ResponseKind() // Kafka, too, answers with an empty response.
+	}
+	return buildResponse(req, requests, runInParallel(requests, func(r share.Request) share.Result {
+		return c.callLocalShard(ctx, r.String(), r)
+	}))
+}
+
+// Reject answers a request of the five state APIs with the same error for all partitions.
+func Reject(req kmsg.Request, code int16, message string) kmsg.Response {
+	requests := splitRequest(req)
+	results := make([]share.Result, len(requests))
+	for i := range results {
+		results[i] = share.ErrorResult(code, message)
+	}
+	return buildResponse(req, requests, results)
+}
+
+// runInParallel lets requests wait for their commits at the same time. A single request needs no goroutine.
+func runInParallel(requests []share.Request, execute func(share.Request) share.Result) []share.Result {
+	results := make([]share.Result, len(requests))
+	work := func(first int) {
+		for i := first; i < len(requests); i += maxParallelRequests {
+			results[i] = execute(requests[i])
+		}
+	}
+	var workers sync.WaitGroup
+	for first := 1; first < min(len(requests), maxParallelRequests); first++ {
+		workers.Go(func() { work(first) })
+	}
+	work(0)
+	workers.Wait()
+	return results
+}
+
+// executeAll sends each request to its coordinator, and returns the results in the same order.
+func (c *Client) executeAll(ctx context.Context, requests []share.Request) []share.Result {
+	deadline := time.Now().Add(retryTime)
+	if len(requests) > 1 {
+		// Create a missing internal topic once, not once per request. The requests report a failure.
+		_, _ = c.FindCoordinator(ctx, requests[0].Key)
+	}
+	return runInParallel(requests, func(req share.Request) share.Result {
+		for pause := minRetryPause; ; pause = min(2*pause, maxRetryPause) {
+			result := c.executeOnce(ctx, req, deadline)
+			if !c.isRetriable(req, result.ErrorCode) || time.Until(deadline) < pause {
+				return result
+			}
+			select {
+			case <-time.After(pause):
+			case <-ctx.Done():
+				return result
+			}
+		}
+	})
+}
+
+func (c *Client) executeOnce(ctx context.Context, req share.Request, deadline time.Time) share.Result {
+	key := req.String()
+	switch nodeID, err := c.opts.Shares.FindCoordinator(ctx, key); {
+	case err != nil:
+		return c.resultForError(err)
+	case nodeID == c.opts.NodeID:
+		return c.callLocalShard(ctx, key, req)
+	default:
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		return c.callRemoteShard(ctx, nodeID, req)
+	}
+}
+
+func (c *Client) isRetriable(req share.Request, code int16) bool {
+	switch code {
+	case kerr.CoordinatorNotAvailable.Code, kerr.CoordinatorLoadInProgress.Code, kerr.NotCoordinator.Code:
+		return true
+	case kerr.UnknownTopicOrPartition.Code: // The coordinator's metadata may be older than this broker's.
+		return req.Partition < CountPartitions(c.opts.Image(), req.TopicID)
+	}
+	return false
+}
+
+// CountPartitions returns the number of a topic's partitions, or 0 if the topic does not exist.
+func CountPartitions(im *controller.Image, topicID [16]byte) int32 {
+	if topic, ok := im.TopicByID(topicID); ok {
+		return int32(len(topic.Partitions))
+	}
+	return 0
+}
+
+func (c *Client) callLocalShard(ctx context.Context, key string, req share.Request) share.Result {
+	reply, err := c.opts.Shares.CallShard(ctx, key, req)
+	if err != nil {
+		return c.resultForError(err)
+	}
+	return reply.(share.Result)
+}
+
+func (c *Client) resultForError(err error) share.Result {
+	return share.ErrorResult(c.opts.ErrorCode(err), err.Error())
+}

@@ -1,0 +1,121 @@
+package sharestate
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// executeForTopics executes requests. It returns an error code for each topic in which a partition has failed.
+func (c *Client) executeForTopics(ctx context.Context, requests []share.Request) map[[16]byte]int16 {
+	codes := map[[16]byte]int16{}
+	for i, result := range c.executeAll(ctx, requests) {
+		if result.ErrorCode == 0 {
+			continue
+		}
+		if len(codes) == 0 && ctx.Err() == nil {
+			c.opts.Logger.Warn("share group state was not initialized or deleted", slog.String("share_partition", requests[i].String()),
+				slog.String("err", *cmp.Or(result.ErrorMessage, messageForCode(result.ErrorCode))))
+		}
+		codes[requests[i].TopicID] = result.ErrorCode
+	}
+	return codes
+}
+
+// Initialize creates the states that the group coordinator asks for, and reports the result to it. It
+// returns an error code for each topic that has failed, or an error of the group coordinator.
+func (c *Client) Initialize(ctx context.Context, in sharegroup.Initialization) (map[[16]byte]int16, error) {
+	var requests []share.Request
+	for topicID, offsets := range in.StartOffsets {
+		for partition, offset := range offsets {
+			requests = append(requests, share.Request{
+				Operation: share.Initialize, Key: share.Key{Group: in.Group, TopicID: topicID, Partition: partition},
+				State: share.State{StateEpoch: in.StateEpoch, StartOffset: offset},
+			})
+		}
+	}
+	codes := c.executeForTopics(ctx, requests)
+	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializationResult{Initialization: in, Errors: codes})
+	if err == nil && !current.(bool) {
+		err = coordinator.ErrUnavailable
+	}
+	return codes, err
+}
+
+// deleteStates deletes the states that the group coordinator asks for. Its results are like Initialize's.
+func (c *Client) deleteStates(ctx context.Context, in sharegroup.Deletion) (codes map[[16]byte]int16, err error) {
+	if len(in.Topics) == 0 {
+		return codes, nil
+	}
+	var requests []share.Request
+	for _, topicID := range in.Topics {
+		for partition := range CountPartitions(c.opts.Image(), topicID) {
+			requests = append(requests, share.Request{Operation: share.Delete, Key: share.Key{Group: in.Group, TopicID: topicID, Partition: partition}})
+		}
+	}
+	codes = c.executeForTopics(ctx, requests)
+	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeletionResult{Deletion: in, Errors: codes})
+	return codes, err
+}
+
+func messageForCode(code int16) *string { return new(kerr.TypedErrorForCode(code).Description) }
+
+// AlterOffsets executes an AlterShareGroupOffsets request. An error comes from the group coordinator.
+func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Request) (*kmsg.AlterShareGroupOffsetsResponse, error) {
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
+	if err != nil {
+		return nil, err
+	}
+	alteration := reply.(sharegroup.OffsetsAlteration)
+	if len(alteration.StartOffsets) == 0 {
+		return alteration.Response, nil
+	}
+	codes, err := c.Initialize(ctx, alteration.Initialization)
+	for _, topic := range alteration.Response.Topics {
+		for i := range topic.Partitions {
+			if p, code := &topic.Partitions[i], codes[topic.TopicID]; code != 0 && p.ErrorCode == 0 {
+				p.ErrorCode, p.ErrorMessage = code, messageForCode(code)
+			}
+		}
+	}
+	return alteration.Response, err
+}
+
+// DeleteOffsets executes a DeleteShareGroupOffsets request. An error comes from the group coordinator.
+func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.Request) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
+	if err != nil {
+		return nil, err
+	}
+	deletion := reply.(sharegroup.OffsetsDeletion)
+	codes, err := c.deleteStates(ctx, deletion.Deletion)
+	for i := range deletion.Response.Topics {
+		topic := &deletion.Response.Topics[i]
+		if code := codes[topic.TopicID]; code != 0 {
+			topic.ErrorCode, topic.ErrorMessage = code, messageForCode(code)
+		}
+	}
+	return deletion.Response, err
+}
+
+// DeleteGroupStates deletes all states of an empty share group, and does nothing for any other group.
+// If it returns an error code, the group must not be deleted.
+func (c *Client) DeleteGroupStates(ctx context.Context, groupID string) int16 {
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.GroupDeletionRequest{Group: groupID})
+	if err != nil {
+		return c.opts.ErrorCode(err)
+	}
+	codes, err := c.deleteStates(ctx, reply.(sharegroup.Deletion))
+	for _, code := range codes {
+		return code
+	}
+	return c.opts.ErrorCode(err)
+}

@@ -1,0 +1,101 @@
+package sharestate
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+const (
+	// maxBatchedRequests limits the size of a message to another broker.
+	maxBatchedRequests = 256
+	// sendTimeout is twice the default time for which a share coordinator waits for a commit.
+	sendTimeout = 10 * time.Second
+)
+
+var errMissingResult = errors.New("the share coordinator's response lacks the partition")
+
+// remoteCall is a request whose caller waits for another broker.
+type remoteCall struct {
+	request share.Request
+	result  chan share.Result // Has room for the result.
+}
+
+// callRemoteShard queues a request for another broker and waits for the result. The queue is bounded
+// because it holds only requests whose callers still wait.
+func (c *Client) callRemoteShard(ctx context.Context, nodeID int32, req share.Request) share.Result {
+	if err := ctx.Err(); err != nil {
+		return c.resultForError(err)
+	}
+	call := &remoteCall{req, make(chan share.Result, 1)}
+	c.mu.Lock()
+	queue, sending := c.mu.queues[nodeID]
+	c.mu.queues[nodeID] = append(queue, call)
+	c.mu.Unlock()
+	if !sending {
+		go c.sendQueuedCalls(context.WithoutCancel(ctx), nodeID)
+	}
+	select {
+	case result := <-call.result:
+		return result
+	case <-ctx.Done():
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if i := slices.Index(c.mu.queues[nodeID], call); i >= 0 {
+		c.mu.queues[nodeID] = slices.Delete(c.mu.queues[nodeID], i, i+1)
+	}
+	return c.resultForError(ctx.Err())
+}
+
+// sendQueuedCalls sends one message after the other, until the queue of a broker is empty.
+func (c *Client) sendQueuedCalls(ctx context.Context, nodeID int32) {
+	for calls := c.takeBatch(nodeID); len(calls) > 0; calls = c.takeBatch(nodeID) {
+		requests := make([]share.Request, len(calls))
+		for i, call := range calls {
+			requests[i] = call.request
+		}
+		sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
+		resp, err := c.opts.Send(sendCtx, nodeID, buildRequest(requests))
+		cancel()
+		var results map[share.Key]share.Result
+		if err == nil {
+			results, err = splitResponse(requests[0].Group, resp), errMissingResult
+		}
+		for _, call := range calls {
+			result, ok := results[call.request.Key]
+			if !ok {
+				result = c.resultForError(err)
+			}
+			call.result <- result
+		}
+	}
+}
+
+// takeBatch takes the oldest call from a queue, and the calls that fit into the same message. A message
+// has one operation and one group, and names each partition once.
+func (c *Client) takeBatch(nodeID int32) (batch []*remoteCall) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	queue := c.mu.queues[nodeID]
+	if len(queue) == 0 {
+		delete(c.mu.queues, nodeID)
+		return nil
+	}
+	var rest []*remoteCall
+	first, seen := queue[0].request, map[share.Key]bool{}
+	for _, call := range queue {
+		r := call.request
+		if r.Operation == first.Operation && r.Group == first.Group && !seen[r.Key] && len(batch) < maxBatchedRequests {
+			batch = append(batch, call)
+		} else {
+			rest = append(rest, call)
+		}
+		seen[r.Key] = true
+	}
+	c.mu.queues[nodeID] = rest
+	return batch
+}

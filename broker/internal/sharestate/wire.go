@@ -1,0 +1,204 @@
+package sharestate
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// Kafka's five state APIs have the same shape, but kmsg has separate types for each.
+
+type (
+	readBatch    = kmsg.ReadShareGroupStateResponseTopicPartitionStateBatch
+	writtenBatch = kmsg.WriteShareGroupStateRequestTopicPartitionStateBatch
+)
+
+func decodeBatches[B readBatch | writtenBatch](batches []B) []share.Batch {
+	out := make([]share.Batch, len(batches))
+	for i := range batches {
+		b := readBatch(batches[i])
+		out[i] = share.Batch{First: b.FirstOffset, Last: b.LastOffset, DeliveryState: b.DeliveryState, DeliveryCount: b.DeliveryCount}
+	}
+	return out
+}
+
+func encodeBatches[B readBatch | writtenBatch](batches []share.Batch) (out []B) {
+	for _, b := range batches {
+		out = append(out, B(readBatch{FirstOffset: b.First, LastOffset: b.Last, DeliveryState: b.DeliveryState, DeliveryCount: b.DeliveryCount}))
+	}
+	return out
+}
+
+// wireTopic is the underlying type of the topics in all requests and responses.
+type wireTopic[P any] = struct {
+	TopicID     [16]byte
+	Partitions  []P
+	UnknownTags kmsg.Tags
+}
+
+// forEachPartition visits the partitions of a request or response.
+func forEachPartition[T ~wireTopic[P], P any](topics []T, visit func(topicID [16]byte, partition P)) {
+	for _, t := range topics {
+		topic := wireTopic[P](t)
+		for _, p := range topic.Partitions {
+			visit(topic.TopicID, p)
+		}
+	}
+}
+
+// appendPartition adds a partition to the last topic of a request or response, or else to a new topic.
+func appendPartition[T ~wireTopic[P], P any](topics []T, topicID [16]byte, partition P) []T {
+	topic := wireTopic[P]{TopicID: topicID}
+	if last := len(topics) - 1; last >= 0 && wireTopic[P](topics[last]).TopicID == topicID {
+		topic, topics = wireTopic[P](topics[last]), topics[:last]
+	}
+	topic.Partitions = append(topic.Partitions, partition)
+	return append(topics, T(topic))
+}
+
+// splitRequest returns a request for each partition of a message.
+func splitRequest(message kmsg.Request) (requests []share.Request) {
+	add := func(op share.Operation, group string, topicID [16]byte, partition int32, state share.State) {
+		requests = append(requests, share.Request{Operation: op, Key: share.Key{Group: group, TopicID: topicID, Partition: partition}, State: state})
+	}
+	switch m := message.(type) {
+	case *kmsg.InitializeShareGroupStateRequest:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.InitializeShareGroupStateRequestTopicPartition) {
+			add(share.Initialize, m.GroupID, id, p.Partition, share.State{StateEpoch: p.StateEpoch, StartOffset: p.StartOffset})
+		})
+	case *kmsg.ReadShareGroupStateRequest:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateRequestTopicPartition) {
+			add(share.Read, m.GroupID, id, p.Partition, share.State{LeaderEpoch: p.LeaderEpoch})
+		})
+	case *kmsg.WriteShareGroupStateRequest:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.WriteShareGroupStateRequestTopicPartition) {
+			add(share.Write, m.GroupID, id, p.Partition, share.State{
+				StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
+				DeliveryCompleteCount: p.DeliveryCompleteCount, Batches: decodeBatches(p.StateBatches),
+			})
+		})
+	case *kmsg.DeleteShareGroupStateRequest:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.DeleteShareGroupStateRequestTopicPartition) {
+			add(share.Delete, m.GroupID, id, p.Partition, share.State{})
+		})
+	case *kmsg.ReadShareGroupStateSummaryRequest:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateSummaryRequestTopicPartition) {
+			add(share.ReadSummary, m.GroupID, id, p.Partition, share.State{})
+		})
+	}
+	return requests
+}
+
+// buildRequest returns the message for requests that have the same operation and group.
+func buildRequest(requests []share.Request) kmsg.Request {
+	switch group := requests[0].Group; requests[0].Operation {
+	case share.Initialize:
+		m := &kmsg.InitializeShareGroupStateRequest{GroupID: group}
+		for _, r := range requests {
+			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.InitializeShareGroupStateRequestTopicPartition{
+				Partition: r.Partition, StateEpoch: r.StateEpoch, StartOffset: r.StartOffset,
+			})
+		}
+		return m
+	case share.Read:
+		m := &kmsg.ReadShareGroupStateRequest{GroupID: group}
+		for _, r := range requests {
+			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.ReadShareGroupStateRequestTopicPartition{Partition: r.Partition, LeaderEpoch: r.LeaderEpoch})
+		}
+		return m
+	case share.Write:
+		m := &kmsg.WriteShareGroupStateRequest{Version: 1, GroupID: group}
+		for _, r := range requests {
+			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.WriteShareGroupStateRequestTopicPartition{
+				Partition: r.Partition, StateEpoch: r.StateEpoch, LeaderEpoch: r.LeaderEpoch,
+				StartOffset: r.StartOffset, DeliveryCompleteCount: r.DeliveryCompleteCount, StateBatches: encodeBatches[writtenBatch](r.Batches),
+			})
+		}
+		return m
+	case share.Delete:
+		m := &kmsg.DeleteShareGroupStateRequest{GroupID: group}
+		for _, r := range requests {
+			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.DeleteShareGroupStateRequestTopicPartition{Partition: r.Partition})
+		}
+		return m
+	case share.ReadSummary:
+		m := &kmsg.ReadShareGroupStateSummaryRequest{Version: 1, GroupID: group}
+		for _, r := range requests {
+			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.ReadShareGroupStateSummaryRequestTopicPartition{Partition: r.Partition})
+		}
+		return m
+	}
+	panic(fmt.Sprintf("BUG: share state operation %d", requests[0].Operation))
+}
+
+// buildResponse returns the response to a message, from the result of each of its requests.
+func buildResponse(message kmsg.Request, requests []share.Request, results []share.Result) kmsg.Response {
+	resp := message.ResponseKind()
+	for i, r := range results {
+		k := requests[i].Key
+		switch m := resp.(type) {
+		case *kmsg.InitializeShareGroupStateResponse:
+			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.InitializeShareGroupStateResponseTopicPartition{
+				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
+			})
+		case *kmsg.ReadShareGroupStateResponse:
+			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.ReadShareGroupStateResponseTopicPartition{
+				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
+				StateEpoch: r.StateEpoch, StartOffset: r.StartOffset, StateBatches: encodeBatches[readBatch](r.Batches),
+			})
+		case *kmsg.WriteShareGroupStateResponse:
+			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.WriteShareGroupStateResponseTopicPartition{
+				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
+			})
+		case *kmsg.DeleteShareGroupStateResponse:
+			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.DeleteShareGroupStateResponseTopicPartition{
+				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
+			})
+		case *kmsg.ReadShareGroupStateSummaryResponse:
+			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.ReadShareGroupStateSummaryResponseTopicPartition{
+				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
+				StateEpoch: r.StateEpoch, LeaderEpoch: r.LeaderEpoch, StartOffset: r.StartOffset,
+				DeliveryCompleteCount: r.DeliveryCompleteCount,
+			})
+		}
+	}
+	return resp
+}
+
+// splitResponse returns the result for each partition of a response. Kafka answers in any order.
+func splitResponse(group string, resp kmsg.Response) map[share.Key]share.Result {
+	results := map[share.Key]share.Result{}
+	add := func(topicID [16]byte, partition int32, code int16, message *string, state share.State) {
+		results[share.Key{Group: group, TopicID: topicID, Partition: partition}] = share.Result{ErrorCode: code, ErrorMessage: message, State: state}
+	}
+	switch m := resp.(type) {
+	case *kmsg.InitializeShareGroupStateResponse:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.InitializeShareGroupStateResponseTopicPartition) {
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{})
+		})
+	case *kmsg.ReadShareGroupStateResponse:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateResponseTopicPartition) {
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{
+				StateEpoch: p.StateEpoch, StartOffset: p.StartOffset, Batches: decodeBatches(p.StateBatches),
+			})
+		})
+	case *kmsg.WriteShareGroupStateResponse:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.WriteShareGroupStateResponseTopicPartition) {
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{})
+		})
+	case *kmsg.DeleteShareGroupStateResponse:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.DeleteShareGroupStateResponseTopicPartition) {
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{})
+		})
+	case *kmsg.ReadShareGroupStateSummaryResponse:
+		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateSummaryResponseTopicPartition) {
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{
+				StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
+				DeliveryCompleteCount: p.DeliveryCompleteCount,
+			})
+		})
+	}
+	return results
+}
