@@ -102,6 +102,9 @@ func decodeRequest(call *Call) (req kmsg.Request, err error) {
 	if len(call.Body) > maxElements && countArrayElements(reflect.ValueOf(req)) > maxElements {
 		return nil, &decodeError{Key: call.Key, Version: call.Version, Reason: errTooMany.Error()}
 	}
+	if len(call.Body) > maxStringBytes && containsOverlongString(reflect.ValueOf(req)) {
+		return nil, &decodeError{Key: call.Key, Version: call.Version, Reason: fmt.Sprintf("a string has more than %d bytes", maxStringBytes)}
+	}
 	if call.Retain != nil {
 		call.Retain(deepSizeBytes(req))
 	}
