@@ -1,0 +1,203 @@
+// Package sticky assigns the tasks of a streams group to its members. It is pure, and equal inputs
+// give equal results. These rules hold, and an earlier rule wins over a later one:
+//
+//  1. Each task is active on exactly one member.
+//  2. A process has at most one copy of a task, because its members share a state directory.
+//  3. A stateful task has the wanted number of standby copies.
+//  4. The members' numbers of active tasks differ by at most one.
+//  5. A task goes to the member that runs it, or else to the member with its most recent state.
+package sticky
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+)
+
+// Name is the name of this assignor in Kafka's group.streams.assignors.
+const Name = "sticky"
+
+// Assignment lists the tasks of one member.
+type Assignment struct{ Active, Standby []topology.Task }
+
+// Member is one thread of an application.
+type Member struct {
+	ProcessID string
+	Current   Assignment
+	// Offsets holds the sum of the changelog offsets of each task whose state the member has on disk.
+	Offsets map[topology.Task]int64
+}
+
+// Subtopology describes the tasks of a subtopology.
+type Subtopology struct {
+	ID       string
+	Tasks    int32
+	Stateful bool
+}
+
+type member struct {
+	*Assignment
+
+	process *process
+}
+
+func (m *member) countTasks() int { return len(m.Active) + len(m.Standby) }
+
+func compareMemberLoad(a, b *member) int { return a.countTasks() - b.countTasks() }
+
+type process struct {
+	members []*member
+	tasks   map[topology.Task]bool
+}
+
+// compareProcessLoad orders processes by their least loaded member, which must be their first,
+// and then by their number of tasks per member.
+func compareProcessLoad(a, b *process) int {
+	return cmp.Or(compareMemberLoad(a.members[0], b.members[0]), len(a.tasks)*len(b.members)-len(b.tasks)*len(a.members))
+}
+
+// stateKind says how a member has got the state of a task. A lower value means more recent state.
+type stateKind int
+
+const (
+	stateOfActiveTask stateKind = iota
+	stateOfStandbyTask
+	stateOnDisk
+)
+
+// stateHolder is a member that has state of a task.
+type stateHolder struct {
+	*member
+
+	kind   stateKind
+	offset int64
+}
+
+type assignor struct {
+	members   []*member
+	processes []*process
+	holders   map[topology.Task][]stateHolder // The most recent state comes first.
+}
+
+// Assign returns the assignment of each member, in the order of members.
+func Assign(members []Member, subtopologies []Subtopology, standbyReplicas int) []Assignment {
+	if len(members) == 0 {
+		return nil
+	}
+	result := make([]Assignment, len(members))
+	a := newAssignor(members, result)
+	var active, stateful []topology.Task
+	for _, s := range subtopologies {
+		for n := range s.Tasks {
+			task := topology.Task{Subtopology: s.ID, Partition: n}
+			if active = append(active, task); s.Stateful {
+				stateful = append(stateful, task)
+			}
+		}
+	}
+	standby := slices.Repeat(stateful, max(0, min(standbyReplicas, len(a.processes)-1)))
+	a.placeTasks(active, func(m *member, t topology.Task) { m.Active = append(m.Active, t) })
+	a.placeTasks(standby, func(m *member, t topology.Task) { m.Standby = append(m.Standby, t) })
+	return result
+}
+
+func newAssignor(members []Member, result []Assignment) *assignor {
+	a := &assignor{holders: make(map[topology.Task][]stateHolder)}
+	processByID := make(map[string]*process)
+	for i, in := range members {
+		p := processByID[in.ProcessID]
+		if p == nil {
+			p = &process{tasks: make(map[topology.Task]bool)}
+			processByID[in.ProcessID], a.processes = p, append(a.processes, p)
+		}
+		m := &member{&result[i], p}
+		p.members, a.members = append(p.members, m), append(a.members, m)
+		for _, t := range in.Current.Active {
+			a.holders[t] = append(a.holders[t], stateHolder{m, stateOfActiveTask, 0})
+		}
+		for _, t := range in.Current.Standby {
+			a.holders[t] = append(a.holders[t], stateHolder{m, stateOfStandbyTask, in.Offsets[t]})
+		}
+		for t, offset := range in.Offsets {
+			a.holders[t] = append(a.holders[t], stateHolder{m, stateOnDisk, offset})
+		}
+	}
+	for _, holders := range a.holders {
+		slices.SortStableFunc(holders, func(a, b stateHolder) int {
+			return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(b.offset, a.offset))
+		})
+	}
+	return a
+}
+
+// placeTasks finds a member for each element of tasks, and passes both to add. It modifies tasks.
+func (a *assignor) placeTasks(tasks []topology.Task, add func(*member, topology.Task)) {
+	give := func(m *member, t topology.Task) {
+		m.process.tasks[t] = true
+		add(m, t)
+	}
+	q := a.computeQuota(len(tasks))
+	// In this order, a member that must give up tasks keeps some of each subtopology.
+	slices.SortFunc(tasks, func(a, b topology.Task) int { return cmp.Or(cmp.Compare(a.Partition, b.Partition), a.Compare(b)) })
+	for kind := stateOfActiveTask; kind <= stateOnDisk; kind++ {
+		tasks = slices.DeleteFunc(tasks, func(t topology.Task) bool {
+			for _, h := range a.holders[t] {
+				if h.kind == kind && !h.process.tasks[t] && q.tryReserveTask(h.member) {
+					give(h.member, t)
+					return true
+				}
+			}
+			return false
+		})
+	}
+	// In this order, the remaining tasks of each subtopology spread over the members.
+	slices.SortFunc(tasks, topology.Task.Compare)
+	for _, p := range a.processes {
+		slices.SortStableFunc(p.members, compareMemberLoad)
+	}
+	slices.SortStableFunc(a.processes, compareProcessLoad)
+	for _, t := range tasks {
+		i := slices.IndexFunc(a.processes, func(p *process) bool { return !p.tasks[t] })
+		give(a.processes[i].members[0], t)
+		reinsertFirstElement(a.processes[i].members, compareMemberLoad)
+		reinsertFirstElement(a.processes[i:], compareProcessLoad)
+	}
+}
+
+// quota limits the tasks that members get because they have their state.
+type quota struct {
+	perMember int
+	remainder int // How many members may still get one task more than perMember.
+}
+
+func (a *assignor) computeQuota(newTasks int) quota {
+	total := newTasks
+	for _, m := range a.members {
+		total += m.countTasks()
+	}
+	q := quota{total / len(a.members), total % len(a.members)}
+	for _, m := range a.members {
+		if m.countTasks() > q.perMember {
+			q.remainder--
+		}
+	}
+	return q
+}
+
+func (q *quota) tryReserveTask(m *member) bool {
+	if m.countTasks() == q.perMember && q.remainder > 0 {
+		q.remainder--
+		return true
+	}
+	return m.countTasks() < q.perMember
+}
+
+// reinsertFirstElement sorts a list in which only the first element is out of order. The element
+// moves behind the elements that are equal to it.
+func reinsertFirstElement[T any](list []T, compare func(a, b T) int) {
+	first := list[0]
+	i, _ := slices.BinarySearchFunc(list[1:], first, func(a, b T) int { return cmp.Or(compare(a, b), -1) })
+	copy(list, list[1:i+1])
+	list[i] = first
+}

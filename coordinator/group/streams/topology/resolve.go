@@ -1,0 +1,243 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Status tells a member why it has no tasks, or what else it must know about its group.
+type Status = kmsg.StreamsGroupHeartbeatResponseStatus
+
+// The status codes that concern topics.
+const (
+	StatusMissingSourceTopics    int8 = 1
+	StatusIncorrectlyPartitioned int8 = 2
+	StatusMissingInternalTopics  int8 = 3
+)
+
+// MaxQuotedRunes bounds the part of a message that depends on the client's input, because a string in a
+// response may have at most 32,767 bytes.
+const MaxQuotedRunes = 4000
+
+// NewStatus returns a status with a formatted text.
+func NewStatus(code int8, format string, args ...any) *Status {
+	return &Status{StatusCode: code, StatusDetail: fmt.Sprintf("%.*s", MaxQuotedRunes, fmt.Sprintf(format, args...))}
+}
+
+// Plan describes how a topology runs on the existing topics. It is immutable.
+type Plan struct {
+	// Problem is the reason why no task can run, or nil.
+	Problem *Status
+	// TaskCounts holds the number of tasks by subtopology id. It is nil if there is a problem.
+	TaskCounts map[string]int32
+	// Partitions holds the number of partitions of each required topic that exists.
+	Partitions map[string]int32
+	// MissingTopics lists the internal topics to create, with their numbers of partitions.
+	MissingTopics []kmsg.TopicInfo
+}
+
+// resolver derives the numbers of partitions of internal topics.
+type resolver struct {
+	subtopologies []Subtopology
+	// All three maps hold numbers of partitions by topic name.
+	existing map[string]int32
+	fixed    map[string]int32 // Repartition topics whose size the application has set.
+	wanted   map[string]int32 // All internal topics.
+}
+
+// Resolve makes the plan for a topology. countPartitions returns 0 for a topic that does not exist.
+// The error is an InvalidError.
+func Resolve(t *Topology, countPartitions func(topic string) int32) (*Plan, error) {
+	if err := Validate(t); err != nil {
+		return nil, err
+	}
+	r := resolver{subtopologies: slices.Clone(t.Subtopologies), existing: map[string]int32{}, fixed: map[string]int32{}}
+	// Kafka Streams numbers subtopologies in the direction of the data, so sort the ids as numbers.
+	slices.SortFunc(r.subtopologies, func(a, b Subtopology) int {
+		return cmp.Or(len(a.SubtopologyID)-len(b.SubtopologyID), cmp.Compare(a.SubtopologyID, b.SubtopologyID))
+	})
+	for _, topic := range RequiredTopics(t) {
+		if n := countPartitions(topic); n > 0 {
+			r.existing[topic] = n
+		}
+	}
+	plan := &Plan{Partitions: r.existing}
+	if plan.Problem = r.checkSourceTopics(); plan.Problem != nil {
+		return plan, nil
+	}
+	if err := r.sizeRepartitionTopics(); err != nil {
+		return nil, err
+	}
+	for _, s := range r.subtopologies {
+		for _, g := range s.CopartitionGroups {
+			if plan.Problem = r.alignCopartitionGroup(s, g); plan.Problem != nil {
+				return plan, nil
+			}
+		}
+	}
+	counts, total := r.countTasksAndSizeChangelogs()
+	if total > MaxTasks {
+		plan.Problem = NewStatus(StatusIncorrectlyPartitioned, "The topology has %d tasks, but at most %d are supported.", total, MaxTasks)
+	} else if plan.MissingTopics, plan.Problem = r.checkInternalTopics(); plan.Problem == nil {
+		plan.TaskCounts = counts
+	}
+	return plan, nil
+}
+
+func (r *resolver) countPartitions(topic string) int32 {
+	return cmp.Or(r.existing[topic], r.wanted[topic])
+}
+
+func (r *resolver) checkSourceTopics() *Status {
+	var missing []string
+	for _, s := range r.subtopologies {
+		for _, topic := range s.SourceTopics {
+			if r.existing[topic] == 0 {
+				missing = append(missing, topic)
+			}
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	return NewStatus(StatusMissingSourceTopics, "Source topics %s are missing.", AbbreviateList(sortUniqueNames(missing), "additional topics"))
+}
+
+// sizeRepartitionTopics gives each repartition topic as many partitions as the largest input of
+// the subtopology that writes it, unless the application has set a number.
+func (r *resolver) sizeRepartitionTopics() error {
+	for _, s := range r.subtopologies {
+		for _, t := range s.RepartitionSourceTopics {
+			if t.NumPartitions > 0 {
+				r.fixed[t.Topic] = t.NumPartitions
+			}
+		}
+	}
+	r.wanted = maps.Clone(r.fixed)
+	for waiting := slices.Clone(r.subtopologies); len(waiting) > 0; {
+		before := len(waiting)
+		if waiting = slices.DeleteFunc(waiting, r.trySizeSinkTopics); len(waiting) == before {
+			return newInvalidError("Failed to compute number of partitions for all repartition topics. " +
+				"There may be loops in the topology that cannot be resolved.")
+		}
+	}
+	for _, s := range r.subtopologies {
+		if slices.ContainsFunc(s.RepartitionSourceTopics, func(t kmsg.TopicInfo) bool { return r.wanted[t.Topic] == 0 }) {
+			return newInvalidError("Failed to compute number of partitions for all repartition topics, " +
+				"because a repartition source topic is never used as a sink topic.")
+		}
+		if len(InputTopics(s)) == 0 {
+			return newInvalidError("No source topics found for subtopology %s", s.SubtopologyID)
+		}
+	}
+	return nil
+}
+
+// trySizeSinkTopics sizes the topics that a subtopology writes. It returns false if this must wait
+// until the size of an input is known.
+func (r *resolver) trySizeSinkTopics(s Subtopology) bool {
+	var largest int32
+	for _, topic := range s.SourceTopics {
+		largest = max(largest, r.existing[topic])
+	}
+	for _, t := range s.RepartitionSourceTopics {
+		largest = max(largest, r.wanted[t.Topic])
+	}
+	for _, topic := range s.RepartitionSinkTopics {
+		if r.wanted[topic] = cmp.Or(r.wanted[topic], largest); r.wanted[topic] == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// alignCopartitionGroup gives the repartition topics of a group the size of its source topics. If
+// the group has none, its topics with a fixed size decide, or else its largest topic.
+func (r *resolver) alignCopartitionGroup(s Subtopology, g CopartitionGroup) *Status {
+	var deciding, repartitioned []string
+	for _, i := range g.SourceTopics {
+		deciding = append(deciding, s.SourceTopics[i])
+	}
+	var size int32
+	for _, i := range g.RepartitionSourceTopics {
+		topic := s.RepartitionSourceTopics[i].Topic
+		repartitioned, size = append(repartitioned, topic), max(size, r.countPartitions(topic))
+		if len(g.SourceTopics) == 0 && r.fixed[topic] > 0 {
+			deciding = append(deciding, topic)
+		}
+	}
+	for _, topic := range deciding {
+		if size = r.countPartitions(topic); size != r.countPartitions(deciding[0]) {
+			return NewStatus(StatusIncorrectlyPartitioned, "Following topics do not have the same number of partitions: [{%s}]", r.formatSizes(deciding))
+		}
+	}
+	for _, topic := range repartitioned {
+		if r.fixed[topic] == 0 {
+			r.wanted[topic] = size
+		} else if n := r.countPartitions(topic); n != size {
+			return NewStatus(StatusIncorrectlyPartitioned,
+				"Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.", n, topic, size)
+		}
+	}
+	return nil
+}
+
+func (r *resolver) formatSizes(topics []string) string {
+	var sizes []string
+	for _, topic := range sortUniqueNames(topics) {
+		sizes = append(sizes, fmt.Sprintf("%s=%d", topic, r.countPartitions(topic)))
+	}
+	return strings.Join(sizes, ", ")
+}
+
+// countTasksAndSizeChangelogs gives each changelog topic one partition for each task of its subtopology.
+func (r *resolver) countTasksAndSizeChangelogs() (counts map[string]int32, total int64) {
+	counts = make(map[string]int32)
+	for _, s := range r.subtopologies {
+		var tasks int32
+		for _, topic := range InputTopics(s) {
+			tasks = max(tasks, r.countPartitions(topic))
+		}
+		for _, t := range s.StateChangelogTopics {
+			r.wanted[t.Topic] = tasks
+		}
+		counts[s.SubtopologyID], total = tasks, total+int64(tasks)
+	}
+	return counts, total
+}
+
+// checkInternalTopics returns the internal topics that do not exist. It returns none if another
+// internal topic has the wrong size.
+func (r *resolver) checkInternalTopics() ([]kmsg.TopicInfo, *Status) {
+	byName := make(map[string]kmsg.TopicInfo)
+	for _, s := range r.subtopologies {
+		for _, t := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
+			t.NumPartitions = r.wanted[t.Topic]
+			if found := r.existing[t.Topic]; found == 0 {
+				byName[t.Topic] = t
+			} else if found != t.NumPartitions {
+				return nil, NewStatus(StatusIncorrectlyPartitioned,
+					"Existing topic %s has different number of partitions: expected %d, found %d", t.Topic, t.NumPartitions, found)
+			}
+		}
+	}
+	if len(byName) == 0 {
+		return nil, nil
+	}
+	missing := slices.SortedFunc(maps.Values(byName), func(a, b kmsg.TopicInfo) int { return cmp.Compare(a.Topic, b.Topic) })
+	return missing, NewStatus(StatusMissingInternalTopics, "Internal topics are missing: %s", AbbreviateList(TopicNames(missing), "additional topics"))
+}
+
+// AbbreviateList formats a list for a status. It shows three items, and counts the rest with the given noun.
+func AbbreviateList(items []string, noun string) string {
+	const shown = 3
+	if len(items) <= shown {
+		return strings.Join(items, ", ")
+	}
+	return fmt.Sprintf("%s and %d %s", strings.Join(items[:shown], ", "), len(items)-shown, noun)
+}

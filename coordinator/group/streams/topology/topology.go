@@ -1,0 +1,130 @@
+// Package topology checks the topology of a Kafka Streams application and derives its tasks and
+// internal topics (KIP-1071). It is pure.
+//
+// A topology consists of subtopologies. Each of them reads source topics, which users create, and
+// repartition topics, which other subtopologies write. It saves its state in changelog topics. A
+// subtopology has one task for each partition of its largest input topic.
+//
+// Validate checks a topology by itself. Resolve (resolve.go) compares it with the existing topics.
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// These limits bound the time for which one heartbeat can occupy the coordinator. Kafka has none.
+const (
+	maxSubtopologies   = 1000
+	maxTopicReferences = 20_000
+	// MaxTasks is the largest number of active tasks in a group.
+	MaxTasks = 100_000
+)
+
+type (
+	// Topology is a topology as a client sends it.
+	Topology = kmsg.StreamsGroupHeartbeatRequestTopology
+	// Subtopology is a part of a topology that only topics connect to the other parts.
+	Subtopology = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
+	// CopartitionGroup lists the indexes of input topics that need the same number of partitions.
+	CopartitionGroup = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
+)
+
+// Task processes the partition with one number in all input topics of a subtopology.
+type Task struct {
+	Subtopology string
+	Partition   int32
+}
+
+// Compare orders tasks by subtopology, then by partition.
+func (t Task) Compare(other Task) int {
+	return cmp.Or(cmp.Compare(t.Subtopology, other.Subtopology), cmp.Compare(t.Partition, other.Partition))
+}
+
+// InvalidError is the message for a client whose topology can never run.
+type InvalidError string
+
+// Error returns the message.
+func (e InvalidError) Error() string { return string(e) }
+
+func newInvalidError(format string, args ...any) error {
+	return InvalidError(fmt.Sprintf(format, args...))
+}
+
+// InputTopics returns the source and repartition topics that a subtopology reads.
+func InputTopics(s Subtopology) []string {
+	return slices.Concat(s.SourceTopics, TopicNames(s.RepartitionSourceTopics))
+}
+
+// TopicNames returns the names of internal topics.
+func TopicNames(topics []kmsg.TopicInfo) (names []string) {
+	for _, t := range topics {
+		names = append(names, t.Topic)
+	}
+	return names
+}
+
+// RequiredTopics returns the sorted names of the topics that must exist before tasks are assigned.
+func RequiredTopics(t *Topology) (names []string) {
+	for _, s := range t.Subtopologies {
+		names = append(append(names, InputTopics(s)...), TopicNames(s.StateChangelogTopics)...)
+	}
+	return sortUniqueNames(names)
+}
+
+func sortUniqueNames(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Validate returns an InvalidError if a topology is malformed or too large.
+func Validate(t *Topology) error {
+	if t.Epoch < 0 {
+		return newInvalidError("Topology epoch must be non-negative.")
+	}
+	seen, references := make(map[string]bool), 0
+	for _, s := range t.Subtopologies {
+		if seen[s.SubtopologyID] {
+			return newInvalidError("Subtopology %s is defined twice.", s.SubtopologyID)
+		}
+		seen[s.SubtopologyID] = true
+		references += len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) + len(s.StateChangelogTopics)
+		for _, g := range s.CopartitionGroups {
+			references += 1 + len(g.SourceTopics) + len(g.RepartitionSourceTopics)
+		}
+		if len(seen) > maxSubtopologies || references > maxTopicReferences {
+			return newInvalidError("The topology has more than %d subtopologies or %d references to topics. Split the application.",
+				maxSubtopologies, maxTopicReferences)
+		}
+		if err := validateSubtopology(s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func validateSubtopology(s Subtopology) error {
+	for _, t := range s.StateChangelogTopics {
+		if t.NumPartitions != 0 {
+			return newInvalidError("Changelog topic %s must have an undefined partition count, but it is set to %d.", t.Topic, t.NumPartitions)
+		}
+	}
+	for _, t := range s.RepartitionSourceTopics {
+		if t.NumPartitions < 0 {
+			return newInvalidError("Repartition topic %s has a negative partition count.", t.Topic)
+		}
+	}
+	for _, g := range s.CopartitionGroups {
+		if hasIndexOutOfRange(g.SourceTopics, len(s.SourceTopics)) || hasIndexOutOfRange(g.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
+			return newInvalidError("A copartition group of subtopology %s refers to a topic that the subtopology does not read.", s.SubtopologyID)
+		}
+	}
+	return nil
+}
+
+func hasIndexOutOfRange(indexes []int16, length int) bool {
+	return slices.ContainsFunc(indexes, func(i int16) bool { return i < 0 || int(i) >= length })
+}
