@@ -29,7 +29,8 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 			continue
 		}
 		state, typ, protocol := g.stateTypeAndProtocol()
-		if wantsState(state) && wantsType(typ) {
+		// Kafka's filter knows the state NotReady of streams groups only as not_ready, but its clients send NotReady.
+		if (wantsState(state) || state == "NotReady" && wantsState("not_ready")) && wantsType(typ) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: id, ProtocolType: protocol, GroupState: state, GroupType: typ,
 			})

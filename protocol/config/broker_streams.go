@@ -72,7 +72,7 @@ func streamsSettings() []*Definition {
 			Doc: "How many standby copies of each task a streams group keeps.",
 		},
 		{
-			Name: "group.streams.num.warmup.replicas", Type: Int, Default: "2", Class: Works, Internal: true, check: atLeast(0),
+			Name: "group.streams.num.warmup.replicas", Type: Int, Default: "2", Internal: true, check: atLeast(0),
 			Doc: "How many warm-up tasks a streams group may have at the same time.",
 		},
 		{

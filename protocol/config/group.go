@@ -107,7 +107,7 @@ func groupSettings() []*Definition {
 			Doc: "How many standby copies of each task a streams group keeps.",
 		},
 		{
-			Name: "streams.num.warmup.replicas", Type: Int, Default: "2", Class: Works, Internal: true, check: atLeast(0),
+			Name: "streams.num.warmup.replicas", Type: Int, Default: "2", Internal: true, check: atLeast(0),
 			Doc: "How many warm-up tasks a streams group may have at the same time.",
 		},
 		{

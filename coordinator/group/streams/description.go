@@ -1,0 +1,87 @@
+package streams
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/group"
+)
+
+const (
+	// maxDescriptionBytes bounds the encoded size of a description. It is enough for about 10,000 nodes.
+	maxDescriptionBytes = 1 << 20
+	// The pause between two requests for a description doubles within Kafka's bounds.
+	minUploadPause, maxUploadPause = 30 * time.Second, time.Hour
+)
+
+// The types of the nodes in a description.
+const (
+	sourceNode    = 1
+	processorNode = 2
+	sinkNode      = 3
+)
+
+// descriptionState holds the graph of an application's processors, which tools show (KIP-1331).
+// Kafka has no record for it, so a new coordinator asks a member to upload it again.
+type descriptionState struct {
+	stored      *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription
+	nextRequest time.Time
+	pause       time.Duration
+}
+
+// tryRequestUpload reports whether to ask a member for the description now. If so, it begins a
+// pause, so that the other members do not upload the same description.
+func (d *descriptionState) tryRequestUpload(now time.Time) bool {
+	if d.stored != nil || now.Before(d.nextRequest) {
+		return false
+	}
+	d.pause = min(max(2*d.pause, minUploadPause), maxUploadPause)
+	d.nextRequest = now.Add(d.pause)
+	return true
+}
+
+// storeDescription handles StreamsGroupTopologyDescriptionUpdate (93), version 0.
+func (c *Coordinator) storeDescription(call group.Call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) *apiError {
+	if !c.getSettings(call, req.Group).storesDescriptions() {
+		return newAPIError(kerr.UnsupportedVersion, "The broker has no streams group topology description plugin configured.")
+	}
+	if err := validateIDs(req.Group, req.MemberID); err != nil {
+		return err
+	}
+	g, err := c.findGroup(call, req.Group)
+	if err != nil {
+		return err
+	}
+	if _, err := g.findMember(req.MemberID, nil); err != nil {
+		return err
+	}
+	if req.TopologyEpoch != g.topology.Epoch {
+		return newAPIError(kerr.InvalidRequest, "Topology epoch %d does not match the group's current topology epoch %d.", req.TopologyEpoch, g.topology.Epoch)
+	}
+	if err := validateNodeTypes(req.TopologyDescription); err != nil {
+		return err
+	}
+	if size := len(req.AppendTo(nil)); size > maxDescriptionBytes {
+		return newAPIError(kerr.StreamsTopologyDescriptionUpdateFailed, "The description has %d bytes, but the broker stores at most %d.", size, maxDescriptionBytes)
+	}
+	g.description.stored = (*kmsg.StreamsGroupDescribeResponseGroupTopologyDescription)(&req.TopologyDescription)
+	return nil
+}
+
+func validateNodeTypes(d kmsg.TopologyDescription) *apiError {
+	for _, s := range d.Subtopologies {
+		for _, node := range s.Nodes {
+			if node.NodeType < sourceNode || node.NodeType > sinkNode {
+				return newAPIError(kerr.InvalidRequest, "Unknown topology node type: %d", node.NodeType)
+			}
+		}
+	}
+	for _, store := range d.GlobalStores {
+		if store.Source.NodeType != sourceNode || store.Processor.NodeType != processorNode {
+			return newAPIError(kerr.InvalidRequest, "Global store must be composed of a source and a processor node.")
+		}
+	}
+	return nil
+}

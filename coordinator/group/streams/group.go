@@ -1,0 +1,243 @@
+package streams
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+)
+
+// Member epochs with a special meaning in a heartbeat.
+const (
+	epochJoin           = 0
+	epochLeave          = -1
+	epochTemporaryLeave = -2 // A static member keeps its tasks until its session expires.
+)
+
+const (
+	// firstGroupEpoch is the epoch of the empty assignment that members have during the initial delay.
+	firstGroupEpoch = 1
+	// unset stands for a missing topology epoch or timeout.
+	unset = -1
+)
+
+// streamsGroup is one streams group. It implements group.OffsetOwner.
+type streamsGroup struct {
+	persistentState
+	transientState
+
+	id string
+}
+
+var _ group.OffsetOwner = (*streamsGroup)(nil)
+
+// persistentState is the content of a group's records.
+type persistentState struct {
+	epoch      int32
+	topicsHash int64
+	// validatedTopologyEpoch is the epoch of the topology if its tasks can run, or else unset.
+	validatedTopologyEpoch int32
+	assignmentConfigs      map[string]string
+	// Apache Kafka tracks its plugin for topology descriptions with these two epochs. They are only
+	// preserved here, because the group may move back to an Apache broker.
+	storedDescriptionEpoch, failedDescriptionEpoch int32
+
+	topology *indexedTopology
+	members  map[string]member
+
+	targetEpoch  int32
+	targetTimeMs int64              // When the targets were computed; 0 if unknown.
+	targets      map[string]taskSet // By member id.
+}
+
+// transientState is the state that a group loses when its coordinator moves.
+type transientState struct {
+	plan        *topology.Plan // Nil until the first heartbeat.
+	planVersion int64          // The version of the cluster metadata for which plan is known to be right.
+
+	inInitialDelay    bool
+	shutdownRequester string // A member id. The request lasts until the group is empty.
+	endpointsEpoch    int32  // Changes whenever the partitions of any endpoint change.
+	reportedOffsets   map[string]taskOffsets
+	description       descriptionState
+}
+
+// taskOffsets holds a member's positions in its changelogs, and the ends of these changelogs.
+type taskOffsets struct{ current, end map[topology.Task]int64 }
+
+// member is one thread of an application. Its maps are never modified, so a copy is independent.
+type member struct {
+	memberMetadata
+	currentAssignment
+
+	id string
+}
+
+// memberMetadata is what a member tells about itself.
+type memberMetadata struct {
+	instanceID, rackID   *string
+	clientID, clientHost string
+	rebalanceTimeoutMs   int32
+	topologyEpoch        int32
+	processID            string
+	endpoint             *kmsg.Endpoint // The application's address for interactive queries.
+	tags                 map[string]string
+}
+
+// indexedTopology is an immutable topology with lookup tables.
+type indexedTopology struct {
+	*topology.Topology
+
+	byID          map[string]topology.Subtopology
+	readerOfTopic map[string]string // The subtopology id for each input topic.
+}
+
+func indexTopology(t *topology.Topology) *indexedTopology {
+	indexed := &indexedTopology{t, make(map[string]topology.Subtopology), make(map[string]string)}
+	for _, s := range t.Subtopologies {
+		indexed.byID[s.SubtopologyID] = s
+		for _, topic := range topology.InputTopics(s) {
+			indexed.readerOfTopic[topic] = s.SubtopologyID
+		}
+	}
+	return indexed
+}
+
+func newUnsetTopology() *indexedTopology { return indexTopology(&topology.Topology{Epoch: unset}) }
+
+func newStreamsGroup(id string) *streamsGroup {
+	return &streamsGroup{
+		id: id,
+		persistentState: persistentState{
+			epoch: firstGroupEpoch, targetEpoch: firstGroupEpoch,
+			validatedTopologyEpoch: unset, storedDescriptionEpoch: unset, failedDescriptionEpoch: unset,
+			topology: newUnsetTopology(), members: make(map[string]member), targets: make(map[string]taskSet),
+		},
+		transientState: transientState{reportedOffsets: make(map[string]taskOffsets)},
+	}
+}
+
+// getOrNewMember returns the member with an id, or a new member that is not yet in the group.
+func (g *streamsGroup) getOrNewMember(id string) member {
+	if m, ok := g.members[id]; ok {
+		return m
+	}
+	return member{memberMetadata{rebalanceTimeoutMs: unset, topologyEpoch: unset}, currentAssignment{state: stable}, id}
+}
+
+// findStaticMember returns the member with an instance id. It tries the member likelyID first.
+func (g *streamsGroup) findStaticMember(instanceID *string, likelyID string) (member, bool) {
+	if instanceID == nil {
+		return member{}, false
+	}
+	if m := g.members[likelyID]; m.hasInstanceID(*instanceID) {
+		return m, true
+	}
+	for _, m := range g.members {
+		if m.hasInstanceID(*instanceID) {
+			return m, true
+		}
+	}
+	return member{}, false
+}
+
+func (m memberMetadata) hasInstanceID(id string) bool {
+	return m.instanceID != nil && *m.instanceID == id
+}
+
+// IsEmpty implements group.TypedGroup.
+func (g *streamsGroup) IsEmpty() bool { return len(g.members) == 0 }
+
+// MemberCount implements group.MemberCounter.
+func (g *streamsGroup) MemberCount() int { return len(g.members) }
+
+// State implements group.TypedGroup.
+func (g *streamsGroup) State() string {
+	switch {
+	case g.IsEmpty():
+		return "Empty"
+	case g.validatedTopologyEpoch != g.topology.Epoch:
+		return "NotReady"
+	case g.epoch > g.targetEpoch:
+		return "Assigning"
+	}
+	for _, m := range g.members {
+		if !m.hasReachedEpoch(g.targetEpoch) {
+			return "Reconciling"
+		}
+	}
+	return "Stable"
+}
+
+// Tombstones implements group.TypedGroup.
+func (g *streamsGroup) Tombstones() []coordinator.Record {
+	return []coordinator.Record{flex.Tombstone(keyTargetEpoch, g.id), flex.Tombstone(keyGroup, g.id), flex.Tombstone(keyTopology, g.id)}
+}
+
+// SubscribesToTopic implements group.OffsetOwner.
+func (g *streamsGroup) SubscribesToTopic(topic string) bool {
+	_, isInput := g.topology.readerOfTopic[topic]
+	return isInput && !g.IsEmpty()
+}
+
+// firstCommitVersionWithEpochs is the first OffsetCommit version with the error STALE_MEMBER_EPOCH.
+const firstCommitVersionWithEpochs = 9
+
+// ValidateOffsetCommit implements group.OffsetOwner.
+func (g *streamsGroup) ValidateOffsetCommit(c group.OffsetCommit) int16 {
+	m, isMember := g.members[c.MemberID]
+	switch {
+	case c.Epoch < 0 && g.IsEmpty(): // The client is a tool.
+		return 0
+	case c.Transactional && c.Epoch == -1 && c.MemberID == "" && c.InstanceID == nil: // The producer epoch fences this client.
+		return 0
+	case !isMember:
+		return kerr.UnknownMemberID.Code
+	case !c.Transactional && c.Version < firstCommitVersionWithEpochs:
+		return kerr.UnsupportedVersion.Code
+	case c.Epoch == m.epoch || c.Epoch < m.epoch && g.hasOwnedPartitionsSince(m, c.Partitions, c.Epoch):
+		return 0
+	}
+	return kerr.StaleMemberEpoch.Code
+}
+
+// hasOwnedPartitionsSince reports whether the tasks of all the partitions have been active on a
+// member since an epoch. A commit with that epoch is then safe, although a heartbeat has overtaken it.
+func (g *streamsGroup) hasOwnedPartitionsSince(m member, partitions map[string][]int32, epoch int32) bool {
+	for topic, numbers := range partitions {
+		subtopology, isInput := g.topology.readerOfTopic[topic]
+		for _, n := range numbers {
+			task := newTaskCopy(subtopology, n, active)
+			since, owns := m.assigned[task]
+			if !owns {
+				since, owns = m.revoking[task]
+			}
+			if !isInput || !owns || epoch < since {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// ValidateOffsetFetch implements group.OffsetOwner.
+func (g *streamsGroup) ValidateOffsetFetch(memberID *string, epoch int32) int16 {
+	if memberID == nil {
+		return kerr.UnknownMemberID.Code
+	}
+	switch m, ok := g.members[*memberID]; {
+	case !ok:
+		return kerr.UnknownMemberID.Code
+	case epoch != m.epoch:
+		return kerr.StaleMemberEpoch.Code
+	}
+	return 0
+}
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

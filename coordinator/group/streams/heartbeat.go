@@ -1,0 +1,323 @@
+package streams
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+)
+
+// Status codes of a heartbeat response. Package topology defines the others.
+const (
+	statusStaleTopology       = 0
+	statusShutdownApplication = 4
+	statusAssignmentDelayed   = 5
+	statusMissingClientTags   = 6
+)
+
+// HeartbeatReply is the shard's reply to StreamsGroupHeartbeat.
+type HeartbeatReply struct {
+	*kmsg.StreamsGroupHeartbeatResponse
+
+	// MissingTopics lists the internal topics that the broker should create. It must not be modified.
+	MissingTopics []kmsg.TopicInfo
+}
+
+// NewHeartbeatErrorReply returns the reply to a rejected heartbeat.
+func NewHeartbeatErrorReply(req *kmsg.StreamsGroupHeartbeatRequest, code int16, message *string) *HeartbeatReply {
+	resp := newHeartbeatResponse(req)
+	resp.ErrorCode, resp.ErrorMessage = code, message
+	return &HeartbeatReply{StreamsGroupHeartbeatResponse: resp}
+}
+
+func newHeartbeatResponse(req *kmsg.StreamsGroupHeartbeatRequest) *kmsg.StreamsGroupHeartbeatResponse {
+	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
+	resp.Status = []topology.Status{} // Null would mean that the statuses have not changed.
+	return resp
+}
+
+// handleHeartbeat handles StreamsGroupHeartbeat (88), versions 0 and 1.
+func (c *Coordinator) handleHeartbeat(call group.Call, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest) *HeartbeatReply {
+	reply := &HeartbeatReply{StreamsGroupHeartbeatResponse: newHeartbeatResponse(req)}
+	reply.MemberID, reply.MemberEpoch = req.MemberID, req.MemberEpoch
+	err := validateHeartbeat(req)
+	switch {
+	case err != nil:
+	case req.MemberEpoch == epochLeave || req.MemberEpoch == epochTemporaryLeave:
+		err = c.leaveGroup(call, req)
+	default:
+		err = c.joinOrUpdateMember(call, rq, req, reply)
+	}
+	if err != nil {
+		return NewHeartbeatErrorReply(req, err.code, &err.message)
+	}
+	return reply
+}
+
+func (c *Coordinator) leaveGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) *apiError {
+	g, err := c.findGroup(call, req.Group)
+	if err != nil {
+		return err
+	}
+	g.noteShutdownRequest(req) // As in Kafka, a member that was removed can still stop the application.
+	m, err := g.findMember(req.MemberID, req.InstanceID)
+	if err != nil {
+		return err
+	}
+	u := c.beginUpdate(call, g)
+	if req.MemberEpoch == epochTemporaryLeave {
+		u.suspendStaticMember(m)
+	} else {
+		u.removeMember(m, "leave request")
+	}
+	u.apply()
+	return nil
+}
+
+func (g *streamsGroup) noteShutdownRequest(req *kmsg.StreamsGroupHeartbeatRequest) {
+	if req.ShutdownApplication && !g.IsEmpty() {
+		g.shutdownRequester = cmp.Or(g.shutdownRequester, req.MemberID)
+	}
+}
+
+// findMember returns the member that sent a request. instanceID may be nil.
+func (g *streamsGroup) findMember(id string, instanceID *string) (member, *apiError) {
+	if instanceID == nil {
+		m, ok := g.members[id]
+		if !ok {
+			return m, newAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", id, g.id)
+		}
+		return m, nil
+	}
+	m, ok := g.findStaticMember(instanceID, id)
+	switch {
+	case !ok:
+		return m, newAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *instanceID)
+	case m.id != id:
+		return m, newAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", id, *instanceID, m.id)
+	}
+	return m, nil
+}
+
+// findOrNewGroup returns the group for a heartbeat. A joining member may create the group, also in
+// place of a classic group without members.
+func (c *Coordinator) findOrNewGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *apiError) {
+	switch exists := call.HasGroup(req.Group); {
+	case req.MemberEpoch == epochJoin && (!exists || call.IsEmptyClassicGroup(req.Group)):
+		return newStreamsGroup(req.Group), nil
+	case !exists:
+		return nil, newAPIError(kerr.GroupIDNotFound, "Streams group %s not found.", req.Group)
+	}
+	return c.findGroup(call, req.Group)
+}
+
+func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest, reply *HeartbeatReply) *apiError {
+	g, err := c.findOrNewGroup(call, req)
+	if err != nil {
+		return err
+	}
+	u, owned := c.beginUpdate(call, g), parseOwnedTasks(req)
+	before, err := u.admitMember(req, owned)
+	if err != nil {
+		return err
+	}
+	m := u.updateMemberMetadata(before, rq, req)
+	if err := u.acceptTopology(req.Topology); err != nil {
+		return err
+	}
+	if err := u.refreshPlan(); err != nil {
+		return err
+	}
+	if err := validateReportedTasks(req, u.plan); err != nil {
+		return err
+	}
+	if err := u.storeTaskOffsets(req); err != nil {
+		return err
+	}
+
+	if configs := u.settings.assignmentConfigs(); u.needsNewEpoch || !maps.Equal(configs, u.assignmentConfigs) {
+		u.assignmentConfigs = configs
+		u.writeNextGroupEpoch()
+	}
+	if delay := u.settings.getDuration("initial.rebalance.delay.ms"); g.IsEmpty() && !u.inInitialDelay && delay > 0 {
+		u.inInitialDelay = true
+		call.SetTimer(timerKey{kind: initialDelayTimer, group: u.id}, delay)
+	}
+	delayed := u.updateTargets()
+	m = u.reconcileMember(m, owned)
+	u.noteShutdownRequest(req)
+	u.fillHeartbeatReply(reply, req, before, m, owned)
+	reply.Status = u.listStatuses(m, delayed, req.Version)
+	u.apply()
+	call.SetTimer(timerKey{sessionTimer, u.id, m.id}, u.settings.getDuration("session.timeout.ms"))
+	return nil
+}
+
+// admitMember returns the sender of a heartbeat in the state that it had before the heartbeat.
+func (u *update) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskSet) (member, *apiError) {
+	if req.MemberEpoch != epochJoin {
+		m, err := u.findMember(req.MemberID, req.InstanceID)
+		if err != nil {
+			return m, err
+		}
+		return m, m.validateEpoch(req.MemberEpoch, owned)
+	}
+	static, isKnownInstance := u.findStaticMember(req.InstanceID, req.MemberID)
+	_, isKnownMember := u.members[req.MemberID]
+	switch limit := u.settings.getInt("max.size"); {
+	case isKnownInstance && static.epoch == epochTemporaryLeave:
+		return u.replaceStaticMember(static, req.MemberID), nil
+	case isKnownInstance:
+		return member{}, newAPIError(kerr.UnreleasedInstanceID,
+			"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
+			req.MemberID, *req.InstanceID, static.id)
+	case !isKnownMember && int64(len(u.members)) >= limit:
+		return member{}, newAPIError(kerr.GroupMaxSizeReached, "The streams group has reached its maximum capacity of %d members.", limit)
+	}
+	return u.getOrNewMember(req.MemberID), nil
+}
+
+// updateMemberMetadata returns the member with the metadata of a heartbeat. Omitted fields keep their values.
+func (u *update) updateMemberMetadata(before member, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest) member {
+	m := before
+	m.clientID, m.clientHost = rq.ClientID, rq.ClientHost
+	m.instanceID, m.rackID = cmp.Or(req.InstanceID, m.instanceID), cmp.Or(req.RackID, m.rackID)
+	if req.ProcessID != nil {
+		m.processID = *req.ProcessID
+	}
+	if req.RebalanceTimeoutMillis != unset {
+		m.rebalanceTimeoutMs = req.RebalanceTimeoutMillis
+	}
+	if req.MemberEpoch == epochJoin {
+		m.topologyEpoch, m.endpoint = req.Topology.Epoch, nil
+	}
+	if e := req.UserEndpoint; e != nil {
+		m.endpoint = &kmsg.Endpoint{Host: e.Host, Port: e.Port}
+	}
+	if req.ClientTags != nil {
+		m.tags = make(map[string]string)
+		for _, tag := range req.ClientTags {
+			m.tags[tag.Key] = tag.Value
+		}
+	}
+	if !reflect.DeepEqual(m.memberMetadata, before.memberMetadata) {
+		u.writeMemberMetadata(m)
+		// A static member may come back from another host without causing a rebalance.
+		u.needsNewEpoch = u.needsNewEpoch || req.InstanceID == nil || m.topologyEpoch != before.topologyEpoch ||
+			m.processID != before.processID || !reflect.DeepEqual(m.rackID, before.rackID) || !maps.Equal(m.tags, before.tags)
+	}
+	return m
+}
+
+// acceptTopology stores the topology of a group's first member. Later members must send the same
+// topology, or one with an older epoch. t is nil unless the member joins.
+func (u *update) acceptTopology(t *topology.Topology) *apiError {
+	isSame := func(a, b topology.Subtopology) bool {
+		return bytes.Equal(appendSubtopology(nil, a), appendSubtopology(nil, b))
+	}
+	switch {
+	case t == nil || t.Epoch < u.topology.Epoch:
+	case u.topology.Epoch == unset:
+		u.topology = indexTopology(t)
+		u.addRecords(encodeTopologyRecord(u.id, t))
+	case t.Epoch != u.topology.Epoch || !maps.EqualFunc(indexTopology(t).byID, u.topology.byID, isSame):
+		return newAPIError(kerr.InvalidRequest, "Topology updates are not supported yet.")
+	}
+	return nil
+}
+
+// storeTaskOffsets remembers the changelog offsets in a heartbeat.
+func (u *update) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *apiError) {
+	if req.TaskOffsets == nil && req.TaskEndOffsets == nil {
+		return nil
+	}
+	offsets := u.reportedOffsets[req.MemberID]
+	if offsets.current, err = u.parseTaskOffsets(req.TaskOffsets, offsets.current); err != nil {
+		return err
+	}
+	if offsets.end, err = u.parseTaskOffsets(req.TaskEndOffsets, offsets.end); err != nil {
+		return err
+	}
+	u.reportedOffsets = maps.Clone(u.reportedOffsets)
+	u.reportedOffsets[req.MemberID] = offsets
+	return nil
+}
+
+// parseTaskOffsets returns the previous offsets if the list is null. It ignores unknown subtopologies,
+// whose state an older version of the application may have left on the member's disk.
+func (g *streamsGroup) parseTaskOffsets(list []kmsg.TaskOffset, previous map[topology.Task]int64) (map[topology.Task]int64, *apiError) {
+	if list == nil {
+		return previous, nil
+	}
+	offsets := make(map[topology.Task]int64)
+	for _, o := range list {
+		s, ok := g.topology.byID[o.SubtopologyID]
+		if !ok {
+			continue
+		}
+		task := topology.Task{Subtopology: s.SubtopologyID, Partition: o.Partition}
+		if _, seen := offsets[task]; seen {
+			return nil, newAPIError(kerr.InvalidRequest, "Task offsets contain a duplicate entry for subtopology %s and partition %d.", o.SubtopologyID, o.Partition)
+		}
+		offsets[task] = o.Offset
+	}
+	return offsets, nil
+}
+
+func (u *update) fillHeartbeatReply(reply *HeartbeatReply, req *kmsg.StreamsGroupHeartbeatRequest, before, m member, owned taskSet) {
+	reply.MemberEpoch, reply.MissingTopics = m.epoch, u.plan.MissingTopics
+	reply.HeartbeatIntervalMillis = int32(u.settings.getInt("heartbeat.interval.ms"))
+	reply.TaskOffsetIntervalMillis = int32(u.settings.getInt("task.offset.interval.ms"))
+	reply.AcceptableRecoveryLag = u.settings.getInt("acceptable.recovery.lag")
+
+	tasksChanged := !m.assigned.hasSameTasks(before.assigned)
+	// A member that reports other tasks may have missed a response, and would never run the tasks in it.
+	if req.MemberEpoch == epochJoin || tasksChanged || owned != nil && !owned.hasSameTasks(m.assigned) {
+		a := m.assigned.toAssignment()
+		reply.ActiveTasks, reply.StandbyTasks, reply.WarmupTasks = a.ActiveTasks, a.StandbyTasks, a.WarmupTasks
+	}
+	if tasksChanged && m.endpoint != nil || !reflect.DeepEqual(m.endpoint, before.endpoint) {
+		u.endpointsEpoch++
+	}
+	if reply.EndpointInformationEpoch = u.endpointsEpoch; req.EndpointInformationEpoch != u.endpointsEpoch {
+		reply.PartitionsByUserEndpoint = u.listEndpoints()
+	}
+	if req.Version >= 1 && u.settings.storesDescriptions() && m.topologyEpoch == u.topology.Epoch {
+		reply.TopologyDescriptionRequired = u.description.tryRequestUpload(u.call.Now())
+	}
+}
+
+func (g *streamsGroup) listStatuses(m member, delayed *topology.Status, version int16) []topology.Status {
+	statuses := []topology.Status{}
+	add := func(s *topology.Status) {
+		if s != nil {
+			statuses = append(statuses, *s)
+		}
+	}
+	if m.topologyEpoch < g.topology.Epoch {
+		add(topology.NewStatus(statusStaleTopology, "The member's topology epoch %d is behind the group's topology epoch %d.", m.topologyEpoch, g.topology.Epoch))
+	}
+	add(delayed)
+	add(g.plan.Problem)
+	if g.shutdownRequester != "" {
+		add(topology.NewStatus(statusShutdownApplication,
+			"Streams group member %s encountered a fatal error and requested a shutdown for the entire application.", g.shutdownRequester))
+	}
+	missingTags := slices.DeleteFunc(strings.Split(g.assignmentConfigs[settingRackAwareTags], ","), func(key string) bool {
+		_, ok := m.tags[key]
+		return ok || key == ""
+	})
+	if version >= 1 && len(missingTags) > 0 {
+		add(topology.NewStatus(statusMissingClientTags, "Missing required client tags for rack-aware standby assignment: [%s]. "+
+			"Configure them via 'client.tag.<tagKey>' in your Streams config.", strings.Join(missingTags, ", ")))
+	}
+	return statuses
+}

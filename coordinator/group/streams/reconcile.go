@@ -1,0 +1,104 @@
+package streams
+
+import "maps"
+
+// memberState says what a member waits for. The values are those of Kafka's records.
+type memberState int8
+
+const (
+	stable     memberState = 1 // The member has all tasks of its epoch.
+	unrevoked  memberState = 2 // The member must confirm that it has given up tasks.
+	unreleased memberState = 3 // Other members still own tasks of this member's target.
+)
+
+// currentAssignment is a member's progress towards its target assignment.
+type currentAssignment struct {
+	epoch, previousEpoch int32
+	state                memberState
+	assigned, revoking   taskSet
+}
+
+func (a currentAssignment) hasReachedEpoch(epoch int32) bool {
+	return a.state == stable && a.epoch == epoch
+}
+
+func (a currentAssignment) equals(b currentAssignment) bool {
+	return a.epoch == b.epoch && a.previousEpoch == b.previousEpoch && a.state == b.state &&
+		maps.Equal(a.assigned, b.assigned) && maps.Equal(a.revoking, b.revoking)
+}
+
+// computeNextAssignment moves a member one step towards its target. The member first gives up
+// tasks. Only then does it get the target's epoch, and the tasks that other members have released.
+// owned is the member's report of its tasks, or nil.
+func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAssignment {
+	mayStillOwn := func(tasks taskSet) bool { return len(tasks) > 0 && (owned == nil || tasks.countCommonTasks(owned) > 0) }
+	if m.hasReachedEpoch(g.targetEpoch) || mayStillOwn(m.revoking) {
+		return m.currentAssignment
+	}
+	target, blocked := g.targets[m.id], g.findBlockedTasks(m)
+	next := currentAssignment{epoch: m.epoch, previousEpoch: m.epoch, state: unrevoked}
+	next.assigned, next.revoking = splitKeptAndRevokedTasks(m.assigned, target, blocked)
+	if mayStillOwn(next.revoking) {
+		if m.state == unrevoked { // The member has completed one revocation and begins the next.
+			next.epoch++
+		}
+		return next
+	}
+	next.epoch, next.state, next.revoking = g.targetEpoch, stable, nil
+	for wanted := range target {
+		switch {
+		case next.assigned.contains(wanted):
+		case blocked.contains(wanted):
+			next.state = unreleased
+		case wanted.role == active:
+			delete(next.assigned, taskCopy{wanted.Task, standby})
+			delete(next.assigned, taskCopy{wanted.Task, warmup})
+			next.assigned[wanted] = g.targetEpoch
+		default:
+			next.assigned[wanted] = 0
+		}
+	}
+	return next
+}
+
+// splitKeptAndRevokedTasks decides which of its tasks a member keeps. A task that only changes its
+// role stays on the member all the time, because the client would otherwise close its state stores.
+func splitKeptAndRevokedTasks(assigned, target, blocked taskSet) (kept, revoked taskSet) {
+	kept, revoked = make(taskSet), make(taskSet)
+	for held, since := range assigned {
+		wanted, stays := target.findCopy(held.Task)
+		switch {
+		case stays && (wanted == held || wanted.role == active): // A copy stays as it is until it becomes active.
+			kept[held] = since
+		case !stays || blocked.contains(wanted):
+			revoked[held] = since
+		case held.role == active: // The next owner must wait until this member has stopped processing.
+			kept[wanted], revoked[held] = 0, since
+		default:
+			kept[wanted] = 0
+		}
+	}
+	return kept, revoked
+}
+
+// findBlockedTasks returns the part of a member's target that conflicts with the tasks of other members.
+func (g *streamsGroup) findBlockedTasks(m member) taskSet {
+	target, blocked := g.targets[m.id], make(taskSet)
+	if target.isSubsetOf(m.assigned) {
+		return blocked
+	}
+	for _, other := range g.members {
+		if other.id == m.id {
+			continue
+		}
+		for _, tasks := range []taskSet{other.assigned, other.revoking} {
+			for held := range tasks {
+				wanted, ok := target.findCopy(held.Task)
+				if ok && (other.processID == m.processID || held.role == active && wanted.role == active) {
+					blocked[wanted] = 0
+				}
+			}
+		}
+	}
+	return blocked
+}

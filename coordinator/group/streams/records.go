@@ -1,0 +1,143 @@
+package streams
+
+import (
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+)
+
+// The record types of streams groups in __consumer_offsets, with Kafka's names.
+const (
+	keyGroup             = 17 // StreamsGroupMetadata.
+	keyMember            = 19 // StreamsGroupMemberMetadata.
+	keyTargetEpoch       = 20 // StreamsGroupTargetAssignmentMetadata.
+	keyTarget            = 21 // StreamsGroupTargetAssignmentMember.
+	keyCurrentAssignment = 22 // StreamsGroupCurrentMemberAssignment.
+	keyTopology          = 23 // StreamsGroupTopology.
+)
+
+// The tagged fields of these records.
+const (
+	tagValidatedTopologyEpoch = 0 // In keyGroup, like the next three.
+	tagAssignmentConfigs      = 1
+	tagStoredDescriptionEpoch = 2
+	tagFailedDescriptionEpoch = 3
+	tagTargetTime             = 0 // In keyTargetEpoch.
+	tagTaskEpochs             = 0 // In the tasks of keyCurrentAssignment.
+)
+
+// The byte before a struct that may be null.
+const structIsNull, structFollows = -1, 1
+
+func (g *streamsGroup) encodeGroupRecord() coordinator.Record {
+	optionalEpoch := func(tag uint32, epoch int32) flex.TaggedField {
+		if epoch == unset {
+			return flex.TaggedField{}
+		}
+		return flex.TaggedField{Tag: tag, Value: kbin.AppendInt32(nil, epoch)}
+	}
+	v := kbin.AppendInt64(kbin.AppendInt32(flex.NewValue(), g.epoch), g.topicsHash)
+	v = flex.EndStruct(v,
+		optionalEpoch(tagValidatedTopologyEpoch, g.validatedTopologyEpoch),
+		flex.TaggedField{Tag: tagAssignmentConfigs, Value: appendStringMap(nil, g.assignmentConfigs)},
+		optionalEpoch(tagStoredDescriptionEpoch, g.storedDescriptionEpoch),
+		optionalEpoch(tagFailedDescriptionEpoch, g.failedDescriptionEpoch))
+	return coordinator.Record{Key: flex.Key(keyGroup, g.id), Value: v}
+}
+
+func (g *streamsGroup) encodeTargetEpochRecord() coordinator.Record {
+	v := flex.EndStruct(kbin.AppendInt32(flex.NewValue(), g.targetEpoch), flex.TaggedInt64(tagTargetTime, g.targetTimeMs))
+	return coordinator.Record{Key: flex.Key(keyTargetEpoch, g.id), Value: v}
+}
+
+func encodeMemberRecord(groupID string, m member) coordinator.Record {
+	v := kbin.AppendCompactNullableString(flex.NewValue(), m.instanceID)
+	v = kbin.AppendCompactNullableString(v, m.rackID)
+	v = kbin.AppendCompactString(v, m.clientID)
+	v = kbin.AppendCompactString(v, m.clientHost)
+	v = kbin.AppendInt32(v, m.rebalanceTimeoutMs)
+	v = kbin.AppendInt32(v, m.topologyEpoch)
+	v = kbin.AppendCompactString(v, m.processID)
+	if m.endpoint == nil {
+		v = kbin.AppendInt8(v, structIsNull)
+	} else {
+		v = kbin.AppendCompactString(kbin.AppendInt8(v, structFollows), m.endpoint.Host)
+		v = flex.EndStruct(kbin.AppendUint16(v, m.endpoint.Port))
+	}
+	return coordinator.Record{Key: flex.Key(keyMember, groupID, m.id), Value: flex.EndStruct(appendStringMap(v, m.tags))}
+}
+
+func encodeTargetRecord(groupID, memberID string, tasks taskSet) coordinator.Record {
+	return coordinator.Record{Key: flex.Key(keyTarget, groupID, memberID), Value: flex.EndStruct(appendTasks(flex.NewValue(), tasks, keyTarget))}
+}
+
+func encodeCurrentAssignmentRecord(groupID string, m member) coordinator.Record {
+	v := kbin.AppendInt32(flex.NewValue(), m.epoch)
+	v = kbin.AppendInt32(v, m.previousEpoch)
+	v = kbin.AppendInt8(v, int8(m.state))
+	v = appendTasks(v, m.assigned, keyCurrentAssignment)
+	v = appendTasks(v, m.revoking, keyCurrentAssignment)
+	return coordinator.Record{Key: flex.Key(keyCurrentAssignment, groupID, m.id), Value: flex.EndStruct(v)}
+}
+
+// appendTasks appends one array of tasks for each role.
+func appendTasks(b []byte, tasks taskSet, recordType int16) []byte {
+	for r := range roleCount {
+		b = appendArray(b, tasks.toTaskIDs(r), func(b []byte, ids kmsg.TaskIDs) []byte {
+			b = flex.AppendInt32s(kbin.AppendCompactString(b, ids.SubtopologyID), ids.Partitions)
+			if recordType == keyTarget || r != active {
+				return flex.EndStruct(b)
+			}
+			epochs := appendArray(nil, ids.Partitions, func(b []byte, n int32) []byte {
+				return kbin.AppendInt32(b, tasks[newTaskCopy(ids.SubtopologyID, n, r)])
+			})
+			return flex.EndStruct(b, flex.TaggedField{Tag: tagTaskEpochs, Value: epochs})
+		})
+	}
+	return b
+}
+
+func encodeTopologyRecord(groupID string, t *topology.Topology) coordinator.Record {
+	v := appendArray(kbin.AppendInt32(flex.NewValue(), t.Epoch), t.Subtopologies, appendSubtopology)
+	return coordinator.Record{Key: flex.Key(keyTopology, groupID), Value: flex.EndStruct(v)}
+}
+
+func appendSubtopology(b []byte, s topology.Subtopology) []byte {
+	b = kbin.AppendCompactString(b, s.SubtopologyID)
+	b = flex.AppendStrings(b, s.SourceTopics)
+	b = flex.AppendStrings(b, s.SourceTopicRegex)
+	b = appendArray(b, s.StateChangelogTopics, appendTopicInfo)
+	b = flex.AppendStrings(b, s.RepartitionSinkTopics)
+	b = appendArray(b, s.RepartitionSourceTopics, appendTopicInfo)
+	return flex.EndStruct(appendArray(b, s.CopartitionGroups, func(b []byte, g topology.CopartitionGroup) []byte {
+		b = appendArray(b, g.SourceTopics, kbin.AppendInt16)
+		b = appendArray(b, g.SourceTopicRegex, kbin.AppendInt16)
+		return flex.EndStruct(appendArray(b, g.RepartitionSourceTopics, kbin.AppendInt16))
+	}))
+}
+
+func appendTopicInfo(b []byte, t kmsg.TopicInfo) []byte {
+	b = kbin.AppendCompactString(b, t.Topic)
+	b = kbin.AppendInt32(b, t.NumPartitions)
+	b = kbin.AppendInt16(b, t.ReplicationFactor)
+	return flex.EndStruct(appendArray(b, t.Configs, func(b []byte, c kmsg.TopicInfoConfig) []byte { return appendKeyValue(b, c.Key, c.Value) }))
+}
+
+func appendStringMap(b []byte, m map[string]string) []byte {
+	return appendArray(b, sortedKeys(m), func(b []byte, key string) []byte { return appendKeyValue(b, key, m[key]) })
+}
+
+func appendKeyValue(b []byte, key, value string) []byte {
+	return flex.EndStruct(kbin.AppendCompactString(kbin.AppendCompactString(b, key), value))
+}
+
+func appendArray[T any](b []byte, list []T, appendElement func([]byte, T) []byte) []byte {
+	b = kbin.AppendCompactArrayLen(b, len(list))
+	for _, element := range list {
+		b = appendElement(b, element)
+	}
+	return b
+}

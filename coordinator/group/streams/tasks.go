@@ -1,0 +1,106 @@
+package streams
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+)
+
+// role says what a member does with a task. Messages and records list the roles in this order.
+type role int
+
+const (
+	active  role = iota // The member processes the task's input.
+	standby             // The member keeps a copy of the task's state.
+	warmup              // The member builds a copy of the state in order to take over the task.
+	roleCount
+)
+
+// taskCopy is a task in one role.
+type taskCopy struct {
+	topology.Task
+
+	role role
+}
+
+// taskSet is a set of task copies. In a member's current assignment, the value for an active task
+// is the epoch in which the member got it (KIP-1251). All other values are 0.
+type taskSet map[taskCopy]int32
+
+// parseOwnedTasks returns the tasks that a member reports, or nil if the heartbeat has no report.
+func parseOwnedTasks(req *kmsg.StreamsGroupHeartbeatRequest) taskSet {
+	if req.ActiveTasks == nil {
+		return nil
+	}
+	owned := make(taskSet)
+	for r, list := range [roleCount][]kmsg.TaskIDs{req.ActiveTasks, req.StandbyTasks, req.WarmupTasks} {
+		for _, ids := range list {
+			for _, n := range ids.Partitions {
+				owned[newTaskCopy(ids.SubtopologyID, n, role(r))] = 0
+			}
+		}
+	}
+	return owned
+}
+
+func newTaskCopy(subtopology string, partition int32, r role) taskCopy {
+	return taskCopy{topology.Task{Subtopology: subtopology, Partition: partition}, r}
+}
+
+func (s taskSet) contains(c taskCopy) bool {
+	_, ok := s[c]
+	return ok
+}
+
+func (s taskSet) countCommonTasks(other taskSet) (n int) {
+	for c := range s {
+		if other.contains(c) {
+			n++
+		}
+	}
+	return n
+}
+
+func (s taskSet) isSubsetOf(other taskSet) bool { return s.countCommonTasks(other) == len(s) }
+
+func (s taskSet) hasSameTasks(other taskSet) bool { return len(s) == len(other) && s.isSubsetOf(other) }
+
+// findCopy returns the set's copy of a task, in whichever role.
+func (s taskSet) findCopy(t topology.Task) (taskCopy, bool) {
+	for r := range roleCount {
+		if c := (taskCopy{t, r}); s.contains(c) {
+			return c, true
+		}
+	}
+	return taskCopy{}, false
+}
+
+// listTasks returns the sorted tasks that have one of the roles.
+func (s taskSet) listTasks(roles ...role) (tasks []topology.Task) {
+	for c := range s {
+		if slices.Contains(roles, c.role) {
+			tasks = append(tasks, c.Task)
+		}
+	}
+	slices.SortFunc(tasks, topology.Task.Compare)
+	return tasks
+}
+
+// toTaskIDs is like listTasks, but groups the tasks by subtopology. It never returns nil.
+func (s taskSet) toTaskIDs(roles ...role) []kmsg.TaskIDs {
+	list := []kmsg.TaskIDs{}
+	for _, t := range s.listTasks(roles...) {
+		if len(list) == 0 || list[len(list)-1].SubtopologyID != t.Subtopology {
+			list = append(list, kmsg.TaskIDs{SubtopologyID: t.Subtopology})
+		}
+		last := &list[len(list)-1]
+		last.Partitions = append(last.Partitions, t.Partition)
+	}
+	return list
+}
+
+func (s taskSet) toAssignment() kmsg.StreamsAssignment {
+	return kmsg.StreamsAssignment{ActiveTasks: s.toTaskIDs(active), StandbyTasks: s.toTaskIDs(standby), WarmupTasks: s.toTaskIDs(warmup)}
+}

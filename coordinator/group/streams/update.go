@@ -1,0 +1,222 @@
+package streams
+
+import (
+	"log/slog"
+	"maps"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/streams/sticky"
+	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+	"github.com/moldau-broker/moldau/coordinator/internal/flex"
+)
+
+// update is a draft of a group's next state, and the records that lead to it. If a request fails,
+// its update is dropped. Methods that set timers may therefore run only after all checks.
+type update struct {
+	streamsGroup
+
+	coordinator *Coordinator
+	call        group.Call
+	settings    settings
+	records     []coordinator.Record
+	ownsMaps    bool // The maps members and targets are copies, which the update may modify.
+	// needsNewEpoch is set if anything has changed on which the assignment depends.
+	needsNewEpoch bool
+}
+
+func (c *Coordinator) beginUpdate(call group.Call, g *streamsGroup) *update {
+	return &update{streamsGroup: *g, coordinator: c, call: call, settings: c.getSettings(call, g.id)}
+}
+
+// apply queues the records and stores the transient state.
+func (u *update) apply() {
+	groups := u.coordinator.groups
+	g := groups[u.id]
+	if g == nil {
+		if u.call.IsEmptyClassicGroup(u.id) {
+			u.call.DeleteEmptyClassicGroup(u.id)
+		}
+		g = newStreamsGroup(u.id)
+		groups[u.id] = g
+		u.call.OnRejected(func(int16) { delete(groups, u.id) })
+	}
+	before := g.transientState
+	g.transientState = u.transientState
+	u.call.OnRejected(func(int16) { g.transientState = before })
+	u.call.Write(u.records...)
+}
+
+// addRecords must be called before the draft's members or targets change, because it copies these maps.
+// Most heartbeats write no record and copy nothing.
+func (u *update) addRecords(records ...coordinator.Record) {
+	if !u.ownsMaps {
+		u.members, u.targets, u.ownsMaps = maps.Clone(u.members), maps.Clone(u.targets), true
+	}
+	u.records = append(u.records, records...)
+}
+
+func (u *update) writeMemberMetadata(m member) {
+	u.addRecords(encodeMemberRecord(u.id, m))
+	u.members[m.id] = m
+}
+
+func (u *update) writeCurrentAssignment(m member) {
+	u.addRecords(encodeCurrentAssignmentRecord(u.id, m))
+	u.members[m.id] = m
+}
+
+func (u *update) writeTarget(memberID string, tasks taskSet) {
+	u.addRecords(encodeTargetRecord(u.id, memberID, tasks))
+	u.targets[memberID] = tasks
+}
+
+func (u *update) writeTargetEpoch(timeMs int64) {
+	u.targetEpoch, u.targetTimeMs = u.epoch, timeMs
+	u.addRecords(u.encodeTargetEpochRecord())
+}
+
+func (u *update) writeNextGroupEpoch() {
+	u.epoch++
+	u.addRecords(u.encodeGroupRecord())
+}
+
+func (u *update) writeMemberTombstones(id string) {
+	u.addRecords(flex.Tombstone(keyCurrentAssignment, u.id, id), flex.Tombstone(keyTarget, u.id, id), flex.Tombstone(keyMember, u.id, id))
+	delete(u.members, id)
+	delete(u.targets, id)
+}
+
+// removeMember releases a member's tasks. The next heartbeat of another member assigns them.
+func (u *update) removeMember(m member, reason string) {
+	u.call.Logger().Info("member was removed", slog.String("group", u.id), slog.String("member", m.id), slog.String("reason", reason))
+	u.writeMemberTombstones(m.id)
+	u.writeNextGroupEpoch()
+	if u.IsEmpty() {
+		u.writeTargetEpoch(0)
+		u.shutdownRequester = ""
+	}
+	if m.endpoint != nil {
+		u.endpointsEpoch++
+	}
+	u.call.CancelTimer(timerKey{sessionTimer, u.id, m.id})
+	u.call.CancelTimer(timerKey{revocationTimer, u.id, m.id})
+}
+
+// suspendStaticMember keeps a member's tasks for the next member with its instance id. That member
+// begins with epoch 0, so the epochs of the tasks are reset.
+func (u *update) suspendStaticMember(m member) {
+	m.epoch, m.revoking, m.assigned = epochTemporaryLeave, nil, maps.Clone(m.assigned)
+	for task := range m.assigned {
+		m.assigned[task] = 0
+	}
+	u.writeCurrentAssignment(m)
+	u.call.CancelTimer(timerKey{revocationTimer, u.id, m.id})
+}
+
+// replaceStaticMember gives a suspended member the id with which it has joined again.
+func (u *update) replaceStaticMember(m member, newID string) member {
+	target := u.targets[m.id]
+	u.writeMemberTombstones(m.id)
+	if _, taken := u.members[newID]; taken { // The tasks of the overwritten member need a new owner.
+		u.needsNewEpoch = true
+	}
+	m.id, m.epoch, m.previousEpoch = newID, epochJoin, epochJoin
+	u.writeMemberMetadata(m)
+	u.writeTarget(m.id, target)
+	u.writeCurrentAssignment(m)
+	return m
+}
+
+// refreshPlan compares the topology with the cluster's topics, if these have changed.
+func (u *update) refreshPlan() *apiError {
+	cluster := u.call.Cluster()
+	if u.plan != nil && u.planVersion == cluster.Version() {
+		return nil
+	}
+	u.planVersion = cluster.Version()
+	hash := u.call.TopicsHash(topology.RequiredTopics(u.topology.Topology))
+	if u.plan != nil && hash == u.topicsHash {
+		return nil
+	}
+	plan, err := topology.Resolve(u.topology.Topology, func(name string) int32 {
+		t, _ := cluster.Topic(name)
+		return t.Partitions
+	})
+	if err != nil {
+		return newAPIError(kerr.StreamsInvalidTopology, "%v", err)
+	}
+	validated := u.topology.Epoch
+	if plan.Problem != nil {
+		validated = unset
+	}
+	u.needsNewEpoch = u.needsNewEpoch || hash != u.topicsHash || validated != u.validatedTopologyEpoch
+	u.plan, u.topicsHash, u.validatedTopologyEpoch = plan, hash, validated
+	return nil
+}
+
+// updateTargets computes a target assignment if the group has a new epoch. If that must wait, it
+// returns the reason.
+func (u *update) updateTargets() *topology.Status {
+	nowMs := u.call.Now().UnixMilli()
+	switch ageMs := nowMs - u.targetTimeMs; { // The age is negative if the clock was set back.
+	case u.inInitialDelay:
+		return topology.NewStatus(statusAssignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
+	case u.targetEpoch >= u.epoch:
+		return nil
+	case ageMs >= 0 && ageMs < u.settings.getInt("assignment.interval.ms"):
+		return topology.NewStatus(statusAssignmentDelayed, "Assignment delayed due to the configured assignment interval.")
+	}
+	ids := sortedKeys(u.members)
+	for i, assignment := range u.runAssignor(ids) {
+		target := make(taskSet)
+		for _, t := range assignment.Active {
+			target[taskCopy{t, active}] = 0
+		}
+		for _, t := range assignment.Standby {
+			target[taskCopy{t, standby}] = 0
+		}
+		if old, ok := u.targets[ids[i]]; !ok || !old.hasSameTasks(target) {
+			u.writeTarget(ids[i], target)
+		}
+	}
+	u.writeTargetEpoch(nowMs)
+	u.call.Logger().Info("group got a new target assignment", slog.String("group", u.id), slog.Int("epoch", int(u.epoch)),
+		slog.String("assignor", sticky.Name), slog.Int("members", len(ids)))
+	return nil
+}
+
+func (u *update) runAssignor(memberIDs []string) []sticky.Assignment {
+	var members []sticky.Member
+	for _, id := range memberIDs {
+		m := u.members[id]
+		current := sticky.Assignment{Active: m.assigned.listTasks(active), Standby: m.assigned.listTasks(standby, warmup)}
+		members = append(members, sticky.Member{ProcessID: m.processID, Current: current, Offsets: u.reportedOffsets[id].current})
+	}
+	var subtopologies []sticky.Subtopology
+	for id, tasks := range u.plan.TaskCounts {
+		subtopologies = append(subtopologies, sticky.Subtopology{ID: id, Tasks: tasks, Stateful: len(u.topology.byID[id].StateChangelogTopics) > 0})
+	}
+	standbyReplicas, _ := strconv.Atoi(u.assignmentConfigs[settingStandbyReplicas]) // A missing value means 0.
+	return sticky.Assign(members, subtopologies, standbyReplicas)
+}
+
+// reconcileMember moves a member one step towards its target and returns the changed member.
+func (u *update) reconcileMember(m member, owned taskSet) member {
+	next := u.computeNextAssignment(m, owned)
+	if next.equals(m.currentAssignment) {
+		return m
+	}
+	m.currentAssignment = next
+	u.writeCurrentAssignment(m)
+	if timer := (timerKey{revocationTimer, u.id, m.id}); m.state == unrevoked {
+		u.call.SetTimer(timer, time.Duration(m.rebalanceTimeoutMs)*time.Millisecond)
+	} else {
+		u.call.CancelTimer(timer)
+	}
+	return m
+}
