@@ -14,6 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
+	"github.com/moldau-broker/moldau/coordinator/group/streams"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -79,7 +80,7 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 			RegexRefresh:      group.DefaultConfig().Consumer.RegexRefresh,
 		},
 		NewTypes: func() []group.Type {
-			return []group.Type{newShareGroups(s, control)}
+			return []group.Type{newShareGroups(s, control), streams.New(s.values)}
 		},
 		Logger: host.Logger,
 	}

@@ -110,6 +110,7 @@ func requestVariants(c *comparison) map[kmsg.Key]map[string]fields {
 		kmsg.OffsetFetch:            {"": {"MemberID": nil}, "all": {"MemberID": nil, "Topics": nil}},
 		kmsg.DescribeGroups:         {"": nil, "classic": {"Groups": "res-classic"}},
 		kmsg.ConsumerGroupHeartbeat: {"": {"MemberEpoch": 1, "Topics": nil}},
+		kmsg.StreamsGroupHeartbeat:  {"": {"MemberEpoch": 1, "Topology": nil}},
 		kmsg.WriteTxnMarkers:        {"": {"ProducerID": 888_888}},
 		kmsg.InitProducerID: {
 			"idempotent": {"ProducerID": -1, "TransactionalID": nil}, "transactional": {"ProducerID": -1, "TransactionTimeoutMillis": -1},

@@ -72,7 +72,9 @@ func newWaiting(t *testing.T) *waiting {
 	n.Groups, n.Transactions = a, a
 	n.Control = func(ctx context.Context, _ controller.Request) (kmsg.Response, error) { return nil, a.wait(ctx) }
 	n.AutoCreate = func(ctx context.Context, _ string, _ api.ControllerSender) error { return a.wait(ctx) }
-	n.Features = func() api.Features { return api.Features{Finalized: map[string]int16{"group.version": 1}} }
+	n.Features = func() api.Features {
+		return api.Features{Finalized: map[string]int16{"group.version": 1, "streams.version": 1}}
+	}
 	n.ProducerID = func(ctx context.Context) (int64, error) { return 0, a.wait(ctx) }
 	return n
 }

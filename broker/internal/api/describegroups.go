@@ -84,64 +84,64 @@ func describeGroupErrorResult(id string, errorCode int16) kmsg.DescribeGroupsRes
 
 // consumerGroupDescribe serves ConsumerGroupDescribe (69), versions 0 and 1: state,
 // members and assignments of groups with the consumer protocol. Version 1 adds the
-// protocol of each member. As in Kafka, groups that the client may not describe come
-// first, then those with an empty id.
+// protocol of each member.
 func consumerGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
-	add := func(id string, errorCode int16) {
-		g := consumerGroupErrorResult(id, errorCode)
-		g.AuthorizedOperations = unasked
-		resp.Groups = append(resp.Groups, g)
-	}
-	if !env.isConsumerProtocolEnabled() {
-		for _, id := range req.Groups {
-			add(id, kerr.UnsupportedVersion.Code)
+	var err error
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isConsumerProtocolEnabled(), consumerGroupErrorResult,
+		func(id string) (kmsg.ConsumerGroupDescribeResponseGroup, error) {
+			return env.describeConsumerGroup(ctx, call, *req, id)
+		})
+	return resp, err
+}
+
+// describeEachGroup returns the results of a request that describes groups of one type. describe returns
+// the error of the coordinator, if any. As in Kafka, groups that the client may not describe come
+// first, then those with an empty id.
+func describeEachGroup[G any](ctx context.Context, env *Env, call *Call, ids []string, isTypeEnabled bool,
+	errorResult func(id string, errorCode int16) G, describe func(id string) (G, error),
+) ([]G, error) {
+	var rejected, described []G
+	if !isTypeEnabled {
+		for _, id := range ids {
+			rejected = append(rejected, errorResult(id, kerr.UnsupportedVersion.Code))
 		}
-		return resp, nil
+		return rejected, nil
 	}
-	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
+	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, ids)
 	for _, id := range not {
-		add(id, kerr.GroupAuthorizationFailed.Code)
-	}
-	for _, id := range may {
-		if id == "" { // Kafka checks this before it looks for a coordinator.
-			add(id, kerr.InvalidGroupID.Code)
-		}
+		rejected = append(rejected, errorResult(id, kerr.GroupAuthorizationFailed.Code))
 	}
 	for _, id := range may {
 		if id == "" {
+			rejected = append(rejected, errorResult(id, kerr.InvalidGroupID.Code))
 			continue
 		}
-		g, err := env.describeConsumerGroup(ctx, call, req, id)
+		g, err := describe(id)
 		if err != nil {
-			return resp, err
+			g = errorResult(id, coordinatorErrorCode(err))
 		}
-		g.AuthorizedOperations = unasked
-		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
-			g.AuthorizedOperations = env.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
+		if err := cmp.Or(ctx.Err(), call.reserveResponseMemory(&g)); err != nil {
+			return nil, err
 		}
-		resp.Groups = append(resp.Groups, g)
+		described = append(described, g)
 	}
-	return resp, nil
+	return append(rejected, described...), nil
 }
 
-func (e *Env) describeConsumerGroup(ctx context.Context, call *Call, req *kmsg.ConsumerGroupDescribeRequest, id string) (kmsg.ConsumerGroupDescribeResponseGroup, error) {
-	one := kmsg.NewPtrConsumerGroupDescribeRequest()
-	one.Version, one.Groups = req.Version, []string{id}
-	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, one))
-	if ctx.Err() != nil {
-		return kmsg.ConsumerGroupDescribeResponseGroup{}, ctx.Err()
-	}
+func (e *Env) describeConsumerGroup(ctx context.Context, call *Call, req kmsg.ConsumerGroupDescribeRequest, id string) (g kmsg.ConsumerGroupDescribeResponseGroup, err error) {
+	req.Groups = []string{id}
+	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, &req))
 	if err != nil {
-		return consumerGroupErrorResult(id, coordinatorErrorCode(err)), nil
+		return g, err
 	}
-	g := out.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
-	for _, topic := range assignedTopics(g) {
-		if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, topic) {
-			g = consumerGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
-			g.ErrorMessage = kmsg.StringPtr("The group has described topic(s) that the client is not authorized to describe.")
-			return g, nil
-		}
+	g = out.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
+	if !e.mayDescribeAllTopics(call.Conn, assignedTopics(g)) {
+		g = consumerGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+		g.ErrorMessage = kmsg.StringPtr("The group has described topic(s) that the client is not authorized to describe.")
+	}
+	if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
+		g.AuthorizedOperations = e.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
 	}
 	return g, nil
 }

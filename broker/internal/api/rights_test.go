@@ -52,7 +52,7 @@ type lacking struct{ rights, want string }
 
 // rightsTable is every route and every right that its handler asks for. The answers are
 // as KafkaApis, ControllerApis, AuthHelper and ConfigAdminManager of Kafka make them.
-var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
+var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfStreamsGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
 
 // rightsIn takes a list of rights apart.
 func rightsIn(list string) []string {
@@ -399,7 +399,7 @@ func rightsNode(t *testing.T) *Env {
 	}
 	n.MetadataLog = func(_ context.Context, req kmsg.Request) (kmsg.Response, error) { return req.ResponseKind(), nil }
 	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
-	n.Features = func() Features { return Features{Finalized: map[string]int16{groupFeature: 1}} }
+	n.Features = func() Features { return Features{Finalized: map[string]int16{groupFeature: 1, "streams.version": 1}} }
 	n.AutoCreate = func(_ context.Context, topic string, _ ControllerSender) error {
 		n.topic(topic, 9, 1)
 		return nil
@@ -448,6 +448,8 @@ func (obligingGroups) CallShard(_ context.Context, name string, in any) (any, er
 		}
 		resp.MemberID = kmsg.StringPtr("sees " + seen)
 		return resp, nil
+	case *kmsg.StreamsGroupHeartbeatResponse, *kmsg.StreamsGroupDescribeResponse, *kmsg.StreamsGroupTopologyDescriptionUpdateResponse:
+		return fillStreamsResponse(resp), nil
 	case *kmsg.ConsumerGroupDescribeResponse:
 		m := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 		m.SubscribedTopics = []string{"w"}

@@ -80,6 +80,10 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.DeleteShareGroupState:      newDecodedRequestRoute(0, 0, clusterAction, serveShareGroupState),
 	kmsg.ReadShareGroupStateSummary: newDecodedRequestRoute(0, 1, clusterAction, serveShareGroupState),
 
+	kmsg.StreamsGroupHeartbeat:                 newDecodedRequestRoute(0, 1, readGroup, streamsGroupHeartbeat),
+	kmsg.StreamsGroupDescribe:                  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, streamsGroupDescribe),
+	kmsg.StreamsGroupTopologyDescriptionUpdate: newDecodedRequestRoute(0, 0, readGroup, updateTopologyDescription),
+
 	kmsg.SASLHandshake:    newRawRequestRoute(0, 1, nothing, saslHandshake).servedOnAllListeners().allowedBeforeAuthentication(),
 	kmsg.SASLAuthenticate: newRawRequestRoute(0, 2, nothing, saslAuthenticate).servedOnAllListeners().allowedBeforeAuthentication(),
 

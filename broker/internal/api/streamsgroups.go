@@ -1,0 +1,175 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/group/streams"
+	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
+	records "github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+func (e *Env) isStreamsProtocolEnabled() bool {
+	return e.features().Finalized[records.FeatureStreams] >= 1
+}
+
+// streamsGroupHeartbeat serves StreamsGroupHeartbeat (88), versions 0 and 1 (KIP-1071). A thread of
+// a Kafka Streams application joins, stays or leaves, and gets its tasks. In version 1 the
+// coordinator can ask for a description of the topology (KIP-1331).
+func streamsGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
+	if code, message := env.checkStreamsHeartbeat(call.Conn, req); code != 0 {
+		return streams.NewHeartbeatErrorReply(req, code, message).StreamsGroupHeartbeatResponse, nil
+	}
+	out, err := env.Groups.CallShard(ctx, req.Group, env.newGroupCoordinatorRequest(call, req))
+	if err != nil {
+		return streams.NewHeartbeatErrorReply(req, coordinatorErrorCode(err), nil).StreamsGroupHeartbeatResponse, ctx.Err()
+	}
+	reply := out.(*streams.HeartbeatReply)
+	for i, status := range reply.Status {
+		if status.StatusCode != topology.StatusMissingInternalTopics {
+			continue
+		}
+		if failure := env.createStreamsTopics(ctx, call, reply); failure != "" {
+			reply.Status[i].StatusDetail = fmt.Sprintf("%s; %.*s.", status.StatusDetail, topology.MaxQuotedRunes, failure)
+		}
+	}
+	return reply.StreamsGroupHeartbeatResponse, nil
+}
+
+// checkStreamsHeartbeat checks the client's rights and the topic names in its topology.
+func (e *Env) checkStreamsHeartbeat(conn *Conn, req *kmsg.StreamsGroupHeartbeatRequest) (code int16, message *string) {
+	switch {
+	case !e.isStreamsProtocolEnabled():
+		return kerr.UnsupportedVersion.Code, nil
+	case !e.mayAccessGroup(conn, kmsg.ACLOperationRead, req.Group):
+		return kerr.GroupAuthorizationFailed.Code, nil
+	case req.Topology == nil:
+		return 0, nil
+	}
+	var topics, reserved, invalid []string
+	for _, s := range req.Topology.Subtopologies {
+		topics = append(topics, listSubtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.RepartitionSourceTopics, s.StateChangelogTopics)...)
+	}
+	for _, topic := range removeDuplicates(topics) {
+		if isInternalTopic(topic) {
+			reserved = append(reserved, topic)
+		} else if controller.CheckTopicName(topic) != "" {
+			invalid = append(invalid, topic)
+		}
+	}
+	switch {
+	case len(reserved) > 0:
+		return kerr.StreamsInvalidTopology.Code,
+			new(fmt.Sprintf("Use of Kafka internal topics %s in a Kafka Streams topology is prohibited.", strings.Join(reserved, ",")))
+	case len(invalid) > 0:
+		return kerr.StreamsInvalidTopology.Code,
+			new(fmt.Sprintf("Topic names %.*s are not valid topic names.", topology.MaxQuotedRunes, strings.Join(invalid, ",")))
+	case !e.mayDescribeAllTopics(conn, topics):
+		return kerr.TopicAuthorizationFailed.Code, nil
+	}
+	return 0, nil
+}
+
+func listSubtopologyTopics(sources, sinks []string, repartitioned, changelogs []kmsg.TopicInfo) []string {
+	return slices.Concat(sources, sinks, topology.TopicNames(repartitioned), topology.TopicNames(changelogs))
+}
+
+func (e *Env) mayDescribeAllTopics(conn *Conn, topics []string) bool {
+	return !slices.ContainsFunc(topics, func(topic string) bool { return !e.mayAccessTopic(conn, kmsg.ACLOperationDescribe, topic) })
+}
+
+// createStreamsTopics creates the missing internal topics of a streams group with the client's rights
+// and quota. It returns a description of what failed, or "". The next heartbeat tries again.
+func (e *Env) createStreamsTopics(ctx context.Context, call *Call, reply *streams.HeartbeatReply) (failure string) {
+	if !e.hasClusterPermission(call.Conn, kmsg.ACLOperationCreate) {
+		denied := slices.DeleteFunc(topology.TopicNames(reply.MissingTopics), func(topic string) bool {
+			return e.mayAccessTopic(call.Conn, kmsg.ACLOperationCreate, topic)
+		})
+		if len(denied) > 0 {
+			return "Unauthorized to CREATE on topics " + strings.Join(denied, ", ")
+		}
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Version = 7
+	for _, t := range reply.MissingTopics {
+		topic := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
+		for _, c := range t.Configs {
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
+		}
+		req.Topics = append(req.Topics, topic)
+	}
+	// A slow controller must not keep the member from sending its next heartbeat.
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(reply.HeartbeatIntervalMillis)*time.Millisecond)
+	defer cancel()
+	resp, err := e.sendToControllerAsClient(ctx, call, req)
+	if err != nil {
+		return "Creation failed: the controller did not respond"
+	}
+	var failures []string
+	for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
+		if t.ErrorCode != 0 && t.ErrorCode != kerr.TopicAlreadyExists.Code { // Another member may have been faster.
+			failures = append(failures, fmt.Sprintf("%s (%s)", t.Topic, *cmp.Or(t.ErrorMessage, &kerr.TypedErrorForCode(t.ErrorCode).Description)))
+		}
+	}
+	if len(failures) == 0 {
+		return ""
+	}
+	return "Creation failed: " + topology.AbbreviateList(failures, "more")
+}
+
+// streamsGroupDescribe serves StreamsGroupDescribe (89), versions 0 and 1: the topology, members and
+// tasks of streams groups. Version 1 adds the assignor and the description of the topology.
+func streamsGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
+	resp := req.ResponseKind().(*kmsg.StreamsGroupDescribeResponse)
+	var err error
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isStreamsProtocolEnabled(), streamsGroupErrorResult,
+		func(id string) (kmsg.StreamsGroupDescribeResponseGroup, error) {
+			return env.describeStreamsGroup(ctx, call, *req, id)
+		})
+	return resp, err
+}
+
+func (e *Env) describeStreamsGroup(ctx context.Context, call *Call, req kmsg.StreamsGroupDescribeRequest, id string) (g kmsg.StreamsGroupDescribeResponseGroup, err error) {
+	req.Groups = []string{id}
+	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, &req))
+	if err != nil {
+		return g, err
+	}
+	if g = out.(*kmsg.StreamsGroupDescribeResponse).Groups[0]; g.ErrorCode != 0 {
+		return g, nil
+	}
+	for _, s := range g.Topology.Subtopologies {
+		if !e.mayDescribeAllTopics(call.Conn, listSubtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.RepartitionSourceTopics, s.StateChangelogTopics)) {
+			g = streamsGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+			g.ErrorMessage = new("The described group uses topics that the client is not authorized to describe.")
+			return g, nil
+		}
+	}
+	if req.IncludeAuthorizedOperations {
+		g.AuthorizedOperations = e.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
+	}
+	return g, nil
+}
+
+func streamsGroupErrorResult(id string, errorCode int16) kmsg.StreamsGroupDescribeResponseGroup {
+	return kmsg.StreamsGroupDescribeResponseGroup{Group: id, ErrorCode: errorCode, AuthorizedOperations: unasked}
+}
+
+type topologyDescriptionResponse = kmsg.StreamsGroupTopologyDescriptionUpdateResponse
+
+// updateTopologyDescription serves StreamsGroupTopologyDescriptionUpdate (93), version 0. A member
+// uploads the graph of its processors, which StreamsGroupDescribe then shows.
+func updateTopologyDescription(ctx context.Context, env *Env, call *Call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) (*topologyDescriptionResponse, error) {
+	if !env.isStreamsProtocolEnabled() {
+		return &topologyDescriptionResponse{Version: req.Version, ErrorCode: kerr.UnsupportedVersion.Code}, nil
+	}
+	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *topologyDescriptionResponse, errorCode int16) { resp.ErrorCode = errorCode })
+}
