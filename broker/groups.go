@@ -71,13 +71,14 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 		OffsetsRetention:       time.Duration(s.values.Int("offsets.retention.minutes")) * time.Minute,
 		RetentionCheckInterval: s.values.DurationFromMillis("offsets.retention.check.interval.ms"),
 		Consumer: group.ConsumerConfig{
-			Session:           s.values.DurationFromMillis("group.consumer.session.timeout.ms"),
-			HeartbeatInterval: s.values.DurationFromMillis("group.consumer.heartbeat.interval.ms"),
-			MaxSize:           int(s.values.Int("group.consumer.max.size")),
-			Assignors:         parseAssignors(s.values("group.consumer.assignors")),
-			Upgrade:           policy == "bidirectional" || policy == "upgrade",
-			Downgrade:         policy == "bidirectional" || policy == "downgrade",
-			RegexRefresh:      group.DefaultConfig().Consumer.RegexRefresh,
+			Session:            s.values.DurationFromMillis("group.consumer.session.timeout.ms"),
+			HeartbeatInterval:  s.values.DurationFromMillis("group.consumer.heartbeat.interval.ms"),
+			AssignmentInterval: s.values.DurationFromMillis("group.consumer.assignment.interval.ms"),
+			MaxSize:            int(s.values.Int("group.consumer.max.size")),
+			Assignors:          parseAssignors(s.values("group.consumer.assignors")),
+			Upgrade:            policy == "bidirectional" || policy == "upgrade",
+			Downgrade:          policy == "bidirectional" || policy == "downgrade",
+			RegexRefresh:       group.DefaultConfig().Consumer.RegexRefresh,
 		},
 		NewTypes: func() []group.Type {
 			return []group.Type{newShareGroups(s, control), streams.New(s.values)}

@@ -99,7 +99,7 @@ func (s *Shard) describeGroups(t coordinator.RequestID, req *kmsg.DescribeGroups
 	s.queueReply(t, resp)
 }
 
-// deleteGroups handles DeleteGroups (42), versions 0 to 2, for this shard's groups. It deletes
+// deleteGroups handles DeleteGroups (42), versions 0 to 3, for this shard's groups. It deletes
 // a group and its offsets in one batch, so that replaying the log never finds a partly deleted
 // group.
 func (s *Shard) deleteGroups(t coordinator.RequestID, req *kmsg.DeleteGroupsRequest) {

@@ -173,9 +173,15 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 	}
 }
 
-// computeTargetAssignment computes a new target assignment if the group's epoch has increased.
+// computeTargetAssignment computes a new target assignment if the group's epoch has increased
+// and the assignment interval has passed (KIP-1263). Until then, the members keep their old targets.
 func (ch *consumerGroupUpdate) computeTargetAssignment() {
 	if ch.now.assignmentEpoch >= ch.now.epoch || ch.noAssign {
+		return
+	}
+	interval := ch.s.groupConfigDuration(ch.g.id, settingAssignmentInterval, ch.s.cfg.Consumer.AssignmentInterval)
+	// The age is negative if the clock of the previous coordinator was ahead.
+	if ageMs := ch.s.nowMs() - ch.now.assignedAtMs; ch.now.assignedAtMs != 0 && ageMs >= 0 && ageMs < interval.Milliseconds() {
 		return
 	}
 	d := ch.mutableState()
@@ -195,8 +201,8 @@ func (ch *consumerGroupUpdate) computeTargetAssignment() {
 			ch.addRecords(targetAssignmentRecord(ch.g.id, id, p))
 		}
 	}
-	d.assignmentEpoch = d.epoch
-	ch.addRecords(targetAssignmentEpochRecord(ch.g.id, d.assignmentEpoch))
+	d.assignmentEpoch, d.assignedAtMs = d.epoch, ch.s.nowMs()
+	ch.addRecords(targetAssignmentEpochRecord(ch.g.id, d))
 	ch.s.cfg.Logger.Info("group got a new target assignment", slog.String("group", ch.g.id), slog.Int("epoch", int(d.epoch)),
 		slog.String("assignor", name), slog.Int("members", len(d.members)))
 }
@@ -242,6 +248,7 @@ func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.P
 	if next.sameAssignment(m) {
 		return next, nil
 	}
+	next.updateAssignmentEpochs(m)
 	ch.mutableState().putMember(next)
 	ch.addRecords(currentAssignmentRecord(ch.g.id, next))
 	key := timerKey{revokeTimer, ch.g.id, next.id}
@@ -327,6 +334,10 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 		d.hash = topicsHash(d.allSubscribedTopics(), ch.s.cluster)
 	}
 	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
+	if len(d.members) == 0 { // The next member need not wait for the assignment interval.
+		d.assignmentEpoch, d.assignedAtMs = d.epoch, 0
+		ch.addRecords(targetAssignmentEpochRecord(ch.g.id, d))
+	}
 }
 
 // tombstones returns the tombstones of all records of a group.

@@ -17,8 +17,8 @@ type ClusterMetadata interface {
 	TopicByID(id assign.TopicID) (Topic, bool)
 	// TopicNames lists all topics in any order.
 	TopicNames() iter.Seq[string]
-	// GroupConfig returns the settings that were set for a group (Kafka's group configs),
-	// by name.
+	// GroupConfig returns the group settings that were set at run time, for the group or as a
+	// default of the broker, by name. The values are within the broker's bounds.
 	GroupConfig(group string) map[string]string
 }
 

@@ -15,12 +15,11 @@ const (
 	commitFirstRetention = 2 // The first version in which the client sets the retention time.
 	commitLastRetention  = 4 // The last version in which the client sets the retention time.
 	commitHasEpoch       = 6
-	commitNotFound       = 9  // From this version, a missing group gives GROUP_ID_NOT_FOUND.
-	commitNamesByID      = 10 // From this version, topic ids are sent and stored in the record.
+	commitNotFound       = 9 // From this version, a missing group gives GROUP_ID_NOT_FOUND.
 )
 
 // handleOffsetCommit handles OffsetCommit (8), versions 0 to 10. The caller has already validated the
-// topics and, for version 10, has resolved the topic ids to names.
+// topics, and has set both the name and the id of each.
 func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetCommitRequest) {
 	g := s.groups[req.Group]
 	if g == nil && req.Generation >= 0 {
@@ -32,12 +31,12 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 		return
 	}
 	if g != nil && g.typed != nil {
-		if code := g.validateTypedCommit(describeOffsetCommit(req)); code != 0 {
+		if code := g.validateTypedCommit(s.describeOffsetCommit(req)); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
 	} else if g != nil && g.consumers != nil {
-		if code := g.consumers.validateOffsetCommit(req.MemberID, req.Generation, req.Version); code != 0 {
+		if code := g.consumers.validateOffsetCommit(s.describeOffsetCommit(req)); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
@@ -120,6 +119,7 @@ func (g *classicGroup) validateOffsetCommit(id string, instance *string, generat
 // is lower than the previous commit or beyond the end of the log.
 func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.OffsetCommitRequestTopic, rp kmsg.OffsetCommitRequestTopicPartition) int16 {
 	c := committedOffset{
+		topicID:     rt.TopicID,
 		offset:      rp.Offset,
 		leaderEpoch: -1,
 		commitMs:    s.nowMs(),
@@ -128,13 +128,10 @@ func (s *Shard) commitPartitionOffset(req *kmsg.OffsetCommitRequest, rt kmsg.Off
 	if req.Version >= commitHasEpoch {
 		c.leaderEpoch = rp.LeaderEpoch
 	}
-	if req.Version >= commitNamesByID {
-		c.topicID = rt.TopicID
-	}
 	if rp.Metadata != nil {
 		c.metadata = *rp.Metadata
 	}
-	if utf16Len(c.metadata) > s.cfg.OffsetMetadataMaxBytes {
+	if s.isOffsetMetadataTooLarge(rp.Metadata) {
 		return kerr.OffsetMetadataTooLarge.Code
 	}
 	if req.Version >= commitFirstRetention && req.Version <= commitLastRetention && req.RetentionTimeMillis != -1 {
@@ -228,15 +225,26 @@ func (g *group) partitionsWithOffsets(topic string) []int32 {
 	return slices.Compact(ps)
 }
 
-func describeOffsetCommit(req *kmsg.OffsetCommitRequest) OffsetCommit {
+func (s *Shard) describeOffsetCommit(req *kmsg.OffsetCommitRequest) OffsetCommit {
 	commit := OffsetCommit{
 		MemberID: req.MemberID, InstanceID: req.InstanceID, Epoch: req.Generation, Version: req.Version,
 		Partitions: map[string][]int32{},
 	}
 	for _, rt := range req.Topics {
 		for _, rp := range rt.Partitions {
-			commit.Partitions[rt.Topic] = append(commit.Partitions[rt.Topic], rp.Partition)
+			if !s.isOffsetMetadataTooLarge(rp.Metadata) {
+				commit.addPartition(rt.Topic, topicPartition{rt.TopicID, rp.Partition})
+			}
 		}
 	}
 	return commit
+}
+
+func (c *OffsetCommit) addPartition(topicName string, p topicPartition) {
+	c.Partitions[topicName] = append(c.Partitions[topicName], p.number)
+	c.partitionsByID = append(c.partitionsByID, p)
+}
+
+func (s *Shard) isOffsetMetadataTooLarge(metadata *string) bool {
+	return metadata != nil && utf16Len(*metadata) > s.cfg.OffsetMetadataMaxBytes
 }

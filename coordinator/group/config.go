@@ -56,13 +56,14 @@ func DefaultConfig() Config {
 		OffsetsRetention:       7 * 24 * time.Hour,
 		RetentionCheckInterval: 10 * time.Minute,
 		Consumer: ConsumerConfig{
-			Session:           45 * time.Second,
-			HeartbeatInterval: 5 * time.Second,
-			MaxSize:           math.MaxInt32,
-			Assignors:         []string{assign.UniformName, assign.RangeName},
-			Upgrade:           true,
-			Downgrade:         true,
-			RegexRefresh:      10 * time.Minute,
+			Session:            45 * time.Second,
+			AssignmentInterval: time.Second,
+			HeartbeatInterval:  5 * time.Second,
+			MaxSize:            math.MaxInt32,
+			Assignors:          []string{assign.UniformName, assign.RangeName},
+			Upgrade:            true,
+			Downgrade:          true,
+			RegexRefresh:       10 * time.Minute,
 		},
 		Logger: slog.New(slog.DiscardHandler),
 	}
@@ -77,6 +78,9 @@ type ConsumerConfig struct {
 	// HeartbeatInterval is how often members must send heartbeats. Default 5 s. Kafka's
 	// group.consumer.heartbeat.interval.ms; a group may have its own value.
 	HeartbeatInterval time.Duration
+	// AssignmentInterval is the minimum time between two target assignments of a group. Default 1 s.
+	// Kafka's group.consumer.assignment.interval.ms; a group may have its own value.
+	AssignmentInterval time.Duration
 	// MaxSize is how many members a group may have. Default 2^31-1. Kafka's
 	// group.consumer.max.size.
 	MaxSize int

@@ -27,6 +27,8 @@ type consumerGroup struct {
 	// epoch is the group epoch, which increases when the group needs a new assignment. assignmentEpoch
 	// is the group epoch for which the target assignment was computed.
 	epoch, assignmentEpoch int32
+	// assignedAtMs is the time at which the target assignment was computed, or 0 if it is unknown.
+	assignedAtMs int64
 	// hash is a hash of the subscribed topics' metadata at the current group epoch. It is used to
 	// detect changes to those topics; see topicsHash.
 	hash    int64
@@ -79,6 +81,15 @@ type consumerMember struct {
 	state                memberReconciliationState
 	assigned             assign.PartitionSet
 	revoking             assign.PartitionSet // Partitions pending revocation; the member may still read them.
+	// assignmentEpochs holds the member epoch in which the member got each assigned or revoking
+	// partition (KIP-1251). It is nil if the member's record is in the format of Kafka 4.2.
+	assignmentEpochs map[topicPartition]int32
+}
+
+// topicPartition identifies a partition.
+type topicPartition struct {
+	topic  assign.TopicID
+	number int32
 }
 
 // classicMemberMetadata holds the session timeout and protocols that a classic-protocol member sent in
@@ -97,8 +108,12 @@ const (
 	noRebalanceLimit = -1
 )
 
+// newConsumerGroup returns an empty group. It starts in epoch 1, because the member epoch 0 means
+// that a member joins.
 func newConsumerGroup() *consumerGroup {
 	return &consumerGroup{
+		epoch: 1, assignmentEpoch: 1,
+
 		members: make(map[string]*consumerMember),
 		target:  make(map[string]assign.PartitionSet),
 		regexes: make(map[string]resolvedRegex),
@@ -147,6 +162,30 @@ func (m *consumerMember) assignedOrRevokingPartitions() assign.PartitionSet {
 		}
 	}
 	return has
+}
+
+// assignmentEpochOf returns the member epoch in which the member got one of its partitions.
+func (m *consumerMember) assignmentEpochOf(p topicPartition) int32 {
+	if epoch, ok := m.assignmentEpochs[p]; ok {
+		return epoch
+	}
+	return max(m.epoch, 0)
+}
+
+// updateAssignmentEpochs sets the assignment epochs after a change of the member's partitions. A
+// partition keeps its epoch if the member has owned it without interruption since the state
+// "before". If before is nil, all partitions get the member's current epoch.
+func (m *consumerMember) updateAssignmentEpochs(before *consumerMember) {
+	m.assignmentEpochs = make(map[topicPartition]int32)
+	for topic, list := range m.assignedOrRevokingPartitions() {
+		for _, n := range list {
+			p, epoch := topicPartition{topic, n}, max(m.epoch, 0)
+			if before != nil && (before.assigned.Has(topic, n) || m.revoking.Has(topic, n)) {
+				epoch = before.assignmentEpochOf(p)
+			}
+			m.assignmentEpochs[p] = epoch
+		}
+	}
 }
 
 // staticMember returns the member with this instance id.

@@ -244,6 +244,7 @@ func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, res
 		// expires.
 		away := *m
 		away.epoch, away.revoking = epochLeavesFor, nil
+		away.updateAssignmentEpochs(nil)
 		s.queueRecords(currentAssignmentRecord(g.id, &away))
 		return nil
 	}
@@ -338,6 +339,8 @@ func (s *Shard) memberSessionTimeout(g *group, m *consumerMember) time.Duration 
 const (
 	settingSession  = "consumer.session.timeout.ms"
 	settingInterval = "consumer.heartbeat.interval.ms"
+
+	settingAssignmentInterval = "consumer.assignment.interval.ms"
 )
 
 func (s *Shard) consumerSessionTimeout(group string) time.Duration {

@@ -25,7 +25,7 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 	case keyMember:
 		return memberRecord(g.id, c.members[about])
 	case keyTargetEpoch:
-		return targetAssignmentEpochRecord(g.id, c.assignmentEpoch)
+		return targetAssignmentEpochRecord(g.id, c)
 	case keyTarget:
 		return targetAssignmentRecord(g.id, about, c.target[about])
 	case keyCurrent:

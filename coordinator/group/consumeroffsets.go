@@ -1,6 +1,8 @@
 package group
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -8,38 +10,31 @@ import (
 // commitKnowsEpochs is the first OffsetCommit version with the error STALE_MEMBER_EPOCH.
 const commitKnowsEpochs = 9
 
-// validateOffsetCommit returns an error code unless this member may commit offsets with the given
-// epoch. The epoch must be the member's current epoch, because a member with a stale epoch may
-// no longer own the partition.
-func (c *consumerGroup) validateOffsetCommit(id string, epoch int32, version int16) int16 {
-	if epoch < 0 && len(c.members) == 0 {
-		return 0 // The client is a tool, or a consumer without group management.
-	}
-	m := c.members[id]
+// validateOffsetCommit returns an error code unless the member may commit these offsets. A commit
+// can overlap with a heartbeat that raises the member's epoch, so an older epoch is valid for
+// partitions that the member has owned since that epoch (KIP-1251).
+func (c *consumerGroup) validateOffsetCommit(commit OffsetCommit) int16 {
+	m := c.members[commit.MemberID]
 	switch {
+	case commit.Epoch < 0 && len(c.members) == 0:
+		return 0 // The client is a tool, or a consumer without group management.
+	case commit.Transactional && commit.Epoch == -1 && commit.MemberID == "" && commit.InstanceID == nil:
+		return 0 // The producer epoch fences stale clients.
 	case m == nil:
 		return kerr.UnknownMemberID.Code
-	case m.classic == nil && version < commitKnowsEpochs:
+	case !commit.Transactional && m.classic == nil && commit.Version < commitKnowsEpochs:
 		return kerr.UnsupportedVersion.Code
-	}
-	return m.checkCurrentEpoch(epoch)
-}
-
-// validateTxnOffsetCommit checks the member id and member epoch of a TxnOffsetCommit request, and returns
-// an error code or 0. It accepts a request that has no member information. A wrong epoch gives
-// ILLEGAL_GENERATION, not STALE_MEMBER_EPOCH.
-func (c *consumerGroup) validateTxnOffsetCommit(id string, instance *string, epoch int32) int16 {
-	if epoch == -1 && id == "" && instance == nil || epoch < 0 && len(c.members) == 0 {
+	case commit.Epoch < m.epoch && m.hasOwnedPartitionsSinceCommitEpoch(commit):
 		return 0
 	}
-	m := c.members[id]
-	switch {
-	case m == nil:
-		return kerr.UnknownMemberID.Code
-	case m.epoch != epoch:
-		return kerr.IllegalGeneration.Code
-	}
-	return 0
+	return m.checkCurrentEpoch(commit.Epoch)
+}
+
+func (m *consumerMember) hasOwnedPartitionsSinceCommitEpoch(commit OffsetCommit) bool {
+	return !slices.ContainsFunc(commit.partitionsByID, func(p topicPartition) bool {
+		owned := m.assigned.Has(p.topic, p.number) || m.revoking.Has(p.topic, p.number)
+		return !owned || m.assignmentEpochOf(p) > commit.Epoch
+	})
 }
 
 // validateOffsetFetch returns an error code if the member in an OffsetFetch request is unknown, or

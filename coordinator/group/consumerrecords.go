@@ -25,6 +25,8 @@ const (
 	keyRegex          = 16 // The topics that match a regular expression.
 	tagHash           = 0  // Tag of the topics hash in a keyEpoch record.
 	tagClassic        = 0  // Tag of the classic member metadata in a keyMember record.
+	tagAssignedAt     = 0  // Tag of the time in a keyTargetEpoch record.
+	tagEpochs         = 0  // Tag of the assignment epochs of a topic in a keyCurrent record.
 	consumerValue     = 0  // The schema version of all record values.
 	consumerKeyFields = 2  // The maximum number of strings in a record key.
 )
@@ -58,13 +60,16 @@ func appendSingleTaggedField(b []byte, tag uint32, field []byte) []byte {
 	return append(b, field...)
 }
 
-func groupEpochRecord(group string, epoch int32, hash int64) coordinator.Record {
-	v := kbin.AppendInt32(newRecordValue(), epoch)
-	if hash == 0 {
-		v = appendEmptyTaggedFields(v)
-	} else {
-		v = appendSingleTaggedField(v, tagHash, kbin.AppendInt64(nil, hash))
+// appendTaggedInt64 appends a tagged-fields section with one number, which is left out if it is 0.
+func appendTaggedInt64(b []byte, tag uint32, n int64) []byte {
+	if n == 0 {
+		return appendEmptyTaggedFields(b)
 	}
+	return appendSingleTaggedField(b, tag, kbin.AppendInt64(nil, n))
+}
+
+func groupEpochRecord(group string, epoch int32, hash int64) coordinator.Record {
+	v := appendTaggedInt64(kbin.AppendInt32(newRecordValue(), epoch), tagHash, hash)
 	return coordinator.Record{Key: consumerGroupRecordKey(keyEpoch, group), Value: v}
 }
 
@@ -89,14 +94,14 @@ func memberRecord(group string, m *consumerMember) coordinator.Record {
 	return coordinator.Record{Key: consumerGroupRecordKey(keyMember, group, m.id), Value: appendSingleTaggedField(v, tagClassic, appendEmptyTaggedFields(c))}
 }
 
-func targetAssignmentEpochRecord(group string, epoch int32) coordinator.Record {
-	v := appendEmptyTaggedFields(kbin.AppendInt32(newRecordValue(), epoch))
+func targetAssignmentEpochRecord(group string, c *consumerGroup) coordinator.Record {
+	v := appendTaggedInt64(kbin.AppendInt32(newRecordValue(), c.assignmentEpoch), tagAssignedAt, c.assignedAtMs)
 	return coordinator.Record{Key: consumerGroupRecordKey(keyTargetEpoch, group), Value: v}
 }
 
 func targetAssignmentRecord(group, member string, p assign.PartitionSet) coordinator.Record {
 	return coordinator.Record{
-		Key: consumerGroupRecordKey(keyTarget, group, member), Value: appendEmptyTaggedFields(appendPartitions(newRecordValue(), p)),
+		Key: consumerGroupRecordKey(keyTarget, group, member), Value: appendEmptyTaggedFields(appendPartitions(newRecordValue(), p, nil)),
 	}
 }
 
@@ -104,8 +109,8 @@ func currentAssignmentRecord(group string, m *consumerMember) coordinator.Record
 	v := kbin.AppendInt32(newRecordValue(), m.epoch)
 	v = kbin.AppendInt32(v, m.previousEpoch)
 	v = kbin.AppendInt8(v, int8(m.state))
-	v = appendPartitions(v, m.assigned)
-	v = appendEmptyTaggedFields(appendPartitions(v, m.revoking))
+	v = appendPartitions(v, m.assigned, m.assignmentEpochs)
+	v = appendEmptyTaggedFields(appendPartitions(v, m.revoking, m.assignmentEpochs))
 	return coordinator.Record{Key: consumerGroupRecordKey(keyCurrent, group, m.id), Value: v}
 }
 
@@ -124,7 +129,8 @@ func appendStrings(b []byte, list []string) []byte {
 	return b
 }
 
-func appendPartitions(b []byte, p assign.PartitionSet) []byte {
+// appendPartitions appends a set of partitions, with their assignment epochs unless epochs is nil.
+func appendPartitions(b []byte, p assign.PartitionSet, epochs map[topicPartition]int32) []byte {
 	b = kbin.AppendCompactArrayLen(b, len(p))
 	for _, topic := range p.Topics() {
 		b = append(b, topic[:]...)
@@ -132,7 +138,15 @@ func appendPartitions(b []byte, p assign.PartitionSet) []byte {
 		for _, n := range p[topic] {
 			b = kbin.AppendInt32(b, n)
 		}
-		b = appendEmptyTaggedFields(b)
+		if epochs == nil {
+			b = appendEmptyTaggedFields(b)
+			continue
+		}
+		field := kbin.AppendCompactArrayLen(nil, len(p[topic]))
+		for _, n := range p[topic] {
+			field = kbin.AppendInt32(field, epochs[topicPartition{topic, n}])
+		}
+		b = appendSingleTaggedField(b, tagEpochs, field)
 	}
 	return b
 }
@@ -171,12 +185,33 @@ func (r *recordValueReader) readSortedStrings() (out []string) {
 	return slices.Compact(out)
 }
 
-func (r *recordValueReader) readPartitions() assign.PartitionSet {
+// readTaggedInt64 reads a tagged-fields section and returns the number with the given tag, or 0.
+func (r *recordValueReader) readTaggedInt64(wanted uint32) (n int64) {
+	r.readTaggedFields(func(tag uint32, field *recordValueReader) {
+		if tag == wanted {
+			n = field.Int64()
+		}
+	})
+	return n
+}
+
+// readPartitions reads a set of partitions. It adds their assignment epochs to epochs, unless that is nil.
+func (r *recordValueReader) readPartitions(epochs map[topicPartition]int32) assign.PartitionSet {
 	p := make(assign.PartitionSet)
 	r.readArray(func() {
 		topic := r.Uuid()
-		r.readArray(func() { p.Add(topic, r.Int32()) })
-		r.readTaggedFields(nil)
+		var numbers []int32 // In the order of the record, which may not be sorted.
+		r.readArray(func() { numbers = append(numbers, r.Int32()) })
+		for _, n := range numbers {
+			p.Add(topic, n)
+		}
+		r.readTaggedFields(func(tag uint32, field *recordValueReader) {
+			if tag == tagEpochs && epochs != nil && int(field.CompactArrayLen()) == len(numbers) {
+				for _, n := range numbers {
+					epochs[topicPartition{topic, n}] = field.Int32()
+				}
+			}
+		})
 	})
 	return p
 }
@@ -217,7 +252,11 @@ func (r *recordValueReader) readCurrentAssignment(m *consumerMember) {
 	if m.state < settled || m.state > unreleased {
 		m.state = unknown // A newer release wrote a state that this one does not know.
 	}
-	m.assigned, m.revoking = r.readPartitions(), r.readPartitions()
+	m.assignmentEpochs = make(map[topicPartition]int32)
+	m.assigned, m.revoking = r.readPartitions(m.assignmentEpochs), r.readPartitions(m.assignmentEpochs)
+	if len(m.assignmentEpochs) == 0 {
+		m.assignmentEpochs = nil
+	}
 	r.readTaggedFields(nil)
 }
 
@@ -259,12 +298,7 @@ func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int
 func (c *consumerGroup) replayRecord(typ int16, about string, v *recordValueReader) {
 	switch typ {
 	case keyEpoch:
-		c.epoch, c.hash = v.Int32(), 0
-		v.readTaggedFields(func(tag uint32, field *recordValueReader) {
-			if tag == tagHash {
-				c.hash = field.Int64()
-			}
-		})
+		c.epoch, c.hash = v.Int32(), v.readTaggedInt64(tagHash)
 	case keyOldMetadata:
 		c.oldMetadata = true
 		v.Src = nil // The content is not needed.
@@ -280,10 +314,9 @@ func (c *consumerGroup) replayRecord(typ int16, about string, v *recordValueRead
 		}
 		c.putMember(m)
 	case keyTargetEpoch:
-		c.assignmentEpoch = v.Int32()
-		v.readTaggedFields(nil)
+		c.assignmentEpoch, c.assignedAtMs = v.Int32(), v.readTaggedInt64(tagAssignedAt)
 	case keyTarget:
-		c.target[about] = v.readPartitions()
+		c.target[about] = v.readPartitions(nil)
 		v.readTaggedFields(nil)
 	case keyRegex:
 		c.regexes[about] = resolvedRegex{topics: v.readSortedStrings(), version: v.Int64(), atMs: v.Int64()}
@@ -304,7 +337,7 @@ func (s *Shard) replayConsumerGroupTombstone(g *group, typ int16, about string) 
 	case keyMember:
 		c.removeMember(about)
 	case keyTargetEpoch:
-		c.assignmentEpoch = 0
+		c.assignmentEpoch, c.assignedAtMs = 0, 0
 	case keyTarget:
 		delete(c.target, about)
 	case keyCurrent:

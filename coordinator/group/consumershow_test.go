@@ -52,7 +52,7 @@ func (im image) TopicNames() iter.Seq[string] { return maps.Keys(im.topics) }
 // image parses "7 a=3 b=2@r1": version 7, b's replicas in rack r1.
 func (p *parser) image(args []string) image {
 	im := image{version: int64(p.parseInt(args[0])), topics: make(map[string]Topic), configs: make(map[string]string)}
-	for _, name := range []string{settingSession, settingInterval} {
+	for _, name := range []string{settingSession, settingInterval, settingAssignmentInterval} {
 		if v, ok := p.set[name]; ok {
 			im.configs[name] = v
 		}

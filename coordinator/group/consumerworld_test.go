@@ -44,9 +44,10 @@ type consumerWorld struct {
 	done    []func(*coordtest.ShardSimulator)
 }
 
-func newConsumerWorld(t *rapid.T) *consumerWorld {
+func newConsumerWorld(t *rapid.T, assignmentInterval time.Duration) *consumerWorld {
 	cfg := DefaultConfig()
 	cfg.Consumer.MaxSize = 5
+	cfg.Consumer.AssignmentInterval = assignmentInterval
 	w := &consumerWorld{t: t, cluster: image{version: 1, topics: map[string]Topic{}}}
 	w.topic("a", 4)
 	w.topic("b", 2)
@@ -412,10 +413,11 @@ func (w *consumerWorld) converge(t *rapid.T) {
 // does the same.
 func TestConsumerWorld(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newConsumerWorld(t)
+		interval := rapid.SampledFrom([]time.Duration{0, time.Second}).Draw(t, "assignment interval")
+		w := newConsumerWorld(t, interval)
 		t.Repeat(w.actions())
 		w.converge(t)
-		again := newConsumerWorld(t)
+		again := newConsumerWorld(t, interval)
 		for _, f := range w.done {
 			f(again.machine)
 		}

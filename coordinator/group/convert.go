@@ -37,6 +37,7 @@ func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *apiErro
 				}
 			}
 		}
+		cm.updateAssignmentEpochs(nil)
 		c.putMember(cm)
 		c.target[m.id] = cm.assigned
 		if m.join.isWaiting() {
@@ -135,7 +136,7 @@ func (ch *consumerGroupUpdate) writeAllGroupRecords() {
 	for _, m := range ids {
 		ch.addRecords(targetAssignmentRecord(id, m, c.target[m]))
 	}
-	ch.addRecords(targetAssignmentEpochRecord(id, c.assignmentEpoch))
+	ch.addRecords(targetAssignmentEpochRecord(id, c))
 	for _, m := range ids {
 		ch.addRecords(currentAssignmentRecord(id, c.members[m]))
 	}

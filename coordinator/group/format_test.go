@@ -131,7 +131,7 @@ func againTargetEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Reco
 	n.Add("value.version", consumerValue)
 	n.Add("value.assignmentEpoch", g.consumers.assignmentEpoch)
 	n.Add("value.tags", 0)
-	return targetAssignmentEpochRecord(g.id, g.consumers.assignmentEpoch)
+	return targetAssignmentEpochRecord(g.id, g.consumers)
 }
 
 func againTarget(g *group, n *formattest.FieldAnnotations) coordinator.Record {

@@ -71,6 +71,8 @@ type OffsetCommit struct {
 	Version       int16 // The version of the request.
 	Transactional bool
 	Partitions    map[string][]int32 // By topic name.
+
+	partitionsByID []topicPartition
 }
 
 // Call is the shard as a Type sees it while it handles one input. The Type must not keep it.

@@ -34,6 +34,7 @@ func newScript() coordtest.ScriptRunner {
 	cfg := DefaultConfig()
 	cfg.MaxSize, cfg.Consumer.MaxSize = 4, 4
 	cfg.OffsetMetadataMaxBytes = 10
+	cfg.Consumer.AssignmentInterval = 0
 	return coordtest.ScriptRunner{
 		NewShard:   func() coordinator.Shard { return New(cfg) },
 		Parse:      (&parser{ids: ids}).parse,
@@ -270,6 +271,10 @@ func (p *parser) commit(group string, args []string) kmsg.Request {
 		topic, partition, rest := p.partition(a)
 		rt := kmsg.NewOffsetCommitRequestTopic()
 		rt.Topic = topic
+		if p.cluster != nil {
+			known, _ := p.cluster.Topic(topic)
+			rt.TopicID = known.ID
+		}
 		rp := kmsg.NewOffsetCommitRequestTopicPartition()
 		rp.Partition, rp.LeaderEpoch = partition, int32(p.num("epoch", -1))
 		offset, metadata, ok := strings.Cut(rest, "=")

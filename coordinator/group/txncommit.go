@@ -9,11 +9,11 @@ import (
 
 // TxnOffsetCommit versions in which the coordinator's behavior changes.
 const (
-	txnCommitHasEpoch  = 2
-	txnCommitNamesByID = 6 // As in OffsetCommit, older versions store no topic id.
+	txnCommitHasEpoch    = 2
+	txnCommitExactErrors = 6 // Older versions get ILLEGAL_GENERATION for a missing group or a stale member epoch.
 )
 
-// handleTxnOffsetCommit handles TxnOffsetCommit (28), versions 0 to 5. The offsets take effect when
+// handleTxnOffsetCommit handles TxnOffsetCommit (28), versions 0 to 6. The offsets take effect when
 // the transaction commits. The caller must have validated the topics. The producer's id and epoch
 // are validated later, when the records are appended to the log.
 func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req *kmsg.TxnOffsetCommitRequest) {
@@ -21,18 +21,23 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 	code := kerr.IllegalGeneration.Code
 	switch {
 	case g != nil && g.typed != nil:
-		code = g.validateTypedCommit(describeTxnOffsetCommit(req))
+		code = g.validateTypedCommit(s.describeTxnOffsetCommit(req))
 	case g != nil && g.consumers != nil:
-		code = g.consumers.validateTxnOffsetCommit(req.MemberID, req.InstanceID, req.Generation)
+		code = g.consumers.validateOffsetCommit(s.describeTxnOffsetCommit(req))
 	case g != nil:
 		code = g.validateTxnOffsetCommit(req.MemberID, req.InstanceID, req.Generation)
 	case req.Generation < 0:
 		code = 0 // A consumer without group management.
+	case req.Version >= txnCommitExactErrors:
+		code = kerr.GroupIDNotFound.Code
+	}
+	if code == kerr.StaleMemberEpoch.Code && req.Version < txnCommitExactErrors {
+		code = kerr.IllegalGeneration.Code
 	}
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	for _, rt := range req.Topics {
 		ot := kmsg.NewTxnOffsetCommitResponseTopic()
-		ot.Topic = rt.Topic
+		ot.Topic, ot.TopicID = rt.Topic, rt.TopicID
 		for _, rp := range rt.Partitions {
 			op := kmsg.NewTxnOffsetCommitResponseTopicPartition()
 			op.Partition, op.ErrorCode = rp.Partition, code
@@ -72,31 +77,30 @@ func (g *classicGroup) validateTxnOffsetCommit(id string, instance *string, gene
 
 // writeTxnOffset writes the offset of one partition of a TxnOffsetCommit request.
 func (s *Shard) writeTxnOffset(req *kmsg.TxnOffsetCommitRequest, rt kmsg.TxnOffsetCommitRequestTopic, rp kmsg.TxnOffsetCommitRequestTopicPartition) int16 {
-	c := committedOffset{offset: rp.Offset, leaderEpoch: -1, commitMs: s.nowMs(), expireMs: -1}
+	c := committedOffset{topicID: rt.TopicID, offset: rp.Offset, leaderEpoch: -1, commitMs: s.nowMs(), expireMs: -1}
 	if req.Version >= txnCommitHasEpoch {
 		c.leaderEpoch = rp.LeaderEpoch
-	}
-	if req.Version >= txnCommitNamesByID {
-		c.topicID = rt.TopicID
 	}
 	if rp.Metadata != nil {
 		c.metadata = *rp.Metadata
 	}
-	if utf16Len(c.metadata) > s.cfg.OffsetMetadataMaxBytes {
+	if s.isOffsetMetadataTooLarge(rp.Metadata) {
 		return kerr.OffsetMetadataTooLarge.Code
 	}
 	s.queueRecords(offsetRecord(offsetKey{req.Group, rt.Topic, rp.Partition}, c))
 	return 0
 }
 
-func describeTxnOffsetCommit(req *kmsg.TxnOffsetCommitRequest) OffsetCommit {
+func (s *Shard) describeTxnOffsetCommit(req *kmsg.TxnOffsetCommitRequest) OffsetCommit {
 	commit := OffsetCommit{
 		MemberID: req.MemberID, InstanceID: req.InstanceID, Epoch: req.Generation, Version: req.Version,
 		Transactional: true, Partitions: map[string][]int32{},
 	}
 	for _, rt := range req.Topics {
 		for _, rp := range rt.Partitions {
-			commit.Partitions[rt.Topic] = append(commit.Partitions[rt.Topic], rp.Partition)
+			if !s.isOffsetMetadataTooLarge(rp.Metadata) {
+				commit.addPartition(rt.Topic, topicPartition{rt.TopicID, rp.Partition})
+			}
 		}
 	}
 	return commit

@@ -63,6 +63,31 @@ func (l LayeredSettings) GroupValues() ValueLookup {
 	}
 }
 
+// DynamicGroupValues returns the effective values of the group settings that were set at run time,
+// for the group or as a default of the broker. It returns nil if there are none.
+func (l LayeredSettings) DynamicGroupValues() (values map[string]string) {
+	add := func(name string) {
+		if _, ok := LookupGroupSetting(name); !ok {
+			return
+		}
+		if values == nil {
+			values = make(map[string]string)
+		}
+		values[name] = l.GroupValues()(name)
+	}
+	for name := range l.Group {
+		add(name)
+	}
+	for _, layer := range []map[string]string{l.Broker, l.ClusterDefault} {
+		for brokerSetting := range layer {
+			if name, ok := strings.CutPrefix(brokerSetting, "group."); ok {
+				add(name)
+			}
+		}
+	}
+	return values
+}
+
 // groupSettingBounds returns the range that the broker allows for a numeric group setting.
 func (l LayeredSettings) groupSettingBounds(name string) (least, most int64) {
 	groupType, quantity, _ := strings.Cut(name, ".")
