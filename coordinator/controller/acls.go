@@ -1,7 +1,9 @@
 package controller
 
 import (
+	"cmp"
 	"math"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -28,7 +30,7 @@ func (s *Shard) createACLs(st *requestOrTimerContext, req *kmsg.CreateACLsReques
 			ResourceType: int8(c.ResourceType), ResourceName: c.ResourceName, PatternType: int8(c.ResourcePatternType),
 			Principal: c.Principal, Host: c.Host, Operation: int8(c.Operation), PermissionType: int8(c.PermissionType),
 		}
-		refusal := checkNewACL(c)
+		refusal := cmp.Or(checkNewACL(c), s.checkACLHost(c.Host))
 		if refusal == nil && !added[b] && !s.aclIndex.Contains(&b) {
 			added[b] = true
 			b.ID = newUUID(st.Rand)
@@ -64,6 +66,23 @@ func checkNewACL(c kmsg.CreateACLsRequestCreation) *APIError {
 			"Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", c.Principal)
 	}
 	return checkStringLengths(c.ResourceName, c.Principal, c.Host)
+}
+
+// checkACLHost validates the host of a new ACL. An address range needs a metadata.version that only
+// nodes with support for ranges have, because other nodes would ignore the ACL.
+func (s *Shard) checkACLHost(host string) *APIError {
+	switch {
+	case host == "":
+		return newAPIError(kerr.InvalidRequest, "Host pattern cannot be null or empty")
+	case !strings.Contains(host, "/"):
+		return nil
+	case s.level < metadata.Level44IV1:
+		return newAPIError(kerr.UnsupportedVersion, "CIDR-based ACL host patterns require metadata version %v or higher.", metadata.Level44IV1)
+	}
+	if _, err := netip.ParsePrefix(host); err != nil {
+		return newAPIError(kerr.InvalidRequest, "Invalid CIDR notation '%.100s': expected a range such as 10.0.0.0/8 or 2001:db8::/32", host)
+	}
+	return nil
 }
 
 // checkStringLengths rejects strings longer than 32767 bytes, because Apache Kafka cannot read them

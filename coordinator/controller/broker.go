@@ -424,6 +424,24 @@ func (s *Shard) registerController(_ *requestOrTimerContext, req *kmsg.Controlle
 	return []metadata.Record{r}, resp
 }
 
+// unregisterController handles UnregisterController (KIP-1312).
+func (s *Shard) unregisterController(req *kmsg.UnregisterControllerRequest) ([]metadata.Record, *kmsg.UnregisterControllerResponse) {
+	resp := req.ResponseKind().(*kmsg.UnregisterControllerResponse)
+	var refusal *APIError
+	switch _, registered := s.controllers.Get(req.ControllerID); {
+	case req.ControllerID == s.cfg.NodeID:
+		refusal = newAPIError(kerr.InvalidRequest, "Controller cannot unregister itself while it is active.")
+	case s.level < metadata.Level44IV2:
+		refusal = newAPIError(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller unregistration.")
+	case !registered:
+		refusal = newAPIError(kerr.ControllerIDNotRegistered, "Controller ID %d is not currently registered.", req.ControllerID)
+	default:
+		return []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: req.ControllerID}}, resp
+	}
+	resp.ErrorCode, resp.ErrorMessage = refusal.code(), refusal.messageOrNil()
+	return nil, resp
+}
+
 // ProducerIDBlock is the number of producer ids that a broker gets at once.
 const ProducerIDBlock = 1000
 

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -172,6 +173,9 @@ func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record,
 			return newAPIError(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInsyncReplicas)
 		case elrBound && c.Value == nil:
 			return newAPIError(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInsyncReplicas)
+		case c.Name == config.CordonedLogDirs && r.Kind == KindBroker && c.Value != nil && s.level < metadata.Level43IV0:
+			return newAPIError(kerr.InvalidConfig,
+				"The %s configuration value cannot be set because it requires metadata.version >= %v", c.Name, metadata.Level43IV0)
 		case c.Value == nil:
 			delete(after, c.Name)
 		case utf16Len(*c.Value) > math.MaxInt16:

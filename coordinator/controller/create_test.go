@@ -31,7 +31,7 @@ func TestCreateTopicsErrors(t *testing.T) {
 		"no partitions (A05)":             {newTopic("zero", 0, 1), refusal{37, "Number of partitions was set to an invalid non-positive value."}},
 		"minus two partitions":            {newTopic("minus", -2, 1), refusal{37, "Number of partitions was set to an invalid non-positive value."}},
 		"no replicas":                     {newTopic("rfzero", 1, 0), refusal{38, "Replication factor must be larger than 0, or -1 to use the default value."}},
-		"more replicas than brokers(A05)": {newTopic("rf3", 1, 3), refusal{38, "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 1 broker(s) are registered."}},
+		"more replicas than brokers(A05)": {newTopic("rf3", 1, 3), refusal{38, "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 1 broker(s) are registered or some brokers have all their log directories cordoned."}},
 		"unknown setting (A25)":           {newTopic("unknowncfg", 1, 1, "foo.bar.baz=1"), refusal{40, "Unknown topic config name: foo.bar.baz"}},
 		"null value (A07)":                {newTopic("nullcfg", 1, 1, "retention.ms"), refusal{40, "Null value not supported for topic configs: retention.ms"}},
 		"not a number":                    {newTopic("badcfg", 1, 1, "retention.ms=abc"), refusal{40, "Invalid value abc for configuration retention.ms: Not a number of type LONG"}},

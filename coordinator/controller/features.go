@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -46,19 +47,47 @@ func SupportedFeatures() map[string]FeatureRange {
 // BootstrapRecords returns the first records of a new cluster's metadata log. They set the default
 // feature levels for the given metadata.version, as "kafka-storage.sh format" does.
 func BootstrapRecords(level metadata.VersionLevel) []metadata.Record {
+	return buildFeatureRecords(level, nil)
+}
+
+// BootstrapRecordsWithLevels is like BootstrapRecords, but the given levels override the defaults. The
+// default metadata.version is the newest.
+func BootstrapRecordsWithLevels(levels map[string]int16) ([]metadata.Record, error) {
+	level := cmp.Or(metadata.VersionLevel(levels[metadata.FeatureMetadataVersion]), metadata.NewestLevel)
+	for _, name := range slices.Sorted(maps.Keys(levels)) {
+		switch supported, ok := SupportedFeatures()[name]; {
+		case !ok || name == metadata.FeatureKRaftVersion:
+			return nil, fmt.Errorf("the feature %s cannot be set; choose from %v", name, slices.Sorted(maps.Keys(knownFeatures)))
+		case !supported.contains(levels[name]):
+			return nil, fmt.Errorf("the feature %s has no level %d; choose from %d to %d", name, levels[name], supported.Min, supported.Max)
+		case levels[name] > 0 && level < knownFeatures[name].needs:
+			return nil, fmt.Errorf("the feature %s needs metadata.version %v or later", name, knownFeatures[name].needs)
+		}
+	}
+	return buildFeatureRecords(level, levels), nil
+}
+
+func buildFeatureRecords(level metadata.VersionLevel, overrides map[string]int16) []metadata.Record {
+	levels := DefaultFeatureLevels(level)
+	maps.Copy(levels, overrides)
 	out := []metadata.Record{&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(level)}}
 	for _, name := range slices.Sorted(maps.Keys(knownFeatures)) {
-		var finalized int16
-		for i, from := range knownFeatures[name].bootstrap {
-			if level >= from {
-				finalized = int16(i) + 1
-			}
-		}
-		if finalized > 0 {
-			out = append(out, &metadata.FeatureLevelRecord{Name: name, FeatureLevel: finalized})
+		if levels[name] > 0 {
+			out = append(out, &metadata.FeatureLevelRecord{Name: name, FeatureLevel: levels[name]})
 		}
 	}
 	return out
+}
+
+// DefaultFeatureLevels returns the levels that belong to a metadata.version, for all other features
+// except kraft.version.
+func DefaultFeatureLevels(level metadata.VersionLevel) map[string]int16 {
+	levels := map[string]int16{}
+	for name, feature := range knownFeatures {
+		reached, _ := slices.BinarySearch(feature.bootstrap, level+1)
+		levels[name] = int16(reached)
+	}
+	return levels
 }
 
 // activationRecords returns the records that a new controller writes before it handles

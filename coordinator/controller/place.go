@@ -162,9 +162,10 @@ func (s *Shard) placeReplicas(rnd *rand.Rand, partitions, factor int) ([][]int32
 	case factor <= 0:
 		return nil, fmt.Sprintf("Invalid replication factor %d: the replication factor must be positive.", factor)
 	case p.live == 0:
-		return nil, "All brokers are currently fenced."
+		return nil, "All brokers are currently fenced, or have all their log directories cordoned."
 	case factor > p.total:
-		return nil, fmt.Sprintf("The target replication factor of %d cannot be reached because only %d broker(s) are registered.", factor, p.total)
+		return nil, fmt.Sprintf("The target replication factor of %d cannot be reached because only %d broker(s) are registered "+
+			"or some brokers have all their log directories cordoned.", factor, p.total)
 	}
 	placed := make([][]int32, partitions)
 	for i := range placed {

@@ -148,6 +148,8 @@ func (s *Shard) handleNodeRequest(st *requestOrTimerContext, body kmsg.Request) 
 		return asResponse(s.handleBrokerHeartbeat(st, req))
 	case *kmsg.UnregisterBrokerRequest:
 		return asResponse(s.unregisterBroker(st, req))
+	case *kmsg.UnregisterControllerRequest:
+		return asResponse(s.unregisterController(req))
 	case *kmsg.ControllerRegistrationRequest:
 		return asResponse(s.registerController(st, req))
 	case *kmsg.AllocateProducerIDsRequest:

@@ -1,5 +1,8 @@
 package config
 
+// CordonedLogDirs is the name of the setting that keeps new replicas away from a broker (KIP-1066).
+const CordonedLogDirs = "cordoned.log.dirs"
+
 // logSettings lists the broker settings for logs: the defaults of topic settings, and log
 // maintenance.
 func logSettings() []*Definition {
@@ -9,7 +12,7 @@ func logSettings() []*Definition {
 		{Name: "compression.type", Type: String, Default: "producer", Class: Works, Update: ClusterWide, check: oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
 		{Name: "compression.zstd.level", Type: Int, Default: "3", Class: Works, Update: ClusterWide, check: between(-131072, 22)},
 		{
-			Name: "cordoned.log.dirs", Type: List, Class: Works, Update: PerBroker, check: listValidator(true),
+			Name: CordonedLogDirs, Type: List, Class: Works, Update: PerBroker, check: listValidator(true),
 			Doc: "The data directories that get no new replicas; * means all.",
 		},
 		{

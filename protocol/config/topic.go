@@ -137,7 +137,7 @@ func gzipLevelValidator() valueValidator {
 		func(n int64) bool { return n == -1 || n >= 1 && n <= 9 })
 }
 
-// topicSettings lists the topic settings of Kafka 4.2 (LogConfig).
+// topicSettings lists the topic settings of Kafka 4.4 (LogConfig).
 func topicSettings() []*Definition {
 	return []*Definition{
 		{

@@ -40,6 +40,7 @@ const (
 	Level41IV1 VersionLevel = 27 // Fetch version 18.
 	Level42IV1 VersionLevel = 29 // The newest level in Kafka 4.2.
 	Level43IV0 VersionLevel = 30 // Cordoned log directories.
+	Level44IV1 VersionLevel = 32 // Address ranges as hosts of ACLs.
 	Level44IV2 VersionLevel = 33 // Adds controller unregistration (KIP-1312).
 )
 

@@ -19,16 +19,30 @@ type Index struct {
 // rulesByPrincipal holds the ACLs of one resource pattern.
 type rulesByPrincipal = *radixTree[[]bindingWithParsedHost]
 
-// bindingWithParsedHost is an ACL with its host parsed. host is invalid if the ACL's host is not an IP address.
+// bindingWithParsedHost is an ACL with its host parsed.
 type bindingWithParsedHost struct {
 	*Binding
-	host netip.Addr
+	addresses netip.Prefix
+}
+
+// parseHost returns the addresses that the host of an ACL stands for: one IP address or a CIDR
+// range. As in Kafka, a host name stands for no address.
+func parseHost(host string) netip.Prefix {
+	addresses, err := netip.ParsePrefix(host)
+	if err != nil {
+		address, _ := netip.ParseAddr(host)
+		addresses = netip.PrefixFrom(address, address.BitLen())
+	}
+	const mappingBits = 96 // The length of the prefix that maps IPv4 addresses to IPv6.
+	if addresses.Masked().Addr().Is4In6() {
+		return netip.PrefixFrom(addresses.Addr().Unmap(), addresses.Bits()-mappingBits)
+	}
+	return addresses
 }
 
 // Add adds an ACL, which must not change afterwards.
 func (x *Index) Add(b *Binding) {
-	host, _ := netip.ParseAddr(b.Host) // As in Kafka, a host name matches no client.
-	x.setRules(b, append(slices.Clip(x.rulesForPatternAndPrincipal(b)), bindingWithParsedHost{b, host.Unmap().WithZone("")}))
+	x.setRules(b, append(slices.Clip(x.rulesForPatternAndPrincipal(b)), bindingWithParsedHost{b, parseHost(b.Host)}))
 }
 
 // Remove removes an ACL that was added before.
@@ -107,7 +121,7 @@ func (a *Action) evaluateACLs(rules rulesByPrincipal) Decision {
 	d := NotAllowed
 	for _, principal := range [...]string{a.Principal, anyPrincipal} {
 		for _, r := range rules.get(principal) {
-			if !coversOperation(r.Binding, a.Operation) || r.Host != wildcard && (r.host != a.Host || !r.host.IsValid()) {
+			if !coversOperation(r.Binding, a.Operation) || r.Host != wildcard && !r.addresses.Contains(a.Host) {
 				continue
 			}
 			if !hasAllowPermission(r.Binding) {
