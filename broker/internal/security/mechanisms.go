@@ -106,6 +106,8 @@ func (n *Manager) newTokenValidator(s listenerSettings, jaasOptions map[string]s
 		Issuer: get("sasl.oauthbearer.expected.issuer"), Audiences: config.SplitList(get("sasl.oauthbearer.expected.audience")),
 		UserClaim: get("sasl.oauthbearer.sub.claim.name"), ClockSkew: time.Duration(get.Int("sasl.oauthbearer.clock.skew.seconds")) * time.Second,
 	}
+	v.AnyIssuer = v.Issuer == "" && get.Bool("sasl.oauthbearer.allow.unverified.issuer")
+	v.AnyAudience = len(v.Audiences) == 0 && get.Bool("sasl.oauthbearer.allow.unverified.audience")
 	location := get("sasl.oauthbearer.jwks.endpoint.url")
 	at, err := url.Parse(location)
 	switch {
@@ -116,7 +118,7 @@ func (n *Manager) newTokenValidator(s listenerSettings, jaasOptions map[string]s
 	case err != nil || !slices.Contains([]string{"https", "http", "file"}, at.Scheme):
 		return nil, errors.New("OAUTHBEARER needs an https, http or file URL in sasl.oauthbearer.jwks.endpoint.url; " +
 			"for tests with unsigned tokens, set " + config.UnsignedTokens + "=true instead")
-	case v.Issuer == "" || len(v.Audiences) == 0:
+	case v.Issuer == "" && !v.AnyIssuer || len(v.Audiences) == 0 && !v.AnyAudience:
 		return nil, errors.New("OAUTHBEARER needs sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience, " +
 			"because tokens for other services would otherwise be valid here")
 	}

@@ -21,6 +21,9 @@ type Validator struct {
 	// AcceptUnsigned makes the validator accept only unsigned tokens, and ignore their issuer and
 	// audience. Any client can then log in as any user, so use it only in tests.
 	AcceptUnsigned bool
+	// AnyIssuer and AnyAudience turn off the check of one claim. Kafka's
+	// sasl.oauthbearer.allow.unverified.issuer and sasl.oauthbearer.allow.unverified.audience.
+	AnyIssuer, AnyAudience bool
 
 	Issuer    string        // Kafka's sasl.oauthbearer.expected.issuer.
 	Audiences []string      // A token must name one of them. Kafka's sasl.oauthbearer.expected.audience.
@@ -97,9 +100,9 @@ func (v *Validator) checkClaims(now time.Time, c jwt.Claims) error {
 	case c.NotBefore.Time().After(latest), c.IssuedAt.Time().After(latest):
 		return errors.New("the token is not valid yet (nbf, iat); compare the clocks of the broker and the identity provider")
 	case v.AcceptUnsigned:
-	case c.Issuer != v.Issuer:
+	case !v.AnyIssuer && c.Issuer != v.Issuer:
 		return fmt.Errorf("the token's issuer %q is not sasl.oauthbearer.expected.issuer", c.Issuer)
-	case !slices.ContainsFunc(v.Audiences, c.Audience.Contains):
+	case !v.AnyAudience && !slices.ContainsFunc(v.Audiences, c.Audience.Contains):
 		return fmt.Errorf("the token's audience %q is not in sasl.oauthbearer.expected.audience", c.Audience)
 	}
 	return nil
