@@ -332,6 +332,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 	}
 	if len(r.settings.controllers) > 0 {
 		r.quorum.Go(func() { r.keepControllerRegistered(qctx) })
+		r.quorum.Go(func() { r.keepVoterEndpointsCurrent(qctx) })
 	}
 	return nil
 }

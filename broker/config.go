@@ -28,6 +28,9 @@ type Config struct {
 	// formatted directory must have the same id. If ClusterID is empty, the broker generates the id of
 	// a new cluster.
 	ClusterID string
+	// InitialFeatureLevels overrides feature levels of a new cluster, by feature name. It has no effect
+	// on a formatted directory. Default: the newest metadata.version, and Kafka's defaults for it.
+	InitialFeatureLevels map[string]int16
 	// KeepClusterID allows an already formatted directory to keep an id that differs from
 	// ClusterID, with a warning. Kafka's Docker images behave the same way.
 	KeepClusterID bool

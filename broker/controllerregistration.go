@@ -3,12 +3,14 @@ package broker
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
@@ -85,4 +87,42 @@ func (r *runningNode) controllerRegistrationRequest() *kmsg.ControllerRegistrati
 		req.Features = append(req.Features, f)
 	}
 	return req
+}
+
+// keepVoterEndpointsCurrent sends this controller's endpoints to the quorum's leader whenever the voter
+// set has other endpoints for it, for example after the controller has moved to another host
+// (KIP-853). It returns when ctx is done. A leader updates its own entry when it is elected.
+func (r *runningNode) keepVoterEndpointsCurrent(ctx context.Context) {
+	own := r.settings.kraftConfig(r.meta).Endpoints
+	req := kmsg.NewPtrUpdateRaftVoterRequest()
+	req.ClusterID, req.VoterID, req.VoterDirectoryID = &r.meta.ClusterID, r.meta.NodeID, r.meta.DirectoryID
+	req.KRaftVersionFeature.MaxSupportedVersion = controller.SupportedFeatures()[metadata.FeatureKRaftVersion].Max
+	for _, ep := range own {
+		req.Listeners = append(req.Listeners, kmsg.UpdateRaftVoterRequestListener{Name: ep.Name, Host: ep.Host, Port: ep.Port})
+	}
+	isOutdated := func(v metadata.VoterNode) bool {
+		isMissing := func(ep metadata.VoterEndpoint) bool { return !slices.Contains(v.Endpoints, ep) }
+		return v.ID == req.VoterID && v.DirectoryID == req.VoterDirectoryID && slices.ContainsFunc(own, isMissing)
+	}
+	for backoff := (peer.Backoff{Min: time.Second, Max: time.Minute}); ; {
+		st, err := r.control.node.WaitForStatus(ctx, func(st quorum.Status) bool {
+			return st.LeaderID >= 0 && st.LeaderID != req.VoterID && slices.ContainsFunc(st.Voters, isOutdated)
+		})
+		if err != nil {
+			return
+		}
+		req.CurrentLeaderEpoch = st.Epoch
+		resp, err := r.control.remote.DoWithoutRetry(ctx, req)
+		if err == nil {
+			err = kerr.ErrorForCode(resp.(*kmsg.UpdateRaftVoterResponse).ErrorCode)
+		}
+		if err != nil && ctx.Err() == nil {
+			r.log.Warn("the quorum's leader did not store the new address of this controller, it is sent again", slog.Any("err", err))
+		}
+		select {
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return
+		}
+	}
 }

@@ -67,7 +67,7 @@ func (h *controllerHandler) Serve(ctx context.Context, call *api.Call) (api.Enco
 	if h.control.image.Load() == nil {
 		switch kmsg.Key(call.Key) {
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,
-			kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope, kmsg.SASLHandshake, kmsg.SASLAuthenticate:
+			kmsg.UpdateRaftVoter, kmsg.BrokerRegistration, kmsg.BrokerHeartbeat, kmsg.Envelope, kmsg.SASLHandshake, kmsg.SASLAuthenticate:
 		case kmsg.DescribeCluster: // Unformatted nodes need the cluster id before they can vote.
 			return api.ControllerIdentity{ClusterID: h.env.ClusterID, HasLog: h.control.node.Status().End > 0}.Serve(ctx, call)
 		default:

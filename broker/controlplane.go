@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +20,6 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/protocol/batch"
-	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // controlPlane connects this process to the controllers of the cluster. It holds the quorum
@@ -88,10 +86,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 	if err != nil {
 		return nil, err
 	}
-	formattedUsers, err := quorum.ReadBootstrapUsers(cfg.FS, filepath.Join(s.dir, metadataDir))
-	if err != nil {
-		c.log.Warn("the bootstrap snapshot was not read, so a new cluster will lack the users of --add-scram", slog.Any("err", err))
-	}
+	bootstrap := readBootstrapRecords(cfg, s)
 	err = c.openMetadataLog(s, store, meta, cfg)
 	if lost, ok := errors.AsType[*quorum.UnrecoverableLogError](err); ok {
 		err = c.replaceUnusableMetadataLog(lost, s, store, meta, cfg)
@@ -116,7 +111,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 				MinInsyncReplicas: int(s.values.Int("min.insync.replicas")),
 				NoTopicDeletion:   !s.values.Bool("delete.topic.enable"),
 				SessionTimeout:    s.values.DurationFromMillis("broker.session.timeout.ms"),
-				Bootstrap:         append(controller.BootstrapRecords(metadata.NewestLevel), formattedUsers...),
+				Bootstrap:         bootstrap,
 				FirstUsers:        firstUsers,
 				Tokens:            s.delegationTokenConfig(),
 				Supported:         controller.SupportedFeatures(),

@@ -131,8 +131,15 @@ func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaPro
 	if s.isSingleNode() {
 		voters = &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
 	}
+	features, err := controller.BootstrapRecordsWithLevels(cfg.InitialFeatureLevels)
+	if err != nil {
+		return err
+	}
+	if level, ok := cfg.InitialFeatureLevels[metadata.FeatureMetadataVersion]; ok && len(f.users) > 0 && !metadata.VersionLevel(level).SupportsSCRAM() {
+		return fmt.Errorf("SCRAM users need metadata.version %v or later", metadata.Level35IV2)
+	}
 	var records [][]byte
-	for _, r := range controller.BootstrapRecords(metadata.NewestLevel) {
+	for _, r := range features {
 		records = append(records, metadata.Encode(r, 0))
 	}
 	for _, r := range f.users {

@@ -68,7 +68,8 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		Quotas:               r.control.quotas,
 		Telemetry:            r.telemetry,
 		TokenSecret:          r.settings.delegationTokenConfig().Secret,
-		CheckDynamicSettings: r.security.CheckDynamicSettings,
+		CheckDynamicSettings: r.checkDynamicSettings,
+		Cordoned:             func() bool { return r.settings.isDirCordoned(r.control.image.Load()) },
 	}
 	if r.security.Authorizer != nil {
 		env.Authorizer = r.security.Authorizer

@@ -1,11 +1,12 @@
 package broker
 
 import (
-	"cmp"
 	"errors"
 	"log/slog"
+	"path/filepath"
 	"slices"
 
+	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/vfs"
@@ -38,6 +39,10 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 		return nil, err
 	}
 	f.users = users
+	records, err := controller.BootstrapRecordsWithLevels(cfg.InitialFeatureLevels)
+	if err != nil {
+		return nil, err
+	}
 	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
 		return nil, err
 	}
@@ -58,11 +63,27 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 		return nil, err
 	}
 	var levels []FeatureLevel
-	for _, r := range controller.BootstrapRecords(metadata.NewestLevel) {
+	for _, r := range records {
 		if f, ok := r.(*metadata.FeatureLevelRecord); ok {
 			levels = append(levels, FeatureLevel{f.Name, f.FeatureLevel})
 		}
 	}
-	slices.SortFunc(levels[1:], func(a, b FeatureLevel) int { return cmp.Compare(a.Name, b.Name) })
 	return levels, nil
+}
+
+// readBootstrapRecords returns the records that this node writes if it becomes the first controller
+// of a new cluster: those with which it was formatted, or else the default feature levels.
+func readBootstrapRecords(cfg Config, s *settings) []metadata.Record {
+	records, err := quorum.ReadBootstrapRecords(cfg.FS, filepath.Join(s.dir, metadataDir))
+	if err != nil {
+		cfg.Logger.Warn("the bootstrap snapshot was not read, so a new cluster will have the default features and lack the users of --add-scram",
+			slog.Any("err", err))
+	}
+	if slices.ContainsFunc(records, func(r metadata.Record) bool {
+		f, ok := r.(*metadata.FeatureLevelRecord)
+		return ok && f.Name == metadata.FeatureMetadataVersion && f.FeatureLevel > 0
+	}) {
+		return records
+	}
+	return append(controller.BootstrapRecords(metadata.NewestLevel), records...)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // shutdownTimeout is how long a broker waits for an unresponsive controller during shutdown.
@@ -23,6 +24,7 @@ const shutdownTimeout = 5 * time.Second
 // state machine in package lifecycle. It is safe for concurrent use.
 type lifecycleManager struct {
 	control  *controlPlane
+	settings *settings
 	log      *slog.Logger
 	interval time.Duration // Heartbeat interval, also the request timeout.
 	events   chan lifecycle.Event
@@ -48,7 +50,7 @@ type registeredListener struct {
 // controller yet. previousEpoch is the broker epoch of the last clean shutdown, or -1.
 func newLifecycleManager(control *controlPlane, s *settings, meta logstore.MetaProperties, endpoints []registeredListener, previousEpoch int64, log *slog.Logger) *lifecycleManager {
 	m := &lifecycleManager{
-		control: control, log: log, interval: s.values.DurationFromMillis("broker.heartbeat.interval.ms"),
+		control: control, settings: s, log: log, interval: s.values.DurationFromMillis("broker.heartbeat.interval.ms"),
 		events: make(chan lifecycle.Event), ended: make(chan struct{}),
 	}
 	m.mu.changed = make(chan struct{})
@@ -97,7 +99,7 @@ func (m *lifecycleManager) run(ctx context.Context) error {
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	applied, moved := m.control.appliedOffset()
-	ev := lifecycle.Event(lifecycle.MetadataApplied{Offset: applied - 1})
+	ev := lifecycle.Event(m.newMetadataAppliedEvent(applied - 1))
 	for {
 		eff := m.step(ev)
 		if eff.Warning != nil {
@@ -118,7 +120,7 @@ func (m *lifecycleManager) run(ctx context.Context) error {
 		case ev = <-m.events:
 		case <-moved:
 			applied, moved = m.control.appliedOffset()
-			ev = lifecycle.MetadataApplied{Offset: applied - 1, Awaited: m.anyBrokerShuttingDown()}
+			ev = m.newMetadataAppliedEvent(applied - 1)
 		case <-tick.C:
 			ev = lifecycle.Tick{}
 		case <-ctx.Done():
@@ -127,18 +129,16 @@ func (m *lifecycleManager) run(ctx context.Context) error {
 	}
 }
 
-// anyBrokerShuttingDown reports whether any unfenced broker in the cluster is in controlled shutdown.
-func (m *lifecycleManager) anyBrokerShuttingDown() bool {
-	im := m.control.image.Load()
-	if im == nil {
-		return false
-	}
-	for b := range im.Brokers() {
-		if b.ShuttingDown && !b.Fenced {
-			return true
+// newMetadataAppliedEvent describes the newest metadata image for the state machine.
+func (m *lifecycleManager) newMetadataAppliedEvent(offset int64) lifecycle.MetadataApplied {
+	ev := lifecycle.MetadataApplied{Offset: offset}
+	if im := m.control.image.Load(); im != nil {
+		ev.CanCordon, ev.Cordoned = im.MetadataVersion() >= metadata.Level43IV0, m.settings.isDirCordoned(im)
+		for b := range im.Brokers() {
+			ev.Awaited = ev.Awaited || b.ShuttingDown && !b.Fenced
 		}
 	}
-	return false
+	return ev
 }
 
 // sendControllerRequest sends one request to the active controller. As in Kafka, the timeout is the heartbeat

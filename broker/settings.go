@@ -154,7 +154,7 @@ func (s *settings) parseNodeSettings(c Config) error {
 		}
 		s.dir = dirs[0]
 	}
-	return nil
+	return s.checkCordonedDirs(s.values(config.CordonedLogDirs))
 }
 
 // parseQuorumSettings reads this node's roles and the settings for finding the controllers.

@@ -17,12 +17,12 @@ var noRoom = map[kmsg.Key]int16{
 	kmsg.DescribeLogDirs:     2,
 }
 
-// Every request of a client, in every version of Kafka 4.2, can be made to fail:
+// Every request of a client, in every version of Kafka 4.4, can be made to fail:
 // the code is in the answer as the client decodes it, for each thing that the
 // request is about.
 func TestEveryRequestCanFail(t *testing.T) {
 	const code = 3
-	kversion.V4_2_0().EachMaxKeyVersion(func(k, maxVersion int16) {
+	kversion.V4_4_0().EachMaxKeyVersion(func(k, maxVersion int16) {
 		key := kmsg.Key(k)
 		for v := int16(0); v <= maxVersion; v++ {
 			q := kmsg.RequestForKey(int16(key))

@@ -27,10 +27,10 @@ type FeatureLevelRange struct {
 	Min, Max int16
 }
 
-// apiVersions serves ApiVersions (18), versions 0 to 4: the APIs on this listener and
-// their versions. Version 3 adds the name of the client software. Only version 4 includes
+// apiVersions serves ApiVersions (18), versions 0 to 5: the APIs on this listener and
+// their versions. Version 3 adds the name of the client software. Version 4 adds
 // features whose lowest level is 0, because older Java clients cannot read them
-// (KAFKA-17492).
+// (KAFKA-17492). In version 5 the client may name the cluster and the node that it expects (KIP-1242).
 func apiVersions(_ context.Context, env *Env, call *Call, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	if req.Version >= 3 {
@@ -39,6 +39,15 @@ func apiVersions(_ context.Context, env *Env, call *Call, req *kmsg.ApiVersionsR
 			return resp, nil
 		}
 		call.Conn.SoftwareName, call.Conn.SoftwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
+	}
+	switch {
+	case req.Version < 5:
+	case (req.ClusterID == nil) != (req.NodeID == -1):
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		return resp, nil
+	case req.ClusterID != nil && !call.Conn.Controller && (*req.ClusterID != env.ClusterID || req.NodeID != env.NodeID):
+		resp.ErrorCode = kerr.RebootstrapRequired.Code
+		return resp, nil
 	}
 	// Every connection begins with this request, so its garbage adds to the memory of many connections.
 	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(call.table))

@@ -21,10 +21,10 @@ type advertised struct {
 	min, max int16
 }
 
-// kafkasAPIs are what Apache Kafka 4.2.2 advertises, as it was read from one.
+// kafkasAPIs are what Apache Kafka 4.4.0 advertises, as it was read from one.
 func kafkasAPIs(t *testing.T) []advertised {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("testdata", "kafka-4.2-apis.txt"))
+	text, err := os.ReadFile(filepath.Join("testdata", "kafka-4.4-apis.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func kafkasAPIs(t *testing.T) []advertised {
 		all = append(all, a)
 	}
 	if len(all) < 60 {
-		t.Fatalf("Kafka 4.2 advertises only %d APIs?", len(all))
+		t.Fatalf("Kafka 4.4 advertises only %d APIs?", len(all))
 	}
 	return all
 }
@@ -64,7 +64,7 @@ func compatPage(kafka []advertised) []byte {
 	fmt.Fprintf(&page, `# The APIs that are served
 
 This page compares the route table (`+"`broker/internal/api/table.go`"+`) with the APIs that
-Apache Kafka 4.2.2 advertises on a client listener. How like Kafka they behave is in the
+Apache Kafka 4.4.0 advertises on a client listener. How like Kafka they behave is in the
 [report of the compatibility suite](reports/0005-suite.md). A test fails if this page is
 out of date; this command writes it:
 
@@ -72,12 +72,12 @@ out of date; this command writes it:
 
 ## Served: %d of Kafka's %d APIs
 
-| key | API | Kafka 4.2 | Moldau | remark |
+| key | API | Kafka 4.4 | Moldau | remark |
 |--:|---|---|---|---|
 %s
 ## Left out
 
-| key | API | Kafka 4.2 | belongs to |
+| key | API | Kafka 4.4 | belongs to |
 |--:|---|---|---|
 %s`, serves, len(kafka), served.Bytes(), left.Bytes())
 	return page.Bytes()
@@ -154,7 +154,7 @@ func TestCompatPage(t *testing.T) {
 func TestMaximaAreKafkas(t *testing.T) {
 	for _, k := range kafkasAPIs(t) {
 		if r, ok := routes[k.key]; ok && (r.max != k.max || r.advertisedMin > k.min) {
-			t.Errorf("%s advertises %d to %d, Kafka 4.2.2 %d to %d", k.name, r.advertisedMin, r.max, k.min, k.max)
+			t.Errorf("%s advertises %d to %d, Kafka 4.4.0 %d to %d", k.name, r.advertisedMin, r.max, k.min, k.max)
 		}
 	}
 }

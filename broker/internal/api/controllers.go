@@ -32,10 +32,11 @@ var betweenNodes = map[kmsg.Key]route{
 	kmsg.Vote:             newDecodedRequestRoute(0, 2, clusterAction, serveRaftRequest[*kmsg.VoteRequest, *kmsg.VoteResponse]),
 	kmsg.BeginQuorumEpoch: newDecodedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
 	kmsg.EndQuorumEpoch:   newDecodedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
+	kmsg.UpdateRaftVoter:  newDecodedRequestRoute(0, 0, clusterAction, serveRaftRequest[*kmsg.UpdateRaftVoterRequest, *kmsg.UpdateRaftVoterResponse]),
 
 	kmsg.BrokerRegistration: newDecodedRequestRoute(0, 4, clusterAction, newControllerRequestHandler[*kmsg.BrokerRegistrationRequest](
 		func(r *kmsg.BrokerRegistrationResponse) *int16 { return &r.ErrorCode })),
-	kmsg.BrokerHeartbeat: newDecodedRequestRoute(0, 1, clusterAction, newControllerRequestHandler[*kmsg.BrokerHeartbeatRequest](
+	kmsg.BrokerHeartbeat: newDecodedRequestRoute(0, 2, clusterAction, newControllerRequestHandler[*kmsg.BrokerHeartbeatRequest](
 		func(r *kmsg.BrokerHeartbeatResponse) *int16 { return &r.ErrorCode })),
 	kmsg.AlterPartition: newDecodedRequestRoute(2, 3, clusterAction, newControllerRequestHandler[*kmsg.AlterPartitionRequest](
 		func(r *kmsg.AlterPartitionResponse) *int16 { return &r.ErrorCode })),
@@ -129,14 +130,27 @@ func sendRaftRequest[R kmsg.Response](ctx context.Context, env *Env, req kmsg.Re
 // broker that has left the cluster permanently.
 func unregisterBroker(ctx context.Context, env *Env, call *Call, req *kmsg.UnregisterBrokerRequest) (*kmsg.UnregisterBrokerResponse, error) {
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
+	return unregisterNode(ctx, env, call, req, resp, &resp.ErrorCode)
+}
+
+// unregisterController serves UnregisterController (94), version 0. It removes the registration of a
+// controller that has left the cluster permanently (KIP-1312).
+func unregisterController(ctx context.Context, env *Env, call *Call, req *kmsg.UnregisterControllerRequest) (*kmsg.UnregisterControllerResponse, error) {
+	resp := kmsg.NewPtrUnregisterControllerResponse()
+	return unregisterNode(ctx, env, call, req, resp, &resp.ErrorCode)
+}
+
+// unregisterNode passes a request to the controller. If that fails, it sets errorCode, which is a
+// field of the response "failed", and returns that response.
+func unregisterNode[R kmsg.Response](ctx context.Context, env *Env, call *Call, req kmsg.Request, failed R, errorCode *int16) (R, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
-		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-		return resp, nil
+		*errorCode = kerr.ClusterAuthorizationFailed.Code
+		return failed, nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		resp.ErrorCode = controllerErrorCode(err)
-		return resp, ctx.Err()
+		*errorCode = controllerErrorCode(err)
+		return failed, ctx.Err()
 	}
-	return out.(*kmsg.UnregisterBrokerResponse), nil
+	return out.(R), nil
 }

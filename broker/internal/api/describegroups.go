@@ -165,7 +165,7 @@ func assignedTopics(g kmsg.ConsumerGroupDescribeResponseGroup) (topics []string)
 	return topics
 }
 
-// deleteGroups serves DeleteGroups (42), versions 0 to 2. It deletes empty groups and
+// deleteGroups serves DeleteGroups (42), versions 0 to 3. It deletes empty groups and
 // their committed offsets. As in Kafka, groups that the client may not delete come last,
 // and repeated groups count once.
 func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {

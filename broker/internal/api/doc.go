@@ -21,7 +21,7 @@
 //
 // Add rows to the table in rights_test.go, which lists the API's responses with and without
 // each permission. A test fails if either is missing, or if the API's highest version differs
-// from the highest version in Kafka 4.2.
+// from the highest version in Kafka 4.4.
 //
 // The handler does not need to set the response version, and it may keep or modify the
 // request. call.Conn has the client's listener, principal and address. The handler must call

@@ -75,7 +75,7 @@ type Env struct {
 	// Forward sends a client's request to the active controller in another process.
 	Forward func(ctx context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error)
 	// MetadataLog serves the Raft requests of other nodes: Fetch, FetchSnapshot, Vote,
-	// BeginQuorumEpoch and EndQuorumEpoch. It also serves AddRaftVoter and RemoveRaftVoter.
+	// BeginQuorumEpoch and EndQuorumEpoch. It also serves the requests that change voters.
 	MetadataLog func(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 	// AutoCreate creates a topic with the default settings, for a Metadata request. It is nil if
 	// auto.create.topics.enable is false. It reaches the controller through the given
@@ -97,6 +97,8 @@ type Env struct {
 
 	// Replicas gives access to the partition replicas on this broker.
 	Replicas ReplicaManager
+	// Cordoned reports whether the data directory takes no new replicas (KIP-1066). Nil means never.
+	Cordoned func() bool
 	// Fetches holds the fetch sessions. If it is nil, fetch sessions are disabled.
 	Fetches *FetchSessions
 	// FetchMaxBytes limits the total size of the records in a Fetch response. Default 55 MiB. Kafka's

@@ -244,7 +244,7 @@ func (e *Env) newGroupCoordinatorRequest(call *Call, body kmsg.Request) group.Re
 	rq := group.Request{ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: body}
 	if e.Image != nil {
 		if im := e.Image(); im != nil {
-			rq.Cluster = groupMetadataAdapter{im}
+			rq.Cluster = groupMetadataAdapter{im, e}
 		}
 	}
 	rq.Visible = e.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribe)
@@ -252,7 +252,10 @@ func (e *Env) newGroupCoordinatorRequest(call *Call, body kmsg.Request) group.Re
 }
 
 // groupMetadataAdapter gives the group coordinator access to a metadata image.
-type groupMetadataAdapter struct{ im *controller.Image }
+type groupMetadataAdapter struct {
+	im  *controller.Image
+	env *Env
+}
 
 var _ group.ClusterMetadata = groupMetadataAdapter{}
 
@@ -305,5 +308,7 @@ func (c groupMetadataAdapter) TopicNames() iter.Seq[string] {
 
 // GroupConfig implements group.ClusterMetadata.
 func (c groupMetadataAdapter) GroupConfig(id string) map[string]string {
-	return c.im.Config(controller.KindGroup, id)
+	layers := c.env.Layers(c.im)
+	layers.Group = c.im.Config(controller.KindGroup, id)
+	return layers.DynamicGroupValues()
 }

@@ -296,9 +296,9 @@ func (v partitionLookup) activeProducers(topic string, n int32) ([]kmsg.Describe
 	return active, 0
 }
 
-// describeLogDirs serves DescribeLogDirs (35), versions 0 to 4. It returns the disk usage of this
+// describeLogDirs serves DescribeLogDirs (35), versions 0 to 5. It returns the disk usage of this
 // broker's partitions. Version 3 adds a top-level error code. Version 4 adds the size of the
-// volume.
+// volume. Version 5 says whether the directory is cordoned.
 func describeLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
@@ -311,7 +311,7 @@ func describeLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 	if dir.Err != nil {
 		d.ErrorCode = kerr.KafkaStorageError.Code
 	} else {
-		d.Topics = env.describeLogDirTopics(req)
+		d.Topics, d.IsCordoned = env.describeLogDirTopics(req), env.isLogDirCordoned()
 	}
 	resp.Dirs = append(resp.Dirs, d)
 	return resp, nil
@@ -352,4 +352,56 @@ func (e *Env) requestedReplicas(req *kmsg.DescribeLogDirsRequest) []*replica.Par
 		return cmp.Or(cmp.Compare(a.Topic(), b.Topic()), cmp.Compare(a.Number(), b.Number()))
 	})
 	return slices.Compact(found)
+}
+
+func (e *Env) isLogDirCordoned() bool { return e.Cordoned != nil && e.Cordoned() }
+
+// alterReplicaLogDirs serves AlterReplicaLogDirs (34), versions 0 to 2. The broker has one directory,
+// so no replica ever moves: the request succeeds for replicas that are in the named directory already.
+func alterReplicaLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
+	merged := newTopicResultMerger(func(into *kmsg.AlterReplicaLogDirsResponseTopic, more kmsg.AlterReplicaLogDirsResponseTopic) {
+		into.Partitions = append(into.Partitions, more.Partitions...)
+	})
+	allowed, own := env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter), env.Replicas.LogDir()
+	for _, dir := range req.Dirs {
+		var dirCode int16
+		switch {
+		case !allowed:
+			dirCode = kerr.ClusterAuthorizationFailed.Code
+		case dir.Dir != own.Path:
+			dirCode = kerr.LogDirNotFound.Code
+		case own.Err != nil:
+			dirCode = kerr.KafkaStorageError.Code
+		case env.isLogDirCordoned():
+			dirCode = kerr.InvalidReplicaAssignment.Code
+		}
+		for _, t := range dir.Topics {
+			for _, n := range t.Partitions {
+				code := dirCode
+				if code == 0 {
+					code = env.localReplicaErrorCode(t.Topic, n)
+				}
+				merged.add(t.Topic, kmsg.AlterReplicaLogDirsResponseTopic{
+					Topic: t.Topic, Partitions: []kmsg.AlterReplicaLogDirsResponseTopicPartition{{Partition: n, ErrorCode: code}},
+				})
+			}
+		}
+	}
+	return &kmsg.AlterReplicaLogDirsResponse{Topics: merged.topics}, nil
+}
+
+// localReplicaErrorCode returns the error code for AlterReplicaLogDirs if this broker has no usable
+// replica of a partition.
+func (e *Env) localReplicaErrorCode(topic string, partition int32) int16 {
+	_, err := e.Replicas.Partition(topic, partition)
+	_, exists := e.Image().Partition(topic, partition)
+	switch {
+	case err == nil:
+		return 0
+	case !exists:
+		return kerr.UnknownTopicOrPartition.Code
+	case errorCodeOf(err) == kerr.KafkaStorageError.Code:
+		return kerr.KafkaStorageError.Code
+	}
+	return kerr.ReplicaNotAvailable.Code
 }

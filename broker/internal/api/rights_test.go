@@ -224,6 +224,11 @@ var rightsOfCluster = []rightsRow{
 		return req
 	}, `{}`, `{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}`),
 	ofCluster("UnregisterBroker", "ALTER", func() kmsg.Request { return kmsg.NewPtrUnregisterBrokerRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
+	ofCluster("UnregisterController", "ALTER", func() kmsg.Request { return kmsg.NewPtrUnregisterControllerRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
+	ofCluster("AlterReplicaLogDirs", "ALTER", func() kmsg.Request {
+		topics := []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: "t", Partitions: []int32{0}}}
+		return &kmsg.AlterReplicaLogDirsRequest{Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{Dir: "/other", Topics: topics}}}
+	}, `{Topics:[{Topic:"t" Partitions:[{LOG_DIR_NOT_FOUND}]}]}`, `{Topics:[{Topic:"t" Partitions:[{CLUSTER_AUTHORIZATION_FAILED}]}]}`),
 	ofCluster("AddRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrAddRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
 	ofCluster("RemoveRaftVoter", "ALTER", func() kmsg.Request { return kmsg.NewPtrRemoveRaftVoterRequest() }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED}`),
 	ofCluster("ElectLeaders", "ALTER", func() kmsg.Request { return electing(2) }, `{}`, `{CLUSTER_AUTHORIZATION_FAILED Topics:[{Topic:"t" Partitions:[{Partition:1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."} {Partition:5 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]} {Topic:"u" Partitions:[{Partition:6 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`),

@@ -9,10 +9,10 @@ import (
 // routes lists every API that the broker serves, with its versions and the required ACL permission.
 // The ApiVersions response is built from this table.
 //
-// The highest version of each API matches Kafka 4.2, although kmsg supports newer versions. The
-// broker also serves old versions that Kafka 4 has removed, where kmsg can still decode them.
+// The highest version of each API matches Kafka 4.4. The broker also serves old versions
+// that Kafka 4 has removed, where kmsg can still decode them.
 var routes = newRouteTable(map[kmsg.Key]route{
-	kmsg.ApiVersions: newDecodedRequestRoute(0, 4, nothing, apiVersions).servedOnAllListeners().allowedBeforeAuthentication(),
+	kmsg.ApiVersions: newDecodedRequestRoute(0, 5, nothing, apiVersions).servedOnAllListeners().allowedBeforeAuthentication(),
 
 	kmsg.Produce: newRawRequestRoute(3, 13, requiredPermission{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, produce).withAdvertisedMinVersion(0),
 	kmsg.Fetch:   newRawRequestRoute(4, 18, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, fetch),
@@ -21,7 +21,8 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.OffsetForLeaderEpoch: newDecodedRequestRoute(0, 4, describeTopic, offsetForLeaderEpoch),
 	kmsg.DeleteRecords:        newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
 	kmsg.DescribeProducers:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, describeProducers),
-	kmsg.DescribeLogDirs:      newDecodedRequestRoute(0, 4, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeLogDirs),
+	kmsg.DescribeLogDirs:      newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeLogDirs),
+	kmsg.AlterReplicaLogDirs:  newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReplicaLogDirs),
 	kmsg.InitProducerID:       newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster}, initProducerID),
 
 	kmsg.Metadata:                newDecodedRequestRoute(0, 13, describeTopic, metadata),
@@ -30,6 +31,7 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.DescribeQuorum:          newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).forwardedToController(),
 	kmsg.UpdateFeatures:          newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).forwardedToController(),
 	kmsg.UnregisterBroker:        newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).forwardedToController(),
+	kmsg.UnregisterController:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterController).forwardedToController(),
 	kmsg.AddRaftVoter:            newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).forwardedToController(),
 	kmsg.RemoveRaftVoter:         newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).forwardedToController(),
 
@@ -50,7 +52,7 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.AddOffsetsToTxn:      newDecodedRequestRoute(0, 4, writeTransactionalID, addOffsetsToTxn),
 	kmsg.EndTxn:               newDecodedRequestRoute(0, 5, writeTransactionalID, endTxn),
 	kmsg.WriteTxnMarkers:      newDecodedRequestRoute(1, 2, requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}, writeTxnMarkers),
-	kmsg.TxnOffsetCommit:      newDecodedRequestRoute(0, 5, writeTransactionalID, txnOffsetCommit),
+	kmsg.TxnOffsetCommit:      newDecodedRequestRoute(0, 6, writeTransactionalID, txnOffsetCommit),
 	kmsg.DescribeTransactions: newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, describeTransactions),
 	kmsg.ListTransactions:     newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, listTransactions),
 
@@ -64,7 +66,7 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.OffsetDelete:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, offsetDelete),
 	kmsg.ListGroups:      newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, listGroups),
 	kmsg.DescribeGroups:  newDecodedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, describeGroups),
-	kmsg.DeleteGroups:    newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteGroups),
+	kmsg.DeleteGroups:    newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteGroups),
 
 	kmsg.ConsumerGroupHeartbeat: newDecodedRequestRoute(0, 1, readGroup, consumerGroupHeartbeat),
 	kmsg.ConsumerGroupDescribe:  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),

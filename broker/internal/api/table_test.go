@@ -34,21 +34,21 @@ var openToAll = map[kmsg.Key]bool{
 }
 
 // controllerAPIs are those that kversion does not count among a broker's, with
-// the highest version of Kafka 4.2 (kversion's controller tables agree; the
+// the highest version of Kafka 4.4 (kversion's controller tables agree; the
 // test looks there first).
 var controllerAPIs = map[kmsg.Key]int16{
 	kmsg.BrokerRegistration:  4,
-	kmsg.BrokerHeartbeat:     1,
+	kmsg.BrokerHeartbeat:     2,
 	kmsg.AlterPartition:      3,
 	kmsg.AllocateProducerIDs: 0,
 	kmsg.Envelope:            0,
 	kmsg.FetchSnapshot:       1,
 }
 
-// TestVersionsAreKafkas holds the table to Kafka 4.2: never a higher version,
+// TestVersionsAreKafkas holds the table to Kafka 4.4: never a higher version,
 // which clients would then use, and never a range that no client finds.
 func TestVersionsAreKafkas(t *testing.T) {
-	release := kversion.V4_2_0()
+	release := kversion.V4_4_0()
 	for key, r := range routes {
 		name := kmsg.NameForKey(key)
 		want, ok := release.LookupMaxKeyVersion(key)
@@ -56,11 +56,11 @@ func TestVersionsAreKafkas(t *testing.T) {
 			want, ok = controllerAPIs[kmsg.Key(key)]
 		}
 		if !ok {
-			t.Errorf("%s is not in Kafka 4.2", name)
+			t.Errorf("%s is not in Kafka 4.4", name)
 			continue
 		}
 		if r.max > want {
-			t.Errorf("%s is served up to version %d, but Kafka 4.2 knows %d", name, r.max, want)
+			t.Errorf("%s is served up to version %d, but Kafka 4.4 knows %d", name, r.max, want)
 		}
 		if r.min > r.max || r.advertisedMin > r.min || r.advertisedMin < 0 {
 			t.Errorf("%s serves %d to %d and advertises %d", name, r.min, r.max, r.advertisedMin)

@@ -12,25 +12,34 @@ import (
 
 // txnOffsetsAbortable is the first TxnOffsetCommit version that supports TRANSACTION_ABORTABLE.
 // txnOffsetsAdd is the first version in which the broker adds the group's __consumer_offsets
-// partition to the transaction.
+// partition to the transaction. txnOffsetsByID is the first version with topic ids.
 const (
 	txnOffsetsAbortable = 4
 	txnOffsetsAdd       = 5
+	txnOffsetsByID      = 6
 )
 
-// txnOffsetCommit serves TxnOffsetCommit (28), versions 0 to 5. It commits offsets of a group as
+// txnOffsetCommit serves TxnOffsetCommit (28), versions 0 to 6. It commits offsets of a group as
 // part of a transaction. Version 2 adds leader epochs. Version 3 identifies the group member.
 // Version 4 adds TRANSACTION_ABORTABLE. From version 5 on, the request also adds the group's
-// __consumer_offsets partition to the transaction (KIP-890).
+// __consumer_offsets partition to the transaction (KIP-890). Version 6 has topic ids instead of names
+// (KIP-1319).
 func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	merged := newTopicResultMerger(func(into *kmsg.TxnOffsetCommitResponseTopic, more kmsg.TxnOffsetCommitResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
 	defer func() { resp.Topics = merged.topics }()
+	add := func(t kmsg.TxnOffsetCommitResponseTopic) {
+		key := t.Topic
+		if req.Version >= txnOffsetsByID {
+			key = string(t.TopicID[:])
+		}
+		merged.add(key, t)
+	}
 	refuse := func(topics []kmsg.TxnOffsetCommitRequestTopic, errorCode int16) {
 		for _, t := range topics {
-			merged.add(t.Topic, txnOffsetCommitErrorResult(t, errorCode))
+			add(txnOffsetCommitErrorResult(t, errorCode))
 		}
 	}
 	switch {
@@ -59,7 +68,7 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 		refuse(known, txnOffsetCommitCodeForClient(errorCode, req.Version))
 	default:
 		for _, t := range out.Topics {
-			merged.add(t.Topic, t)
+			add(t)
 		}
 	}
 	return resp, nil
@@ -72,6 +81,13 @@ func (e *Env) filterTxnOffsetCommitPartitions(call *Call, req *kmsg.TxnOffsetCom
 	var known []kmsg.TxnOffsetCommitRequestTopic
 	for _, t := range req.Topics {
 		topic, ok := im.Topic(t.Topic)
+		if req.Version >= txnOffsetsByID {
+			if topic, ok = im.TopicByID(t.TopicID); !ok {
+				refuse([]kmsg.TxnOffsetCommitRequestTopic{t}, kerr.UnknownTopicID.Code)
+				continue
+			}
+			t.Topic = topic.Name
+		}
 		switch {
 		case !e.mayAccessTopic(call.Conn, kmsg.ACLOperationRead, t.Topic):
 			refuse([]kmsg.TxnOffsetCommitRequestTopic{t}, kerr.TopicAuthorizationFailed.Code)
@@ -156,7 +172,7 @@ func txnOffsetCommitCodeForClient(c, version int16) int16 {
 
 func txnOffsetCommitErrorResult(t kmsg.TxnOffsetCommitRequestTopic, errorCode int16) kmsg.TxnOffsetCommitResponseTopic {
 	rt := kmsg.NewTxnOffsetCommitResponseTopic()
-	rt.Topic = t.Topic
+	rt.Topic, rt.TopicID = t.Topic, t.TopicID
 	for _, p := range t.Partitions {
 		rp := kmsg.NewTxnOffsetCommitResponseTopicPartition()
 		rp.Partition, rp.ErrorCode = p.Partition, errorCode

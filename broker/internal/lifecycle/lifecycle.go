@@ -70,6 +70,9 @@ type (
 	MetadataApplied struct {
 		Offset  int64
 		Awaited bool
+		// CanCordon is true if the cluster's metadata.version has cordoned directories (KIP-1066).
+		// Cordoned is true if this broker's settings cordon its directories.
+		CanCordon, Cordoned bool
 	}
 	// ResponseReceived has the response to the last request.
 	ResponseReceived struct{ Response kmsg.Response }

@@ -29,6 +29,8 @@ type StateMachine struct {
 	applied  int64 // The last metadata log offset that this broker has applied.
 	loaded   bool
 
+	canCordon, cordoned bool // From the last MetadataApplied.
+
 	inFlight bool      // A request waits for its answer.
 	next     time.Time // When the next request is due.
 	urgent   bool      // Send the next request as soon as the one in flight completes.
@@ -65,9 +67,10 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 	case Tick:
 	case MetadataApplied:
 		m.onMetadataApplied(now, ev.Offset)
-		if ev.Awaited && m.state == Running {
+		if (ev.Awaited || ev.Cordoned != m.cordoned) && m.state == Running {
 			m.scheduleRequestNow(now)
 		}
+		m.canCordon, m.cordoned = ev.CanCordon, ev.Cordoned
 	case LogsLoaded:
 		m.loaded = true
 		m.scheduleRequestNow(now)
@@ -151,6 +154,12 @@ func (m *StateMachine) buildRequest() kmsg.Request {
 	req.BrokerID, req.BrokerEpoch = m.cfg.Registration.BrokerID, m.epoch
 	req.CurrentMetadataOffset = m.applied
 	req.WantFence, req.WantShutdown = !m.loaded, m.state == Leaving
+	if m.canCordon { // An older controller cannot read the field.
+		req.Version, req.CordonedLogDirs = 2, [][16]byte{}
+		if m.cordoned {
+			req.CordonedLogDirs = m.cfg.Registration.LogDirs
+		}
+	}
 	return req
 }
 

@@ -166,13 +166,15 @@ func parseCompleteBatches(records []byte) (whole []byte, summary []kraft.BatchSu
 
 // HandleRequest answers a request of another node: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch
 // of the metadata log, or FetchSnapshot. A fetch may wait for new records. It also answers an
-// operator's AddRaftVoter and RemoveRaftVoter.
+// operator's AddRaftVoter and RemoveRaftVoter, and a voter's UpdateRaftVoter.
 func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	switch req := req.(type) {
 	case *kmsg.AddRaftVoterRequest:
 		return n.addVoter(ctx, req), nil
 	case *kmsg.RemoveRaftVoterRequest:
 		return n.removeVoter(ctx, req), nil
+	case *kmsg.UpdateRaftVoterRequest:
+		return n.updateVoter(ctx, req), nil
 	}
 	r, refusal := n.wire.DecodeRequest(req)
 	if r == nil {

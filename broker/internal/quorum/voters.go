@@ -38,6 +38,27 @@ func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest
 	return resp
 }
 
+// updateVoter serves UpdateRaftVoter (KIP-853). It does not wait for the commit, because a voter of
+// Apache Kafka fetches only after the response.
+func (n *Node) updateVoter(ctx context.Context, req *kmsg.UpdateRaftVoterRequest) kmsg.Response {
+	v := metadata.VoterNode{
+		ID: req.VoterID, DirectoryID: req.VoterDirectoryID,
+		MinKRaftVersion: req.KRaftVersionFeature.MinSupportedVersion, MaxKRaftVersion: req.KRaftVersionFeature.MaxSupportedVersion,
+	}
+	for _, l := range req.Listeners {
+		v.Endpoints = append(v.Endpoints, metadata.VoterEndpoint{Name: l.Name, Host: l.Host, Port: l.Port})
+	}
+	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
+	resp.ErrorCode, _ = voterChangeErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, false, func() (*metadata.VotersRecord, error) {
+		return n.state.BuildUpdateVoterRecord(req.CurrentLeaderEpoch, v)
+	}))
+	st := n.Status()
+	resp.CurrentLeader = kmsg.UpdateRaftVoterResponseCurrentLeader{
+		LeaderID: st.LeaderID, LeaderEpoch: st.Epoch, Host: st.Leader.Host, Port: int32(st.Leader.Port),
+	}
+	return resp
+}
+
 // changeVoters runs the decide callback on the event loop and appends the voter set that it returns
 // to the log. If wait is true, changeVoters blocks until the record is committed or this node loses
 // leadership.
@@ -49,7 +70,7 @@ func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, d
 	var refusal error
 	err := n.runOnEventLoop(ctx, func() {
 		b = kraft.BatchSummary{Base: n.state.LogEndOffset(), Next: n.state.LogEndOffset() + 1, Epoch: n.state.Epoch()}
-		if b.Voters, refusal = decide(); refusal == nil {
+		if b.Voters, refusal = decide(); b.Voters != nil {
 			n.leadership.votersEnd = b.Next
 			refusal = n.appendAsLeader(buildControlBatch(time.Now().UnixMilli(), b.Base, b.Epoch, b.Voters), b.Voters)
 		}

@@ -30,9 +30,10 @@ func startOracle(t *testing.T) *oracle {
 	if home == "" {
 		home = filepath.Join(root, ".apache")
 	}
-	libs := filepath.Join(home, "libs")
+	// The Java program uses internal classes of this release.
+	libs := filepath.Join(home, "4.2.2", "libs")
 	if _, err := os.Stat(libs); err != nil {
-		t.Skipf("needs Apache Kafka's jars, run compat/apache/control tools: %v", err)
+		t.Skipf("needs Apache Kafka's jars, run make quorum: %v", err)
 	}
 	if _, err := exec.LookPath("javac"); err != nil {
 		t.Skipf("needs a Java development kit: %v", err)

@@ -45,6 +45,32 @@ func (s *State) BuildRemoveVoterRecord(r ReplicaKey) (*metadata.VotersRecord, er
 	return &metadata.VotersRecord{Voters: rest}, nil
 }
 
+// BuildUpdateVoterRecord returns the record that stores a voter's new endpoints and supported
+// versions (KIP-853). epoch is the leader epoch that the voter knows. The caller must append the
+// record before the next call to Step. The record is nil if there is nothing to store.
+func (s *State) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode) (record *metadata.VotersRecord, err error) {
+	set := s.Voters()
+	i := slices.IndexFunc(set.Voters, func(o metadata.VoterNode) bool { return sameReplica(&o, replicaKeyOf(&v)) })
+	switch {
+	case epoch < s.Epoch():
+		err = kerr.FencedLeaderEpoch
+	case epoch > s.Epoch():
+		err = kerr.UnknownLeaderEpoch
+	case s.role != Leader:
+		err = kerr.NotLeaderForPartition
+	case v.ID < 0, v.DirectoryID == [16]byte{}, s.controllerEndpoint(v.Endpoints) == Endpoint{},
+		v.MinKRaftVersion < 0, v.MinKRaftVersion > set.KRaftVersion, v.MaxKRaftVersion < set.KRaftVersion:
+		err = kerr.InvalidRequest
+	case i < 0:
+		err = kerr.VoterNotFound
+	case set.KRaftVersion >= 1 && !sameVoterDetails(set.Voters[i], v):
+		if err = s.checkVoterChangeAllowed(); err == nil {
+			record = &metadata.VotersRecord{Voters: slices.Replace(slices.Clone(set.Voters), i, i+1, v)}
+		}
+	}
+	return record, err
+}
+
 // checkVoterChangeAllowed allows only one voter change at a time, and only after the leader has committed
 // a record in its epoch. This guarantees that any two majorities overlap, even if nodes use
 // different voter sets.

@@ -32,6 +32,11 @@ func sameReplica(v *metadata.VoterNode, r ReplicaKey) bool {
 	return v.ID == r.ID && (v.DirectoryID == [16]byte{} || v.DirectoryID == r.DirectoryID)
 }
 
+// sameVoterDetails reports whether two entries have the same endpoints and supported versions.
+func sameVoterDetails(a, b metadata.VoterNode) bool {
+	return slices.Equal(a.Endpoints, b.Endpoints) && a.MinKRaftVersion == b.MinKRaftVersion && a.MaxKRaftVersion == b.MaxKRaftVersion
+}
+
 func replicaKeyOf(v *metadata.VoterNode) ReplicaKey { return ReplicaKey{v.ID, v.DirectoryID} }
 
 // find returns the voter that matches the replica key, or nil if there is none.
@@ -96,10 +101,7 @@ func (s *State) voterRecordsForNewLeader() []metadata.ControlRecord {
 	if i < 0 {
 		return nil
 	}
-	old := set.Voters[i]
-	same := slices.Equal(old.Endpoints, own.Endpoints) &&
-		old.MinKRaftVersion == own.MinKRaftVersion && old.MaxKRaftVersion == own.MaxKRaftVersion
-	if set.Offset >= 0 && same {
+	if set.Offset >= 0 && sameVoterDetails(set.Voters[i], own) {
 		return nil
 	}
 	voters := slices.Clone(set.Voters)

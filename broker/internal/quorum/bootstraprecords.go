@@ -1,0 +1,50 @@
+package quorum
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// ReadBootstrapRecords returns the feature levels and SCRAM credentials with which the node was formatted.
+// It reads the bootstrap snapshot in dir, the directory of the metadata log. It also reads
+// bootstrap.checkpoint, which Apache Kafka before 4.4 writes to the parent directory.
+func ReadBootstrapRecords(fsys vfs.FS, dir string) ([]metadata.Record, error) {
+	var records recordCollector
+	for _, path := range []string{filepath.Join(dir, snapshotFileName(bootstrapID)), filepath.Join(filepath.Dir(dir), "bootstrap.checkpoint")} {
+		content, err := vfs.ReadFile(fsys, path)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		snapshot, err := decodeSnapshot(bootstrapID, content)
+		if err != nil {
+			return nil, &corruptFileError{path, err}
+		}
+		for _, b := range snapshot.batches {
+			if _, err := coordinator.ReplayBatch(&records, b); err != nil {
+				return nil, &corruptFileError{path, err}
+			}
+		}
+	}
+	return records, nil
+}
+
+// recordCollector is a coordinator.LogReplayer that keeps the decoded records.
+type recordCollector []metadata.Record
+
+func (c *recordCollector) Replay(_ coordinator.RecordMetadata, r coordinator.Record) error {
+	record, err := metadata.Decode(r.Value)
+	if err == nil {
+		*c = append(*c, record)
+	}
+	return err
+}
+
+func (*recordCollector) ReplayMarker(int64, int16, bool) {}
