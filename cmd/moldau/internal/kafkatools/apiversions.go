@@ -21,10 +21,10 @@ var apiVersionOptions = []optionSpec{
 	adminConfig,
 }
 
-// clientAPIs are the ranges of API keys that Kafka 4.2's clients know.
+// clientAPIs are the ranges of API keys that Kafka 4.4's clients know.
 // kafka-broker-api-versions lists all of these APIs, even if the broker does not support them.
 var clientAPIs = [][2]int16{
-	{0, 3}, {8, 51}, {55, 55}, {57, 57}, {60, 61}, {64, 66}, {68, 69}, {71, 72}, {74, 81}, {83, 92},
+	{0, 3}, {8, 51}, {55, 55}, {57, 57}, {60, 61}, {64, 66}, {68, 69}, {71, 72}, {74, 81}, {83, 94},
 }
 
 const apiVersionsClient = "admin-1"
@@ -67,19 +67,28 @@ func apiVersionsMain(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return e.reportMetadataFailure(seeds)
 	}
+	printAPIVersions(ctx, e, cl, brokers)
+	return nil
+}
+
+func newAPIVersionsRequest() *kmsg.ApiVersionsRequest {
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", kafkaVersion
+	return req
+}
+
+// printAPIVersions asks each broker for its API versions and prints them.
+func printAPIVersions(ctx context.Context, e *Env, cl *cluster.Client, brokers kadm.BrokerDetails) {
 	slices.SortFunc(brokers, func(a, b kadm.BrokerDetail) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	for _, b := range brokers {
 		node := formatBrokerNode(b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), b.Rack)
-		req := kmsg.NewPtrApiVersionsRequest()
-		req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", kafkaVersion
-		resp, err := cl.Raw.Broker(int(b.NodeID)).Request(ctx, req)
+		resp, err := cl.Raw.Broker(int(b.NodeID)).Request(ctx, newAPIVersionsRequest())
 		if err != nil {
 			fmt.Fprintf(e.Out, "%s -> ERROR: %v\n", node, err)
 			continue
 		}
 		fmt.Fprintf(e.Out, "%s -> %s\n", node, formatAPIVersions(resp.(*kmsg.ApiVersionsResponse)))
 	}
-	return nil
 }
 
 // formatBrokerNode formats a broker's address, id and rack as Kafka's Java client does.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
@@ -19,6 +20,9 @@ var clusterCommand = &command{prog: "kafka-cluster", help: "Show information abo
 		commandLineArgSpec{long: "--id", short: "-i", required: true, help: "the broker's id"})},
 	{prog: "kafka-cluster list-endpoints", help: "Print the addresses of the brokers.", params: append(commonClusterToolArgSpecs(),
 		commandLineArgSpec{long: "--include-fenced-brokers", flag: true, help: "also those that are fenced"})},
+	{prog: "kafka-cluster api-versions", help: "Print the API versions of the brokers.", params: commonClusterToolArgSpecs()},
+	{prog: "kafka-cluster unregister-controller", help: "Remove the registration of a controller.", params: append(commonClusterToolArgSpecs(),
+		commandLineArgSpec{long: "--id", short: "-i", required: true, help: "the controller's id"})},
 }}
 
 // commonClusterToolArgSpecs returns the parameters that all kafka-cluster subcommands share.
@@ -53,27 +57,19 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 		return sub.usageError(e, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
 	}
 	var id int64
-	if p.command == "unregister" {
+	if p.has("--id") {
 		var err error
 		if id, err = strconv.ParseInt(p.stringValue("--id"), 10, 32); err != nil {
 			return sub.usageError(e, "argument --id/-i: could not convert '%s' to Integer (For input string: %[1]q)", p.stringValue("--id"))
 		}
 	}
-	settings, err := loadCommandConfig(e, p)
-	if err != nil {
-		return err
-	}
-	seeds, err := e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server"))
-	if err != nil {
-		return clientCreationError(noAdminClient)
-	}
 	call := "listNodes"
 	if p.command == "unregister" {
 		call = "unregisterBroker"
 	}
-	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	cl, err := connectAdminClient(ctx, e, p, call)
 	if err != nil {
-		return wrapInExecutionException(err)
+		return err
 	}
 	defer cl.Close()
 	switch p.command {
@@ -81,6 +77,13 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 		err = printClusterID(ctx, e.Out, cl)
 	case "unregister":
 		err = unregisterBroker(ctx, e, cl, int32(id))
+	case "unregister-controller":
+		err = unregisterController(ctx, e, cl, int32(id))
+	case "api-versions":
+		var brokers kadm.BrokerDetails
+		if brokers, err = cl.ListBrokers(ctx); err == nil {
+			printAPIVersions(ctx, e, cl, brokers)
+		}
 	case "list-endpoints":
 		err = listEndpoints(ctx, e.Out, cl, p.has("--include-fenced-brokers"))
 	}
@@ -88,6 +91,23 @@ func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
 		return wrapInExecutionException(err)
 	}
 	return nil
+}
+
+// connectAdminClient connects to --bootstrap-server. call is the name of the first request in error messages.
+func connectAdminClient(ctx context.Context, e *Env, p *parsedArgs, call string) (*cluster.Client, error) {
+	settings, err := loadCommandConfig(e, p)
+	if err != nil {
+		return nil, err
+	}
+	seeds, err := e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server"))
+	if err != nil {
+		return nil, clientCreationError(noAdminClient)
+	}
+	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
+	if err != nil {
+		return nil, wrapInExecutionException(err)
+	}
+	return cl, nil
 }
 
 // wrapInExecutionException wraps a request's error in an ExecutionException, as Kafka's Java tools
@@ -142,6 +162,18 @@ func unregisterBroker(ctx context.Context, e *Env, cl *cluster.Client, id int32)
 	}
 	fmt.Fprintf(e.Out, "Broker %d is no longer registered.\n", id)
 	return nil
+}
+
+// unregisterController removes the registration of a controller (KIP-1312).
+func unregisterController(ctx context.Context, e *Env, cl *cluster.Client, id int32) error {
+	resp, err := cluster.SendRequest[*kmsg.UnregisterControllerResponse](ctx, cl, &kmsg.UnregisterControllerRequest{ControllerID: id})
+	if err == nil {
+		err = cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err == nil {
+		fmt.Fprintf(e.Out, "Controller %d is no longer registered.\n", id)
+	}
+	return err
 }
 
 func listEndpoints(ctx context.Context, w io.Writer, cl *cluster.Client, fenced bool) error {

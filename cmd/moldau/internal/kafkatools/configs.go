@@ -366,17 +366,6 @@ func (t *configTool) alter(ctx context.Context, set properties) error {
 
 func (t *configTool) alterSettings(ctx context.Context, set properties, remove []string) error {
 	kind, name := t.types[0], t.names[0]
-	existing, err := t.describeEntity(ctx, kind, name)
-	if err != nil {
-		return err
-	}
-	if err := t.checkConfigsToDeleteExist(func(key string) bool {
-		return slices.ContainsFunc(existing.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
-			return c.Name == key && c.Source == dynamicConfigSource(kind, name)
-		})
-	}); err != nil {
-		return err
-	}
 	type change = kmsg.IncrementalAlterConfigsRequestResourceConfig
 	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: entityKinds[kind].resource, ResourceName: name}
 	for _, key := range remove {

@@ -52,6 +52,7 @@ var tools = map[string]toolMainFunc{
 	"kafka-delete-records":      deleteRecordsMain,
 	"kafka-leader-election":     leaderElectionMain,
 	"kafka-metadata-quorum":     metadataQuorumMain,
+	"kafka-features":            featuresToolMain,
 	"kafka-get-offsets":         getOffsetsMain,
 	"kafka-server-start":        serverStartMain,
 	"kafka-server-stop":         serverStopMain,

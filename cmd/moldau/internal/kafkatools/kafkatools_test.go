@@ -132,7 +132,7 @@ func parseLine(t *testing.T, line, addr, dir string) (tool string, args []string
 var (
 	timestamp = regexp.MustCompile(`\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}\]`)
 	// Quorum output that varies between runs: offsets, epochs, ids and fetch times.
-	quorum = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch|ClusterId): +|"directoryId": |(?m:^1 +\t\S+\t))(\S{20,}|\d+ *)`)
+	quorum = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch|  Epoch|ClusterId): +|"directoryId": |(?m:^1 +\t\S+\t))(\S{20,}|\d+ *)`)
 	ago    = regexp.MustCompile(`\b(\d{13}|\d+ ms ago) +|Last(Fetch|CaughtUp)Timestamp *|LogEndOffset *|\bT?[A-Za-z0-9_-]{22}\t`)
 	// A port in a column of its own.
 	portColumn = regexp.MustCompile(`(?m)^(1 +127\.0\.0\.1 )\d+ *`)

@@ -288,7 +288,7 @@ func (e *Env) handleHelpOrVersion(o *parsedOptions, words []string, message stri
 }
 
 // kafkaVersion is the Kafka version whose tools this package imitates.
-const kafkaVersion = "4.2.2"
+const kafkaVersion = "4.4.0"
 
 // checkRequiredOptions returns an error if one of the options is missing.
 func (e *Env) checkRequiredOptions(o *parsedOptions, names ...string) error {

@@ -19,6 +19,7 @@ var toolClasses = map[string]string{
 	"ConsumerGroupCommand":     "kafka-consumer-groups",
 	"DelegationTokenCommand":   "kafka-delegation-tokens",
 	"DeleteRecordsCommand":     "kafka-delete-records",
+	"FeatureCommand":           "kafka-features",
 	"GetOffsetShell":           "kafka-get-offsets",
 	"Kafka":                    "kafka-server-start",
 	"LeaderElectionCommand":    "kafka-leader-election",

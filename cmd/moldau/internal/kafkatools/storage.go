@@ -10,15 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/protocol/config"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
-
-// releaseVersion is the metadata.version of a newly formatted directory.
-const releaseVersion = "4.2-IV1"
 
 var storageCommand = &command{prog: "kafka-storage", help: "Show or format the data directory of a broker.", subs: []*command{
 	{
@@ -31,15 +29,15 @@ var storageCommand = &command{prog: "kafka-storage", help: "Show or format the d
 			{long: "--cluster-id", short: "-t", required: true, help: "the id of the cluster"},
 			{long: "--add-scram", short: "-S", help: "a first user, as SCRAM-SHA-512=[name=NAME,password=PASSWORD]"},
 			{long: "--ignore-formatted", short: "-g", flag: true, help: "succeed if the directory is formatted already"},
-			{long: "--release-version", short: "-r", help: "only " + releaseVersion + ", the default"},
-			{long: "--feature", short: "-f", refused: "this release formats with the features that it serves"},
+			{long: "--release-version", short: "-r", help: "the Kafka release whose feature levels the cluster gets; default: the newest"},
+			{long: "--feature", short: "-f", help: "the level of one feature, as NAME=LEVEL"},
 			{long: "--standalone", short: "-s", flag: true, help: "this node is the only controller at first"},
 			{long: "--no-initial-controllers", short: "-N", flag: true, help: "this node joins existing controllers"},
 			{long: "--initial-controllers", short: "-I", help: "the first controllers, as ID@HOST:PORT:DIRECTORY-ID,..."},
 		},
 	},
-	{prog: "kafka-storage version-mapping", refused: "this release supports only " + releaseVersion},
-	{prog: "kafka-storage feature-dependencies", refused: "this release formats with the features that it serves"},
+	{prog: "kafka-storage version-mapping", refused: "format prints the levels that it has chosen"},
+	{prog: "kafka-storage feature-dependencies", refused: "format reports a missing dependency"},
 	{prog: "kafka-storage random-uuid", help: "Print a random id."},
 }}
 
@@ -197,9 +195,6 @@ func exitWithMessage(e *Env, format string, args ...any) error {
 }
 
 func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string) error {
-	if v := p.stringValue("--release-version"); v != "" && v != releaseVersion {
-		return exitWithMessage(e, "--release-version %s is not supported by moldau's tools: this release formats with %s", v, releaseVersion)
-	}
 	first := broker.FirstVoters{Standalone: p.has("--standalone"), List: p.stringValue("--initial-controllers")}
 	founds, joins := first != broker.FirstVoters{}, p.has("--no-initial-controllers")
 	if founds && joins {
@@ -244,7 +239,35 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 		fmt.Fprintln(e.Out, "All of the log directories are already formatted.")
 		return nil
 	}
-	levels, err := broker.Format(broker.Config{Settings: settings, ClusterID: id}, first, users...)
+	return formatStorageDir(e, p, broker.Config{Settings: settings, ClusterID: id}, dirs[0], first, users)
+}
+
+// parseFeatureLevels returns the levels that --release-version and --feature ask for.
+func parseFeatureLevels(p *parsedArgs) (map[string]int16, error) {
+	levels := map[string]int16{}
+	if release := p.stringValue("--release-version"); release != "" {
+		level, ok := metadata.ParseVersionLevel(release)
+		if !ok {
+			return nil, fmt.Errorf("unknown --release-version %s; choose from %v to %v", release, metadata.Level33IV3, metadata.NewestLevel)
+		}
+		levels[metadata.FeatureMetadataVersion] = int16(level)
+	}
+	for _, arg := range p.values["--feature"] {
+		name, number, _ := strings.Cut(arg, "=")
+		level, err := strconv.ParseInt(strings.TrimSpace(number), 10, 16)
+		if err != nil {
+			return nil, fmt.Errorf("invalid --feature %s; write NAME=LEVEL", arg)
+		}
+		levels[strings.TrimSpace(name)] = int16(level)
+	}
+	return levels, nil
+}
+
+func formatStorageDir(e *Env, p *parsedArgs, cfg broker.Config, dir string, first broker.FirstVoters, users []*metadata.UserScramCredentialRecord) (err error) {
+	if cfg.InitialFeatureLevels, err = parseFeatureLevels(p); err != nil {
+		return exitWithMessage(e, "%v", err)
+	}
+	levels, err := broker.Format(cfg, first, users...)
 	if err != nil {
 		return exitWithMessage(e, "%v", err)
 	}
@@ -254,7 +277,8 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 	}
 	fmt.Fprintf(e.Out, "Bootstrap metadata: BootstrapMetadata(records=[%s], metadataVersionLevel=%d, source=format command)\n",
 		strings.Join(records, ", "), levels[0].Level)
-	fmt.Fprintf(e.Out, "Formatting %s %s with metadata.version %s.\n", dataDirDescription(first, settings["node.id"]), dirs[0], releaseVersion)
+	fmt.Fprintf(e.Out, "Formatting %s %s with metadata.version %s.\n",
+		dataDirDescription(first, cfg.Settings["node.id"]), dir, metadata.VersionLevel(levels[0].Level))
 	return nil
 }
 
