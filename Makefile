@@ -119,6 +119,10 @@ suite-security: build ## the suite's area security, on a broker with SASL_SSL an
 suite-reports: ## the suite on this broker, Apache Kafka and kfake; writes docs/reports/0005-suite.md
 	.ci/suite-reports
 
+.PHONY: differential
+differential: build ## the same random requests to this broker and Apache Kafka for DURATION (2m), from SEED
+	.ci/differential --keep-going --duration $(or $(DURATION),2m) --seed $(or $(SEED),1)
+
 .PHONY: franz-go
 franz-go: build ## franz-go's own test suite (BROKER as for suite)
 	compat/franz-go/run $(BROKER)
@@ -159,7 +163,7 @@ vulncheck: ## govulncheck: known vulnerabilities of the dependencies and of Go (
 quorum: ## the metadata quorum at length: every order of events, planted faults, Apache Kafka's own client beside it
 	$(GO) test ./broker/internal/quorum/kraft -run 'TestExplore|TestSimulation' -kraft.all -kraft.seeds 5000 -v -timeout 2h
 	$(GO) test -tags faults ./broker/internal/quorum/kraft -run TestPlantedFaults -v -timeout 1h
-	compat/apache/control tools
+	APACHE_VERSION=4.2.2 APACHE_HOME=$${APACHE_HOME:-.apache}/4.2.2 compat/apache/control tools
 	$(GO) test -tags apache ./broker/internal/quorum/kraft -run TestApacheAgrees -v -timeout 1h
 
 .PHONY: faults
@@ -178,7 +182,7 @@ nightly: ## the long floors and a table of their times: LINES through every clie
 	LINES=$(LINES) .ci/nightly $(FLOORS)
 
 .PHONY: apache-kafka
-apache-kafka: ## the control: fetch Apache Kafka 4.2 and serve on 127.0.0.1:19092
+apache-kafka: ## the control: fetch Apache Kafka 4.4 and serve on 127.0.0.1:19092
 	compat/apache/control start
 
 .PHONY: apache-kafka-stop

@@ -365,7 +365,7 @@ func (j *javaTools) run(t *testing.T, c call) (stdout, stderr string, code int) 
 var (
 	toolTime = regexp.MustCompile(`\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}\]`)
 	// How long the metadata log is, and when who has read it.
-	toolQuorum     = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch): +|(?m:^1) +\t\S+\t)\d+ *`)
+	toolQuorum     = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch|  Epoch): +|(?m:^1) +\t\S+\t)\d+ *`)
 	toolAgo        = regexp.MustCompile(`\b(\d{13}|\d+ ms ago) +|Last(Fetch|CaughtUp)Timestamp *|LogEndOffset *`)
 	toolController = regexp.MustCompile(`CONTROLLER://127.0.0.1:\d+`)
 	toolPort       = regexp.MustCompile(`(?m)^(1 +127\.0\.0\.1 )\d+ *`) // In a column of its own.

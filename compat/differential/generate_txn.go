@@ -192,7 +192,11 @@ func (g *requestGenerator) generateTxnOffsetCommit(name, group string, off int16
 		}
 		for _, topic := range distinctTopics(places) {
 			t := kmsg.NewTxnOffsetCommitRequestTopic()
-			t.Topic = v.resolveSymbolicName(topic)
+			if version >= 6 {
+				t.TopicID = v.topicID(topic)
+			} else {
+				t.Topic = v.resolveSymbolicName(topic)
+			}
 			for _, n := range partitionsOfTopic(places, topic) {
 				tp := kmsg.NewTxnOffsetCommitRequestTopicPartition()
 				tp.Partition, tp.Offset, tp.LeaderEpoch = n, offset, -1

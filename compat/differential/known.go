@@ -46,17 +46,6 @@ var known = []KnownDifference{
 		ends: true,
 	},
 	{
-		Name:      "a member that asks for another assignor starts a new epoch",
-		Reference: deviations + "assignor-epoch",
-		is: func(d *Difference) bool {
-			here, _ := strconv.Atoi(d.Here)
-			there, _ := strconv.Atoi(d.There)
-			return (d.API == kmsg.ConsumerGroupHeartbeat || d.API == kmsg.ConsumerGroupDescribe) && strings.HasSuffix(d.Path, "Epoch") &&
-				here > there && here-there <= len(heartbeatsRequestingAssignor(d))
-		},
-		ends: true,
-	},
-	{
 		Name:      "a member that got a member id and then joins with an instance id",
 		Reference: "Kafka throws IllegalStateException: a static member is not expected to be pending",
 		is: func(d *Difference) bool {
@@ -142,14 +131,6 @@ var known = []KnownDifference{
 				countAssignedPartitions(d.answers[0]) > 0 && countAssignedPartitions(d.answers[1]) == 0 && wasDynamicMember(d)
 		},
 		ends: true,
-	},
-	{
-		Name:      "partitions that a member has not revoked yet are described as its own",
-		Reference: deviations + "revoked-partitions",
-		is: func(d *Difference) bool {
-			return d.API == kmsg.ConsumerGroupDescribe && strings.Contains(d.Path, ".Assignment.TopicPartitions") &&
-				countAssignedPartitions(d.answers[0]) > countAssignedPartitions(d.answers[1])
-		},
 	},
 	{
 		Name:      "a fetch session that continues in a version without diverging epochs",
@@ -250,15 +231,6 @@ func memberHasLeftGroup(d *Difference) bool {
 		leaves := func(m []string) bool { return strings.TrimRight(m[1], "}]") == who[1] }
 		return i > d.line && strings.HasPrefix(l.Request, "LeaveGroup") && !strings.Contains(l.Answer, "ErrorCode:") &&
 			slices.ContainsFunc(memberOf.FindAllStringSubmatch(l.Request, -1), leaves)
-	})
-}
-
-// heartbeatsRequestingAssignor returns the indexes in d.Lines of the group's successful heartbeats that
-// requested a server-side assignor.
-func heartbeatsRequestingAssignor(d *Difference) []int {
-	return slices.DeleteFunc(d.requestIndexesForGroup(), func(i int) bool {
-		l := d.Lines[i]
-		return !strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || !strings.Contains(l.Request, "ServerAssignor:") || strings.Contains(l.Answer, "ErrorCode:")
 	})
 }
 

@@ -19,7 +19,7 @@ func TestKnownDeviationsHaveARow(t *testing.T) {
 	for _, k := range known {
 		row, ok := strings.CutPrefix(k.Reference, deviations)
 		if !ok {
-			if strings.Contains(k.Reference, "Kafka after 4.2") || strings.Contains(k.Reference, "deviations.md") {
+			if strings.Contains(k.Reference, "deviations.md") {
 				t.Errorf("%s: %q names no row of docs/deviations.md", k.Name, k.Reference)
 			}
 			continue
@@ -37,12 +37,10 @@ func TestKnownDeviationsHaveARow(t *testing.T) {
 // TestKnownIsNarrow: what ends a world explains the differences of its own group alone.
 func TestKnownIsNarrow(t *testing.T) {
 	const (
-		wish  = "a member that asks for another assignor starts a new epoch"
 		twice = "a JoinGroup that names a protocol twice"
 		size  = "the size of batches that the broker has compressed"
 		over  = "Kafka never answers a waiting JoinGroup or SyncGroup after the same member has sent another one"
 
-		wished   = `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:"m0" ServerAssignor:"range"}`
 		beat     = `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:"m1"}`
 		beatC1   = `ConsumerGroupHeartbeat v1 {Group:"c1" MemberID:"m1"}`
 		doubled  = `JoinGroup v9 {Group:"g0" Protocols:[{Name:"range"} {Name:"range"}]}`
@@ -68,13 +66,6 @@ func TestKnownIsNarrow(t *testing.T) {
 		lines             []TranscriptEntry // The last one differs.
 		want              string
 	}{
-		"an epoch after a wish":         {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []TranscriptEntry{answered(wished, "{}"), answered(beat, "{}")}, wish},
-		"the wish itself":               {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []TranscriptEntry{answered(wished, "{}")}, wish},
-		"a wish, described":             {kmsg.ConsumerGroupDescribe, ".Groups[].Epoch", "3", "2", []TranscriptEntry{answered(wished, "{}"), answered(describe, "{}")}, wish},
-		"two epochs of one wish":        {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "4", "2", []TranscriptEntry{answered(wished, "{}"), answered(beat, "{}")}, ""},
-		"an epoch of another group":     {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []TranscriptEntry{answered(wished, "{}"), answered(beatC1, "{}")}, ""},
-		"a wish that was refused":       {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "2", []TranscriptEntry{answered(wished, "{ErrorCode:UNSUPPORTED_ASSIGNOR}"), answered(beat, "{}")}, ""},
-		"a producer's epoch":            {kmsg.EndTxn, ".ProducerEpoch", "3", "2", []TranscriptEntry{answered(wished, "{}"), answered(`EndTxn v5 {TransactionalID:"c0"}`, "{}")}, ""},
 		"sizes, compressed here":        {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(squeezed, "{}"), answered(dirs, "{}")}, size},
 		"sizes, as they came":           {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(kept, "{}"), answered(dirs, "{}")}, ""},
 		"an unanswered join":            {kmsg.JoinGroup, "", "{}", noAnswer, []TranscriptEntry{answered(doubled, noAnswer)}, twice},

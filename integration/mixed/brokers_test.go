@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,13 +27,16 @@ var moves = flag.Int("moves", 50, "how often TestGuestBroker moves a leadership 
 // transactions live on the guest alone. It is killed, is fenced and comes back. The leadership of a
 // partition on both brokers moves back and forth under load.
 func TestGuestBroker(t *testing.T) {
-	for _, pair := range [][2]product{{apache, moldau}, {apache44, moldau}, {moldau, apache}} {
+	for _, pair := range [][2]product{{apache, moldau}, {apache42, moldau}, {moldau, apache}, {moldau, apache42}} {
 		t.Run(fmt.Sprintf("%s in %s", pair[1], pair[0]), func(t *testing.T) {
-			guest := &node{product: pair[1], roles: broker}
+			host, guest := &node{product: pair[0], roles: combined}, &node{product: pair[1], roles: broker}
+			if guest.product == apache42 {
+				host.release = "4.2"
+			}
 			// All brokers need the same numbers of partitions: Apache Kafka uses its own setting to
 			// place a group, even if another broker has created the topic with another number.
 			c := newCluster(t, staticVoters, "offsets.topic.num.partitions=4\ntransaction.state.log.num.partitions=4\ngroup.initial.rebalance.delay.ms=0\n",
-				&node{product: pair[0], roles: combined}, guest)
+				host, guest)
 			c.formatAndStart()
 			c.create("guest", 2)
 			c.create("both", 1, 2)
@@ -57,21 +59,6 @@ func TestGuestBroker(t *testing.T) {
 			c.read(c.client(kgo.ConsumeTopics("both")), written)
 			t.Logf("%d records, %d moves of the leadership, %d equal bytes", len(written), *moves, c.compareLogs("both-0"))
 		})
-	}
-}
-
-// TestNewerMetadataVersion lets a broker join a cluster with the default levels of Apache Kafka 4.4.
-func TestNewerMetadataVersion(t *testing.T) {
-	host, guest := &node{product: apache44, roles: controller}, &node{product: moldau, roles: broker}
-	c := newCluster(t, staticVoters, "", host, guest)
-	apache44.tool(t, "", "kafka-storage", "format", "-t", clusterID, "-c", host.settings())
-	c.start(host)
-	out, err := exec.CommandContext(c.limited(), *binary, "serve", "--config", guest.settings()).CombinedOutput()
-	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-	last := lines[len(lines)-1]
-	t.Log(last)
-	if err == nil || !strings.Contains(last, "metadata.version is at level") || !strings.Contains(last, "start a release that supports it") {
-		t.Errorf("the broker ended with %v:\n%s", err, out)
 	}
 }
 

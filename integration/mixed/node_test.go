@@ -23,15 +23,15 @@ type product string
 
 const (
 	moldau   product = "Moldau"
-	apache   product = "Apache 4.2"
-	apache44 product = "Apache 4.4"
+	apache   product = "Apache 4.4"
+	apache42 product = "Apache 4.2"
 )
 
 // home returns the folder with the jars and tools of a release of Apache Kafka.
 func (p product) home() string {
 	home := cmp.Or(os.Getenv("APACHE_HOME"), "../../.apache")
-	if p == apache44 {
-		return filepath.Join(home, "4.4.0")
+	if p == apache42 {
+		return filepath.Join(home, "4.2.2")
 	}
 	return home
 }
@@ -64,6 +64,7 @@ type node struct {
 	product product
 	roles   string
 
+	release              string // The Kafka release whose feature levels the node is formatted with; default: its own.
 	id                   int32
 	addr, controllerAddr string
 	home                 string    // Has the settings file, the log and the data directory.
@@ -92,12 +93,14 @@ func (n *node) log() string {
 	return string(text)
 }
 
-// format formats the data directory, without the features that Moldau does not serve.
+// format formats the data directory.
 func (n *node) format(t *testing.T, more ...string) {
 	t.Helper()
 	args := []string{"format", "-t", clusterID, "-c", n.settings()}
+	if n.release != "" {
+		args = append(args, "--release-version", n.release)
+	}
 	if n.product != moldau {
-		args = append(args, "--release-version", "4.2", "--feature", "share.version=0", "--feature", "streams.version=0")
 		n.product.tool(t, "", "kafka-storage", append(args, more...)...)
 		return
 	}

@@ -95,12 +95,9 @@ var (
 )
 
 // shape returns the sorted lines of a tool's output, without the ids and numbers that differ between
-// any two clusters. Features keep their levels; those that Moldau does not serve are left out.
+// any two clusters. Features keep their levels.
 func shape(out string) (lines []string) {
 	for line := range strings.Lines(out) {
-		if strings.Contains(line, "share.version") || strings.Contains(line, "streams.version") {
-			continue
-		}
 		if strings.HasPrefix(line, "Feature:") {
 			line, _, _ = strings.Cut(line, "Epoch:")
 		} else {

@@ -25,6 +25,7 @@ chooses itself make no difference. A world with a difference is reduced to the
 requests that cause it, and printed.
 
 Configure both brokers alike: group.initial.rebalance.delay.ms=0,
+group.consumer.assignment.interval.ms=0,
 offsets.retention.check.interval.ms=86400000, and the same number of partitions
 of __consumer_offsets and __transaction_state. The exit code is 1 if there was a
 difference without a known explanation.`,

@@ -18,7 +18,7 @@ var logdirsScenarios = []scenario.Scenario{
 func testDescribeLogDirs(t *scenario.T) {
 	topic := t.NewTopic(2)
 	t.MustProduce(topic, scenario.BatchOfSize(10000))
-	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 5, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, v, kmsg.NewPtrDescribeLogDirsRequest())
 		t.RequireNoErrorCode("describe", resp.ErrorCode)
 		sizes := map[int32]int64{}
@@ -48,7 +48,7 @@ func testDescribeLogDirs(t *scenario.T) {
 
 func testDescribeLogDirsOfNamedPartitions(t *scenario.T) {
 	topic := t.NewTopic(2)
-	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for name, partitions := range map[string][]int32{topic: {1, 7}, t.UniqueName("missing"): {0}} {
 			rt := kmsg.NewDescribeLogDirsRequestTopic()
@@ -72,7 +72,7 @@ func testDescribeLogDirsResponse(t *scenario.T) {
 	topic := t.NewTopic(3)
 	size := int64(len(scenario.BatchOfSize(1000).Bytes()))
 	t.MustProduce(topic, scenario.BatchOfSize(1000))
-	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: []int32{0, 1, 3, -1}}}
 		got := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, v, req)

@@ -28,7 +28,7 @@ var describeScenarios = []scenario.Scenario{
 	{ID: "configs.describe.logger", Says: "DescribeConfigs returns the levels of the broker's loggers.", Refs: []string{"KIP-412"}, Run: testDescribeLoggers},
 	{ID: "configs.describe.whole-answer", Says: "In every version DescribeConfigs returns every field of a config.", Run: testDescribeConfigsResponse},
 	{ID: "configs.describe.whole-answer.refused", Says: "DescribeConfigs returns a code and a message for each resource that does not exist.", Run: testDescribeConfigsErrorResponses},
-	{ID: "configs.describe.whole-answer.kinds", Says: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Refs: []string{"KIP-848", "KIP-714"}, Since: "4.0", Run: testDescribeNonTopicResources},
+	{ID: "configs.describe.whole-answer.kinds", Says: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Refs: []string{"KIP-848", "KIP-714"}, Since: "4.4", Run: testDescribeNonTopicResources},
 	{ID: "configs.describe.one-bad-type", Says: "An unknown resource type fails the whole DescribeConfigs request.", Run: testUnknownResourceTypeFailsRequest}, // Found by a differential run, which compares Moldau with Kafka.
 	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: testDescribeFormatsDoublesLikeJava},           // Found by a differential run, which compares Moldau with Kafka.
 }
@@ -345,7 +345,7 @@ func testDescribeNonTopicResources(t *scenario.T) {
 	own := plainSetting("consumer.session.timeout.ms", "50000", kmsg.ConfigTypeInt)
 	own.IsDefault, own.Source = false, 8 // DYNAMIC_GROUP_CONFIG
 	own.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
-		synonym(own.Name, "50000", 8),
+		synonym(own.Name, "50000", 8), synonym("group."+own.Name, "45000", kmsg.ConfigSourceDefaultConfig),
 	}
 	unset := plainSetting("interval.ms", "300000", kmsg.ConfigTypeInt)
 	interval := unset

@@ -27,7 +27,7 @@ func deleteGroup(t *scenario.T, version int16, group string) int16 {
 }
 
 func testDeleteGroups(t *scenario.T) {
-	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 3, func(v int16) {
 		m := t.NewStableGroupMember(t.NewGroupID())
 		t.RequireErrorCode("not empty", deleteGroup(t, v, m.Group), kerr.NonEmptyGroup)
 		t.RequireNoErrorCode("leave", m.Leave())
@@ -54,7 +54,7 @@ func testOffsetsOfDeletedTopic(t *scenario.T) {
 
 func testDeleteGroupsResponse(t *scenario.T) {
 	m, missing, topic := t.NewStableGroupMember(t.NewGroupID()), t.UniqueName("missing"), t.NewTopic(1)
-	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 2, func(v int16) {
+	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 3, func(v int16) {
 		empty := t.NewGroupID()
 		t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
 		req := kmsg.NewPtrDeleteGroupsRequest()

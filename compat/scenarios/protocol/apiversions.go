@@ -63,13 +63,13 @@ func testUnknownAPIVersionsVersion(t *scenario.T) {
 }
 
 func testAPIVersionsHeaderHasNoTags(t *scenario.T) {
-	t.ForEachAPIVersion(kmsg.ApiVersions, 0, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ApiVersions, 0, 5, func(v int16) {
 		t.RequireNoErrorCode("ApiVersions", requestAPIVersions(t, t.Dial(), v).ErrorCode)
 	})
 }
 
 func testRejectsInvalidClientSoftware(t *scenario.T) {
-	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 5, func(v int16) {
 		for _, bad := range [][2]string{{"", "1.0"}, {"moldau", ""}, {"-moldau", "1"}, {"mol dau", "1"}, {"moldau", "1."}, {"möldau", "1"}} {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.ClientSoftwareName, req.ClientSoftwareVersion = bad[0], bad[1]
@@ -82,7 +82,7 @@ func testRejectsInvalidClientSoftware(t *scenario.T) {
 }
 
 func testAPIVersionsReturnsFeatures(t *scenario.T) {
-	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 5, func(v int16) {
 		resp := requestAPIVersions(t, t.Dial(), v)
 		supported := map[string][2]int16{}
 		for _, f := range resp.SupportedFeatures {
@@ -114,7 +114,7 @@ func testAPIVersionsReturnsFeatures(t *scenario.T) {
 
 func testAllVersionsListSameAPIs(t *scenario.T) {
 	want := requestAPIVersions(t, t.Conn(), 0).ApiKeys
-	t.ForEachAPIVersion(kmsg.ApiVersions, 1, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ApiVersions, 1, 5, func(v int16) {
 		got := map[int16][2]int16{}
 		for _, k := range requestAPIVersions(t, t.Conn(), v).ApiKeys {
 			got[k.ApiKey] = [2]int16{k.MinVersion, k.MaxVersion}
@@ -142,7 +142,7 @@ func testAdvertisesJoinGroupV0(t *scenario.T) {
 }
 
 func testAPIVersionsErrorResponse(t *scenario.T) {
-	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 4, func(v int16) {
+	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 5, func(v int16) {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "-", "1"
 		scenario.RequireEqualFields(t, "ApiVersions", scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req), scenario.BuildMessagePtr(func(r *kmsg.ApiVersionsResponse) {
