@@ -62,7 +62,7 @@ type fetchCall struct {
 	poll      fetchSessionHandle
 	began     time.Time
 	isolation replica.IsolationLevel
-	replicaID int32 // -1 for consumers, debugReplica for debugging, otherwise the id of a follower.
+	replicaID int32 // Negative for consumers, otherwise the id of a follower.
 	epoch     int64 // The broker epoch of the follower; -1 if the request has none.
 	maxBytes  int
 	minBytes  int
@@ -84,8 +84,8 @@ type partitionFetchState struct {
 	included  bool
 }
 
-// debugReplica is the replica id that a debugging consumer sends. Such a consumer can read past the
-// high watermark and from any replica.
+// debugReplica is the replica id of a debugging consumer. It may list the offsets of any replica, but
+// it fetches like any other consumer.
 const debugReplica = -2
 
 // defaultFetchBytes is the default of fetch.max.bytes.
@@ -99,7 +99,7 @@ func (f *fetchCall) initFromRequest() {
 		f.replicaID, f.epoch = f.req.ReplicaState.ID, f.req.ReplicaState.Epoch
 	}
 	switch {
-	case f.replicaID != -1:
+	case f.isFromFollower():
 		f.isolation = replica.LogEnd
 	case f.req.IsolationLevel == 1:
 		f.isolation = replica.Committed
@@ -290,7 +290,7 @@ func (f *fetchCall) readPartitionRecords(r *partitionFetchState, left int, minOn
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
 		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne,
 		Isolation:  f.isolation,
-		AnyReplica: f.replicaID == debugReplica || f.replicaID == -1 && f.req.Version >= 11,
+		AnyReplica: !f.isFromFollower() && f.req.Version >= 11,
 	}
 	if f.isFromFollower() {
 		q.Follower = &replica.FollowerFetchInfo{ID: f.replicaID, BrokerEpoch: f.epoch, LogStart: r.ask.LogStart, Again: again}

@@ -22,6 +22,10 @@ func testFetchWithReadCommitted(p *scenario.TxnProducer) {
 	scenario.RequireEqual(t, "high watermark", got.HighWatermark, 6)
 	scenario.RequireEqual(t, "aborted transactions", len(got.AbortedTransactions), 0)
 	scenario.RequireEqual(t, "uncommitted records", len(t.ReadRecords(topic, 0)), 6)
+	debugging := t.FetchRequest(12, topic, scenario.PartitionToFetch{})
+	debugging.ReplicaID, debugging.IsolationLevel = -2, 1
+	got = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, 12, debugging).Topics).Partitions)
+	scenario.RequireEqual(t, "committed bytes for the replica id -2", len(got.RecordBatches), 0)
 	req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
 	req.IsolationLevel = 1
 	listed := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestAPIVersion(kmsg.ListOffsets, 8), req).Topics).Partitions)
