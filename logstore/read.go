@@ -189,6 +189,18 @@ func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batc
 	return nil
 }
 
+// ForEachBatchHeaderInSpan calls visit for the header of each batch in a span, until visit returns
+// false or a header is damaged. A header is valid until visit returns.
+func (l *Log) ForEachBatchHeaderInSpan(s Span, visit func(batch.Batch) bool) error {
+	if s.r == nil {
+		return nil
+	}
+	if err := s.r.seg.ForEachBatchHeaderBetween(s.r.at.Position, s.r.at.Position+s.r.n, visit); err != nil {
+		return l.wrapIOError("read", err)
+	}
+	return nil
+}
+
 // AbortedTxns returns the aborted transactions that overlap [from, upTo), ordered by the offsets of
 // their markers.
 func (l *Log) AbortedTxns(from, upTo int64) ([]producer.AbortedTxn, error) {

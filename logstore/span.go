@@ -53,6 +53,13 @@ func (s Span) StartPosition() LogPosition {
 	return s.r.at
 }
 
+// Narrow reduces the span and all its copies to the bytes in [from, to). Both positions must be batch
+// boundaries. Call it before AppendMappedBuffers.
+func (s Span) Narrow(from, to int) {
+	s.r.at.Position += int64(from)
+	s.r.n, s.r.held = int64(to-from), 0
+}
+
 // AppendMappedBuffers appends this range of the segment file to dst, as read-only memory-mapped
 // slices. Pass the slices only to system calls such as writev, because Go code that reads them
 // crashes if the file is truncated. If the file cannot be mapped, it returns dst unchanged and

@@ -196,6 +196,24 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 	return nil
 }
 
+// ForEachBatchHeaderBetween calls visit for the header of each batch between two file positions, until
+// visit returns false or a header is damaged. A header is valid until visit returns.
+func (s *Segment) ForEachBatchHeaderBetween(pos, limit int64, visit func(batch.Batch) bool) error {
+	w := s.newBatchHeaderReader(limit)
+	defer w.close()
+	for pos < limit {
+		h, err := w.readHeaderAt(pos)
+		if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
+			return nil // LocateBatch reports and skips the damage when a read begins there.
+		}
+		if err != nil || !visit(h) {
+			return err
+		}
+		pos += int64(h.Size())
+	}
+	return nil
+}
+
 // batchHeaderReader reads the batch headers of a segment in file order. If batches are small, one disk
 // read covers several of them. If a batch is large, only its header is read.
 type batchHeaderReader struct {

@@ -1,0 +1,97 @@
+package replica
+
+import (
+	"math"
+	"slices"
+
+	"github.com/moldau-broker/moldau/logstore"
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// BatchReadRequest asks the leader for the batches that cover a number of offsets.
+type BatchReadRequest struct {
+	// OffsetCount counts from Offset, or from the next batch if no batch contains Offset.
+	Offset, OffsetCount int64
+	// The other fields have the same meaning as in ReadRequest.
+	MaxBytes  int
+	MinOne    bool
+	Isolation IsolationLevel
+}
+
+// BatchInfo describes a batch in the result of ReadBatches.
+type BatchInfo struct {
+	Base, End           int64
+	Position, SizeBytes int // Position is relative to the span.
+	// Aborted is set for the data of aborted transactions, if the isolation level is Committed.
+	Aborted bool
+
+	txnProducerID int64 // batch.NoProducerID unless the batch has transactional data.
+}
+
+// ReadBatches returns batches from one segment, and describes each of them. It reads only their
+// headers. The caller must release the span. The errors are those of Read.
+func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.Span, []BatchInfo, error) {
+	if err := p.checkReadable(-1, false); err != nil {
+		return logstore.Span{}, nil, err
+	}
+	upTo := p.readLimit(q.Isolation)
+	span, err := p.log.Read(q.Offset, math.MaxInt32, upTo, true)
+	if err != nil {
+		return logstore.Span{}, nil, p.handleLogError(err)
+	}
+	var batches []BatchInfo
+	size, end := 0, int64(0)
+	err = p.log.ForEachBatchHeaderInSpan(span, func(h batch.Batch) bool {
+		if size+h.Size() > q.MaxBytes && (size > 0 || !q.MinOne) || h.BaseOffset() < end || h.NextOffset() > upTo.Offset {
+			return false
+		}
+		b := BatchInfo{Base: h.BaseOffset(), End: h.NextOffset(), Position: size, SizeBytes: h.Size(), txnProducerID: batch.NoProducerID}
+		if h.IsTransactional() && !h.IsControl() {
+			b.txnProducerID = h.ProducerID()
+		}
+		batches, size, end = append(batches, b), size+b.SizeBytes, b.End
+		return end-max(q.Offset, batches[0].Base) < q.OffsetCount
+	})
+	if err == nil && q.Isolation == Committed {
+		err = p.markAbortedBatches(batches)
+	}
+	if err != nil {
+		batches, err = nil, p.handleLogError(err)
+	}
+	if len(batches) == 0 {
+		span.Release()
+		return logstore.Span{}, nil, err
+	}
+	span.Narrow(0, size)
+	return span, batches, nil
+}
+
+func (p *Partition) markAbortedBatches(batches []BatchInfo) error {
+	if !slices.ContainsFunc(batches, func(b BatchInfo) bool { return b.txnProducerID != batch.NoProducerID }) {
+		return nil
+	}
+	aborted, err := p.log.AbortedTxns(batches[0].Base, batches[len(batches)-1].End)
+	for i, b := range batches {
+		batches[i].Aborted = slices.ContainsFunc(aborted, func(t producer.AbortedTxn) bool {
+			return t.ProducerID == b.txnProducerID && t.First < b.End && b.Base < t.Last
+		})
+	}
+	return err
+}
+
+// EstimateReadableBytes returns how many bytes a reader can get from an offset on. The result is
+// math.MaxInt32 if waiting would not give the reader more: the segment is complete, or the read fails.
+func (p *Partition) EstimateReadableBytes(offset int64, isolation IsolationLevel) int64 {
+	upTo := p.readLimit(isolation)
+	span, err := p.log.Read(offset, math.MaxInt32, upTo, true)
+	defer span.Release()
+	if err != nil || span.Len() > 0 && span.StartPosition().Segment != upTo.Segment {
+		return math.MaxInt32
+	}
+	return int64(span.Len())
+}
+
+func (p *Partition) readLimit(isolation IsolationLevel) logstore.LogPosition {
+	return [...]logstore.LogPosition{Uncommitted: p.log.HighWatermark(), Committed: p.log.LastStablePosition(), LogEnd: p.log.End()}[isolation]
+}
