@@ -127,6 +127,7 @@ var pure = []string{
 	"coordinator/txn",
 	"broker/internal/formation", "broker/internal/lifecycle", "broker/internal/replica/state", "broker/internal/session",
 	"broker/internal/quorum/kraft",
+	"broker/internal/share/inflight",
 	"broker/internal/telemetry/clients",
 	"logstore/compact",
 	"logstore/producer",

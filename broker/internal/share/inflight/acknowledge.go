@@ -1,0 +1,154 @@
+package inflight
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// The types of acknowledgements. The values are Kafka's.
+const (
+	Gap     int8 = iota // The offset has no record for the application.
+	Accept              // The record was processed.
+	Release             // The record should be delivered again.
+	Reject              // The record cannot be processed.
+	Renew               // The member needs more time (KIP-1222).
+)
+
+// Acknowledgement is a member's report on the offsets from First to Last. Types has either one
+// element for all offsets, or one for each.
+type Acknowledgement struct {
+	First, Last int64
+	Types       []int8
+}
+
+var (
+	// ErrInvalidAcknowledgement means that acknowledgements are malformed or lie past the delivered offsets.
+	ErrInvalidAcknowledgement = errors.New("the acknowledgement is invalid")
+	// ErrRecordState means that the state of a record does not allow the acknowledgement.
+	ErrRecordState = errors.New("the record cannot be acknowledged")
+)
+
+// ValidateAcknowledgements checks that the acknowledgements of one partition are sorted and have
+// known types. Renew is valid only if the request announces renewals.
+func ValidateAcknowledgements(acks []Acknowledgement, announcesRenewal bool) error {
+	previous := int64(-1)
+	for _, a := range acks {
+		if a.First > a.Last || a.First < previous {
+			return fmt.Errorf("%w: the offsets %d to %d are not in ascending order", ErrInvalidAcknowledgement, a.First, a.Last)
+		}
+		if n := int64(len(a.Types)); n != 1 && n-1 != a.Last-a.First {
+			return fmt.Errorf("%w: there are %d types for the offsets %d to %d", ErrInvalidAcknowledgement, n, a.First, a.Last)
+		}
+		for _, t := range a.Types {
+			if t < Gap || t > Renew || t == Renew && !announcesRenewal {
+				return fmt.Errorf("%w: this request cannot have the type %d", ErrInvalidAcknowledgement, t)
+			}
+		}
+		previous = a.Last
+	}
+	return nil
+}
+
+// Acknowledge applies all of a member's validated acknowledgements, or none. As in Kafka, it ignores
+// offsets before the window. If queued is true, the member must wait for the next write.
+func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks []Acknowledgement) (queued bool, err error) {
+	var ranges []Range
+	var types []int8
+	next := w.start
+	for _, a := range acks {
+		if a.Last < w.start {
+			continue
+		}
+		if max(a.First, w.start) < next {
+			return false, fmt.Errorf("%w: offset %d appears twice", ErrRecordState, a.First)
+		}
+		if err := w.checkOwner(member, a); err != nil {
+			return false, err
+		}
+		for i, t := range a.Types {
+			if t == Renew && !rules.AllowRenewal {
+				return false, fmt.Errorf("%w: the group has share.renew.acknowledge.enable=false", ErrRecordState)
+			}
+			if i > 0 {
+				if t == a.Types[i-1] {
+					continue
+				}
+				ranges[len(ranges)-1].End = a.First + int64(i)
+			}
+			ranges, types = append(ranges, Range{a.First + int64(i), a.Last + 1}), append(types, t)
+		}
+		next = a.Last + 1
+	}
+	w.modifyRanges(ranges, func(i int, e *entry) {
+		if types[i] == Renew {
+			e.lockExpiry = now + rules.LockDuration
+			return
+		}
+		e.change = change{stage: changeQueued, target: rules.stateAfter(types[i], e.deliveries), byMember: true, rejected: types[i] == Reject}
+		queued = true
+	})
+	w.compact()
+	return queued, nil
+}
+
+// checkOwner returns an error unless the member holds the locks of all acknowledged offsets.
+func (w *Window) checkOwner(member string, a Acknowledgement) error {
+	if len(w.entries) == 0 {
+		return fmt.Errorf("%w: no record of the partition is acquired", ErrRecordState)
+	}
+	if a.Last >= w.end {
+		return fmt.Errorf("%w: offset %d is past the acquired records", ErrInvalidAcknowledgement, a.Last)
+	}
+	for _, e := range overlapping(w.entries, Range{a.First, a.Last + 1}) {
+		if !e.isSettledIn(Acquired) || e.owner != member {
+			return fmt.Errorf("%w: the member does not hold the lock of offset %d, which may have expired", ErrRecordState, max(e.First, a.First))
+		}
+	}
+	return nil
+}
+
+// stateAfter returns the state of a record after an acknowledgement that ends its lock.
+func (r Rules) stateAfter(ackType int8, deliveries int16) State {
+	switch {
+	case ackType == Accept:
+		return Acknowledged
+	case ackType == Release && deliveries < r.MaxDeliveries:
+		return Available
+	case ackType != Gap && r.UseDeadLetters:
+		return Archiving
+	}
+	return Archived
+}
+
+// ReleaseMemberLocks queues the release of all records of a member, and reports whether there are any.
+func (w *Window) ReleaseMemberLocks(rules Rules, member string) bool {
+	return w.releaseLocks(rules, func(e *entry) bool { return e.owner == member })
+}
+
+// ReleaseExpiredLocks queues the release of all records with expired locks, and reports whether
+// there are any.
+func (w *Window) ReleaseExpiredLocks(now time.Duration, rules Rules) bool {
+	return w.releaseLocks(rules, func(e *entry) bool { return e.lockExpiry <= now })
+}
+
+func (w *Window) releaseLocks(rules Rules, matches func(*entry) bool) (queued bool) {
+	for i := range w.entries {
+		if e := &w.entries[i]; e.isSettledIn(Acquired) && matches(e) {
+			e.change = change{stage: changeQueued, target: rules.stateAfter(Release, e.deliveries)}
+			queued = true
+		}
+	}
+	w.compact()
+	return queued
+}
+
+// NextLockExpiry returns when ReleaseExpiredLocks must be called next, or false if there are no locks.
+func (w *Window) NextLockExpiry() (earliest time.Duration, found bool) {
+	for i := range w.entries {
+		if e := &w.entries[i]; e.isSettledIn(Acquired) && (!found || e.lockExpiry < earliest) {
+			earliest, found = e.lockExpiry, true
+		}
+	}
+	return earliest, found
+}

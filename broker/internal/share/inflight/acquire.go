@@ -1,0 +1,200 @@
+package inflight
+
+import (
+	"math"
+	"slices"
+	"sort"
+	"time"
+)
+
+// Demand describes the records that a member asks for.
+type Demand struct {
+	Member     string
+	MaxRecords int64
+	// ChunkRecords is the number of records that the member prefers to acknowledge together. It is
+	// BatchSize in a ShareFetch request.
+	ChunkRecords int64
+	// Exact forbids exceeding MaxRecords to complete a batch. It is the mode record_limit (KIP-1206).
+	Exact bool
+}
+
+// Batch describes a record batch in the log.
+type Batch struct {
+	Range
+	// Aborted is set if the batch belongs to an aborted transaction that the group must not see.
+	Aborted bool
+}
+
+// Delivery is a range of offsets that a member has acquired.
+type Delivery struct {
+	Range
+	Count int16 // 1 for the first delivery.
+}
+
+// NextOffset returns the lowest offset that a member could acquire, if the log has it. It returns
+// false if the window is full and has no available record.
+func (w *Window) NextOffset(rules Rules) (int64, bool) {
+	for i := range w.entries {
+		if w.entries[i].state == Available {
+			return w.entries[i].First, true
+		}
+	}
+	return w.end, w.room(rules) > 0
+}
+
+func (w *Window) room(rules Rules) int64 { return rules.MaxInFlight - (w.end - w.start) }
+
+// OffsetsToRead returns the offsets whose batches Acquire needs to deliver maxRecords records.
+func (w *Window) OffsetsToRead(rules Rules, maxRecords int64) Range {
+	first, _ := w.NextOffset(rules)
+	end := first
+	for i := 0; i < len(w.entries) && maxRecords > 0; i++ {
+		if e := &w.entries[i]; e.state == Available {
+			end = max(e.First+min(e.Len(), maxRecords), e.chunk.End)
+			maxRecords -= e.Len()
+		}
+	}
+	if more := min(maxRecords, w.room(rules)); more > 0 {
+		end = w.end + more
+	}
+	return Range{first, end}
+}
+
+// Acquire locks available records for a member, lowest offsets first. The batches must be
+// consecutive in the log, and there must be at least one. As in Kafka, the result includes control
+// records and compacted offsets between the batches, which the member acknowledges as gaps.
+func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches []Batch) []Delivery {
+	a := acquisition{Demand: demand, maxDeliveries: rules.MaxDeliveries, batches: batches, remaining: demand.MaxRecords}
+	rest := Range{max(batches[0].First, w.start), batches[len(batches)-1].End}
+	if room := w.room(rules); room > 0 {
+		a.remaining = min(a.remaining, room)
+	} else {
+		rest.End = min(rest.End, w.end)
+	}
+	for rest.Len() > 0 && a.remaining > 0 {
+		part := rest
+		switch entries := overlapping(w.entries, rest); {
+		case len(entries) == 0:
+			a.planFirstDelivery(part)
+		case entries[0].state != Available:
+			part = rest.intersect(entries[0].Range)
+		case entries[0].chunk == Range{}:
+			part = rest.intersect(entries[0].Range)
+			a.planFirstDelivery(part)
+		default:
+			part = rest.intersect(entries[0].chunk)
+			a.planRedelivery(part, overlapping(entries, part))
+		}
+		rest.First = part.End
+	}
+	return w.lockPlannedRecords(now+rules.LockDuration, &a)
+}
+
+// acquisition is the plan that one call of Acquire makes before it changes the window.
+type acquisition struct {
+	Demand
+	maxDeliveries int16
+	batches       []Batch
+	remaining     int64 // How many more records may be planned.
+
+	newChunks []Range
+	planned   []Range
+}
+
+// planFirstDelivery takes records from the beginning of a range that was never delivered.
+func (a *acquisition) planFirstDelivery(free Range) {
+	exact := Range{free.First, free.First + min(free.Len(), a.remaining)}
+	first, last := BatchIndexOf(a.batches, exact.First), BatchIndexOf(a.batches, exact.End-1)
+	chunk := Range{free.First, min(free.End, max(exact.End, a.batches[last].End))}
+	if a.Exact {
+		a.newChunks = append(a.newChunks, chunk)
+		a.take(exact)
+		return
+	}
+	for _, b := range a.batches[first+1 : last+1] {
+		if full := (Range{chunk.First, b.First}); full.Len() >= a.ChunkRecords {
+			a.newChunks = append(a.newChunks, full)
+			a.take(full)
+			chunk.First = b.First
+		}
+	}
+	a.newChunks = append(a.newChunks, chunk)
+	a.take(chunk)
+}
+
+// planRedelivery takes the available records from a part of one chunk.
+//
+// A record that crashes its consumer must not use up the attempts of its neighbours. So after half of
+// the attempts, a chunk is delivered without other chunks and in ever smaller pieces. In the last
+// attempt, each record is delivered alone.
+func (a *acquisition) planRedelivery(part Range, entries []entry) {
+	threshold := max(2, (a.maxDeliveries+1)/2)
+	isSuspect := func(e entry) bool { return e.state == Available && e.deliveries >= threshold }
+	if slices.ContainsFunc(entries, isSuspect) {
+		defer func() { a.remaining = 0 }()
+		if len(a.planned) > 0 {
+			return
+		}
+	}
+	taken, limit := int64(0), int64(math.MaxInt64)
+	if a.Exact {
+		limit = a.remaining
+	}
+	for _, e := range entries {
+		switch {
+		case e.state != Available:
+			continue
+		case isSuspect(e) && e.deliveries >= a.maxDeliveries-1:
+			limit = 1
+		case isSuspect(e):
+			limit = min(limit, max(1, e.chunk.Len()>>(e.deliveries-threshold+1)))
+		}
+		if taken >= limit {
+			return
+		}
+		r := part.intersect(e.Range)
+		r.End = r.First + min(r.Len(), limit-taken)
+		a.take(r)
+		taken += r.Len()
+	}
+}
+
+func (a *acquisition) take(r Range) {
+	a.planned = append(a.planned, r)
+	a.remaining -= r.Len()
+}
+
+// lockPlannedRecords carries out a plan. It archives aborted records instead of delivering them.
+func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisition) (deliveries []Delivery) {
+	if n := len(a.newChunks); n > 0 {
+		w.extendTo(a.newChunks[n-1].End)
+		w.modifyRanges(a.newChunks, func(i int, e *entry) { e.chunk = a.newChunks[i] })
+	}
+	var aborted []Range
+	for _, b := range a.batches {
+		if b.Aborted {
+			aborted = append(aborted, b.Range)
+		}
+	}
+	w.modifyRanges(aborted, archiveIfAvailable)
+	w.modifyRanges(a.planned, func(_ int, e *entry) {
+		if e.state == Available {
+			e.state, e.owner, e.lockExpiry = Acquired, a.Member, expiry
+			e.deliveries++
+			deliveries = append(deliveries, Delivery{e.Range, e.deliveries})
+		}
+	})
+	w.compact()
+	return deliveries
+}
+
+func archiveIfAvailable(_ int, e *entry) {
+	if e.state == Available {
+		e.state = Archived
+	}
+}
+
+// BatchIndexOf returns the index of the last batch that begins at or before the offset, or -1.
+func BatchIndexOf(batches []Batch, offset int64) int {
+	return sort.Search(len(batches), func(i int) bool { return batches[i].First > offset }) - 1
+}

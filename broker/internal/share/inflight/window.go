@@ -1,0 +1,194 @@
+// Package inflight decides which member of a share group gets which records of one partition
+// (KIP-932). It is pure: the caller passes in the time and the headers of record batches, and stores
+// the updates that the package returns.
+//
+// A Window covers the offsets from the oldest unfinished record to the newest delivered record. Each
+// offset in it has a State:
+//
+//	Available ──► Acquired ──► Acknowledged            accepted
+//	    ▲          │   │
+//	    └──────────┘   └─────► (Archiving) ──► Archived   rejected, or delivered too often
+//	released, or the lock expired
+//
+// Acquisitions are not stored, so a new leader delivers acquired records again. Every change from
+// Acquired or Archiving is first queued, then written to the share coordinator (BeginWrite), and takes
+// effect only afterwards (FinishWrite). No member can acquire or acknowledge the record in between.
+//
+// Times are durations since any fixed moment, on a monotonic clock. Begin with Window, then read
+// acquire.go, acknowledge.go and write.go.
+package inflight
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+)
+
+// State is the delivery state of a record. The values are Kafka's.
+type State int8
+
+// The delivery states.
+const (
+	Available    State = iota // A member may acquire the record.
+	Acquired                  // A member holds the record's lock.
+	Acknowledged              // A member has processed the record.
+	Archiving                 // The record must be written to the dead-letter topic (KIP-1191).
+	Archived                  // The record is not delivered again.
+)
+
+func (s State) isFinal() bool { return s == Acknowledged || s == Archived }
+
+// Rules are the settings of a share group that a Window follows. They may change between calls.
+type Rules struct {
+	LockDuration   time.Duration // share.record.lock.duration.ms
+	MaxDeliveries  int16         // share.delivery.count.limit
+	MaxInFlight    int64         // share.partition.max.record.locks
+	AllowRenewal   bool          // share.renew.acknowledge.enable
+	UseDeadLetters bool          // The group has a dead-letter topic.
+}
+
+// Range holds the offsets from First up to, but not including, End.
+type Range struct{ First, End int64 }
+
+// Len returns the number of offsets.
+func (r Range) Len() int64 { return r.End - r.First }
+
+func (r Range) intersect(other Range) Range {
+	return Range{max(r.First, other.First), min(r.End, other.End)}
+}
+
+// entry is a range of offsets that have the same status.
+type entry struct {
+	Range
+	status
+}
+
+type status struct {
+	// chunk has the offsets that were first acquired together with this one. They are also redelivered
+	// together. It is zero if this leader knows of no delivery.
+	chunk      Range
+	owner      string        // The member id, in the state Acquired.
+	lockExpiry time.Duration // Set in the state Acquired.
+	deliveries int16
+	state      State
+	rejected   bool // In the state Archiving: a member rejected the record.
+	change     change
+}
+
+// isSettledIn reports whether the offsets have the given state and no change is under way.
+func (s *status) isSettledIn(state State) bool { return s.state == state && s.change.stage == noChange }
+
+// Window is the delivery state of one partition for one share group. Only one goroutine at a time
+// may use it.
+//
+// Between calls, the entries are sorted and cover [start, end) without holes, neighbours differ in
+// their status, and the first entry is not final. Memory therefore grows with the number of
+// acquisitions in flight, and not with the number of records.
+type Window struct {
+	start, end int64
+	entries    []entry
+}
+
+// Restore returns the window for a state that the share coordinator has stored. Offsets that the
+// sorted ranges leave out are available.
+func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
+	w := &Window{start: start, end: start}
+	for _, s := range stored {
+		if s.First < w.end || s.End <= s.First || s.State < Available || s.State > Archived || s.Deliveries < 0 {
+			return nil, fmt.Errorf("the stored range %+v is invalid after offset %d; reset the offsets of the share group", s, w.end)
+		}
+		if s.State == Acquired {
+			s.State = Available // Locks do not outlive their leader.
+		}
+		w.extendTo(s.First)
+		// The reason for a dead letter is not stored. Kafka infers it in the same way.
+		rejected := s.State == Archiving && s.Deliveries < rules.MaxDeliveries
+		w.entries = append(w.entries, entry{s.Range, status{chunk: s.Range, deliveries: s.Deliveries, state: s.State, rejected: rejected}})
+		w.end = s.End
+	}
+	w.compact()
+	return w, nil
+}
+
+// IsIdle reports whether the window has no locks and no dead letters, and so may be dropped.
+func (w *Window) IsIdle() bool {
+	return !slices.ContainsFunc(w.entries, func(e entry) bool { return e.state == Acquired || e.state == Archiving })
+}
+
+// SkipMissingOffsets archives the available offsets of a range that has no records, because
+// retention or compaction removed them. This needs no write, because the next leader finds the same gap.
+func (w *Window) SkipMissingOffsets(gap Range) {
+	if gap.End <= max(gap.First, w.start) {
+		return
+	}
+	w.extendTo(gap.End)
+	w.modifyRanges([]Range{gap}, archiveIfAvailable)
+	w.compact()
+}
+
+// extendTo adds offsets that were never delivered to the end of the window.
+func (w *Window) extendTo(end int64) {
+	if end > w.end {
+		w.entries = append(w.entries, entry{Range: Range{w.end, end}})
+		w.end = end
+	}
+}
+
+// overlapping returns the part of the sorted entries that has offsets in r.
+func overlapping(entries []entry, r Range) []entry {
+	entries = entries[sort.Search(len(entries), func(i int) bool { return entries[i].End > r.First }):]
+	return entries[:sort.Search(len(entries), func(i int) bool { return entries[i].First >= r.End })]
+}
+
+// modifyRanges splits entries at the bounds of the ranges, which must be sorted and disjoint. It then
+// calls modify for each entry within a range, with the index of that range.
+func (w *Window) modifyRanges(ranges []Range, modify func(int, *entry)) {
+	// New entries are appended and sorted once, because inserting each would take quadratic time.
+	sorted := len(w.entries)
+	for _, r := range slices.Backward(ranges) {
+		for _, bound := range [...]int64{r.End, r.First} {
+			if around := overlapping(w.entries[:sorted], Range{bound, bound}); len(around) > 0 {
+				upper := around[0]
+				around[0].End, upper.First = bound, bound
+				w.entries = append(w.entries, upper)
+			}
+		}
+	}
+	if len(w.entries) > sorted {
+		slices.SortFunc(w.entries, func(a, b entry) int { return cmp.Compare(a.First, b.First) })
+	}
+	for i, r := range ranges {
+		within := overlapping(w.entries, r)
+		for j := range within {
+			modify(i, &within[j])
+		}
+	}
+}
+
+// compact moves the start past finished records and merges equal neighbours.
+func (w *Window) compact() {
+	kept, next := w.entries[:0], w.start
+	for _, e := range w.entries {
+		if e.First != next || e.End <= e.First {
+			panic(fmt.Sprintf("BUG: inflight: the entry %+v follows offset %d", e, next))
+		}
+		next = e.End
+		if e.state.isFinal() {
+			e.status = status{state: Archived} // Finished records need not be told apart.
+		}
+		switch last := len(kept) - 1; {
+		case last < 0 && e.state.isFinal():
+			w.start = e.End
+		case last >= 0 && kept[last].status == e.status:
+			kept[last].End = e.End
+		default:
+			kept = append(kept, e)
+		}
+	}
+	if cap(kept) > 16+4*len(kept) {
+		kept = append([]entry(nil), kept...) // Free the memory of a window that was fragmented.
+	}
+	w.entries = kept
+}
