@@ -35,6 +35,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replication"
 	"github.com/moldau-broker/moldau/broker/internal/security"
 	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/broker/internal/sharestate"
 	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -190,6 +191,10 @@ type runningNode struct {
 	adminRouter        *admin.Router // Nil without an admin listener.
 	closeAdminListener func()        // May be called more than once.
 	replicasCaughtUp   atomic.Bool   // A health check has seen all replicas in sync since the start.
+
+	sharePartitions *share.Manager
+	// deadLetterClients has its own connections, so that a slow topic does not delay transaction markers.
+	deadLetterClients *interBrokerClients
 
 	fatal chan error // An error that stops the broker, such as a failed metadata log.
 	abort func()     // Cancels startup after a fatal error.
@@ -363,6 +368,7 @@ func (r *runningNode) preferFatalError(err error) error {
 func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	r.setPhase(admin.Starting, "the controller")
 	r.createReplicasAndCoordinators()
+	r.setUpSharePartitions()
 	r.setUpTelemetry()
 	srv, err := r.newClientServer()
 	if err != nil {

@@ -65,6 +65,8 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		FetchMaxBytes: int(r.settings.values.Int("fetch.max.bytes")),
 		ProducerID:    r.ids.Next,
 
+		SharePartitions: r.sharePartitions,
+
 		Quotas:               r.control.quotas,
 		Telemetry:            r.telemetry,
 		TokenSecret:          r.settings.delegationTokenConfig().Secret,

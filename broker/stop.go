@@ -30,6 +30,10 @@ func (r *runningNode) close(failure error) error {
 		r.shutdownServer(r.mu.server)
 	}
 	r.closeAdminListener()
+	if r.sharePartitions != nil {
+		r.sharePartitions.Close()
+		r.deadLetterClients.close()
+	}
 	if r.loops.stop != nil {
 		r.loops.stop()
 		r.loops.Wait()

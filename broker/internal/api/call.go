@@ -36,6 +36,8 @@ type Conn struct {
 	// Draining is closed when the broker begins to shut down. A handler that is waiting for
 	// records then responds immediately. Draining may be nil.
 	Draining <-chan struct{}
+	// Lifetime ends when the connection closes. It is nil for a request without a connection.
+	Lifetime context.Context
 }
 
 // Host returns the address of the client without its port, as Kafka shows it.
@@ -54,6 +56,15 @@ func (c *Conn) Host() string {
 func (c *Conn) IP() netip.Addr {
 	tcp, _ := c.Peer.(*net.TCPAddr)
 	return tcp.AddrPort().Addr().Unmap().WithZone("")
+}
+
+// limitToLoginSession shortens a wait for records, because the client must not get records that are
+// written after its SASL session has expired.
+func (c *Conn) limitToLoginSession(deadline time.Time) time.Time {
+	if expires := c.SASL.ExpiryTime(); !expires.IsZero() && expires.Before(deadline) {
+		return expires
+	}
+	return deadline
 }
 
 // Call is one request. Its body is not decoded yet.

@@ -10,6 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/broker/internal/sharestate"
 	"github.com/moldau-broker/moldau/broker/internal/telemetry"
 	"github.com/moldau-broker/moldau/coordinator/controller"
@@ -101,6 +102,8 @@ type Env struct {
 	Cordoned func() bool
 	// Fetches holds the fetch sessions. If it is nil, fetch sessions are disabled.
 	Fetches *FetchSessions
+	// SharePartitions delivers records to the members of share groups.
+	SharePartitions *share.Manager
 	// FetchMaxBytes limits the total size of the records in a Fetch response. Default 55 MiB. Kafka's
 	// fetch.max.bytes.
 	FetchMaxBytes int

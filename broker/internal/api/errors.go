@@ -10,6 +10,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/logstore"
 	"github.com/moldau-broker/moldau/logstore/producer"
 	"github.com/moldau-broker/moldau/protocol/batch"
@@ -40,6 +41,10 @@ func errorCodeOf(err error) int16 {
 		return kerr.InvalidFetchSessionEpoch.Code
 	case errors.Is(err, session.ErrTopicID):
 		return kerr.FetchSessionTopicIDError.Code
+	case errors.Is(err, inflight.ErrInvalidAcknowledgement):
+		return kerr.InvalidRequest.Code
+	case errors.Is(err, inflight.ErrRecordState):
+		return kerr.InvalidRecordState.Code
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		// The client has disconnected or the broker is shutting down. If the client still
 		// receives this response, it should retry.
@@ -143,6 +148,8 @@ var mayBeUnknown = map[kmsg.Key]string{
 	kmsg.JoinGroup:    "the group's record is larger than the topic allows",
 	kmsg.SyncGroup:    "the group's record is larger than the topic allows",
 	kmsg.OffsetCommit: "the commit's record is larger than the topic allows",
+
+	kmsg.ShareAcknowledge: "the share coordinator has no state for the partition",
 
 	kmsg.CreatePartitions:        "more partitions than one change may make",
 	kmsg.IncrementalAlterConfigs: "an operation of no known kind",

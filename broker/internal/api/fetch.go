@@ -159,11 +159,7 @@ func (f *fetchCall) readUntilMinBytesOrTimeout(ctx context.Context) error {
 			return nil
 		}
 	}
-	deadline := f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond)
-	if expires := f.call.Conn.SASL.ExpiryTime(); !expires.IsZero() && expires.Before(deadline) {
-		deadline = expires // The client must not get records that are written after its session.
-	}
-	defer func(began time.Time) { f.waited = time.Since(began) }(time.Now())
+	deadline := f.call.Conn.limitToLoginSession(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond))
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	changed, passed := f.poll.listener.waiter.WakeupChan(), f.poll.listener.passed

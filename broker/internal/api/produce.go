@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -362,4 +363,21 @@ func (p *produceCall) buildResponse() EncodedResponse {
 	out = p.q.appendResponseBody(out, int32(p.throttle.Milliseconds()), p.nodes)
 	endResponseFrame(out, 0)
 	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf), Throttle: p.throttle}
+}
+
+// ProduceLocally appends a batch of this broker to a partition that it leads, with acks=all. The error
+// wraps the *kerr.Error that a client would get.
+func ProduceLocally(ctx context.Context, replicas ReplicaManager, topic string, partition int32, records []byte) error {
+	var appended replica.AppendResult
+	p, err := replicas.Partition(topic, partition)
+	if err == nil {
+		appended, err = p.Produce(time.Now(), records, replica.ProduceOptions{Acks: replica.AcksAll, AllowZstd: true})
+	}
+	if err == nil {
+		err = p.WaitCommitted(ctx, appended)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", err, kerr.ErrorForCode(errorCodeOf(err)))
+	}
+	return nil
 }

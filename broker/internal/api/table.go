@@ -25,6 +25,9 @@ var routes = newRouteTable(map[kmsg.Key]route{
 	kmsg.AlterReplicaLogDirs:  newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReplicaLogDirs),
 	kmsg.InitProducerID:       newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster}, initProducerID),
 
+	kmsg.ShareFetch:       newRawRequestRoute(1, 2, readGroup, shareFetch),
+	kmsg.ShareAcknowledge: newDecodedRequestRoute(1, 2, readGroup, shareAcknowledge),
+
 	kmsg.Metadata:                newDecodedRequestRoute(0, 13, describeTopic, metadata),
 	kmsg.DescribeCluster:         newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeCluster).servedOnAllListeners(),
 	kmsg.DescribeTopicPartitions: newDecodedRequestRoute(0, 0, describeTopic, describeTopicPartitions),

@@ -244,17 +244,21 @@ func (w *wireWriter) writeNodeEndpoints(nodes []brokerAddress) {
 		return
 	}
 	content := wireWriter{flex: true}
-	content.writeLength(len(nodes))
-	for _, n := range nodes {
-		content.writeInt32(n.id)
-		content.writeString(n.host)
-		content.writeInt32(n.port)
-		content.writeNullableString(n.rack)
-		content.writeEmptyTaggedFields()
-	}
+	content.writeBrokerAddresses(nodes)
 	w.writeUvarint(1)
 	w.beginTaggedField(0, len(content.b))
 	w.b = append(w.b, content.b...)
+}
+
+func (w *wireWriter) writeBrokerAddresses(nodes []brokerAddress) {
+	w.writeLength(len(nodes))
+	for _, n := range nodes {
+		w.writeInt32(n.id)
+		w.writeString(n.host)
+		w.writeInt32(n.port)
+		w.writeNullableString(n.rack)
+		w.writeEmptyTaggedFields()
+	}
 }
 
 // leaderHint is the leader of a partition, for a client that has asked the wrong broker.

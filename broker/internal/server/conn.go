@@ -64,7 +64,7 @@ func (e *clientCausedError) Unwrap() error { return e.err }
 // resources.
 func (c *conn) serve(ctx context.Context) {
 	ctx, c.cancel = context.WithCancelCause(ctx)
-	c.life = ctx
+	c.life, c.info.Lifetime = ctx, ctx
 	c.watch.c = c
 	c.room = c.reserveResponseMemory
 	c.ctx = handlerContext{Context: ctx, watch: &c.watch}

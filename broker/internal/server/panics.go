@@ -8,9 +8,9 @@ import (
 const module = "github.com/moldau-broker/moldau/"
 
 // fatalPackages lists the packages in which a panic must stop the process. Continuing after such a
-// panic could lose acknowledged records or elect two leaders. A panic in any other package closes
-// only the affected connection.
-var fatalPackages = []string{module + "logstore", module + "broker/internal/quorum"}
+// panic could lose acknowledged records, elect two leaders or block a share group. A panic in any other
+// package closes only the affected connection.
+var fatalPackages = []string{module + "logstore", module + "broker/internal/quorum", module + "broker/internal/share"}
 
 // isFatalPanic reports whether a panic began in one of fatalPackages. Call it from a deferred
 // function while the panic unwinds.

@@ -1,0 +1,210 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/share"
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	records "github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// The acquire modes of ShareFetch (KIP-1206).
+const (
+	acquireWholeBatches = 0
+	acquireExactCount   = 1
+)
+
+// shareCall is the state of one ShareFetch or ShareAcknowledge call. It implements share.Client.
+type shareCall struct {
+	partitionLookup
+	ctx      context.Context
+	deadline time.Time
+	session  *share.Session
+	acks     []share.PartitionAcks
+	fetched  []share.FetchResult
+	// readableTopic is the last topic that passed the checks, so that they run once for its partitions.
+	readableTopic *controller.Topic
+}
+
+// shareFetch serves ShareFetch (78), versions 1 and 2 (KIP-932). It applies the acknowledgements in
+// the request and then acquires records. Version 2 adds acquire modes and renewals.
+func shareFetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+	decoded, err := decodeRequest(call)
+	if err != nil {
+		return EncodedResponse{}, err
+	}
+	req := decoded.(*kmsg.ShareFetchRequest)
+	c := &shareCall{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
+	fetchRequest := c.convertFetchRequest(req)
+	if refusal := c.findFetchSession(req); refusal != nil {
+		if errors.Is(refusal, kerr.ShareSessionLimitReached) {
+			// The delay keeps the client from asking again at once.
+			if _, err := c.Wait(nil); err != nil {
+				return EncodedResponse{}, err
+			}
+		}
+		return env.serializeResponse(call, call.Version, &kmsg.ShareFetchResponse{ErrorCode: errorCodeOf(refusal)}), nil
+	}
+	c.applyAcknowledgements(req.IsRenewAck)
+	if req.ShareSessionEpoch == share.ClosingEpoch {
+		c.session.Close(ctx)
+	} else if c.fetched, err = c.session.Fetch(fetchRequest); err != nil {
+		return EncodedResponse{}, err
+	}
+	return c.encodeFetchResponse(), nil
+}
+
+// convertFetchRequest also sets the acknowledgements and the deadline of the call.
+func (c *shareCall) convertFetchRequest(req *kmsg.ShareFetchRequest) share.FetchRequest {
+	out := share.FetchRequest{
+		Client: c, MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond,
+		Demand:   inflight.Demand{MaxRecords: int64(req.MaxRecords), ChunkRecords: int64(req.BatchSize), Exact: req.ShareAcquireMode == acquireExactCount},
+		MaxBytes: min(int(req.MaxBytes), cmp.Or(c.env.FetchMaxBytes, defaultFetchBytes), c.call.meter.remainingFetchQuotaBytes()),
+	}
+	out.MinBytes = min(int(req.MinBytes), out.MaxBytes)
+	c.deadline = c.call.Conn.limitToLoginSession(time.Now().Add(out.MaxWait))
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			a := share.PartitionAcks{PartitionID: share.PartitionID{TopicID: t.TopicID, Partition: p.Partition}}
+			for _, b := range p.AcknowledgementBatches {
+				a.Acks = append(a.Acks, inflight.Acknowledgement{First: b.FirstOffset, Last: b.LastOffset, Types: b.AcknowledgeTypes})
+			}
+			c.acks, out.Added = append(c.acks, a), append(out.Added, a.PartitionID)
+		}
+	}
+	if !slices.ContainsFunc(c.acks, hasValidAcks) {
+		c.acks = nil
+	}
+	for _, t := range req.ForgottenTopicsData {
+		for _, p := range t.Partitions {
+			if req.ShareSessionEpoch != share.OpeningEpoch {
+				out.Forgotten = append(out.Forgotten, share.PartitionID{TopicID: t.TopicID, Partition: p})
+			}
+		}
+	}
+	return out
+}
+
+func hasValidAcks(a share.PartitionAcks) bool { return a.Err == nil && len(a.Acks) > 0 }
+
+// findFetchSession validates a ShareFetch request, and opens or continues its session.
+func (c *shareCall) findFetchSession(req *kmsg.ShareFetchRequest) error {
+	err := c.checkGroupAndMember(req.GroupID, req.MemberID)
+	switch {
+	case err != nil:
+	case req.IsRenewAck && req.MaxBytes|req.MinBytes|req.MaxRecords|req.MaxWaitMillis != 0,
+		req.ShareAcquireMode != acquireWholeBatches && req.ShareAcquireMode != acquireExactCount,
+		req.ShareSessionEpoch == share.OpeningEpoch && len(c.acks) > 0:
+		err = kerr.InvalidRequest
+	case req.ShareSessionEpoch == share.OpeningEpoch:
+		c.session, err = c.env.SharePartitions.OpenSession(cmp.Or(c.call.Conn.Lifetime, context.Background()), *req.GroupID, *req.MemberID)
+	default:
+		c.session, err = c.env.SharePartitions.ContinueSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
+	}
+	return err
+}
+
+// shareAcknowledge serves ShareAcknowledge (79), versions 1 and 2 (KIP-932). Version 2 adds renewals.
+func shareAcknowledge(ctx context.Context, env *Env, call *Call, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
+	c := &shareCall{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
+	err := c.checkGroupAndMember(req.GroupID, req.MemberID)
+	if err == nil {
+		c.session, err = env.SharePartitions.ContinueSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
+	}
+	if err != nil {
+		return &kmsg.ShareAcknowledgeResponse{ErrorCode: errorCodeOf(err)}, nil
+	}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			a := share.PartitionAcks{PartitionID: share.PartitionID{TopicID: t.TopicID, Partition: p.Partition}}
+			for _, b := range p.AcknowledgementBatches {
+				a.Acks = append(a.Acks, inflight.Acknowledgement{First: b.FirstOffset, Last: b.LastOffset, Types: b.AcknowledgeTypes})
+			}
+			c.acks = append(c.acks, a)
+		}
+	}
+	c.applyAcknowledgements(req.IsRenewAck)
+	if req.ShareSessionEpoch == share.ClosingEpoch {
+		c.session.Close(ctx)
+	}
+	return c.buildAcknowledgeResponse(), nil
+}
+
+func (c *shareCall) checkGroupAndMember(group, member *string) error {
+	switch {
+	case c.image.FeatureLevel(records.FeatureShare) < 1:
+		return kerr.UnsupportedVersion
+	case group == nil || len(*group) > math.MaxInt16:
+		return kerr.InvalidRequest
+	case !c.env.mayAccessGroup(c.call.Conn, kmsg.ACLOperationRead, *group):
+		return kerr.GroupAuthorizationFailed
+	case member == nil || *member == "" || len(*member) > maxShareMemberIDBytes:
+		return kerr.InvalidRequest
+	}
+	return nil
+}
+
+// applyAcknowledgements checks and applies c.acks, and leaves the results there.
+func (c *shareCall) applyAcknowledgements(announcesRenewal bool) {
+	for i := range c.acks {
+		a := &c.acks[i]
+		if a.Err = c.CheckPartition(a.PartitionID); !errors.Is(a.Err, kerr.UnknownTopicID) {
+			a.Err = cmp.Or(inflight.ValidateAcknowledgements(a.Acks, announcesRenewal), a.Err)
+		}
+	}
+	if slices.ContainsFunc(c.acks, hasValidAcks) {
+		c.session.Acknowledge(c.ctx, c.acks)
+	} else { // Kafka then lists only the errors.
+		c.acks = slices.DeleteFunc(c.acks, func(a share.PartitionAcks) bool { return a.Err == nil })
+	}
+}
+
+// CheckPartition implements share.Client.
+func (c *shareCall) CheckPartition(id share.PartitionID) error {
+	if c.readableTopic == nil || c.readableTopic.ID != id.TopicID {
+		topic, ok := c.image.TopicByID(id.TopicID)
+		if !ok {
+			return kerr.UnknownTopicID
+		}
+		if !c.env.mayAccessTopic(c.call.Conn, kmsg.ACLOperationRead, topic.Name) {
+			return kerr.TopicAuthorizationFailed
+		}
+		c.readableTopic = topic
+	}
+	if _, ok := c.readableTopic.Partition(id.Partition); !ok {
+		return kerr.UnknownTopicOrPartition
+	}
+	return nil
+}
+
+// FindReplica implements share.Client.
+func (c *shareCall) FindReplica(id share.PartitionID) (*replica.Partition, error) {
+	topic, _ := c.image.TopicByID(id.TopicID)
+	return c.localReplica(topic, id.Partition)
+}
+
+// Wait implements share.Client.
+func (c *shareCall) Wait(wakeup <-chan struct{}) (mustRespond bool, err error) {
+	defer func() { c.image, c.readableTopic = c.env.Image(), nil }()
+	timer := time.NewTimer(time.Until(c.deadline))
+	defer timer.Stop()
+	select {
+	case <-wakeup:
+		return false, nil
+	case <-timer.C:
+	case <-c.call.Conn.Draining:
+	case <-c.call.Wanted:
+	case <-c.ctx.Done():
+	}
+	return true, context.Cause(c.ctx)
+}

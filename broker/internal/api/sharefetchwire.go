@@ -1,0 +1,141 @@
+package api
+
+import (
+	"cmp"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/share"
+)
+
+// sharePartitionResult is one partition in a response to ShareFetch or ShareAcknowledge.
+type sharePartitionResult struct {
+	share.FetchResult
+	ackErr error
+	leader leaderHint // Zero, as in Kafka, unless the client has asked the wrong broker.
+}
+
+// resultsByTopic merges the results of fetching and acknowledging. It also returns the addresses of
+// the leaders that the results name.
+func (c *shareCall) resultsByTopic() (topics [][]*sharePartitionResult, leaders []brokerAddress) {
+	topicIndexes, results := map[[16]byte]int{}, map[share.PartitionID]*sharePartitionResult{}
+	findOrAddResult := func(id share.PartitionID, err error) *sharePartitionResult {
+		r := results[id]
+		if r == nil {
+			i, ok := topicIndexes[id.TopicID]
+			if !ok {
+				i, topics = len(topics), append(topics, nil)
+			}
+			r = &sharePartitionResult{FetchResult: share.FetchResult{PartitionID: id}}
+			topicIndexes[id.TopicID], results[id], topics[i] = i, r, append(topics[i], r)
+		}
+		if errorCodeOf(err) == kerr.NotLeaderForPartition.Code {
+			r.leader = noLeader
+			if topic, ok := c.image.TopicByID(id.TopicID); ok {
+				r.leader, leaders = c.findLeader(topic.Name, id.Partition, leaders)
+			}
+		}
+		return r
+	}
+	for _, f := range c.fetched {
+		findOrAddResult(f.PartitionID, f.Err).FetchResult = f
+	}
+	for _, a := range c.acks {
+		r := findOrAddResult(a.PartitionID, a.Err)
+		r.ackErr = cmp.Or(r.ackErr, a.Err) // The request may list a partition twice.
+	}
+	return topics, leaders
+}
+
+// shareErrorMessage returns nil if the error says no more than its code, or may name local files.
+func shareErrorMessage(err error) *string {
+	if code := errorCodeOf(err); err == kerr.ErrorForCode(code) || code == kerr.KafkaStorageError.Code { //nolint:errorlint // A wrapped error has more to say.
+		return nil
+	}
+	return new(err.Error())
+}
+
+func (c *shareCall) buildAcknowledgeResponse() *kmsg.ShareAcknowledgeResponse {
+	resp := &kmsg.ShareAcknowledgeResponse{AcquisitionLockTimeoutMillis: int32(c.session.LockDuration().Milliseconds())}
+	topics, leaders := c.resultsByTopic()
+	for _, results := range topics {
+		topic := kmsg.ShareAcknowledgeResponseTopic{TopicID: results[0].TopicID}
+		for _, r := range results {
+			p := kmsg.ShareAcknowledgeResponseTopicPartition{Partition: r.Partition, ErrorCode: errorCodeOf(r.ackErr), ErrorMessage: shareErrorMessage(r.ackErr)}
+			p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = r.leader.id, r.leader.epoch
+			topic.Partitions = append(topic.Partitions, p)
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	for _, l := range leaders {
+		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{NodeID: l.id, Host: l.host, Port: l.port, Rack: l.rack})
+	}
+	return resp
+}
+
+// encodeFetchResponse encodes a ShareFetch response around the records, which are sent directly from
+// the segment files. The kmsg encoder would copy them.
+func (c *shareCall) encodeFetchResponse() EncodedResponse {
+	recordBytes := 0
+	for _, f := range c.fetched {
+		recordBytes += f.Records.Len()
+	}
+	throttle := c.call.meter.finishFetch(recordBytes)
+	topics, leaders := c.resultsByTopic()
+	buf := c.env.allocateBuffer(0)
+	w := wireWriter{b: beginResponseFrame(buf.B[:0], c.call, c.call.Version), flex: true}
+	w.writeInt32(int32(throttle.Milliseconds()))
+	w.writeShareError(nil)
+	w.writeInt32(int32(c.session.LockDuration().Milliseconds()))
+	w.writeLength(len(topics))
+	var fileRanges []fileRangeInResponse
+	for _, results := range topics {
+		w.writeUUID(results[0].TopicID)
+		w.writeLength(len(results))
+		for _, r := range results {
+			if at := r.appendTo(&w); r.Records.Len() > 0 {
+				fileRanges = append(fileRanges, fileRangeInResponse{at, r.Records})
+			}
+		}
+		w.writeEmptyTaggedFields()
+	}
+	w.writeBrokerAddresses(leaders)
+	w.writeEmptyTaggedFields()
+	endResponseFrame(w.b, recordBytes)
+	releaseBuffer := c.env.bufferReleaseFunc(buf)
+	return EncodedResponse{Parts: insertFileRanges(w.b, fileRanges), Throttle: throttle, Release: func() {
+		for _, f := range c.fetched {
+			f.Records.Release()
+		}
+		if releaseBuffer != nil {
+			releaseBuffer()
+		}
+	}}
+}
+
+// appendTo writes the partition without its records, and returns the position at which they belong.
+func (r *sharePartitionResult) appendTo(w *wireWriter) (recordsAt int) {
+	w.writeInt32(r.Partition)
+	w.writeShareError(r.Err)
+	w.writeShareError(r.ackErr)
+	w.writeInt32(r.leader.id)
+	w.writeInt32(r.leader.epoch)
+	w.writeEmptyTaggedFields()
+	w.writeLength(r.Records.Len())
+	recordsAt = len(w.b)
+	w.writeLength(len(r.Deliveries))
+	for _, d := range r.Deliveries {
+		w.writeInt64(d.First)
+		w.writeInt64(d.End - 1)
+		w.writeInt16(d.Count)
+		w.writeEmptyTaggedFields()
+	}
+	w.writeEmptyTaggedFields()
+	return recordsAt
+}
+
+func (w *wireWriter) writeShareError(err error) {
+	w.writeInt16(errorCodeOf(err))
+	w.writeNullableString(shareErrorMessage(err))
+}

@@ -1,0 +1,232 @@
+package share
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/peer"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+const (
+	// maxDeadLetterWrites limits the batches of dead letters that are in memory at the same time.
+	maxDeadLetterWrites = 8
+	// deadLetterBatchBytes is the size after which no further record is added to such a batch.
+	deadLetterBatchBytes = 1 << 20
+	// acceptsDeadLetters is the setting with which a topic allows share groups to write to it.
+	acceptsDeadLetters = "errors.deadletterqueue.group.enable"
+)
+
+// drainDeadLetters writes records in the state Archiving to the dead-letter topic (KIP-1191), until
+// none is left. It archives a record only after its dead letter is committed. So a crash can repeat a
+// dead letter, but cannot lose it.
+func (p *partition) drainDeadLetters() {
+	g, m := p.group, p.group.manager
+	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
+	for letters := p.nextDeadLetters(); len(letters) > 0; letters = p.nextDeadLetters() {
+		end, err := p.writeDeadLetterBatch(letters)
+		if refusal, ok := errors.AsType[*kerr.Error](err); ok && !refusal.Retriable {
+			// As in Kafka, a misconfigured topic does not stop the group.
+			p.warn("records were archived without dead letters, check the dead-letter topic of the group", err)
+			for _, l := range letters {
+				m.metrics().droppedDeadLetters.Add(float64(l.Len()))
+				end = l.End
+			}
+		} else if err != nil {
+			p.warn("dead letters were not written, they are sent again", err)
+			select {
+			case <-time.After(backoff.Next()):
+				continue
+			case <-m.lifetime.Done():
+				return
+			}
+		}
+		backoff.Reset()
+		g.mu.Lock()
+		if p.window != nil {
+			p.window.ArchiveDeadLetters(letters, end)
+			p.queueWriteLocked()
+			g.startWritesLocked(p)
+		}
+		g.mu.Unlock()
+	}
+}
+
+// nextDeadLetters returns the waiting dead letters. If there are none, drainDeadLetters must end.
+func (p *partition) nextDeadLetters() (letters []inflight.DeadLetter) {
+	p.group.mu.Lock()
+	defer p.group.mu.Unlock()
+	if p.window != nil {
+		letters = p.window.DeadLetters()
+	}
+	p.writingDeadLetters = len(letters) > 0
+	return letters
+}
+
+// writeDeadLetterBatch writes as many dead letters as fit in one batch: those before the offset end.
+func (p *partition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int64, err error) {
+	m := p.group.manager
+	m.deadLetterSlots <- struct{}{}
+	defer func() { <-m.deadLetterSlots }()
+	settings := p.group.settings()
+	topic, maxBytes, err := m.findOrCreateDeadLetterTopic(settings.deadLetterTopic)
+	if err != nil {
+		return 0, err
+	}
+	records, end, err := p.buildDeadLetterBatch(letters, settings.copyDeadLetters, maxBytes)
+	if err != nil {
+		return 0, err
+	}
+	if err := m.cfg.Produce(m.lifetime, topic, p.id.Partition%int32(len(topic.Partitions)), records); err != nil {
+		return 0, fmt.Errorf("writing to the topic %s: %w", topic.Name, err)
+	}
+	m.metrics().deadLetters.Add(float64(records.RecordCount()))
+	return end, nil
+}
+
+// findOrCreateDeadLetterTopic returns a topic that may receive dead letters, and its max.message.bytes.
+func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, int, error) {
+	im := m.cfg.Image()
+	layers := m.cfg.Layers(im)
+	if prefix := layers.BrokerValues()("errors.deadletterqueue.topic.name.prefix"); name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix) {
+		return nil, 0, fmt.Errorf("the name %q must begin with errors.deadletterqueue.topic.name.prefix, which is %q: %w", name, prefix, kerr.InvalidConfig)
+	}
+	if _, ok := im.Topic(name); !ok {
+		if !layers.BrokerValues().Bool("errors.deadletterqueue.auto.create.topics.enable") {
+			return nil, 0, fmt.Errorf("the topic %s does not exist: %w", name, kerr.InvalidConfig)
+		}
+		err := m.cfg.CreateTopic(m.lifetime, kmsg.CreateTopicsRequestTopic{
+			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: acceptsDeadLetters, Value: new("true")}, {Name: "message.timestamp.type", Value: new("CreateTime")}},
+		})
+		if err != nil {
+			return nil, 0, err
+		}
+		im = m.cfg.Image()
+	}
+	topic, ok := im.Topic(name)
+	if !ok || len(topic.Partitions) == 0 {
+		return nil, 0, fmt.Errorf("this broker does not know the new topic %s yet", name)
+	}
+	layers.Topic = im.Config(controller.KindTopic, name)
+	if !layers.TopicValues().Bool(acceptsDeadLetters) {
+		return nil, 0, fmt.Errorf("the topic %s needs %s=true: %w", name, acceptsDeadLetters, kerr.InvalidConfig)
+	}
+	return topic, int(layers.TopicValues().Int("max.message.bytes")), nil
+}
+
+// buildDeadLetterBatch returns a batch with the dead letters before the offset end. A dead letter has
+// only headers if the original record is gone, or is too large for the topic.
+func (p *partition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, maxBytes int) (records batch.Batch, end int64, err error) {
+	builder, nowMs := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
+	originals := recordFinder{replica: p.replica, maxRecordBytes: int64(max(maxBytes, p.replica.Config().Rules.MaxBytes))}
+	defer originals.close()
+	for _, l := range letters {
+		for end = l.First; end < l.End; end++ {
+			var key, value []byte
+			if copyRecords {
+				if key, value, err = originals.findRecord(end); err != nil {
+					return nil, 0, err
+				}
+			}
+			headers, overheadBytes := p.deadLetterHeaders(l, end)
+			if batch.HeaderLen+overheadBytes+len(key)+len(value) > maxBytes {
+				key, value = nil, nil
+			}
+			if builder.RecordCount() > 0 && builder.Len()+overheadBytes+len(key)+len(value) > min(maxBytes, deadLetterBatchBytes) {
+				return builder.Build(), end, nil
+			}
+			builder.Append(nowMs, key, value, headers...)
+		}
+	}
+	return builder.Build(), end, nil
+}
+
+// deadLetterHeaders returns the headers that Kafka gives a dead letter, and an upper bound for the
+// size of the record without its key and value.
+func (p *partition) deadLetterHeaders(l inflight.DeadLetter, offset int64) (headers []batch.RecordHeader, overheadBytes int) {
+	reason := "Offset delivery count exceeded the threshold."
+	if l.Rejected {
+		reason = "Offset rejected by client."
+	}
+	overheadBytes = 3 + 4*binary.MaxVarintLen32 // The other fields of a record.
+	for _, h := range [...]struct{ key, value string }{
+		{"__dlq.errors.topic", p.replica.Topic()},
+		{"__dlq.errors.partition", strconv.Itoa(int(p.id.Partition))},
+		{"__dlq.errors.offset", strconv.FormatInt(offset, 10)},
+		{"__dlq.errors.group", p.group.id},
+		{"__dlq.errors.delivery.count", strconv.Itoa(int(l.Deliveries))},
+		{"__dlq.errors.message", reason},
+	} {
+		headers = append(headers, batch.RecordHeader{Key: []byte(h.key), Value: []byte(h.value)})
+		overheadBytes += 1 + len(h.key) + binary.MaxVarintLen16 + len(h.value)
+	}
+	return headers, overheadBytes
+}
+
+// recordFinder reads single records in ascending order. It holds one batch in memory.
+type recordFinder struct {
+	replica        *replica.Partition
+	maxRecordBytes int64
+
+	batchEnd  int64
+	records   *batch.RecordIterator
+	hasRecord bool // The iterator is at a record.
+}
+
+// findRecord returns the key and value at an offset, which are valid until the next call. They are nil
+// if the log has no readable record there.
+func (f *recordFinder) findRecord(offset int64) (key, value []byte, err error) {
+	if offset >= f.batchEnd {
+		if err := f.loadBatch(offset); err != nil {
+			return nil, nil, err
+		}
+	}
+	for f.hasRecord && f.records.Offset() < offset {
+		f.hasRecord = f.records.Next()
+	}
+	if !f.hasRecord || f.records.Offset() != offset {
+		return nil, nil, nil
+	}
+	return f.records.Record().Key, f.records.Record().Value, nil
+}
+
+func (f *recordFinder) loadBatch(offset int64) error {
+	f.close()
+	// The high watermark of a new leader may still be below a record that was already delivered.
+	span, headers, err := f.replica.ReadBatches(replica.BatchReadRequest{Offset: offset, OffsetCount: 1, MinOne: true, Isolation: replica.LogEnd})
+	if _, deleted := errors.AsType[*replica.OffsetError](err); deleted {
+		return nil
+	}
+	if len(headers) == 0 {
+		return err
+	}
+	defer span.Release()
+	b := make(batch.Batch, span.Len())
+	if err := span.CopyTo(b); err != nil {
+		return err
+	}
+	f.batchEnd = b.NextOffset()
+	if !b.IsControl() && b.CheckCRC() == nil {
+		f.records = b.Records(f.maxRecordBytes)
+		f.hasRecord = f.records.Next()
+	}
+	return nil
+}
+
+func (f *recordFinder) close() {
+	if f.records != nil {
+		f.records.Close()
+	}
+	f.records, f.hasRecord = nil, false
+}

@@ -1,0 +1,234 @@
+package share
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+// maxUnknownPartitions limits how many partitions a session keeps that do not exist or that the
+// client may not read. Further ones get their error once and are then forgotten.
+const maxUnknownPartitions = 256
+
+// Client is the view of a fetch on its request and connection.
+type Client interface {
+	// CheckPartition returns an error unless the partition exists and the client may read it.
+	CheckPartition(PartitionID) error
+	// FindReplica returns this broker's replica of a partition that has passed the check.
+	FindReplica(PartitionID) (*replica.Partition, error)
+	// Wait blocks until wakeup is signaled. It returns true if the response must be sent now, and an
+	// error if the client has disconnected.
+	Wait(wakeup <-chan struct{}) (mustRespond bool, err error)
+}
+
+// FetchRequest asks for records from the partitions of a session.
+type FetchRequest struct {
+	Client Client
+	// Added and Forgotten change the partitions of the session.
+	Added, Forgotten   []PartitionID
+	Demand             inflight.Demand
+	MinBytes, MaxBytes int
+	MaxWait            time.Duration
+}
+
+// FetchResult is the result for one partition. The caller must release Records.
+type FetchResult struct {
+	PartitionID
+	Err        error
+	Records    logstore.Span
+	Deliveries []inflight.Delivery
+}
+
+// fetch is one call of Session.Fetch.
+type fetch struct {
+	FetchRequest
+	session *Session
+	sources []fetchSource
+	wakeup  chan struct{}
+
+	// The group's mutex guards the following fields. wokenBy is the partition that has chosen this fetch
+	// for its records since the last attempt, and lastWokenBy is the one before that attempt.
+	wokenBy, lastWokenBy *partition
+	// mayDecline is set if the fetch may leave available records and go on waiting, because of MinBytes
+	// or an error. Waking only this fetch is then not enough.
+	mayDecline bool
+}
+
+// fetchSource is the state of one partition in a fetch.
+type fetchSource struct {
+	FetchResult
+	partition           *partition
+	hasRoom, hasRecords bool
+}
+
+// Fetch acquires records for the member, and waits if there are too few. It returns only the
+// partitions that the response must list.
+func (s *Session) Fetch(req FetchRequest) ([]FetchResult, error) {
+	f := &fetch{FetchRequest: req, session: s, wakeup: make(chan struct{}, 1), mayDecline: req.MinBytes > 1}
+	f.Demand.Member = s.member
+	f.listSources()
+	var err error
+	if req.Demand.MaxRecords > 0 && req.MaxBytes > 0 && f.attachPartitions() {
+		for last := req.MaxWait <= 0; err == nil && !f.tryToAcquire(last) && !last; {
+			last, err = req.Client.Wait(f.wakeup)
+		}
+	}
+	return f.finish(), err
+}
+
+// listSources updates the partitions of the session, and checks the client's access to them.
+func (f *fetch) listSources() {
+	s, g := f.session, f.session.group
+	g.mu.Lock()
+	s.updatePartitionsLocked(f.Added, f.Forgotten)
+	if s.isOpenLocked() {
+		s.replaceFetchLocked(f)
+	}
+	f.sources = make([]fetchSource, len(s.order))
+	for i := range f.sources {
+		f.sources[i].PartitionID = s.order[(s.cursor+i)%len(s.order)]
+	}
+	g.mu.Unlock()
+
+	var unknown []PartitionID
+	for i := range f.sources {
+		src := &f.sources[i]
+		if src.Err = f.Client.CheckPartition(src.PartitionID); src.Err != nil {
+			unknown = append(unknown, src.PartitionID)
+		}
+	}
+	if len(unknown) > maxUnknownPartitions {
+		g.mu.Lock()
+		s.updatePartitionsLocked(nil, unknown[maxUnknownPartitions:])
+		s.partitions = maps.Collect(maps.All(s.partitions)) // A map does not shrink.
+		g.mu.Unlock()
+	}
+}
+
+// attachPartitions finds the partitions or begins to load them, and adds the fetch to the group's
+// queue. It reports whether any partition can give records.
+func (f *fetch) attachPartitions() (usable bool) {
+	g := f.session.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if f.session.fetch != f {
+		return false
+	}
+	var added []*partition
+	for i := range f.sources {
+		src := &f.sources[i]
+		if src.partition = g.mu.partitions[src.PartitionID]; src.Err == nil && src.partition == nil {
+			if src.partition, src.Err = g.addPartitionLocked(src.PartitionID, f.Client); src.Err == nil {
+				added = append(added, src.partition)
+			}
+		}
+		usable = usable || src.Err == nil
+	}
+	g.startLoadingLocked(added)
+	g.mu.fetches = append(g.mu.fetches, f)
+	return usable
+}
+
+// inspectPartitions notes which partitions have records. It reports whether the fetch must end even
+// without records.
+func (f *fetch) inspectPartitions() (mustEnd bool) {
+	g, settings := f.session.group, f.session.group.settings()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f.wokenBy, f.lastWokenBy = nil, f.wokenBy
+	for i := range f.sources {
+		src := &f.sources[i]
+		if src.Err == nil {
+			src.Err = src.partition.evicted
+			src.hasRoom, src.hasRecords = src.partition.availabilityLocked(settings)
+			// Other errors wait, so that the client does not repeat a failing request at full speed.
+			mustEnd = mustEnd || errors.Is(src.Err, errNotLeader) || src.hasRoom && f.MinBytes <= 0
+		}
+		f.mayDecline = f.mayDecline || src.Err != nil
+	}
+	return mustEnd || f.session.fetch != f
+}
+
+// tryToAcquire makes one attempt to acquire records, and reports whether the fetch is complete.
+func (f *fetch) tryToAcquire(ignoreMinBytes bool) (complete bool) {
+	complete = f.inspectPartitions()
+	if !complete && !ignoreMinBytes && f.MinBytes > 1 && !f.hasMinBytes() {
+		return false
+	}
+	demand, read := f.Demand, replica.BatchReadRequest{MaxBytes: f.MaxBytes, MinOne: true}
+	for i := 0; i < len(f.sources) && demand.MaxRecords > 0 && read.MaxBytes > 0; i++ {
+		src := &f.sources[i]
+		if !src.hasRecords {
+			continue
+		}
+		// The client may have lost its permission while it waited.
+		if src.Err = f.Client.CheckPartition(src.PartitionID); src.Err == nil {
+			src.Deliveries, src.Records, src.Err = src.partition.acquireRecords(f, demand, read)
+		}
+		if _, deleted := errors.AsType[*replica.OffsetError](src.Err); deleted || errors.Is(src.Err, syscall.EMFILE) && !read.MinOne {
+			// Retention has just removed the records, or this response holds too many files open. The next
+			// fetch can continue.
+			src.Err, complete = nil, true
+		}
+		for _, d := range src.Deliveries {
+			demand.MaxRecords -= d.Len()
+		}
+		read.MaxBytes -= src.Records.Len()
+		read.MinOne = read.MaxBytes == f.MaxBytes
+		complete = complete || src.Err != nil || len(src.Deliveries) > 0
+	}
+	f.session.group.manager.metrics().acquired.Add(float64(f.Demand.MaxRecords - demand.MaxRecords))
+	return complete
+}
+
+// hasMinBytes reports whether the logs have at least MinBytes from the next offsets on.
+func (f *fetch) hasMinBytes() bool {
+	settings, missing := f.session.group.settings(), int64(f.MinBytes)
+	for i := 0; i < len(f.sources) && missing > 0; i++ {
+		if src := &f.sources[i]; src.hasRecords {
+			if next := src.partition.offsetsToRead(settings, 1); next.Len() > 0 {
+				missing -= src.partition.replica.EstimateReadableBytes(next.First, settings.isolation)
+			}
+		}
+	}
+	return missing <= 0
+}
+
+// finish removes the fetch from the queue, passes its wakeups on, and returns the results.
+func (f *fetch) finish() (results []FetchResult) {
+	s, g := f.session, f.session.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if s.fetch == f {
+		s.fetch = nil
+	}
+	if i := slices.Index(g.mu.fetches, f); i >= 0 {
+		g.mu.fetches = slices.Delete(g.mu.fetches, i, i+1)
+	}
+	for _, p := range [...]*partition{f.lastWokenBy, f.wokenBy} {
+		if p != nil {
+			p.wakeNextFetchLocked()
+		}
+	}
+	began := s.cursor
+	for i := range f.sources {
+		src := &f.sources[i]
+		if len(src.Deliveries) > 0 {
+			s.cursor = (began + i + 1) % len(f.sources)
+		}
+		mustList, inSession := s.partitions[src.PartitionID]
+		if src.Err != nil || len(src.Deliveries) > 0 || mustList && src.hasRoom {
+			results = append(results, src.FetchResult)
+			if inSession {
+				s.partitions[src.PartitionID] = src.Err != nil
+			}
+		}
+	}
+	return results
+}

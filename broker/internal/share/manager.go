@@ -1,0 +1,230 @@
+// Package share is the partition leader's side of share groups (KIP-932). It keeps share sessions,
+// hands out records, and stores acknowledgements at the share coordinator. Package inflight makes all
+// decisions about records; this package holds the locks, reads the log and waits.
+//
+// A request finds its Session (session.go). Session.Acknowledge changes the windows of its partitions
+// and waits for the write (store.go). Session.Fetch loads partitions on first use, and acquires
+// records or waits for them (fetch.go). A partition is dropped when this broker stops leading it, when
+// the coordinator fences it, or when its group has no session here (partition.go).
+//
+// One mutex guards all state of a group. It is never held during I/O. Locks are taken in this order:
+// Manager.mu or partition.reading, then group.mu. Without sessions, the package has no goroutines.
+package share
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/ratelog"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// StateStore reaches the share coordinators. A response has a result for each partition, in the order
+// of the request.
+type StateStore interface {
+	Read(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse
+	Write(context.Context, *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse
+}
+
+// Config holds the dependencies of a Manager. All fields are required.
+type Config struct {
+	// MaxSessions is group.share.max.share.sessions.
+	MaxSessions int
+	Store       StateStore
+	// Image returns the newest metadata, and Layers the settings of this broker in it.
+	Image  func() *controller.Image
+	Layers func(*controller.Image) config.LayeredSettings
+	// CreateTopic creates a dead-letter topic. Produce appends to such a topic on any broker, with
+	// acks=all. The manager tries again unless they return a *kerr.Error that is not retriable.
+	CreateTopic func(context.Context, kmsg.CreateTopicsRequestTopic) error
+	Produce     func(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error
+	Logger      *slog.Logger
+	Metrics     prometheus.Registerer
+}
+
+// Manager holds the share sessions and share partitions of one broker. Any goroutine may use it.
+type Manager struct {
+	cfg      Config
+	warnings *ratelog.Logger
+	metrics  func() *metrics // Registers the metrics on first use.
+	started  time.Time
+
+	lifetime        context.Context
+	cancel          context.CancelFunc
+	goroutines      sync.WaitGroup
+	sessionCount    atomic.Int64  // Increases only with mu held.
+	deadLetterSlots chan struct{} // A semaphore.
+
+	mu struct {
+		sync.Mutex
+
+		groups map[string]*group
+	}
+}
+
+// NewManager returns a manager without sessions.
+func NewManager(cfg Config) *Manager {
+	m := &Manager{cfg: cfg, warnings: ratelog.New(cfg.Logger), started: time.Now(), deadLetterSlots: make(chan struct{}, maxDeadLetterWrites)}
+	m.metrics = sync.OnceValue(m.registerMetrics)
+	m.lifetime, m.cancel = context.WithCancel(context.Background())
+	m.mu.groups = map[string]*group{}
+	return m
+}
+
+// Close drops all state and waits for the manager's goroutines.
+func (m *Manager) Close() {
+	m.mu.Lock()
+	m.cancel()
+	m.mu.Unlock()
+	m.goroutines.Wait()
+}
+
+// now returns the time for package inflight.
+func (m *Manager) now() time.Duration { return time.Since(m.started) }
+
+// PartitionID names a partition.
+type PartitionID struct {
+	TopicID   [16]byte
+	Partition int32
+}
+
+// group is the state of one share group on this broker.
+type group struct {
+	manager        *Manager
+	id             string
+	logChanges     *replica.FetchWaiter
+	unused         chan struct{} // Signals that the group may have no sessions and partitions left.
+	cachedSettings atomic.Pointer[groupSettings]
+
+	mu struct {
+		sync.Mutex
+
+		sessions   map[string]*Session // By member id.
+		partitions map[PartitionID]*partition
+		fetches    []*fetch // The running fetches, oldest first.
+	}
+}
+
+func (m *Manager) addGroupLocked(id string) *group {
+	g := &group{manager: m, id: id, logChanges: replica.NewFetchWaiter(), unused: make(chan struct{}, 1)}
+	g.mu.sessions, g.mu.partitions = map[string]*Session{}, map[PartitionID]*partition{}
+	m.mu.groups[id] = g
+	m.goroutines.Go(g.watchLogs)
+	return g
+}
+
+// watchLogs reacts to new records and new leaders as long as the group exists.
+func (g *group) watchLogs() {
+	var changed []*replica.PartitionWatch
+	for {
+		select {
+		case <-g.logChanges.WakeupChan():
+			changed = g.logChanges.TakeChangedWatches(changed[:0])
+			g.mu.Lock()
+			for _, watch := range changed {
+				p := watch.Tag.(*partition)
+				p.evictUnlessLeaderLocked()
+				p.wakeNextFetchLocked()
+			}
+			g.mu.Unlock()
+		case <-g.unused:
+			if g.removeIfUnused() {
+				return
+			}
+		case <-g.manager.lifetime.Done():
+			g.dropAllState()
+			return
+		}
+	}
+}
+
+func (g *group) isUnusedLocked() bool { return len(g.mu.sessions) == 0 && len(g.mu.partitions) == 0 }
+
+func (g *group) signalIfUnusedLocked() {
+	if g.isUnusedLocked() {
+		signal(g.unused)
+	}
+}
+
+func (g *group) removeIfUnused() bool {
+	g.manager.mu.Lock()
+	defer g.manager.mu.Unlock()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.isUnusedLocked() {
+		delete(g.manager.mu.groups, g.id)
+	}
+	return g.isUnusedLocked()
+}
+
+func (g *group) dropAllState() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, s := range g.mu.sessions {
+		s.removeLocked()
+	}
+	for _, p := range g.mu.partitions {
+		p.evictLocked(errNotLeader)
+	}
+}
+
+// signal sends to a channel of capacity one, unless the channel is full.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// deadLetterShareVersion is the level of the feature share.version that adds dead-letter topics.
+const deadLetterShareVersion = 2
+
+// groupSettings are the settings of a group in one metadata image.
+type groupSettings struct {
+	inflight.Rules
+	imageOffset     int64
+	isolation       replica.IsolationLevel
+	offsetReset     string
+	deadLetterTopic string
+	copyDeadLetters bool
+}
+
+// settings returns the group's current settings.
+func (g *group) settings() *groupSettings {
+	im := g.manager.cfg.Image()
+	if s := g.cachedSettings.Load(); s != nil && s.imageOffset == im.Offset {
+		return s
+	}
+	layers := g.manager.cfg.Layers(im)
+	layers.Group = im.Config(controller.KindGroup, g.id)
+	values := layers.GroupValues()
+	s := &groupSettings{
+		Rules: inflight.Rules{
+			LockDuration:  values.DurationFromMillis("share.record.lock.duration.ms"),
+			MaxDeliveries: int16(values.Int("share.delivery.count.limit")),
+			MaxInFlight:   values.Int("share.partition.max.record.locks"),
+			AllowRenewal:  values.Bool("share.renew.acknowledge.enable"),
+		},
+		imageOffset:     im.Offset,
+		offsetReset:     values("share.auto.offset.reset"),
+		deadLetterTopic: values("errors.deadletterqueue.topic.name"),
+		copyDeadLetters: values.Bool("errors.deadletterqueue.copy.record.enable"),
+	}
+	s.UseDeadLetters = s.deadLetterTopic != "" && im.FeatureLevel(metadata.FeatureShare) >= deadLetterShareVersion
+	if values("share.isolation.level") == "read_committed" {
+		s.isolation = replica.Committed
+	}
+	g.cachedSettings.Store(s)
+	return s
+}

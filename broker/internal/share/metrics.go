@@ -1,0 +1,52 @@
+package share
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+)
+
+type metrics struct {
+	partitions                           prometheus.Gauge
+	acquired, lockTimeouts, failedWrites prometheus.Counter
+	deadLetters, droppedDeadLetters      prometheus.Counter
+	acknowledged                         [inflight.Renew + 1]prometheus.Counter // By type.
+}
+
+func (m *Manager) registerMetrics() *metrics {
+	newCounter := func(name, help string, labels prometheus.Labels) prometheus.Counter {
+		c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: labels})
+		m.cfg.Metrics.MustRegister(c)
+		return c
+	}
+	all := &metrics{
+		partitions:         prometheus.NewGauge(prometheus.GaugeOpts{Name: "moldau_share_partitions", Help: "Share partitions that this broker holds in memory."}),
+		acquired:           newCounter("moldau_share_acquired_records_total", "Records that members of share groups have acquired.", nil),
+		lockTimeouts:       newCounter("moldau_share_lock_timeouts_total", "Times that locks in a share partition have expired.", nil),
+		failedWrites:       newCounter("moldau_share_failed_writes_total", "Updates of share partitions that the share coordinator did not confirm.", nil),
+		deadLetters:        newCounter("moldau_share_dead_letters_total", "Records written to dead-letter topics.", nil),
+		droppedDeadLetters: newCounter("moldau_share_dropped_dead_letters_total", "Records archived without a dead letter, because the dead-letter topic is misconfigured.", nil),
+	}
+	for i, name := range []string{"gap", "accept", "release", "reject", "renew"} {
+		all.acknowledged[i] = newCounter("moldau_share_acknowledged_records_total", "Records that members of share groups have acknowledged.", prometheus.Labels{"type": name})
+	}
+	m.cfg.Metrics.MustRegister(all.partitions, prometheus.NewGaugeFunc(
+		prometheus.GaugeOpts{Name: "moldau_share_sessions", Help: "Open share sessions."},
+		func() float64 { return float64(m.sessionCount.Load()) }))
+	return all
+}
+
+func (m *metrics) countAcknowledgements(acks []inflight.Acknowledgement) {
+	var counts [len(m.acknowledged)]float64
+	for _, a := range acks {
+		recordsPerType := float64(a.Last-a.First+1) / float64(len(a.Types))
+		for _, t := range a.Types {
+			counts[t] += recordsPerType
+		}
+	}
+	for t, n := range counts {
+		if n > 0 {
+			m.acknowledged[t].Add(n)
+		}
+	}
+}

@@ -1,0 +1,232 @@
+package share
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+	"github.com/moldau-broker/moldau/logstore"
+)
+
+var errNotLeader error = kerr.NotLeaderForPartition
+
+// partition is the state of one group in one partition that this broker leads.
+type partition struct {
+	group   *group
+	id      PartitionID
+	replica *replica.Partition
+	watches [2]*replica.PartitionWatch // For both isolation levels, because the setting may change.
+	// reading makes fetches take turns. Otherwise they would all read the same batch headers, and only
+	// one would get the records.
+	reading sync.Mutex
+
+	// The group's mutex guards the following fields.
+	window                  *inflight.Window // Nil during loading and after eviction.
+	evicted                 error            // The reason for the eviction, which is final.
+	leaderEpoch, stateEpoch int32
+	// At most one write runs. The changes that arrive meanwhile share the next write.
+	runningWrite, nextWrite *stateWrite
+	lockTimer               *time.Timer
+	lockTimerDue            time.Duration // Zero if the timer does not run.
+	writingDeadLetters      bool
+}
+
+// addPartitionLocked adds a partition that this broker leads. The caller must then load it.
+func (g *group) addPartitionLocked(id PartitionID, client Client) (*partition, error) {
+	r, err := client.FindReplica(id)
+	if err != nil {
+		return nil, err
+	}
+	p := &partition{group: g, id: id, replica: r, leaderEpoch: r.LeaderAndISR().LeaderEpoch}
+	p.watches = [...]*replica.PartitionWatch{r.Watch(g.logChanges, replica.Uncommitted, p), r.Watch(g.logChanges, replica.Committed, p)}
+	g.mu.partitions[id] = p
+	g.manager.metrics().partitions.Inc()
+	p.evictUnlessLeaderLocked()
+	return p, p.evicted
+}
+
+// evictUnlessLeaderLocked drops the partition if another broker leads it, or may have led it in a
+// leader epoch that this broker has not seen.
+func (p *partition) evictUnlessLeaderLocked() {
+	switch view := p.replica.LeaderAndISR(); {
+	case p.replica.Err() != nil:
+		p.evictLocked(p.replica.Err())
+	case view.CheckLeader() != nil || view.LeaderEpoch > p.leaderEpoch+1:
+		p.evictLocked(errNotLeader)
+	default:
+		p.leaderEpoch = view.LeaderEpoch
+	}
+}
+
+// evictIfUnusedLocked drops an idle partition of a group without sessions. The next member then sees
+// the offsets that an administrator has set in the meantime.
+func (p *partition) evictIfUnusedLocked() {
+	if len(p.group.mu.sessions) == 0 && p.window != nil && p.window.IsIdle() {
+		p.evictLocked(errNotLeader)
+	}
+}
+
+// evictLocked drops the partition, and fails the requests that wait for it. The next fetch loads the
+// partition again.
+func (p *partition) evictLocked(reason error) {
+	if p.evicted != nil {
+		return
+	}
+	g := p.group
+	p.window, p.evicted = nil, reason
+	delete(g.mu.partitions, p.id)
+	g.manager.metrics().partitions.Dec()
+	for _, w := range p.watches {
+		w.Stop()
+	}
+	if p.lockTimer != nil {
+		p.lockTimer.Stop()
+	}
+	if p.nextWrite != nil {
+		p.nextWrite.finish(reason)
+		p.nextWrite = nil
+	}
+	p.wakeAllFetchesLocked()
+	g.signalIfUnusedLocked()
+}
+
+// onWindowChangedLocked starts the work that a load or a finished write has made possible.
+func (p *partition) onWindowChangedLocked() {
+	p.scheduleLockExpiryLocked()
+	p.wakeNextFetchLocked()
+	if !p.writingDeadLetters && len(p.window.DeadLetters()) > 0 {
+		p.writingDeadLetters = true
+		p.group.manager.goroutines.Go(p.drainDeadLetters)
+	}
+	p.evictIfUnusedLocked()
+}
+
+// scheduleLockExpiryLocked makes the timer fire no later than the next lock expires. It does not
+// postpone the timer, because one needless wakeup is cheaper than a reset for each acknowledgement.
+func (p *partition) scheduleLockExpiryLocked() {
+	due, ok := p.window.NextLockExpiry()
+	if !ok || p.lockTimerDue != 0 && p.lockTimerDue <= due {
+		return
+	}
+	if p.lockTimer != nil {
+		p.lockTimer.Stop()
+	}
+	p.lockTimer, p.lockTimerDue = time.AfterFunc(due-p.group.manager.now(), p.releaseExpiredLocks), due
+}
+
+func (p *partition) releaseExpiredLocks() {
+	g := p.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if p.window == nil {
+		return
+	}
+	if p.window.ReleaseExpiredLocks(g.manager.now(), g.settings().Rules) {
+		g.manager.metrics().lockTimeouts.Inc()
+		p.queueWriteLocked()
+		g.startWritesLocked(p)
+	}
+	p.lockTimerDue = 0
+	p.scheduleLockExpiryLocked()
+}
+
+// availabilityLocked reports whether the window allows an acquisition, and whether the log also has a
+// record for it. It first skips the records that retention has deleted.
+func (p *partition) availabilityLocked(s *groupSettings) (hasRoom, hasRecords bool) {
+	if p.window == nil {
+		return false, false
+	}
+	p.window.SkipMissingOffsets(inflight.Range{End: p.replica.LogStartOffset()})
+	next, ok := p.window.NextOffset(s.Rules)
+	if s.isolation == replica.Committed {
+		return ok, ok && next < p.replica.LastStableOffset()
+	}
+	return ok, ok && next < p.replica.HighWatermark()
+}
+
+// wakeNextFetchLocked wakes the fetch that has waited longest, if the partition has records. When that
+// fetch ends, it calls this method again for the records that it has left.
+func (p *partition) wakeNextFetchLocked() {
+	if _, hasRecords := p.availabilityLocked(p.group.settings()); !hasRecords {
+		return
+	}
+	for _, f := range p.group.mu.fetches {
+		if f.wokenBy == nil && f.session.hasPartitionLocked(p.id) {
+			f.wokenBy = p
+			signal(f.wakeup)
+			if !f.mayDecline {
+				return
+			}
+		}
+	}
+}
+
+func (p *partition) wakeAllFetchesLocked() {
+	for _, f := range p.group.mu.fetches {
+		if f.session.hasPartitionLocked(p.id) {
+			signal(f.wakeup)
+		}
+	}
+}
+
+// offsetsToRead returns the offsets that are next to be delivered. The range may be empty.
+func (p *partition) offsetsToRead(s *groupSettings, maxRecords int64) inflight.Range {
+	p.group.mu.Lock()
+	defer p.group.mu.Unlock()
+	if _, hasRecords := p.availabilityLocked(s); !hasRecords {
+		return inflight.Range{}
+	}
+	return p.window.OffsetsToRead(s.Rules, maxRecords)
+}
+
+// acquireRecords locks records for a fetch, and returns them with the batches that contain them.
+func (p *partition) acquireRecords(f *fetch, demand inflight.Demand, read replica.BatchReadRequest) ([]inflight.Delivery, logstore.Span, error) {
+	p.reading.Lock()
+	defer p.reading.Unlock()
+	settings := p.group.settings()
+	wanted := p.offsetsToRead(settings, demand.MaxRecords)
+	if wanted.Len() == 0 {
+		return nil, logstore.Span{}, nil
+	}
+	read.Offset, read.OffsetCount, read.Isolation = wanted.First, wanted.Len(), settings.isolation
+	span, headers, err := p.replica.ReadBatches(read)
+	if len(headers) == 0 {
+		return nil, logstore.Span{}, err
+	}
+	batches := make([]inflight.Batch, len(headers))
+	for i, h := range headers {
+		batches[i] = inflight.Batch{Range: inflight.Range{First: h.Base, End: h.End}, Aborted: h.Aborted}
+	}
+
+	var deliveries []inflight.Delivery
+	p.group.mu.Lock()
+	if p.evictUnlessLeaderLocked(); p.window != nil && f.session.fetch == f {
+		p.window.SkipMissingOffsets(inflight.Range{First: wanted.First, End: batches[0].First})
+		deliveries = p.window.Acquire(p.group.manager.now(), settings.Rules, demand, batches)
+		p.scheduleLockExpiryLocked()
+	}
+	p.group.mu.Unlock()
+
+	if len(deliveries) == 0 {
+		span.Release()
+		signal(f.wakeup) // The batches may have been aborted, and other records may follow them.
+		return nil, logstore.Span{}, nil
+	}
+	first := headers[inflight.BatchIndexOf(batches, deliveries[0].First)]
+	last := headers[inflight.BatchIndexOf(batches, deliveries[len(deliveries)-1].End-1)]
+	span.Narrow(first.Position, last.Position+last.SizeBytes)
+	p.replica.CountFetch(span.Len(), false)
+	return deliveries, span, nil
+}
+
+// warn logs a problem of the partition, at a limited rate.
+func (p *partition) warn(message string, err error) {
+	if m := p.group.manager; m.lifetime.Err() == nil {
+		m.warnings.Warn(m.lifetime, message, slog.String("group", p.group.id),
+			slog.String("topic", p.replica.Topic()), slog.Int("partition", int(p.id.Partition)), slog.Any("err", err))
+	}
+}

@@ -1,0 +1,195 @@
+package share
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+)
+
+// The session epochs with which a request opens and closes a session.
+const (
+	OpeningEpoch = 0
+	ClosingEpoch = -1
+)
+
+// Session is the share session of one member with this broker. Any goroutine may use it.
+type Session struct {
+	group  *group
+	member string
+
+	// The group's mutex guards the following fields.
+	nextEpoch    int32
+	stopWatching func() bool // Stops waiting for the end of the connection.
+	// partitions has the partitions that the member fetches from. The value is true if the next
+	// response must list the partition even without records, because it is new or had an error.
+	partitions map[PartitionID]bool
+	// order has the same partitions. A fetch begins at the index cursor, which lies after the last
+	// partition that gave records, so that no partition starves.
+	order  []PartitionID
+	cursor int
+	fetch  *fetch // The running fetch, or nil.
+}
+
+// OpenSession opens a session that is closed at the latest when the context of its connection ends.
+// It replaces an earlier session of the member, which keeps its locks.
+func (m *Manager) OpenSession(connection context.Context, groupID, member string) (*Session, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.lifetime.Err() != nil {
+		return nil, kerr.ShareSessionNotFound
+	}
+	g := m.mu.groups[groupID]
+	if g == nil {
+		g = m.addGroupLocked(groupID)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if old := g.mu.sessions[member]; old != nil {
+		old.removeLocked()
+	}
+	if m.sessionCount.Load() >= int64(m.cfg.MaxSessions) {
+		g.signalIfUnusedLocked()
+		return nil, kerr.ShareSessionLimitReached
+	}
+	s := &Session{group: g, member: member, nextEpoch: 1, partitions: map[PartitionID]bool{}}
+	s.stopWatching = context.AfterFunc(connection, func() { s.Close(connection) })
+	g.mu.sessions[member] = s
+	m.sessionCount.Add(1)
+	return s, nil
+}
+
+// ContinueSession returns the session of a member, if the epoch is its next epoch or ClosingEpoch.
+func (m *Manager) ContinueSession(groupID, member string, epoch int32) (*Session, error) {
+	if epoch == OpeningEpoch {
+		return nil, kerr.InvalidShareSessionEpoch
+	}
+	m.mu.Lock()
+	g := m.mu.groups[groupID]
+	m.mu.Unlock()
+	if g == nil {
+		return nil, kerr.ShareSessionNotFound
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	s := g.mu.sessions[member]
+	switch {
+	case s == nil:
+		return nil, kerr.ShareSessionNotFound
+	case epoch == s.nextEpoch:
+		s.nextEpoch = epoch%math.MaxInt32 + 1
+	case epoch != ClosingEpoch:
+		return nil, kerr.InvalidShareSessionEpoch
+	}
+	return s, nil
+}
+
+// LockDuration returns how long the member may hold a record.
+func (s *Session) LockDuration() time.Duration { return s.group.settings().LockDuration }
+
+func (s *Session) isOpenLocked() bool { return s.group.mu.sessions[s.member] == s }
+
+func (s *Session) removeLocked() {
+	delete(s.group.mu.sessions, s.member)
+	s.group.manager.sessionCount.Add(-1)
+	s.stopWatching()
+	s.replaceFetchLocked(nil)
+}
+
+// replaceFetchLocked ends the running fetch, whose response the member no longer waits for.
+func (s *Session) replaceFetchLocked(next *fetch) {
+	if s.fetch != nil {
+		signal(s.fetch.wakeup)
+	}
+	s.fetch = next
+}
+
+// Close ends the session and releases the member's records. It waits until other members can acquire
+// them, or ctx ends.
+func (s *Session) Close(ctx context.Context) {
+	g := s.group
+	var writes []*stateWrite
+	g.mu.Lock()
+	if s.isOpenLocked() {
+		s.removeLocked()
+		var changed []*partition
+		for _, p := range g.mu.partitions {
+			if p.window != nil && p.window.ReleaseMemberLocks(g.settings().Rules, s.member) {
+				writes, changed = append(writes, p.queueWriteLocked()), append(changed, p)
+			}
+			p.evictIfUnusedLocked()
+		}
+		g.startWritesLocked(changed...)
+		g.signalIfUnusedLocked()
+	}
+	g.mu.Unlock()
+	for _, w := range writes {
+		_ = w.wait(ctx) // The records are released even if the write fails.
+	}
+}
+
+// updatePartitionsLocked changes the set of partitions that the member fetches from.
+func (s *Session) updatePartitionsLocked(added, forgotten []PartitionID) {
+	for _, id := range added {
+		if !s.hasPartitionLocked(id) {
+			s.partitions[id], s.order = true, append(s.order, id)
+		}
+	}
+	for _, id := range forgotten {
+		delete(s.partitions, id)
+	}
+	if len(s.order) > len(s.partitions) {
+		s.order = slices.Clone(slices.DeleteFunc(s.order, func(id PartitionID) bool { return !s.hasPartitionLocked(id) }))
+	}
+}
+
+func (s *Session) hasPartitionLocked(id PartitionID) bool {
+	_, ok := s.partitions[id]
+	return ok
+}
+
+// PartitionAcks holds the validated acknowledgements for one partition, and their result.
+type PartitionAcks struct {
+	PartitionID
+	Acks []inflight.Acknowledgement
+	Err  error
+}
+
+// Acknowledge applies acknowledgements, waits until they are stored, and sets Err for the partitions
+// that failed. It skips the partitions for which Err is already set.
+func (s *Session) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
+	g, rules := s.group, s.group.settings().Rules
+	writes := make([]*stateWrite, len(partitions))
+	var changed []*partition
+	g.mu.Lock()
+	for i := range partitions {
+		a := &partitions[i]
+		if a.Err != nil || len(a.Acks) == 0 {
+			continue
+		}
+		p := g.mu.partitions[a.PartitionID]
+		if p == nil || p.window == nil {
+			a.Err = kerr.UnknownTopicOrPartition // As in Kafka, also if the leader has changed.
+			continue
+		}
+		var queued bool
+		if queued, a.Err = p.window.Acknowledge(g.manager.now(), rules, s.member, a.Acks); queued {
+			writes[i], changed = p.queueWriteLocked(), append(changed, p)
+		}
+		p.scheduleLockExpiryLocked()
+	}
+	g.startWritesLocked(changed...)
+	g.mu.Unlock()
+	for i, w := range writes {
+		if w != nil {
+			partitions[i].Err = w.wait(ctx)
+		}
+		if partitions[i].Err == nil {
+			g.manager.metrics().countAcknowledgements(partitions[i].Acks)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/share"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/batch"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// deadLetterTimeout is how long a dead letter waits for its replicas, Kafka's request.timeout.ms.
+const deadLetterTimeout = 30 * time.Second
+
+// setUpSharePartitions creates the component that delivers records to share groups.
+func (r *runningNode) setUpSharePartitions() {
+	r.deadLetterClients = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
+	r.sharePartitions = share.NewManager(share.Config{
+		MaxSessions: int(r.settings.values.Int("group.share.max.share.sessions")),
+		Store:       r.shareState, Image: r.control.image.Load, Logger: r.log, Metrics: r.cfg.Metrics,
+		Layers: func(im *controller.Image) config.LayeredSettings {
+			return layeredBrokerSettings(r.settings.static, im, r.meta.NodeID)
+		},
+		CreateTopic: func(ctx context.Context, t kmsg.CreateTopicsRequestTopic) error {
+			return createTopic(ctx, r.control, t)
+		},
+		Produce: r.produceDeadLetters,
+	})
+}
+
+// produceDeadLetters appends a batch at the partition's leader, and waits until it is committed.
+func (r *runningNode) produceDeadLetters(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error {
+	ctx, cancel := context.WithTimeout(ctx, deadLetterTimeout)
+	defer cancel()
+	leader := topic.Partitions[partition].Leader
+	switch leader {
+	case -1:
+		return kerr.LeaderNotAvailable
+	case r.meta.NodeID:
+		return api.ProduceLocally(ctx, r.replicas, topic.Name, partition, records)
+	}
+	req := &kmsg.ProduceRequest{Version: 13, Acks: -1, TimeoutMillis: int32(deadLetterTimeout.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{
+		{Topic: topic.Name, TopicID: topic.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: records}}},
+	}}
+	resp, err := r.deadLetterClients.Do(ctx, leader, req)
+	if err != nil {
+		// The first error decides about a retry. A failed login must not look like a refusal by the topic.
+		return fmt.Errorf("%w: %w", kerr.NetworkException, err)
+	}
+	topics := resp.(*kmsg.ProduceResponse).Topics
+	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
+		return fmt.Errorf("broker %d answered for other partitions", leader)
+	}
+	return kerr.ErrorForCode(topics[0].Partitions[0].ErrorCode)
+}
