@@ -1,0 +1,63 @@
+package api
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/share"
+	record "github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// rightsOfShareSessions has the requests of a share group's members to partition leaders.
+var rightsOfShareSessions = []rightsRow{
+	{
+		name: "ShareFetch", suffice: []string{"READ GROUP g; READ TOPIC t"},
+		req: func() kmsg.Request {
+			return &kmsg.ShareFetchRequest{
+				Version: 2, GroupID: new("g"), MemberID: new("m"), MaxWaitMillis: 600_000, MinBytes: 1, MaxBytes: 1000, MaxRecords: 1,
+				Topics: []kmsg.ShareFetchRequestTopic{{TopicID: [16]byte{1}, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
+			}
+		},
+		served: `{AcquisitionLockTimeoutMillis:30000 Topics:[{TopicID:id1 Partitions:[{Records:69 bytes AcquiredRecords:[{DeliveryCount:1}]}]}]}`,
+		without: []lacking{
+			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`},
+			{"READ TOPIC t", `{AcquisitionLockTimeoutMillis:30000 Topics:[{TopicID:id1 Partitions:[{TOPIC_AUTHORIZATION_FAILED Records:0 bytes}]}]}`},
+		},
+	},
+	{
+		name: "ShareAcknowledge", suffice: []string{"READ GROUP g; READ TOPIC t"},
+		req: func() kmsg.Request {
+			return &kmsg.ShareAcknowledgeRequest{
+				Version: 1, GroupID: new("g"), MemberID: new("m"), ShareSessionEpoch: 1,
+				Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: [16]byte{1}, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{}}}},
+			}
+		},
+		served: `{}`,
+		without: []lacking{
+			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`},
+			{"READ TOPIC t", `{Topics:[{TopicID:id1 Partitions:[{TOPIC_AUTHORIZATION_FAILED}]}]}`},
+		},
+	},
+}
+
+// openShareSession enables share groups, and opens a session for the member m of the group g.
+func (n *node1) openShareSession() {
+	n.commit(&record.FeatureLevelRecord{Name: record.FeatureShare, FeatureLevel: 1})
+	n.SharePartitions = share.NewManager(share.Config{
+		MaxSessions: 1, Store: emptyShareStore{}, Image: n.Image, Layers: n.Layers, Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
+	})
+	n.t.Cleanup(n.SharePartitions.Close)
+	if _, err := n.SharePartitions.OpenSession(context.Background(), "g", "m"); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// emptyShareStore has one share partition, which starts at offset 0. It cannot be written.
+type emptyShareStore struct{ share.StateStore }
+
+func (emptyShareStore) Read(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
+	return &kmsg.ReadShareGroupStateResponse{Topics: []kmsg.ReadShareGroupStateResponseTopic{{Partitions: []kmsg.ReadShareGroupStateResponseTopicPartition{{}}}}}
+}

@@ -1,0 +1,167 @@
+package share_test
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+)
+
+func runOnOneAndThreeNodes(t *testing.T, partitions int, test func(*queue)) {
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) { runWithQueue(t, partitions, test, brokertest.Nodes(nodes)) })
+	}
+}
+
+// killLeader kills the leader of a partition and starts it again. In a cluster, the leadership moves.
+func (q *queue) killLeader(partition int32) {
+	leader := q.Leader(topic, partition)
+	q.Kill(leader)
+	q.Restart(leader)
+	q.Settle()
+}
+
+func TestStateSurvivesKill(t *testing.T) {
+	runOnOneAndThreeNodes(t, 1, func(q *queue) {
+		q.produce(0, "locked", "accepted", "released", "rejected", "unread")
+		a := q.newMember("a")
+		a.fetch(4)
+		q.expect(a.acknowledge(1, inflight.Accept, inflight.Release, inflight.Reject), "")
+		q.killLeader(0)
+		q.expect(q.newMember("b").fetch(9), "locked#1 released#2 unread#1")
+	})
+}
+
+func TestChosenStartOffsetSurvivesKill(t *testing.T) {
+	for _, reset := range []string{"latest", "by_duration:PT1S"} {
+		runWithQueue(t, 1, func(q *queue) {
+			q.configureGroup("share.auto.offset.reset=" + reset)
+			q.produce(0, "old")
+			time.Sleep(2 * time.Second)
+			q.expect(q.newMember("a").fetch(9), "")
+			q.produce(0, "new")
+			time.Sleep(2 * time.Second)
+			q.killLeader(0)
+			q.expect(q.newMember("b").fetch(9), "new#1")
+		})
+	}
+}
+
+// TestConsumersFinishQueueDespiteKills uses franz-go's share consumer. It must get every record, and
+// none again after the broker has confirmed its acceptance.
+func TestConsumersFinishQueueDespiteKills(t *testing.T) {
+	const partitions, records = 3, 60
+	runOnOneAndThreeNodes(t, partitions, func(q *queue) {
+		for i := range records {
+			q.produce(int32(i%partitions), strconv.Itoa(i))
+		}
+		failures := make(chan error, 10*records)
+		consumer := q.newClient(kgo.ShareGroup(group), kgo.ConsumeTopics(topic), kgo.ShareMaxRecords(4),
+			kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+				if err := results.Error(); err != nil {
+					failures <- err
+				}
+			}))
+		ctx, cancel := context.WithTimeout(q.t.Context(), 5*time.Minute)
+		defer cancel()
+		confirmed := map[string]bool{}
+		for round := 1; len(confirmed) < records; round++ {
+			polled, failedBefore := consumer.PollFetches(ctx).Records(), len(failures)
+			if round == 3 || round == 7 {
+				q.killLeader(int32(round % partitions))
+			}
+			consumer.MarkAcks(kgo.AckAccept)
+			q.require(consumer.FlushAcks(ctx))
+			q.require(ctx.Err())
+			synctest.Wait()
+			for _, r := range polled {
+				if confirmed[string(r.Value)] {
+					q.t.Fatalf("record %s was delivered after its acceptance", r.Value)
+				}
+				confirmed[string(r.Value)] = len(failures) == failedBefore
+			}
+		}
+	})
+}
+
+// deadLetters returns a line for each dead letter, with the length of its value and its headers.
+func (q *queue) deadLetters() string {
+	var text strings.Builder
+	for _, r := range q.Records("dlq.jobs") {
+		fmt.Fprint(&text, len(r.Value), " bytes")
+		for _, h := range r.Headers {
+			fmt.Fprintf(&text, " %s", h.Value)
+		}
+		text.WriteString("\n")
+	}
+	return text.String()
+}
+
+var deadLetterSettings = []string{"errors.deadletterqueue.topic.name=dlq.jobs", "errors.deadletterqueue.copy.record.enable=true", "share.delivery.count.limit=2"}
+
+func TestDeadLettersFitTheirTopic(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		q.configureGroup(deadLetterSettings...)
+		q.produce(0, strings.Repeat("a", 500), "accepted", strings.Repeat("b", 501))
+		q.produce(0, strings.Repeat("c", 1000), "released")
+		a := q.newMember("a")
+		a.fetch(9)
+		q.expect(a.acknowledge(0, inflight.Reject, inflight.Accept, inflight.Reject, inflight.Reject, inflight.Release), "")
+		q.expect(a.fetch(9), "released#2")
+		a.client.Close()
+		synctest.Wait()
+		q.expect(q.deadLetters(), `500 bytes jobs 0 0 workers 1 Offset rejected by client.
+501 bytes jobs 0 2 workers 1 Offset rejected by client.
+0 bytes jobs 0 3 workers 1 Offset rejected by client.
+8 bytes jobs 0 4 workers 2 Offset delivery count exceeded the threshold.
+`)
+	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "max.message.bytes=1000"))
+}
+
+func TestDeadLetterTopicIsCreated(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		q.configureGroup("errors.deadletterqueue.topic.name=dlq.jobs")
+		q.produce(0, "x")
+		a := q.newMember("a")
+		a.fetch(1)
+		q.expect(a.acknowledge(0, inflight.Reject), "")
+		q.expect(a.fetch(1), "")
+		q.expect(q.deadLetters(), "0 bytes jobs 0 0 workers 1 Offset rejected by client.\n")
+	}, brokertest.Config("errors.deadletterqueue.auto.create.topics.enable=true"))
+}
+
+func TestDeadLetterSurvivesOutageAndKill(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		leader := q.Leader(topic, 0)
+		other := leader%3 + 1
+		created, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{{
+			Topic: "dlq.jobs", NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(other)}}},
+			Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: "errors.deadletterqueue.group.enable", Value: new("true")}},
+		}}}).RequestWith(q.t.Context(), q.admin)
+		q.require(err)
+		q.require(kerr.ErrorForCode(created.Topics[0].ErrorCode))
+		q.configureGroup(deadLetterSettings...)
+		q.produce(0, "x")
+		q.Stop(other)
+		a := q.newMember("a")
+		q.expect(a.fetch(1), "x#1")
+		q.expect(a.acknowledge(0, inflight.Reject), "")
+		q.expect(a.fetch(1), "")
+		q.Kill(leader)
+		q.Restart(leader, other)
+		q.Settle()
+		q.expect(q.newMember("b").fetch(1), "")
+		q.expect(q.deadLetters(), "1 bytes jobs 0 0 workers 1 Offset rejected by client.\n")
+	}, brokertest.Nodes(3))
+}

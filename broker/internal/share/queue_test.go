@@ -1,0 +1,180 @@
+package share_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+)
+
+const (
+	topic = "jobs"
+	group = "workers"
+)
+
+// queue is a cluster in a synctest bubble, with a topic and a share group that starts at the earliest offset.
+type queue struct {
+	*brokertest.Cluster
+	t          *testing.T
+	admin      *kgo.Client
+	topicID    [16]byte
+	partitions int
+}
+
+func runWithQueue(t *testing.T, partitions int, test func(*queue), options ...brokertest.Option) {
+	synctest.Test(t, func(t *testing.T) {
+		q := &queue{Cluster: brokertest.Start(t, append(options, brokertest.Topic(topic, partitions))...), t: t, partitions: partitions}
+		q.admin = q.newClient()
+		topics, err := kadm.NewClient(q.admin).ListTopics(t.Context(), topic)
+		q.require(err)
+		q.topicID = topics[topic].ID
+		q.configureGroup("share.auto.offset.reset=earliest")
+		// A first member makes the coordinator create the state of the partitions.
+		for _, req := range []*kmsg.ShareGroupHeartbeatRequest{{SubscribedTopicNames: []string{topic}}, {MemberEpoch: -1}} {
+			req.GroupID, req.MemberID = group, "first"
+			resp, err := req.RequestWith(t.Context(), q.admin)
+			q.require(err)
+			q.require(kerr.ErrorForCode(resp.ErrorCode))
+			time.Sleep(2 * time.Second)
+		}
+		test(q)
+	})
+}
+
+func (q *queue) require(err error) {
+	q.t.Helper()
+	if err != nil {
+		q.t.Fatal(err)
+	}
+}
+
+func (q *queue) expect(got, want string) {
+	q.t.Helper()
+	if got != want {
+		q.t.Fatalf("got %q, want %q", got, want)
+	}
+}
+
+func (q *queue) newClient(options ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(q.Addrs()...), kgo.Dialer(q.Dial), kgo.ConnIdleTimeout(10*time.Minute))...)
+	q.require(err)
+	q.t.Cleanup(client.Close)
+	return client
+}
+
+func (q *queue) configureGroup(settings ...string) {
+	q.configure(kmsg.ConfigResourceTypeGroupConfig, group, settings...)
+}
+
+func (q *queue) configure(kind kmsg.ConfigResourceType, name string, settings ...string) {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
+	for _, setting := range settings {
+		key, value, _ := strings.Cut(setting, "=")
+		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
+	}
+	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}).RequestWith(q.t.Context(), q.admin)
+	q.require(err)
+	q.require(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
+}
+
+// produce writes one batch.
+func (q *queue) produce(partition int32, values ...string) {
+	var records []brokertest.Record
+	for _, v := range values {
+		records = append(records, brokertest.Record{Partition: partition, Value: []byte(v)})
+	}
+	q.Produce(topic, records...)
+}
+
+// member sends single requests to the leader of partition 0.
+type member struct {
+	q       *queue
+	client  *kgo.Client
+	leader  *kgo.Broker
+	request kmsg.ShareFetchRequest // The next fetch.
+}
+
+func (q *queue) newMember(id string) *member {
+	client, partitions := q.newClient(), make([]kmsg.ShareFetchRequestTopicPartition, q.partitions)
+	for i := range partitions {
+		partitions[i].Partition = int32(i)
+	}
+	return &member{q, client, client.Broker(q.Leader(topic, 0)), kmsg.ShareFetchRequest{
+		GroupID: new(group), MemberID: &id, MaxWaitMillis: 5000, MinBytes: 1, MaxBytes: 1 << 20, BatchSize: 500, ShareAcquireMode: 1,
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: q.topicID, Partitions: partitions}},
+	}}
+}
+
+func appendErrorName(words []string, code int16) []string {
+	if code == 0 {
+		return words
+	}
+	return append(words, kerr.TypedErrorForCode(code).Message)
+}
+
+// fetch returns the names of errors, and each acquired record as value#deliveries.
+func (m *member) fetch(maxRecords int32) string {
+	req := m.request
+	req.MaxRecords = maxRecords
+	m.request.ShareSessionEpoch++
+	resp, err := req.RequestWith(m.q.t.Context(), m.leader)
+	if err != nil {
+		return err.Error()
+	}
+	words := appendErrorName(nil, resp.ErrorCode)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			words = appendErrorName(words, p.ErrorCode)
+			records, err := brokertest.BatchRecords(p.Records)
+			if err != nil {
+				return err.Error()
+			}
+			for _, r := range records {
+				for _, a := range p.AcquiredRecords {
+					if a.FirstOffset <= r.Offset && r.Offset <= a.LastOffset {
+						words = append(words, fmt.Sprintf("%s#%d", r.Value, a.DeliveryCount))
+					}
+				}
+			}
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// startFetch returns when the fetch waits at the broker.
+func (m *member) startFetch(maxRecords int32) <-chan string {
+	result := make(chan string, 1)
+	go func() { result <- m.fetch(maxRecords) }()
+	synctest.Wait()
+	return result
+}
+
+// resultNow returns the result of a fetch that ends while no time passes, and otherwise "waiting".
+func resultNow(result <-chan string) string {
+	if synctest.Wait(); len(result) == 0 {
+		return "waiting"
+	}
+	return <-result
+}
+
+// acknowledge acknowledges consecutive offsets of partition 0, and returns the name of the error.
+func (m *member) acknowledge(first int64, types ...int8) string {
+	batches := []kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{{FirstOffset: first, LastOffset: first + int64(len(types)) - 1, AcknowledgeTypes: types}}
+	req := kmsg.ShareAcknowledgeRequest{
+		GroupID: new(group), MemberID: m.request.MemberID, ShareSessionEpoch: m.request.ShareSessionEpoch, IsRenewAck: true,
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: m.q.topicID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{AcknowledgementBatches: batches}}}},
+	}
+	m.request.ShareSessionEpoch++
+	resp, err := req.RequestWith(m.q.t.Context(), m.leader)
+	m.q.require(err)
+	m.q.require(kerr.ErrorForCode(resp.ErrorCode))
+	return strings.Join(appendErrorName(nil, resp.Topics[0].Partitions[0].ErrorCode), "")
+}
