@@ -140,7 +140,7 @@ func (p *partition) availabilityLocked(s *groupSettings) (hasRoom, hasRecords bo
 	if p.window == nil {
 		return false, false
 	}
-	p.window.SkipMissingOffsets(inflight.Range{End: p.replica.LogStartOffset()})
+	p.window.SkipDeletedOffsets(p.replica.LogStartOffset())
 	next, ok := p.window.NextOffset(s.Rules)
 	if s.isolation == replica.Committed {
 		return ok, ok && next < p.replica.LastStableOffset()
@@ -205,7 +205,7 @@ func (p *partition) acquireRecords(f *fetch, demand inflight.Demand, read replic
 	var deliveries []inflight.Delivery
 	p.group.mu.Lock()
 	if p.evictUnlessLeaderLocked(); p.window != nil && f.session.fetch == f {
-		p.window.SkipMissingOffsets(inflight.Range{First: wanted.First, End: batches[0].First})
+		p.window.SkipCompactedOffsets(inflight.Range{First: wanted.First, End: batches[0].First})
 		deliveries = p.window.Acquire(p.group.manager.now(), settings.Rules, demand, batches)
 		p.scheduleLockExpiryLocked()
 	}

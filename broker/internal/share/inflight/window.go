@@ -117,14 +117,26 @@ func (w *Window) IsIdle() bool {
 	return !slices.ContainsFunc(w.entries, func(e entry) bool { return e.state == Acquired || e.state == Archiving })
 }
 
-// SkipMissingOffsets archives the available offsets of a range that has no records, because
-// retention or compaction removed them. This needs no write, because the next leader finds the same gap.
-func (w *Window) SkipMissingOffsets(gap Range) {
+// SkipDeletedOffsets archives the offsets before the start of the log. It includes acquired records,
+// because they cannot come again and would keep the window from moving.
+func (w *Window) SkipDeletedOffsets(logStart int64) {
+	w.skipOffsets(Range{0, logStart}, func(_ int, e *entry) {
+		if e.state == Available || e.isSettledIn(Acquired) {
+			e.state = Archived
+		}
+	})
+}
+
+// SkipCompactedOffsets archives the available offsets of a range that has no records.
+func (w *Window) SkipCompactedOffsets(gap Range) { w.skipOffsets(gap, archiveIfAvailable) }
+
+// skipOffsets queues no write, because the next leader finds the same gap.
+func (w *Window) skipOffsets(gap Range, archive func(int, *entry)) {
 	if gap.End <= max(gap.First, w.start) {
 		return
 	}
 	w.extendTo(gap.End)
-	w.modifyRanges([]Range{gap}, archiveIfAvailable)
+	w.modifyRanges([]Range{gap}, archive)
 	w.compact()
 }
 
