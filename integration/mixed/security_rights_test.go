@@ -116,6 +116,8 @@ func requestVariants(c *comparison) map[kmsg.Key]map[string]fields {
 			"idempotent": {"ProducerID": -1, "TransactionalID": nil}, "transactional": {"ProducerID": -1, "TransactionTimeoutMillis": -1},
 		},
 
+		kmsg.ShareFetch: {"": {"AcknowledgementBatches": nil, "ForgottenTopicsData": nil}},
+
 		kmsg.DescribeACLs:                 {"": parseACL(c.T, "consumer", "any any any res-")},
 		kmsg.CreateACLs:                   {"": parseACL(c.T, "consumer", "allow read topic res-")},
 		kmsg.DeleteACLs:                   {"": parseACL(c.T, "none", "any any any res-")},

@@ -52,7 +52,7 @@ type lacking struct{ rights, want string }
 
 // rightsTable is every route and every right that its handler asks for. The answers are
 // as KafkaApis, ControllerApis, AuthHelper and ConfigAdminManager of Kafka make them.
-var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfStreamsGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
+var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfShareSessions, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfStreamsGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
 
 // rightsIn takes a list of rights apart.
 func rightsIn(list string) []string {
@@ -409,6 +409,7 @@ func rightsNode(t *testing.T) *Env {
 		n.topic(topic, 9, 1)
 		return nil
 	}
+	n.openShareSession()
 	return n.Env
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"time"
 
@@ -144,7 +143,7 @@ func (c *shareCall) checkGroupAndMember(group, member *string) error {
 	switch {
 	case c.image.FeatureLevel(records.FeatureShare) < 1:
 		return kerr.UnsupportedVersion
-	case group == nil || len(*group) > math.MaxInt16:
+	case group == nil:
 		return kerr.InvalidRequest
 	case !c.env.mayAccessGroup(c.call.Conn, kmsg.ACLOperationRead, *group):
 		return kerr.GroupAuthorizationFailed
