@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -150,34 +148,19 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 	if len(topics) == 0 {
 		return &NotFoundError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
 	}
-	first, err := adm.ListStartOffsets(ctx, topics...)
-	if err != nil {
-		return err
-	}
-	last, err := adm.ListEndOffsets(ctx, topics...)
-	if err != nil {
-		return err
-	}
-	if err := first.Error(); err != nil {
-		return err
-	}
-	target, err := parseResetTarget(ctx, adm, to, topics)
-	if err != nil {
+	current := map[cluster.Partition]int64{}
+	committed.Each(func(o kadm.OffsetResponse) { current[cluster.Partition{Topic: o.Topic, Partition: o.Partition}] = o.At })
+	plan, err := adm.PlanOffsetReset(ctx, topics, current, to)
+	if errors.Is(err, cluster.ErrInvalidResetTarget) {
+		return usageErrorf("--to %s: %w", to, err)
+	} else if err != nil {
 		return err
 	}
 	next := kadm.Offsets{}
 	t := newTable("TOPIC", "PARTITION", "FROM", "TO")
-	for _, topic := range topics {
-		for _, p := range slices.Sorted(maps.Keys(first[topic])) {
-			lo, hi := first[topic][p].Offset, last[topic][p].Offset
-			at := int64(-1)
-			if c, ok := committed.Lookup(topic, p); ok {
-				at = c.At
-			}
-			offset := min(max(target(topic, p, lo, hi, at), lo), hi)
-			next.AddOffset(topic, p, offset, -1)
-			t.addRow(topic, p, at, offset)
-		}
+	for _, c := range plan {
+		next.AddOffset(c.Partition.Topic, c.Partition.Partition, c.To, -1)
+		t.addRow(c.Partition.Topic, c.Partition.Partition, c.From, c.To)
 	}
 	if !dryRun {
 		if err := adm.CommitAllOffsets(ctx, name, next); err != nil {
@@ -185,38 +168,6 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 		}
 	}
 	return a.printTable(cmd, t)
-}
-
-// parseResetTarget parses the --to flag and returns a function that computes a partition's new
-// offset. That function takes the log start offset (lo), the end offset (hi) and the committed
-// offset (at, -1 if there is none).
-func parseResetTarget(ctx context.Context, adm *cluster.Client, to string, topics []string) (func(topic string, p int32, lo, hi, at int64) int64, error) {
-	switch to {
-	case "beginning":
-		return func(_ string, _ int32, lo, _, _ int64) int64 { return lo }, nil
-	case "end":
-		return func(_ string, _ int32, _, hi, _ int64) int64 { return hi }, nil
-	}
-	if n, err := strconv.ParseInt(to, 10, 64); err == nil {
-		if to[0] == '+' || to[0] == '-' {
-			return func(_ string, _ int32, lo, _, at int64) int64 { return max(at, lo) + n }, nil
-		}
-		return func(string, int32, int64, int64, int64) int64 { return n }, nil
-	}
-	when, err := time.Parse(time.RFC3339, to)
-	if err != nil {
-		return nil, usageErrorf("--to %s: use beginning, end, an offset, +N, -N, or a time as 2006-01-02T15:04:05Z", to)
-	}
-	byTime, err := adm.ListOffsetsAfterMilli(ctx, when.UnixMilli(), topics...)
-	if err != nil {
-		return nil, err
-	}
-	return func(topic string, p int32, _, hi, _ int64) int64 {
-		if at, ok := byTime.Lookup(topic, p); ok && at.Offset >= 0 {
-			return at.Offset
-		}
-		return hi
-	}, nil
 }
 
 func groupsDeleteCommand(a *app) *cobra.Command {

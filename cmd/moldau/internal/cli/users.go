@@ -9,11 +9,8 @@ import (
 	"os"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
-	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
 func usersCommand(a *app) *cobra.Command {
@@ -53,11 +50,8 @@ func usersSetCommand(a *app) *cobra.Command {
 				return err
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
-				for _, m := range scram.Mechanisms {
-					set := []kadm.UpsertSCRAM{{User: args[0], Mechanism: kadm.ScramMechanism(m), Iterations: scram.MinIterations, Password: password}}
-					if err := cl.AlterSCRAMCredentials(ctx, nil, set); err != nil {
-						return fmt.Errorf("the %v password of user %s was not set: %w", m, args[0], err)
-					}
+				if err := cl.SetUserPassword(ctx, args[0], password); err != nil {
+					return err
 				}
 				fmt.Fprintf(cmd.OutOrStdout(), "set the password of %s\n", args[0])
 				return nil
@@ -83,13 +77,9 @@ func usersDeleteCommand(a *app) *cobra.Command {
 		Use: "delete NAME", Short: "Delete a user; its ACLs, quotas, tokens and connections remain", Args: requireArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
-				found := false
-				for _, m := range scram.Mechanisms {
-					err := cl.AlterSCRAMCredentials(ctx, []kadm.DeleteSCRAM{{User: args[0], Mechanism: kadm.ScramMechanism(m)}}, nil)
-					if err != nil && !errors.Is(err, kerr.ResourceNotFound) {
-						return fmt.Errorf("the %v password of user %s was not deleted: %w", m, args[0], err)
-					}
-					found = found || err == nil
+				found, err := cl.DeleteUser(ctx, args[0])
+				if err != nil {
+					return err
 				}
 				if !found {
 					return &NotFoundError{"user " + args[0] + " does not exist"}

@@ -25,6 +25,8 @@ type Health struct {
 	QuorumError string               `json:"quorum_error,omitempty"`
 	Nodes       []Node               `json:"nodes"`    // By id.
 	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
+
+	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
 }
 
 // Node is the status of one broker or controller in the health report. A broker that is down is
@@ -81,6 +83,7 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	defer cancel()
 	switch q, _, err := cl.DescribeMetadataQuorum(ctx); {
 	case err == nil:
+		h.Quorum = q
 		nodes.addQuorumMembers(q)
 	case errors.Is(err, context.DeadlineExceeded):
 		h.QuorumError = "no active controller answers, so the rest may be out of date; a majority of the controllers must run"

@@ -3,9 +3,12 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
 // AlterSCRAMCredentials deletes and sets SCRAM credentials, and returns the first error. Brokers accept
@@ -18,4 +21,28 @@ func (cl *Client) AlterSCRAMCredentials(ctx context.Context, remove []kadm.Delet
 		}
 	}
 	return err
+}
+
+// SetUserPassword creates a user or changes its password, for all SCRAM mechanisms.
+func (cl *Client) SetUserPassword(ctx context.Context, name, password string) error {
+	for _, m := range scram.Mechanisms {
+		set := []kadm.UpsertSCRAM{{User: name, Mechanism: kadm.ScramMechanism(m), Iterations: scram.MinIterations, Password: password}}
+		if err := cl.AlterSCRAMCredentials(ctx, nil, set); err != nil {
+			return fmt.Errorf("the %v password of user %s was not set: %w", m, name, err)
+		}
+	}
+	return nil
+}
+
+// DeleteUser deletes all SCRAM credentials of a user, and reports whether there were any.
+func (cl *Client) DeleteUser(ctx context.Context, name string) (bool, error) {
+	found := false
+	for _, m := range scram.Mechanisms {
+		err := cl.AlterSCRAMCredentials(ctx, []kadm.DeleteSCRAM{{User: name, Mechanism: kadm.ScramMechanism(m)}}, nil)
+		if err != nil && !errors.Is(err, kerr.ResourceNotFound) {
+			return found, fmt.Errorf("the %v password of user %s was not deleted: %w", m, name, err)
+		}
+		found = found || err == nil
+	}
+	return found, nil
 }

@@ -1,0 +1,59 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// DescribeShareGroupMembers describes a share group (KIP-932). Several members may have the same partition.
+func (cl *Client) DescribeShareGroupMembers(ctx context.Context, name string) (Group, error) {
+	found, err := cl.DescribeShareGroups(ctx, name)
+	g := found[name]
+	group := Group{Name: name, State: g.GroupState, Assignor: g.Assignor, Coordinator: g.Coordinator}
+	for _, m := range g.Members {
+		group.Members = append(group.Members, Member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Assigned: partitionList(m.Assignment)})
+	}
+	return group, cmp.Or(err, g.Err)
+}
+
+// DescribeStreamsGroupMembers describes a streams group (KIP-1071). The partitions of a member are the inputs
+// of its active tasks.
+func (cl *Client) DescribeStreamsGroupMembers(ctx context.Context, name string) (Group, error) {
+	coordinator := cl.FindGroupCoordinators(ctx, name)[name]
+	if coordinator.Err != nil {
+		return Group{}, coordinator.Err
+	}
+	req := kmsg.NewPtrStreamsGroupDescribeRequest()
+	req.Groups = []string{name}
+	resp, err := req.RequestWith(ctx, cl.Raw.Broker(int(coordinator.NodeID)))
+	if err != nil || len(resp.Groups) != 1 {
+		return Group{}, cmp.Or(err, errors.New("the coordinator did not describe the streams group"))
+	}
+	g := resp.Groups[0]
+	inputTopics := map[string][]string{}
+	if g.Topology != nil {
+		for _, s := range g.Topology.Subtopologies {
+			inputTopics[s.SubtopologyID] = s.SourceTopics
+			for _, t := range s.RepartitionSourceTopics {
+				inputTopics[s.SubtopologyID] = append(inputTopics[s.SubtopologyID], t.Topic)
+			}
+		}
+	}
+	group := Group{Name: name, State: g.State, Assignor: stringOrEmpty(g.AssignorName)}
+	group.Coordinator.NodeID = coordinator.NodeID
+	for _, m := range g.Members {
+		member := Member{ID: m.MemberID, Instance: stringOrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
+		for _, tasks := range m.Assignment.ActiveTasks {
+			for _, topic := range inputTopics[tasks.SubtopologyID] {
+				for _, p := range tasks.Partitions {
+					member.Assigned = append(member.Assigned, Partition{topic, p})
+				}
+			}
+		}
+		group.Members = append(group.Members, member)
+	}
+	return group, ErrorFromCode(g.ErrorCode, g.ErrorMessage)
+}
