@@ -1,0 +1,174 @@
+package records
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+
+	"github.com/moldau-broker/moldau/protocol/codec"
+)
+
+const (
+	// MaxBatchBytes limits the decompressed size of a batch. It is a little more than the largest request
+	// that a broker accepts by default.
+	MaxBatchBytes = 128 << 20
+	// MaxSearchBytes is how much of a key, a value or a header a filter sees.
+	MaxSearchBytes = 1 << 20
+	maxHeaders     = 1000
+)
+
+var (
+	errBatchTooLarge = errors.New("it is too large for the console; use a consumer")
+	errOffsetOrder   = errors.New("its offsets are out of order")
+)
+
+// Field is a key, a value, or a part of a header.
+type Field struct {
+	Bytes []byte // The beginning of the field.
+	Size  int    // The size of the whole field, or -1 for null.
+}
+
+// IsCut reports whether Bytes is only a part of the field.
+func (f Field) IsCut() bool { return len(f.Bytes) < f.Size }
+
+// Cut returns a copy with at most maxBytes.
+func (f Field) Cut(maxBytes int) Field {
+	return Field{bytes.Clone(f.Bytes[:min(len(f.Bytes), maxBytes)]), f.Size}
+}
+
+// Header is a record header.
+type Header struct{ Key, Value Field }
+
+// Record is a record with its position.
+type Record struct {
+	Partition           int32
+	Offset, TimestampMs int64
+	Key, Value          Field
+	Headers             []Header
+	Codec               codec.Codec
+	Outcome             Outcome
+	// Problem says which data is missing. A record with a problem matches every filter, so that nothing
+	// is left out silently.
+	Problem string
+}
+
+func (r Record) cutFields(maxBytes int) Record {
+	r.Key, r.Value, r.Headers = r.Key.Cut(maxBytes), r.Value.Cut(maxBytes), slices.Clone(r.Headers)
+	for i, h := range r.Headers {
+		r.Headers[i] = Header{h.Key.Cut(maxBytes), h.Value.Cut(maxBytes)}
+	}
+	return r
+}
+
+// matchingRecords returns the records of a batch that are in the range and match the filter. If the batch
+// cannot be read to its end, one record with a problem stands for the rest.
+func (s *scanner) matchingRecords(b Batch, within Range) iter.Seq[Record] {
+	return func(yield func(Record) bool) {
+		if b.IsControl() || b.RecordCount() == 0 || b.BaseOffset() >= within.End {
+			return
+		}
+		in := &s.reader
+		in.open(b, s.KeepBytes)
+		defer func() { s.spentBytes += in.close() }()
+		if s.Filter.IsSet() {
+			in.keepBytes = max(s.KeepBytes, MaxSearchBytes)
+		}
+		r := Record{Partition: within.Partition, Offset: b.BaseOffset() - 1, Codec: b.Codec(), Outcome: b.Outcome}
+		for left := b.RecordCount(); left > 0 && r.Offset+1 < min(within.End, b.NextOffset()); left-- {
+			firstUnread := max(r.Offset+1, within.Start)
+			if in.readRecord(b, &r); in.err != nil {
+				yield(Record{
+					Partition: r.Partition, Offset: firstUnread, TimestampMs: b.MaxTimestamp(),
+					Problem: fmt.Sprintf("The batch up to offset %d cannot be read: %v.", b.LastOffset(), in.err),
+				})
+				return
+			}
+			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.Filter.matches(&r)) && !yield(r.cutFields(s.KeepBytes)) {
+				return
+			}
+		}
+	}
+}
+
+// batchReader decompresses and parses one batch at a time. Unlike batch.RecordIterator, it never holds a
+// whole record in memory. After the first error, all fields read as zero.
+type batchReader struct {
+	stream    io.ReadCloser
+	buffered  bufio.Reader
+	fields    []byte // The memory of the current record's fields.
+	keepBytes int
+	costBytes int64
+	err       error
+}
+
+func (in *batchReader) open(b Batch, keepBytes int) {
+	in.stream, in.keepBytes, in.costBytes = nil, keepBytes, 0
+	if in.err = b.CheckCRC(); in.err == nil {
+		in.stream, in.err = codec.NewReader(b.Codec(), b.Payload())
+	}
+	in.buffered.Reset(in.stream)
+}
+
+func (in *batchReader) close() (costBytes int64) {
+	if in.stream != nil {
+		_ = in.stream.Close() // It only returns the decoder to its pool.
+	}
+	return in.costBytes
+}
+
+// readRecord replaces r by the next record. The fields are valid until the next call.
+func (in *batchReader) readRecord(b Batch, r *Record) {
+	in.fields, r.Headers, r.Problem = in.fields[:0], r.Headers[:0], ""
+	in.readVarint() // The length of the record.
+	in.skipBytes(1) // The attributes.
+	if r.TimestampMs = b.BaseTimestamp() + in.readVarint(); b.UsesLogAppendTime() {
+		r.TimestampMs = b.MaxTimestamp()
+	}
+	offset := b.BaseOffset() + in.readVarint()
+	if in.err == nil && (offset <= r.Offset || offset > b.LastOffset()) {
+		in.err = errOffsetOrder
+	}
+	r.Offset, r.Key, r.Value = offset, in.readField(), in.readField()
+	count := in.readVarint()
+	if count > maxHeaders {
+		r.Problem = fmt.Sprintf("Only %d of %d headers were read.", maxHeaders, count)
+	}
+	for ; count > 0 && in.err == nil; count-- {
+		if h := (Header{in.readField(), in.readField()}); len(r.Headers) < maxHeaders {
+			r.Headers = append(r.Headers, h)
+		}
+	}
+}
+
+func (in *batchReader) readField() Field {
+	size := int(min(max(in.readVarint(), -1), MaxBatchBytes))
+	if in.costBytes += fieldCostBytes + int64(size); in.costBytes > MaxBatchBytes {
+		in.err = errBatchTooLarge
+	}
+	if size < 0 || in.err != nil {
+		return Field{Size: -1}
+	}
+	start, kept := len(in.fields), min(size, in.keepBytes)
+	in.fields = slices.Grow(in.fields, kept)[:start+kept]
+	_, in.err = io.ReadFull(&in.buffered, in.fields[start:])
+	in.skipBytes(size - kept)
+	return Field{in.fields[start:], size}
+}
+
+func (in *batchReader) readVarint() (n int64) {
+	if in.err == nil {
+		n, in.err = binary.ReadVarint(&in.buffered)
+	}
+	return n
+}
+
+func (in *batchReader) skipBytes(n int) {
+	if in.err == nil {
+		_, in.err = in.buffered.Discard(n)
+	}
+}

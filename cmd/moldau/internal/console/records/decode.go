@@ -1,0 +1,98 @@
+package records
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Format says how the bytes of a field are shown.
+type Format string
+
+// The formats. Numbers are big-endian, as Kafka's serializers write them.
+const (
+	Auto    Format = "auto" // JSON, text or hex, by the content.
+	Text    Format = "text"
+	JSON    Format = "json"
+	Integer Format = "integer" // 1, 2, 4 or 8 bytes, signed.
+	Float   Format = "float"   // 4 or 8 bytes.
+	Hex     Format = "hex"
+	Base64  Format = "base64"
+)
+
+// Decode returns the field as text, and the format that it used. If the bytes do not fit the wanted
+// format, it chooses a format like Auto does.
+func (f Field) Decode(wanted Format) (string, Format) {
+	b := f.Bytes
+	switch {
+	case wanted == Integer && (len(b) == 1 || len(b) == 2 || len(b) == 4 || len(b) == 8):
+		n := int64(int8(b[0]))
+		for _, next := range b[1:] {
+			n = n<<8 | int64(next)
+		}
+		return strconv.FormatInt(n, 10), Integer
+	case wanted == Float && len(b) == 4:
+		return strconv.FormatFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 'g', -1, 32), Float
+	case wanted == Float && len(b) == 8:
+		return strconv.FormatFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 'g', -1, 64), Float
+	case wanted == Base64:
+		return base64.StdEncoding.EncodeToString(b), Base64
+	case wanted == Text:
+		return string(b), Text
+	}
+	for i := 1; f.IsCut() && i < utf8.UTFMax && !utf8.Valid(b); i++ {
+		b = b[:len(b)-1] // The cut may have split a character.
+	}
+	isContainer := len(b) > 0 && (b[0] == '{' || b[0] == '[')
+	switch {
+	case wanted == Hex || !isText(b):
+		return hex.EncodeToString(f.Bytes), Hex
+	case wanted == JSON && f.IsCut(), (wanted == JSON || isContainer) && json.Valid(b):
+		return string(b), JSON
+	}
+	return string(b), Text
+}
+
+func isText(b []byte) bool {
+	return utf8.Valid(b) && !bytes.ContainsFunc(b, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
+}
+
+// Filter selects records. A record matches if it meets all conditions that are not empty.
+type Filter struct {
+	// Key and Value must occur in the field. A field with the format Integer or Float must be equal instead.
+	Key, Value             string
+	KeyFormat, ValueFormat Format
+	// Header is NAME or NAME=TEXT. A header must have that name, and its value must contain the text.
+	Header string
+}
+
+// IsSet reports whether the filter has a condition.
+func (f Filter) IsSet() bool { return f.Key != "" || f.Value != "" || f.Header != "" }
+
+func (f Filter) matches(r *Record) bool {
+	name, text, _ := strings.Cut(f.Header, "=")
+	return r.Key.matches(f.Key, f.KeyFormat) && r.Value.matches(f.Value, f.ValueFormat) &&
+		(f.Header == "" || slices.ContainsFunc(r.Headers, func(h Header) bool { return string(h.Key.Bytes) == name && h.Value.matches(text, Text) }))
+}
+
+func (f Field) matches(wanted string, format Format) bool {
+	switch {
+	case wanted == "":
+		return true
+	case format == Integer || format == Float:
+		text, used := f.Cut(9).Decode(format) // No number has more than 8 bytes.
+		return used == format && text == wanted
+	case format == Hex || format == Base64:
+		text, _ := f.Decode(format)
+		return strings.Contains(text, wanted)
+	}
+	return bytes.Contains(f.Bytes, []byte(wanted))
+}

@@ -1,0 +1,120 @@
+package records
+
+import (
+	"context"
+	"encoding/csv"
+	"encoding/json"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Export passes all matching records to write, one partition after the other and oldest first. It holds
+// one page in memory.
+func Export(ctx context.Context, fetch FetchFunc, ranges []Range, filter Filter, write func(ExportedRecord) error) error {
+	for _, rest := range ranges {
+		for rest.Len() > 0 {
+			page, err := Scan(ctx, fetch, Query{Ranges: []Range{rest}, Filter: filter, Limit: 20_000, KeepBytes: MaxBatchBytes, BudgetBytes: 8 << 20})
+			if err != nil {
+				return err
+			}
+			for _, r := range page.Records {
+				if err := write(newExportedRecord(r, filter)); err != nil {
+					return err
+				}
+			}
+			rest = page.Rest[0]
+		}
+	}
+	return nil
+}
+
+// ExportedRecord is one line of an export.
+type ExportedRecord struct {
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Timestamp string `json:"timestamp"`
+	exportedPair
+	Headers     []exportedPair `json:"headers"`
+	Transaction Outcome        `json:"transaction,omitempty"`
+	Problem     string         `json:"problem,omitempty"`
+}
+
+// exportedPair is the key and value of a record or a header. The encoding of text is empty.
+type exportedPair struct {
+	Key           *string `json:"key"`
+	KeyEncoding   Format  `json:"key_encoding,omitempty"`
+	Value         *string `json:"value"`
+	ValueEncoding Format  `json:"value_encoding,omitempty"`
+}
+
+func newExportedRecord(r Record, formats Filter) ExportedRecord {
+	out := ExportedRecord{
+		Partition: r.Partition, Offset: r.Offset, Timestamp: time.UnixMilli(r.TimestampMs).UTC().Format("2006-01-02T15:04:05.000Z"),
+		exportedPair: newExportedPair(r.Key, r.Value, formats), Headers: []exportedPair{}, Transaction: r.Outcome, Problem: r.Problem,
+	}
+	for _, h := range r.Headers {
+		out.Headers = append(out.Headers, newExportedPair(h.Key, h.Value, Filter{}))
+	}
+	return out
+}
+
+func newExportedPair(key, value Field, formats Filter) (p exportedPair) {
+	p.Key, p.KeyEncoding = key.encodeForExport(formats.KeyFormat)
+	p.Value, p.ValueEncoding = value.encodeForExport(formats.ValueFormat)
+	return p
+}
+
+// encodeForExport returns nil for null. It uses Base64 for bytes that fit neither the format nor text.
+func (f Field) encodeForExport(format Format) (*string, Format) {
+	if f.Size < 0 {
+		return nil, ""
+	}
+	if format == Integer || format == Float || format == Hex || format == Base64 {
+		if text, used := f.Decode(format); used == format {
+			return &text, used
+		}
+	}
+	if isText(f.Bytes) {
+		return new(string(f.Bytes)), ""
+	}
+	return f.encodeForExport(Base64)
+}
+
+// NewJSONLinesWriter returns a function that writes a record as one line of JSON.
+func NewJSONLinesWriter(w io.Writer) func(ExportedRecord) error {
+	out := json.NewEncoder(w)
+	out.SetEscapeHTML(false)
+	return func(r ExportedRecord) error { return out.Encode(r) }
+}
+
+// NewCSVWriter returns a function that writes a record as one row of CSV. The column names precede the first row.
+func NewCSVWriter(w io.Writer) func(ExportedRecord) error {
+	out := csv.NewWriter(w)
+	// This only fills the buffer, and WriteAll reports errors.
+	_ = out.Write([]string{"partition", "offset", "timestamp", "key", "key_encoding", "value", "value_encoding", "headers", "transaction", "problem"})
+	return func(r ExportedRecord) error {
+		headers, err := json.Marshal(r.Headers)
+		if err != nil {
+			return err
+		}
+		return out.WriteAll([][]string{{
+			strconv.Itoa(int(r.Partition)), strconv.FormatInt(r.Offset, 10), r.Timestamp, escapeFormula(r.Key), string(r.KeyEncoding),
+			escapeFormula(r.Value), string(r.ValueEncoding), string(headers), string(r.Transaction), r.Problem,
+		}})
+	}
+}
+
+// escapeFormula puts an apostrophe before text that a spreadsheet would run as a formula.
+func escapeFormula(text *string) string {
+	if text == nil {
+		return ""
+	}
+	if strings.IndexAny(strings.TrimSpace(*text), "=+-@") == 0 {
+		if _, err := strconv.ParseFloat(*text, 64); err != nil {
+			return "'" + *text
+		}
+	}
+	return *text
+}

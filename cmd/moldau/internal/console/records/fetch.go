@@ -1,0 +1,109 @@
+package records
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/protocol/batch"
+)
+
+// Outcome is the state of the transaction that wrote a record. It is empty without a transaction.
+type Outcome string
+
+// The outcomes of a transaction.
+const (
+	Committed Outcome = "committed"
+	Aborted   Outcome = "aborted"
+	Pending   Outcome = "pending" // At or after the last stable offset.
+)
+
+// Batch is a fetched record batch.
+type Batch struct {
+	batch.Batch
+
+	Outcome Outcome
+}
+
+// FetchFunc returns consecutive batches, beginning with the first batch that ends after offset. Only that
+// batch may exceed maxBytes. The result is empty if there is no such batch.
+type FetchFunc func(ctx context.Context, partition int32, offset int64, maxBytes int32) ([]Batch, error)
+
+// FetchFromLeaders returns a FetchFunc that sends Fetch requests to the leaders of a topic. The partitions
+// must be sorted.
+func FetchFromLeaders(cl *kgo.Client, topic kmsg.MetadataResponseTopic) FetchFunc {
+	return func(ctx context.Context, partition int32, offset int64, maxBytes int32) ([]Batch, error) {
+		wanted := kmsg.NewFetchRequestTopicPartition()
+		wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = partition, offset, maxBytes
+		req := kmsg.NewPtrFetchRequest()
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: *topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+		req.IsolationLevel = 1 // Only a read_committed response lists the aborted transactions.
+		leader, outcome := cl.Broker(int(topic.Partitions[partition].Leader)), Committed
+		got, err := sendFetch(ctx, leader, req)
+		if err == nil && len(got.RecordBatches) == 0 {
+			req.IsolationLevel, outcome = 0, Pending
+			got, err = sendFetch(ctx, leader, req)
+		}
+		var batches []Batch
+		if err == nil {
+			batches, err = splitBatches(got, offset, outcome)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("reading partition %d at offset %d: %w", partition, offset, err)
+		}
+		return batches, nil
+	}
+}
+
+func sendFetch(ctx context.Context, leader *kgo.Broker, req *kmsg.FetchRequest) (*kmsg.FetchResponseTopicPartition, error) {
+	resp, err := req.RequestWith(ctx, leader)
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		// A throttled client gets a response without partitions and without an error.
+		return nil, kerr.ErrorForCode(cmp.Or(resp.ErrorCode, kerr.ThrottlingQuotaExceeded.Code))
+	}
+	got := &resp.Topics[0].Partitions[0]
+	return got, kerr.ErrorForCode(got.ErrorCode)
+}
+
+// splitBatches returns the complete batches that end after offset. Transactional batches get the given
+// outcome, unless the response lists their transaction as aborted.
+func splitBatches(got *kmsg.FetchResponseTopicPartition, offset int64, outcome Outcome) (batches []Batch, _ error) {
+	aborted := got.AbortedTransactions
+	slices.SortFunc(aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+		return cmp.Compare(a.FirstOffset, b.FirstOffset)
+	})
+	abortingProducers := map[int64]bool{}
+	for data := got.RecordBatches; len(data) > 0; {
+		b, rest, err := batch.ParseNext(data)
+		if err != nil && len(batches) == 0 {
+			return nil, err
+		} else if err != nil {
+			break // A response may end in the middle of a batch.
+		}
+		for ; len(aborted) > 0 && aborted[0].FirstOffset <= b.LastOffset(); aborted = aborted[1:] {
+			abortingProducers[aborted[0].ProducerID] = true
+		}
+		next := Batch{Batch: b}
+		switch {
+		case b.IsControl():
+			delete(abortingProducers, b.ProducerID())
+		case b.IsTransactional() && abortingProducers[b.ProducerID()]:
+			next.Outcome = Aborted
+		case b.IsTransactional():
+			next.Outcome = outcome
+		}
+		if b.NextOffset() > offset {
+			batches = append(batches, next)
+		}
+		data = rest
+	}
+	return batches, nil
+}

@@ -1,0 +1,229 @@
+// Package records reads, filters, decodes and exports the records of a topic for the web console.
+//
+// The console runs in the broker's process, so no topic may make it use much memory or CPU. This is why
+// the package does not use a Kafka consumer, which decompresses whole batches. It sends single fetches
+// (fetch.go), streams each batch and keeps only the beginning of large fields (batch.go).
+//
+// Start reading at Scan. It merges partitions by timestamp and stops when it has a page or has used up
+// its budget. It returns the offset ranges that remain. Invariant: scanning the remaining ranges again
+// and again returns each matching record exactly once, and in offset order within a partition.
+package records
+
+import (
+	"cmp"
+	"context"
+	"slices"
+)
+
+const (
+	// DefaultBudgetBytes lets a scan work for about 30 ms.
+	DefaultBudgetBytes = 24 << 20
+	// These costs express the CPU time for a request and for a field as bytes of the budget.
+	fetchCostBytes, fieldCostBytes = 64 << 10, 48
+	// The fetch size begins small, because most pages need few records of each partition.
+	firstFetchBytes, maxFetchBytes = 16 << 10, 1 << 20
+)
+
+// Range is the offsets of a partition from Start up to, but not including, End.
+type Range struct {
+	Partition  int32
+	Start, End int64
+}
+
+// Len returns the number of offsets.
+func (r Range) Len() int64 { return max(r.End-r.Start, 0) }
+
+// Query describes one page of records.
+type Query struct {
+	Ranges      []Range
+	NewestFirst bool
+	Filter      Filter
+	Limit       int // The maximum number of records.
+	KeepBytes   int // Longer keys, values and headers are cut to this size.
+	// BudgetBytes limits the fetched and decompressed bytes. A scan always reads at least one batch.
+	BudgetBytes int64
+}
+
+// Page is the result of a scan.
+type Page struct {
+	Records []Record
+	Rest    []Range // What remains of each range of the query.
+	// OutOfBudget is true if the scan stopped reading early. Partitions may then be merged out of order.
+	OutOfBudget bool
+}
+
+// RemainingOffsets returns the number of offsets that later pages would read.
+func (p Page) RemainingOffsets() (n int64) {
+	for _, r := range p.Rest {
+		n += r.Len()
+	}
+	return n
+}
+
+// scanner is the state of one call of Scan.
+type scanner struct {
+	Query
+
+	fetch      FetchFunc
+	reader     batchReader
+	spentBytes int64
+}
+
+// partitionCursor is the progress in one partition.
+type partitionCursor struct {
+	unread      Range
+	matches     []Record // Read but not yet on the page, in the order of the page.
+	fetchBytes  int32
+	stepOffsets int64 // How far before unread.End the next backward fetch begins.
+}
+
+func (c *partitionCursor) needsFetch() bool { return len(c.matches) == 0 && c.unread.Len() > 0 }
+
+// Scan returns one page of records.
+func Scan(ctx context.Context, fetch FetchFunc, q Query) (page Page, err error) {
+	s := &scanner{Query: q, fetch: fetch}
+	cursors := make([]*partitionCursor, len(q.Ranges))
+	for i, r := range q.Ranges {
+		cursors[i] = &partitionCursor{unread: r, fetchBytes: firstFetchBytes, stepOffsets: 1}
+	}
+	for len(page.Records) < q.Limit {
+		if page.OutOfBudget, err = s.findMatchInEachPartition(ctx, cursors); err != nil {
+			return Page{}, err
+		}
+		next := s.pickNextPartition(cursors)
+		if next == nil {
+			break
+		}
+		page.Records, next.matches = append(page.Records, next.matches[0]), next.matches[1:]
+	}
+	for _, c := range cursors {
+		if len(c.matches) > 0 && q.NewestFirst {
+			c.unread.End = c.matches[0].Offset + 1
+		} else if len(c.matches) > 0 {
+			c.unread.Start = c.matches[0].Offset
+		}
+		page.Rest = append(page.Rest, c.unread)
+	}
+	return page, nil
+}
+
+// findMatchInEachPartition reads the partitions in turn, until each has a match or is read completely.
+func (s *scanner) findMatchInEachPartition(ctx context.Context, cursors []*partitionCursor) (outOfBudget bool, err error) {
+	read := s.readForward
+	if s.NewestFirst {
+		read = s.readBackward
+	}
+	for slices.ContainsFunc(cursors, (*partitionCursor).needsFetch) {
+		for _, c := range cursors {
+			if !c.needsFetch() {
+				continue
+			}
+			if s.spentBytes > s.BudgetBytes {
+				return true, nil
+			}
+			if err := read(ctx, c); err != nil {
+				return false, err
+			}
+			c.fetchBytes = min(4*c.fetchBytes, maxFetchBytes)
+		}
+	}
+	return false, nil
+}
+
+// pickNextPartition returns the partition whose first match comes next on the page, or nil.
+func (s *scanner) pickNextPartition(cursors []*partitionCursor) (best *partitionCursor) {
+	wantedOrder := -1
+	if s.NewestFirst {
+		wantedOrder = 1
+	}
+	for _, c := range cursors {
+		if len(c.matches) > 0 && (best == nil || cmp.Compare(c.matches[0].TimestampMs, best.matches[0].TimestampMs) == wantedOrder) {
+			best = c
+		}
+	}
+	return best
+}
+
+func (s *scanner) fetchAndCharge(ctx context.Context, c *partitionCursor, offset int64) (batches []Batch, sizeBytes int64, err error) {
+	batches, err = s.fetch(ctx, c.unread.Partition, offset, c.fetchBytes)
+	for _, b := range batches {
+		sizeBytes += int64(b.Size())
+	}
+	s.spentBytes += fetchCostBytes + sizeBytes
+	return batches, sizeBytes, err
+}
+
+// readForward reads from the start of the unread range, and always shortens that range.
+func (s *scanner) readForward(ctx context.Context, c *partitionCursor) error {
+	batches, _, err := s.fetchAndCharge(ctx, c, c.unread.Start)
+	if len(batches) == 0 {
+		c.unread.Start = c.unread.End
+		return err
+	}
+	for _, b := range batches {
+		for r := range s.matchingRecords(b, c.unread) {
+			if c.matches = append(c.matches, r); len(c.matches) == s.Limit {
+				c.unread.Start = r.Offset + 1
+				return nil
+			}
+		}
+		c.unread.Start = min(max(b.NextOffset(), c.unread.Start), c.unread.End)
+		if s.spentBytes > s.BudgetBytes {
+			break
+		}
+	}
+	return nil
+}
+
+// readBackward reads from the end of the unread range, and always shortens that range.
+func (s *scanner) readBackward(ctx context.Context, c *partitionCursor) error {
+	batches, from, err := s.fetchLastBatches(ctx, c)
+	if err != nil {
+		return err
+	}
+	for _, b := range slices.Backward(batches) {
+		var newest []Record
+		for r := range s.matchingRecords(b, c.unread) {
+			if len(newest) == 2*s.Limit { // Drop the older half, which cannot be on this page.
+				newest = slices.Delete(newest, 0, s.Limit)
+			}
+			newest = append(newest, r)
+		}
+		slices.Reverse(newest)
+		if c.matches = append(c.matches, newest...); len(c.matches) >= s.Limit {
+			c.unread.End = c.matches[len(c.matches)-1].Offset
+			return nil
+		}
+		c.unread.End = max(b.BaseOffset(), c.unread.Start)
+		if s.spentBytes > s.BudgetBytes {
+			return nil
+		}
+	}
+	c.unread.End = min(c.unread.End, from)
+	return nil
+}
+
+// fetchLastBatches returns all batches between some offset and the end of the unread range. Kafka reads
+// only forward, so it guesses that offset, and tries a later one if the response does not reach the end.
+func (s *scanner) fetchLastBatches(ctx context.Context, c *partitionCursor) (_ []Batch, from int64, _ error) {
+	end := c.unread.End
+	from = end - min(c.stepOffsets, c.unread.Len())
+	for {
+		batches, sizeBytes, err := s.fetchAndCharge(ctx, c, from)
+		if err != nil {
+			return nil, 0, err
+		}
+		if len(batches) > 0 {
+			if reached := batches[len(batches)-1].NextOffset(); reached < end {
+				from = max(reached, from+(end-from)/2)
+				continue
+			}
+		}
+		batches = slices.DeleteFunc(batches, func(b Batch) bool { return b.BaseOffset() >= end })
+		c.stepOffsets = end - from
+		if len(batches) == 0 || sizeBytes <= int64(c.fetchBytes) {
+			c.stepOffsets *= 4
+		}
+		return batches, from, nil
+	}
+}
