@@ -100,6 +100,7 @@ var homes = []home{
 		true,
 	},
 	{[]string{"github.com/go-jose/go-jose/v4"}, []string{"broker/internal/security/oauth"}, true},
+	{[]string{"maragu.dev/gomponents"}, []string{"cmd/moldau/internal/console"}, false},
 	{[]string{"github.com/tidwall/btree"}, []string{"coordinator"}, false},
 	{
 		[]string{"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kadm"},

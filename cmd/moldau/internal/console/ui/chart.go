@@ -1,0 +1,39 @@
+package ui
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+)
+
+// Sparkline draws values at equal distances, oldest first. The vertical axis begins at zero. It returns
+// nil for fewer than two values.
+func Sparkline(values []float64, period string, format func(float64) Number) g.Node {
+	if len(values) < 2 {
+		return nil
+	}
+	peak := slices.Max(values)
+	var points strings.Builder
+	for i, v := range values {
+		fmt.Fprintf(&points, "%.1f,%.1f ", 100*float64(i)/float64(len(values)-1), 98-90*v/max(peak, 1e-9))
+	}
+	return g.Group{
+		h.SVG(h.Class("sparkline"), g.Attr("viewBox", "0 0 100 100"), g.Attr("preserveAspectRatio", "none"), h.Aria("hidden", "true"),
+			g.El("polygon", g.Attr("points", points.String()+"100,100 0,100")),
+			g.El("polyline", g.Attr("points", points.String())),
+		),
+		h.Small(Muted(period), Muted("peak "+string(format(peak)))),
+	}
+}
+
+// Bar shows a count, and draws its share of the largest count in the column.
+func Bar(value, largest int64) g.Node {
+	return h.Span(h.Class("bar"),
+		h.Progress(h.Value(strconv.FormatInt(value, 10)), h.Max(strconv.FormatInt(max(largest, 1), 10)), h.Aria("hidden", "true")),
+		g.Text(string(Count(value))),
+	)
+}

@@ -1,0 +1,157 @@
+// Package ui has the HTML components, the style sheet and the script of the web console. It knows nothing
+// about Kafka. All text is escaped, and no component has an inline style or script, because the console's
+// content security policy forbids them. Start reading at Document.
+package ui
+
+import (
+	_ "embed" // For the assets.
+	"fmt"
+	"hash/crc32"
+	"sync"
+
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+)
+
+// Root is the path of the console.
+const Root = "/console/"
+
+var (
+	//go:embed console.css
+	styleSheet string
+	//go:embed console.js
+	script string
+	//go:embed logo.svg
+	logo string
+)
+
+// Asset returns a static file and its media type. Both are empty if the file does not exist.
+func Asset(name string) (content, mediaType string) {
+	switch name {
+	case "console.css":
+		return styleSheet, "text/css; charset=utf-8"
+	case "console.js":
+		return script, "text/javascript; charset=utf-8"
+	case "logo.svg":
+		return logo, "image/svg+xml"
+	}
+	return "", ""
+}
+
+var assetsChecksum = sync.OnceValue(func() uint32 { return crc32.ChecksumIEEE([]byte(styleSheet + script + logo)) })
+
+// assetURL changes with the content, so that browsers can cache assets forever.
+func assetURL(name string) string {
+	return fmt.Sprintf("%sassets/%s?v=%x", Root, name, assetsChecksum())
+}
+
+// Page is the part of a document that differs between pages.
+type Page struct {
+	Title   string
+	Parents []NavLink // The pages above this one.
+	Badges  g.Node    // Shown beside the title.
+	Actions g.Node
+	Content g.Group
+}
+
+// NavLink is an entry of a navigation.
+type NavLink struct {
+	Label, URL string
+	Current    bool
+	IconPath   string // SVG path data for a box of 24 by 24, or empty.
+}
+
+func (l NavLink) render() g.Node {
+	return h.A(h.Href(l.URL), g.If(l.Current, h.Aria("current", "page")), g.If(l.IconPath != "", icon(l.IconPath)), Text(l.Label))
+}
+
+func icon(pathData string) g.Node {
+	return h.SVG(h.Class("icon"), g.Attr("viewBox", "0 0 24 24"), h.Aria("hidden", "true"), g.El("path", g.Attr("d", pathData)))
+}
+
+// Document returns a whole HTML document. Without sections it has no sidebar, which suits the login.
+func Document(p Page, sections []NavLink, status g.Node) g.Node {
+	return h.Doctype(h.HTML(h.Lang("en"),
+		h.Head(
+			h.Meta(h.Charset("utf-8")),
+			h.Meta(h.Name("viewport"), h.Content("width=device-width, initial-scale=1")),
+			h.TitleEl(Text(p.Title+" · Moldau")),
+			h.Link(h.Rel("icon"), h.Href(assetURL("logo.svg"))),
+			h.Link(h.Rel("stylesheet"), h.Href(assetURL("console.css"))),
+			h.Script(h.Src(assetURL("console.js"))),
+		),
+		h.Body(g.If(sections == nil, h.Class("centered")),
+			h.Header(h.Class("sidebar"),
+				h.A(h.Class("skip"), h.Href("#main"), g.Text("Skip to content")),
+				h.A(h.Class("brand"), h.Href(Root), h.Img(h.Src(assetURL("logo.svg")), h.Alt("")), g.Text("Moldau")),
+				g.If(sections != nil, g.Group{
+					h.Nav(h.Aria("label", "Sections"), g.Map(sections, NavLink.render)),
+					h.Div(h.Class("status"), status, h.Button(h.ID("theme"), h.Class("quiet needs-script"), h.Aria("label", "Switch between light and dark"),
+						icon("M20 14a8 8 0 1 1-10-10 7 7 0 0 0 10 10z"))),
+				}),
+			),
+			h.Main(h.ID("main"),
+				g.If(p.Parents != nil, h.Nav(h.Class("parents"), h.Aria("label", "Parent pages"), g.Map(p.Parents, NavLink.render))),
+				h.Div(h.Class("heading"), h.H1(Text(p.Title)), p.Badges, h.Div(h.Class("actions"), p.Actions)),
+				h.P(h.ID("stale"), h.Class("notice warning"), h.Role("status")),
+				p.Content,
+			),
+		),
+	))
+}
+
+// Tabs links the views of one object.
+func Tabs(links []NavLink) g.Node {
+	return h.Nav(h.Class("tabs"), h.Aria("label", "Views"), g.Map(links, NavLink.render))
+}
+
+// Live marks content that the script reloads every few seconds. A page may have one such part.
+func Live(content ...g.Node) g.Node { return h.Div(h.ID("live"), g.Group(content)) }
+
+// Section is content with a heading. Extras appear beside the heading.
+func Section(title string, content g.Node, extras ...g.Node) g.Node {
+	return h.Section(h.Div(h.Class("heading"), h.H2(g.Text(title)), h.Div(h.Class("actions"), g.Group(extras))), content)
+}
+
+// Tone is the color of a badge or a notice.
+type Tone string
+
+// The tones.
+const (
+	Neutral Tone = "neutral"
+	Good    Tone = "good"
+	Warning Tone = "warning"
+	Bad     Tone = "bad"
+)
+
+// Badge is a short label, such as a state.
+func Badge(tone Tone, text string) g.Node { return h.Span(h.Class("badge "+string(tone)), Text(text)) }
+
+// Notice is a message in a box.
+func Notice(tone Tone, text string) g.Node { return h.P(h.Class("notice "+string(tone)), Text(text)) }
+
+// Muted is text of less importance.
+func Muted(text string) g.Node { return h.Span(h.Class("muted"), Text(text)) }
+
+// Empty explains why there is nothing to show.
+func Empty(text string) g.Node { return h.P(h.Class("card empty"), g.Text(text)) }
+
+// Link is a link within the console.
+func Link(label, url string) g.Node { return h.A(h.Href(url), Text(label)) }
+
+// ButtonLink is a link that looks like a button.
+func ButtonLink(label, url string) g.Node { return h.A(h.Class("button"), h.Href(url), g.Text(label)) }
+
+// Footer is a line below a table, with a summary and buttons.
+func Footer(summary string, buttons ...g.Node) g.Node {
+	return h.Div(h.Class("footer"), Muted(summary), h.Div(h.Class("actions"), g.Group(buttons)))
+}
+
+// Stats is a row of cards, each made by Stat.
+func Stats(cards ...g.Node) g.Node { return h.Dl(h.Class("stats"), g.Group(cards)) }
+
+// Stat is one labeled figure. The value has one of the types that Table.AddRow accepts.
+func Stat(label string, value any, extras ...g.Node) g.Node {
+	node, _ := renderValue(value)
+	return h.Div(h.Class("card"), h.Dt(g.Text(label)), h.Dd(node, g.Group(extras)))
+}

@@ -1,0 +1,89 @@
+package ui
+
+import (
+	"fmt"
+	"io"
+
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+)
+
+// maxTableRows bounds the size of tables that have no pages.
+const maxTableRows = 500
+
+// Table is a node that collects rows. It aligns columns with numbers to the right.
+type Table struct {
+	label, emptyText string
+	columns          []string
+	isNumeric        []bool
+	rows             [][]g.Node
+	rowCount         int
+}
+
+// NewTable returns a table. Screen readers announce the label. A table without rows shows emptyText.
+func NewTable(label, emptyText string, columns ...string) *Table {
+	return &Table{label: label, emptyText: emptyText, columns: columns, isNumeric: make([]bool, len(columns))}
+}
+
+// AddRow adds one value for each column: a node, a string, an integer, a Number, or a *int64. An empty
+// string and nil appear as a dash.
+func (t *Table) AddRow(values ...any) {
+	if t.rowCount++; t.rowCount > maxTableRows {
+		return
+	}
+	row := make([]g.Node, len(t.columns))
+	for i := range row {
+		node, isNumeric := renderValue(values[i])
+		row[i], t.isNumeric[i] = node, t.isNumeric[i] || isNumeric
+	}
+	t.rows = append(t.rows, row)
+}
+
+// Render implements gomponents.Node.
+func (t *Table) Render(w io.Writer) error {
+	if len(t.rows) == 0 {
+		return Empty(t.emptyText).Render(w)
+	}
+	renderRow := func(element string, cells []g.Node) g.Node {
+		row := make(g.Group, len(cells))
+		for i, cell := range cells {
+			row[i] = g.El(element, g.If(t.isNumeric[i], h.Class("number")), cell)
+		}
+		return g.Group{h.Tr(row), g.Text("\n")} // One row per line helps people who use curl and grep.
+	}
+	return g.Group{
+		// The box can get the focus, so that the keyboard can scroll it.
+		h.Div(h.Class("card table"), h.TabIndex("0"), h.Role("group"), h.Aria("label", t.label), h.Table(
+			h.THead(renderRow("th", g.Map(t.columns, g.Text))),
+			h.TBody(g.Map(t.rows, func(cells []g.Node) g.Node { return renderRow("td", cells) })),
+		)),
+		g.If(t.rowCount > maxTableRows, Footer(fmt.Sprintf("The first %d of %s", maxTableRows, Count(t.rowCount)))),
+	}.Render(w)
+}
+
+func renderValue(value any) (node g.Node, isNumeric bool) {
+	switch v := value.(type) {
+	case nil:
+	case g.Node:
+		return v, false
+	case string:
+		if v != "" {
+			return Text(v), false
+		}
+	case Number:
+		return g.Text(string(v)), true
+	case int:
+		return renderValue(Count(v))
+	case int32: // Node ids and partition numbers are names, so they get no separators.
+		return g.Textf("%d", v), false
+	case int64:
+		return renderValue(Count(v))
+	case *int64:
+		if v != nil {
+			return renderValue(*v)
+		}
+	default:
+		panic(fmt.Sprintf("BUG: a table cannot show a %T", value))
+	}
+	return Muted("–"), false
+}
