@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
@@ -27,7 +28,12 @@ type ConsoleNode struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// SASLMechanisms is empty if the listener has no SASL.
 	SASLMechanisms []string
+	// Traffic returns the samples of the last minutes, oldest first.
+	Traffic func() []TrafficSample
 }
+
+// TrafficSample holds a node's totals BytesIn, RecordsIn and BytesOut at the time At.
+type TrafficSample = replica.TrafficSample
 
 // chooseConsoleListener selects the listener that the console connects to. Unless a setting names it,
 // that is the best protected listener, so that the console is no way around a login. Without SASL, the
@@ -54,7 +60,10 @@ func (r *runningNode) newConsole() http.Handler {
 	if r.cfg.Console == nil || len(r.settings.listeners) == 0 || r.settings.values(config.ConsoleMode) == "off" {
 		return nil
 	}
-	node := ConsoleNode{ID: r.settings.nodeID, Settings: r.settings.values, Logger: r.log, Address: r.consoleAddress, Dial: r.dialForConsole}
+	node := ConsoleNode{
+		ID: r.settings.nodeID, Settings: r.settings.values, Logger: r.log, Address: r.consoleAddress, Dial: r.dialForConsole,
+		Traffic: r.replicas.TrafficHistory,
+	}
 	if sasl := r.security.SASLConfig(r.settings.console.Name); sasl != nil {
 		node.SASLMechanisms = sasl.MechanismNames()
 	}

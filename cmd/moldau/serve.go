@@ -14,6 +14,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
@@ -53,7 +54,8 @@ func serveCommand() *cobra.Command {
 			"docs/cluster.md. For TLS, authentication and ACLs, see docs/security.md.\n\n" +
 			"Metrics and health are off until they have an address:\n" +
 			"  moldau serve --set moldau.admin.listener=localhost:9464\n" +
-			"serves /metrics for Prometheus, /livez, /readyz and /debug/pprof/ there.\n\n" +
+			"serves the web console at /console, /metrics for Prometheus, /livez, /readyz and\n" +
+			"/debug/pprof/ there.\n\n" +
 			"--from-environment is for containers. It reads the variables of the images\n" +
 			"apache/kafka, confluentinc/cp-kafka, bitnami/kafka and wurstmeister/kafka. They\n" +
 			"override the server.properties that is mounted where those images expect it, or the\n" +
@@ -124,7 +126,7 @@ func serve(ctx context.Context, f serveFlags) error {
 // loadConfig reads the settings. Flags override environment variables, which override the
 // settings file.
 func (f *serveFlags) loadConfig() (broker.Config, error) {
-	var cfg broker.Config
+	cfg := broker.Config{Console: console.New}
 	set := map[string]string{}
 	for _, pair := range f.set {
 		key, value, ok := strings.Cut(pair, "=")

@@ -1,0 +1,177 @@
+package console
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// Together these two limits allow ten wrong passwords per second.
+	maxConcurrentLogins = 2
+	failedLoginDelay    = 200 * time.Millisecond
+	maxLoginFormBytes   = 32 << 10
+
+	readOnlyMessage = "This console is read-only. Set " + config.ConsoleMode + "=read-write to allow changes."
+)
+
+var (
+	errNotLoggedIn      = errors.New("not logged in")
+	errWrongCredentials = &refusal{http.StatusUnauthorized, "These credentials are not correct."}
+)
+
+func (s *server) usesSASL() bool   { return len(s.node.SASLMechanisms) > 0 }
+func (s *server) needsLogin() bool { return s.usesSASL() || s.password != "" }
+
+// checkRemoteAccess refuses requests from other machines, unless the settings allow them. They allow
+// them only together with a login.
+func (s *server) checkRemoteAccess(r *http.Request) error {
+	allowed, remedy := s.password != "", config.ConsolePassword
+	if s.usesSASL() {
+		allowed, remedy = s.node.Settings.Bool(config.ConsoleRemote), config.ConsoleRemote+"=true"
+	}
+	if allowed || isLocalRequest(r) {
+		return nil
+	}
+	return refuse(http.StatusForbidden, "The console answers only at localhost on the broker's machine. "+
+		"To use it from another machine or from outside a container, set %s.", remedy)
+}
+
+// isLocalRequest reports whether a request comes from this machine and not through a proxy. It checks the
+// Host header too, because any web site can make its own name resolve to 127.0.0.1 (DNS rebinding).
+func isLocalRequest(r *http.Request) bool {
+	isLoopback := func(address string) bool {
+		host := (&url.URL{Host: address}).Hostname()
+		return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+	}
+	return isLoopback(r.RemoteAddr) && isLoopback(r.Host) && r.Header.Get("X-Forwarded-For")+r.Header.Get("Forwarded")+r.Header.Get("X-Real-Ip") == ""
+}
+
+// authenticate returns the session of a request. Browsers send a cookie, and scripts may use basic authentication.
+func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, error) {
+	if !s.needsLogin() {
+		return &s.anonymous, nil
+	}
+	if user := s.sessions.find(s.sessionToken(r), time.Now()); user != nil {
+		return user, nil
+	}
+	if name, password, ok := r.BasicAuth(); ok {
+		return s.logIn(ctx, name, password)
+	}
+	return nil, errNotLoggedIn
+}
+
+// logIn checks credentials. A failure keeps its slot for a while, even if the client does not wait.
+func (s *server) logIn(ctx context.Context, name, password string) (user *session, err error) {
+	err = s.logins.run(ctx, func() (err error) {
+		if user, err = s.checkCredentials(ctx, name, password); err != nil {
+			<-time.After(failedLoginDelay)
+		}
+		return err
+	})
+	return user, err
+}
+
+func (s *server) checkCredentials(ctx context.Context, name, password string) (*session, error) {
+	if !s.usesSASL() {
+		given, wanted := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(s.password))
+		if subtle.ConstantTimeCompare(given[:], wanted[:]) == 0 {
+			return nil, errWrongCredentials
+		}
+		return &session{}, nil
+	}
+	if name == "" || password == "" {
+		return nil, errWrongCredentials
+	}
+	failure := refuse(http.StatusUnauthorized, "The console needs a listener with SCRAM or PLAIN. Name one in %s.", config.ConsoleListener)
+	// Try each mechanism, because a user may have a password for only one of them.
+	auth := scram.Auth{User: name, Pass: password}
+	for _, mechanism := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: name, Pass: password}.AsMechanism()} {
+		if !slices.Contains(s.node.SASLMechanisms, mechanism.Name()) {
+			continue
+		}
+		user := &session{name: name, mechanism: mechanism}
+		err := user.withClient(s.node, func(cl *cluster.Client) error { return cl.Raw.Ping(ctx) })
+		if !errors.Is(err, kerr.SaslAuthenticationFailed) {
+			return user, err
+		}
+		failure = errWrongCredentials
+	}
+	return nil, failure
+}
+
+func (s *server) serveLogin(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+	defer cancel()
+	r.Body = http.MaxBytesReader(w, r.Body, maxLoginFormBytes)
+	next := r.PostFormValue("next")
+	// Go only to pages of the console. Browsers read a backslash as a slash.
+	if !strings.HasPrefix(next, ui.Root) || strings.HasPrefix(next, actionURL("")) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
+		next = ui.Root
+	}
+	user, err := s.logIn(ctx, r.PostFormValue("user"), r.PostFormValue("password"))
+	if err != nil {
+		s.writeLoginPage(w, r, next, err)
+		return
+	}
+	s.setSessionCookie(w, r, s.sessions.add(user, time.Now()), 0)
+	http.Redirect(w, r, next, http.StatusSeeOther)
+}
+
+func (s *server) serveLogout(w http.ResponseWriter, r *http.Request) {
+	s.sessions.remove(s.sessionToken(r))
+	s.setSessionCookie(w, r, "", -1)
+	http.Redirect(w, r, ui.Root, http.StatusSeeOther)
+}
+
+// cookieName contains the node id, because browsers share cookies between the ports of a host.
+func (s *server) cookieName() string { return fmt.Sprintf("moldau-console-%d", s.node.ID) }
+
+func (s *server) sessionToken(r *http.Request) string {
+	if cookie, err := r.Cookie(s.cookieName()); err == nil {
+		return cookie.Value
+	}
+	return ""
+}
+
+func (s *server) setSessionCookie(w http.ResponseWriter, r *http.Request, token string, maxAgeSeconds int) {
+	http.SetCookie(w, &http.Cookie{
+		Name: s.cookieName(), Value: token, Path: "/console", MaxAge: maxAgeSeconds, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Secure: strings.HasPrefix(r.Header.Get("Origin"), "https:"), // A proxy has added TLS.
+	})
+}
+
+func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next string, reason error) {
+	_, failure := explainError(reason)
+	page := ui.Page{Title: "Log in", Content: g.Group{
+		g.If(!errors.Is(reason, errNotLoggedIn), failure),
+		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.Hidden("next", next),
+			g.If(s.usesSASL(), g.Group{
+				ui.Muted("Use your Kafka credentials. The console shows what your ACLs allow."),
+				ui.Input("User", "user", "", h.Required(), h.AutoFocus(), h.AutoComplete("username")),
+			}),
+			ui.Input("Password", "password", "", h.Type("password"), h.Required(), g.If(!s.usesSASL(), h.AutoFocus()), h.AutoComplete("current-password")),
+			ui.Submit("Log in"),
+		),
+	}}
+	writeCompressed(w, r, http.StatusUnauthorized, htmlMediaType, ui.Document(page, nil, nil))
+}

@@ -1,0 +1,70 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+)
+
+// configTable shows the settings of a topic or a broker. Settings that are not defaults come first.
+func (v *visit) configTable(kind kmsg.ConfigResourceType, name string) (g.Group, error) {
+	type setting = kmsg.DescribeConfigsResponseResourceConfig
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}
+	resp, err := cluster.SendRequest[*kmsg.DescribeConfigsResponse](v.ctx, v.kafka, req)
+	if err != nil {
+		return nil, err
+	}
+	resource := resp.Resources[0]
+	settings := searchAndSort(v, resource.Configs, func(s setting) string { return s.Name })
+	slices.SortStableFunc(settings, func(a, b setting) int { return cmp.Compare(a.Source, b.Source) })
+	columns := []string{"Setting", "Value", "Source"}
+	if kind == kmsg.ConfigResourceTypeTopic {
+		columns = v.withActionColumn(columns...)
+	}
+	table := ui.NewTable("Settings", "No settings found.", columns...)
+	for _, s := range settings {
+		text := *cmp.Or(s.Value, new(string))
+		value, source := g.If(text != "", ui.Code(text)), ui.Muted("default")
+		if s.IsSensitive {
+			value = ui.Muted("hidden")
+		}
+		if s.Source != kmsg.ConfigSourceDefaultConfig {
+			source = ui.Badge(ui.Good, strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(s.Source.String(), "_CONFIG"), "_", " ")))
+		}
+		table.AddRow(s.Name, value, source, v.dialog(ui.Neutral, "Change", actionURL("set-config", "topic", name, "setting", s.Name),
+			ui.Input(s.Name, "value", text), ui.Muted("An empty value restores the default.")))
+	}
+	return g.Group{v.searchBar("Setting"), table}, cluster.ErrorFromCode(resource.ErrorCode, resource.ErrorMessage)
+}
+
+func topicConfigPage(v *visit) (ui.Page, error) {
+	t, err := v.loadTopic()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	settings, err := v.configTable(kmsg.ConfigResourceTypeTopic, t.name)
+	return v.topicPage(t, v.dialog(ui.Bad, "Delete topic", actionURL("delete-topic", "topic", t.name),
+		h.P(ui.Text("This deletes all records of "+t.name+". It cannot be undone.")),
+		ui.Input("Type the name of the topic", "confirmation", "", h.Required(), h.AutoComplete("off"))), settings), err
+}
+
+func setTopicConfig(v *visit) (string, error) {
+	change := kadm.AlterConfig{Op: kadm.DeleteConfig, Name: v.param("setting")}
+	if value := v.param("value"); value != "" {
+		change.Op, change.Value = kadm.SetConfig, &value
+	}
+	results, err := v.kafka.AlterTopicConfigs(v.ctx, []kadm.AlterConfig{change}, v.param("topic"))
+	for _, r := range results {
+		err = cmp.Or(err, withBrokerMessage(r.Err, r.ErrMessage))
+	}
+	return topicURL(v.param("topic")) + "/configuration", err
+}

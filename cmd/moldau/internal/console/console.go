@@ -1,0 +1,275 @@
+// Package console is the web console that a broker serves at /console of its admin listener.
+// docs/console.md describes it for users.
+//
+// The console is a Kafka client. It sends ordinary requests to a client listener with the credentials of
+// the person who has logged in, so ACLs and quotas apply and one node shows the whole cluster. Only the
+// throughput of the overview comes from the node itself.
+//
+// A request takes this way:
+//
+//  1. ServeHTTP refuses other machines (access.go), and forms that other web sites send.
+//  2. withVisit finds the session, waits for a free slot and borrows a Kafka client (session.go).
+//  3. A function from the tables in newRouter does the work. A page only reads, and returns a ui.Page. An
+//     action changes the cluster, and returns the URL to show next.
+//  4. writePage renders and compresses the document.
+//
+// Nothing runs before the first request, and a client is closed soon after its last use. Package records
+// reads topics, and package ui has the HTML components.
+package console
+
+import (
+	"bufio"
+	"cmp"
+	"compress/gzip"
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	g "maragu.dev/gomponents"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const (
+	// These limits bound the CPU and memory that the console takes from the broker. Downloads have their
+	// own slots, because they last as long as the browser needs.
+	maxConcurrentPages, maxConcurrentDownloads = 4, 2
+	pageTimeout, downloadTimeout               = 30 * time.Second, 10 * time.Minute
+	maxFormBytes                               = 4 << 20
+
+	contentSecurityPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; " +
+		"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+)
+
+// server is the console of one node. Any goroutine may call it.
+type server struct {
+	node                     broker.ConsoleNode
+	mayChange, showsRecords  bool
+	password                 string
+	router                   func() http.Handler
+	pages, downloads, logins slots
+	anonymous                session // Used if there is no login.
+	sessions                 sessionStore
+}
+
+// New returns the handler for /console and all paths below it.
+func New(node broker.ConsoleNode) http.Handler {
+	s := &server{
+		node: node, password: node.Settings(config.ConsolePassword),
+		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),
+		pages: make(slots, maxConcurrentPages), downloads: make(slots, maxConcurrentDownloads), logins: make(slots, maxConcurrentLogins),
+	}
+	s.router = sync.OnceValue(s.newRouter)
+	return s
+}
+
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
+	w.Header().Set("Referrer-Policy", "strict-origin")
+	w.Header().Set("Cache-Control", "no-store")
+	if err := s.checkRemoteAccess(r); err != nil {
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+	s.router().ServeHTTP(w, r)
+}
+
+// action is a change of the cluster. Its form is posted to /console/actions/NAME.
+type action struct {
+	run         func(*visit) (nextURL string, err error)
+	doneMessage string
+}
+
+func actionsByName() map[string]action {
+	return map[string]action{
+		"create-topic":   {createTopic, "The topic was created."},
+		"delete-topic":   {deleteTopic, "The topic was deleted."},
+		"add-partitions": {addPartitions, "The partitions were added."},
+		"set-config":     {setTopicConfig, "The setting was changed."},
+		"produce":        {produceRecord, "The record was written."},
+		"reset-offsets":  {resetOffsets, "The offsets were reset."},
+		"delete-group":   {deleteGroup, "The group was deleted."},
+		"create-acl":     {createACL, "The ACL was created."},
+		"delete-acl":     {deleteACL, "The ACL was deleted."},
+		"set-user":       {setUser, "The password was set."},
+		"delete-user":    {deleteUser, "The user was deleted."},
+	}
+}
+
+func (s *server) newRouter() http.Handler {
+	mux := http.NewServeMux()
+	for path, build := range map[string]func(*visit) (ui.Page, error){
+		"{$}":                          overviewPage,
+		"nodes/{node}":                 nodePage,
+		"topics":                       topicsPage,
+		"topics/{topic}":               recordsPage,
+		"topics/{topic}/record":        recordPage,
+		"topics/{topic}/partitions":    partitionsPage,
+		"topics/{topic}/consumers":     consumersPage,
+		"topics/{topic}/configuration": topicConfigPage,
+		"groups":                       groupsPage,
+		"groups/details":               groupPage, // The id is a query parameter, because it may be "..".
+		"groups/reset":                 resetPage,
+		"transactions":                 transactionsPage,
+		"acls":                         aclsPage,
+		"users":                        usersPage,
+		"": func(*visit) (ui.Page, error) {
+			return ui.Page{}, refuse(http.StatusNotFound, "This page does not exist.")
+		},
+	} {
+		mux.Handle("GET "+ui.Root+path, s.servePage(build))
+	}
+	for name, a := range actionsByName() {
+		mux.Handle("POST "+actionURL(name), s.serveAction(name, a))
+	}
+	mux.Handle("GET /console", s.servePage(overviewPage))
+	mux.Handle("GET /console/topics/{topic}/export", s.serveDownload(exportRecords))
+	mux.Handle("GET /console/topics/{topic}/download", s.serveDownload(downloadField))
+	mux.HandleFunc("GET /console/assets/{name}", serveAsset)
+	mux.HandleFunc("POST /console/login", s.serveLogin)
+	mux.HandleFunc("POST /console/logout", s.serveLogout)
+	return http.NewCrossOriginProtection().Handler(mux)
+}
+
+// withVisit runs work with a Kafka client of the request's user. If that fails, it writes the error page
+// and returns nil.
+func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit slots, timeout time.Duration, work func(*visit) error) *visit {
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	defer cancel()
+	user, err := s.authenticate(ctx, r)
+	if err != nil {
+		s.writeLoginPage(w, r, r.URL.RequestURI(), err)
+		return nil
+	}
+	v := &visit{server: s, ctx: ctx, request: r, user: user}
+	err = limit.run(ctx, func() error {
+		if err := r.ParseForm(); err != nil {
+			return refuse(http.StatusBadRequest, "The form cannot be read: %v.", err)
+		}
+		return user.withClient(s.node, func(cl *cluster.Client) error {
+			v.kafka = cl
+			return work(v)
+		})
+	})
+	switch {
+	case err == nil:
+		return v
+	case s.usesSASL() && cluster.IsLoginError(err): // The password has changed since the login.
+		s.writeLoginPage(w, r, r.URL.RequestURI(), errNotLoggedIn)
+	default:
+		status, notice := explainError(err)
+		v.page.Title, v.notices = cmp.Or(v.page.Title, http.StatusText(status)), append(v.notices, notice)
+		v.writePage(w, status)
+	}
+	return nil
+}
+
+func (s *server) servePage(build func(*visit) (ui.Page, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		v := s.withVisit(w, r, s.pages, pageTimeout, func(v *visit) (err error) {
+			if a, ok := actionsByName()[v.param("done")]; ok {
+				v.notices = append(v.notices, ui.Notice(ui.Good, a.doneMessage))
+			}
+			v.page, err = build(v)
+			return err
+		})
+		if v != nil {
+			v.writePage(w, http.StatusOK)
+		}
+	}
+}
+
+func (s *server) serveAction(name string, a action) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s.withVisit(w, r, s.pages, pageTimeout, func(v *visit) error {
+			if !s.mayChange {
+				return refuse(http.StatusForbidden, readOnlyMessage)
+			}
+			next, err := a.run(v)
+			if err != nil {
+				return err
+			}
+			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.actionTarget()),
+				slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
+			http.Redirect(w, r, withParams(next, "done", name), http.StatusSeeOther)
+			return nil
+		})
+	}
+}
+
+// download is a file that is written while it is sent.
+type download struct {
+	fileName string
+	write    func(io.Writer) error
+}
+
+func (s *server) serveDownload(prepare func(*visit) (download, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s.withVisit(w, r, s.downloads, downloadTimeout, func(v *visit) error {
+			file, err := prepare(v)
+			if err != nil {
+				return err
+			}
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(downloadTimeout)) // Otherwise the server's limit applies.
+			w.Header().Set("Content-Type", "application/octet-stream")
+			w.Header().Set("Content-Disposition", `attachment; filename="`+file.fileName+`"`)
+			if err := file.write(w); err != nil {
+				s.node.Logger.Warn("a console download failed", slog.String("file", file.fileName), slog.Any("err", err))
+				panic(http.ErrAbortHandler) // Break the connection, so that nobody takes a part of the file for the whole.
+			}
+			return nil
+		})
+	}
+}
+
+func serveAsset(w http.ResponseWriter, r *http.Request) {
+	content, mediaType := ui.Asset(r.PathValue("name"))
+	if content == "" {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Cache-Control", "max-age=31536000, immutable")
+	writeCompressed(w, r, http.StatusOK, mediaType, g.Raw(content))
+}
+
+const htmlMediaType = "text/html; charset=utf-8"
+
+// writeCompressed sends a response, with gzip if the client accepts it. It ignores write errors, which
+// mean that the client is gone.
+func writeCompressed(w http.ResponseWriter, r *http.Request, status int, mediaType string, body g.Node) {
+	w.Header().Set("Content-Type", mediaType)
+	w.Header().Set("Vary", "Accept-Encoding")
+	out := bufio.NewWriter(w)
+	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		w.Header().Set("Content-Encoding", "gzip")
+		compressor := gzip.NewWriter(w)
+		defer func() { _ = compressor.Close() }()
+		out.Reset(compressor)
+	}
+	w.WriteHeader(status)
+	_ = body.Render(out)
+	_ = out.Flush()
+}
+
+// slots limits how many functions run at the same time.
+type slots chan struct{}
+
+func (s slots) run(ctx context.Context, work func() error) error {
+	select {
+	case s <- struct{}{}:
+		defer func() { <-s }()
+		return work()
+	case <-ctx.Done():
+		return refuse(http.StatusServiceUnavailable, "The console is busy. Try again later.")
+	}
+}

@@ -1,0 +1,143 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+)
+
+// group is a group of any type.
+type group struct {
+	id, state string
+	kind      string // classic, consumer, share or streams.
+	// loadProgress fills these two. A share group has start offsets instead of committed offsets.
+	offsets, lags partitionValues
+}
+
+func (gr *group) isShare() bool { return gr.kind == "share" }
+
+// totalLag returns the lag in one topic, or in all topics if topic is empty. It returns nil if the group has
+// no offsets there, or if a lag is unknown.
+func (gr *group) totalLag(topic string) (total *int64) {
+	for p := range gr.offsets {
+		if topic != "" && p.Topic != topic {
+			continue
+		}
+		lag, ok := gr.lags[p]
+		if !ok {
+			return nil
+		}
+		total = cmp.Or(total, new(int64))
+		*total += lag
+	}
+	return total
+}
+
+func (values partitionValues) topicNames() []string {
+	names := map[string]bool{}
+	for p := range values {
+		names[p.Topic] = true
+	}
+	return slices.Sorted(maps.Keys(names))
+}
+
+// loadGroups returns the groups that the user may describe. It fails only if no broker answers.
+func (v *visit) loadGroups() (groups []*group, _ error) {
+	var failures []error
+	shards := v.kafka.Raw.RequestSharded(v.ctx, kmsg.NewPtrListGroupsRequest())
+	for _, shard := range shards {
+		if shard.Err != nil {
+			failures = append(failures, shard.Err)
+			continue
+		}
+		resp := shard.Resp.(*kmsg.ListGroupsResponse)
+		v.warnIfFailed("Some groups", kerr.ErrorForCode(resp.ErrorCode))
+		for _, listed := range resp.Groups {
+			groups = append(groups, &group{id: listed.Group, state: listed.GroupState, kind: strings.ToLower(listed.GroupType)})
+		}
+	}
+	if len(failures) == len(shards) {
+		return nil, errors.Join(failures...)
+	}
+	v.warnIfFailed("Some groups", errors.Join(failures...))
+	return groups, nil
+}
+
+// loadGroup returns the group that the parameter "id" names. Only ListGroups tells the type of a group.
+func (v *visit) loadGroup() (*group, error) {
+	groups, err := v.loadGroups()
+	i := slices.IndexFunc(groups, func(gr *group) bool { return gr.id == v.param("id") })
+	if i < 0 {
+		return nil, cmp.Or[error](err, kerr.GroupIDNotFound)
+	}
+	return groups[i], nil
+}
+
+// loadProgress fills the offsets and lags of groups, and returns the end offsets of their partitions. After an
+// error, some offsets are missing.
+func (v *visit) loadProgress(groups ...*group) (ends partitionValues, err error) {
+	var consumerIDs, shareIDs []string
+	for _, gr := range groups {
+		if gr.isShare() {
+			shareIDs = append(shareIDs, gr.id)
+		} else {
+			consumerIDs = append(consumerIDs, gr.id)
+		}
+	}
+	committed := v.kafka.FetchManyOffsets(v.ctx, consumerIDs...)
+	var shared kadm.DescribedShareGroupsOffsets
+	if len(shareIDs) > 0 {
+		shared, err = v.kafka.DescribeShareGroupOffsets(v.ctx, shareIDs...)
+	}
+	consumed := partitionValues{}
+	for _, gr := range groups {
+		err = cmp.Or(err, committed[gr.id].Err, shared[gr.id].Err)
+		gr.offsets, gr.lags = partitionValues{}, partitionValues{}
+		committed[gr.id].Fetched.Each(func(o kadm.OffsetResponse) { gr.offsets.setIfKnown(o.Topic, o.Partition, o.At, o.Err) })
+		shared[gr.id].Offsets.Each(func(o kadm.ShareOffset) {
+			gr.offsets.setIfKnown(o.Topic, o.Partition, o.StartOffset, o.Err)
+			gr.lags.setIfKnown(o.Topic, o.Partition, o.Lag, o.Err)
+		})
+		maps.Copy(consumed, gr.offsets)
+	}
+	if len(consumed) == 0 {
+		return nil, err
+	}
+	topics, topicsErr := v.loadTopics(consumed.topicNames()...)
+	ends = v.loadOffsets(onlinePartitions(topics...), cluster.Latest)
+	for _, gr := range groups {
+		if !gr.isShare() {
+			gr.lags = gr.offsets.countUpTo(ends)
+		}
+	}
+	return ends, cmp.Or(err, topicsErr)
+}
+
+func (values partitionValues) setIfKnown(topic string, partition int32, value int64, err error) {
+	if err == nil && value >= 0 {
+		values[cluster.Partition{Topic: topic, Partition: partition}] = value
+	}
+}
+
+// describeGroup returns the members of a group, and their partitions.
+func (v *visit) describeGroup(gr *group) (cluster.Group, error) {
+	switch gr.kind {
+	case "share":
+		return v.kafka.DescribeShareGroupMembers(v.ctx, gr.id)
+	case "streams":
+		return v.kafka.DescribeStreamsGroupMembers(v.ctx, gr.id)
+	}
+	found, err := v.kafka.DescribeGroupsOfAnyProtocol(v.ctx, gr.id)
+	if err != nil {
+		return cluster.Group{}, err
+	}
+	return found[0], nil
+}

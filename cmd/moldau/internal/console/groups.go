@@ -1,0 +1,149 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+)
+
+const (
+	groupsURL = ui.Root + "groups"
+	// maxSearchedGroups limits the search for a topic's consumers, which loads the offsets of each group.
+	maxSearchedGroups = 1000
+)
+
+func groupURL(id string) string { return withParams(groupsURL+"/details", "id", id) }
+func groupID(gr *group) string  { return gr.id }
+
+func (gr *group) label() string { return cmp.Or(strings.TrimSpace(gr.id), strconv.Quote(gr.id)) }
+
+func groupsPage(v *visit) (ui.Page, error) {
+	all, err := v.loadGroups()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	all = searchAndSort(v, all, groupID)
+	shown, pageLinks := paginate(v, all)
+	_, err = v.loadProgress(shown...)
+	v.warnIfFailed("Some offsets", err)
+	return ui.Page{Title: "Groups", Badges: countBadge(len(all)), Content: g.Group{
+		v.searchBar("Group id"), ui.Live(groupsTable(shown, "", "No groups found."), pageLinks),
+	}}, nil
+}
+
+func consumersPage(v *visit) (ui.Page, error) {
+	t, err := v.loadTopic()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	groups, err := v.loadGroups()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	if groups = searchAndSort(v, groups, groupID); len(groups) > maxSearchedGroups {
+		groups = groups[:maxSearchedGroups]
+		v.notices = append(v.notices, ui.Notice(ui.Warning, "Only the first "+ui.Plural(maxSearchedGroups, "group")+" were checked. Search to check others."))
+	}
+	_, err = v.loadProgress(groups...)
+	v.warnIfFailed("Some offsets", err)
+	shown, pageLinks := paginate(v, slices.DeleteFunc(groups, func(gr *group) bool { return !slices.Contains(gr.offsets.topicNames(), t.name) }))
+	return v.topicPage(t, nil, v.searchBar("Group id"), groupsTable(shown, t.name, "No groups with offsets in this topic found."), pageLinks), nil
+}
+
+// groupsTable shows groups with their lag in one topic, or in all topics if topic is empty.
+func groupsTable(groups []*group, topic, emptyText string) g.Node {
+	var largest int64
+	for _, gr := range groups {
+		if lag := gr.totalLag(topic); lag != nil {
+			largest = max(largest, *lag)
+		}
+	}
+	table := ui.NewTable("Groups", emptyText, "Group", "State", "Type", "Topics", "Lag")
+	for _, gr := range groups {
+		table.AddRow(ui.Link(gr.label(), groupURL(gr.id)), stateBadge(gr.state), gr.kind, joinFirstNames(gr.offsets.topicNames()), lagBar(gr.totalLag(topic), largest))
+	}
+	return table
+}
+
+func lagBar(lag *int64, largest int64) g.Node {
+	if lag == nil {
+		return nil
+	}
+	return ui.Bar(*lag, largest)
+}
+
+func joinFirstNames(names []string) string {
+	const maxNames = 3
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
+	}
+	return strings.Join(names, ", ")
+}
+
+func groupPage(v *visit) (ui.Page, error) {
+	gr, err := v.loadGroup()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	described, err := v.describeGroup(gr)
+	if err != nil {
+		return ui.Page{}, err
+	}
+	ends, err := v.loadProgress(gr)
+	v.warnIfFailed("Offsets", err)
+	members := ui.NewTable("Members", "This group has no members.", "Client", "Host", "Member id", "Instance id", "Partitions")
+	for _, m := range described.Members {
+		members.AddRow(m.Client, strings.TrimPrefix(m.Host, "/"), ui.Code(m.ID), m.Instance, len(m.Assigned))
+	}
+	return ui.Page{
+		Title: gr.label(), Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}}, Badges: ui.Badge(ui.Neutral, gr.kind),
+		Actions: g.If(v.mayChange, g.Group{
+			ui.ButtonLink("Reset offsets", withParams(groupsURL+"/reset", "id", gr.id)),
+			ui.Dialog(ui.Bad, "Delete group", actionURL("delete-group", "id", gr.id), h.P(g.Text("This deletes the group and its offsets. It cannot be undone."))),
+		}),
+		Content: g.Group{ui.Live(
+			ui.Stats(ui.Stat("State", described.State), ui.Stat("Lag", gr.totalLag("")), ui.Stat("Members", len(described.Members)),
+				ui.Stat("Assignor", described.Assignor), ui.Stat("Coordinator", fmt.Sprintf("Node %d", described.Coordinator.NodeID))),
+			ui.Section("Offsets", v.groupOffsetsTable(gr, described.Members, ends)), ui.Section("Members", members),
+		)},
+	}, nil
+}
+
+// groupOffsetsTable shows the partitions that have an offset or a member.
+func (v *visit) groupOffsetsTable(gr *group, members []cluster.Member, ends partitionValues) g.Node {
+	var largestLag int64
+	clients := map[cluster.Partition][]string{}
+	for p := range gr.offsets {
+		clients[p], largestLag = nil, max(largestLag, gr.lags[p])
+	}
+	for _, m := range members {
+		for _, p := range m.Assigned {
+			clients[p] = append(clients[p], m.Client)
+		}
+	}
+	offsetLabel := "Committed"
+	if gr.isShare() {
+		offsetLabel = "Start offset"
+	}
+	table := ui.NewTable("Offsets", "This group has no offsets.", "Topic", "Partition", "Client", offsetLabel, "End offset", "Lag")
+	shown, pageLinks := paginate(v, slices.SortedFunc(maps.Keys(clients), cluster.Partition.Compare))
+	for _, p := range shown {
+		unread := withParams(topicURL(p.Topic), "partition", strconv.Itoa(int(p.Partition)), "from", strconv.FormatInt(gr.offsets[p], 10))
+		table.AddRow(ui.Link(p.Topic, unread), p.Partition, joinFirstNames(clients[p]), gr.offsets.find(p), ends.find(p), lagBar(gr.lags.find(p), largestLag))
+	}
+	return g.Group{table, pageLinks}
+}
+
+func deleteGroup(v *visit) (string, error) {
+	result, err := v.kafka.DeleteGroup(v.ctx, v.param("id"))
+	return groupsURL, cmp.Or(err, result.Err)
+}

@@ -1,0 +1,184 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+)
+
+const readWrite = "moldau.console=read-write"
+
+var ordersTopic = brokertest.Topic("orders", 2)
+
+// produceOrders writes order-000 to order-119 to two partitions in turn, one for each of the last 120 seconds.
+func produceOrders(c *brokertest.Cluster) {
+	var all []brokertest.Record
+	for i := range 120 {
+		all = append(all, brokertest.Record{
+			Partition: int32(i % 2), Time: time.Now().Add(time.Duration(i-120) * time.Second), Key: []byte{0, byte(i)},
+			Value: fmt.Appendf(nil, `{"id":"order-%03d"}`, i), Headers: []brokertest.Header{{Key: "trace", Value: fmt.Appendf(nil, "t%03d", i)}},
+		})
+	}
+	c.Produce("orders", all...)
+}
+
+func commitOffsets(t *testing.T, c *brokertest.Cluster, group string, offset int64) {
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, offset, -1)
+	offsets.AddOffset("orders", 1, offset, -1)
+	must(t, kadm.NewClient(newKafkaClient(t, c)).CommitAllOffsets(t.Context(), group, offsets))
+}
+
+func TestBrowseRecords(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		produceOrders(c)
+		b := openConsole(t, c)
+		b.get("topics/orders?from=10.5s+ago").shows("order-110", "!order-109")
+		b.get("topics").shows("orders in sync 2 1 120 ", "KiB 0.4/s")
+		newest := b.get("topics/orders").shows("order-119", "order-070", "!order-069", "70 older offsets")
+		newest.click("Older").shows("order-069", "!order-070").click("Older").shows("order-000", "!Older")
+		newest.click("59").shows(`"id" : "order-119"`, "trace t119").click("Download value").shows(`{"id":"order-119"}`)
+		b.get("topics/orders?from=beginning").shows("order-000", "!order-050").click("Newer").shows("order-050", "!order-049")
+		b.get("topics/orders?from=58&partition=0").shows("order-116", "!order-117", "!order-114")
+		for _, filter := range []string{"value=order-007", "key=7&key-as=integer", "key=0007&key-as=hex", "header=trace%3Dt007"} {
+			b.get("topics/orders?"+filter).shows("order-007", "!order-017").click("Export JSON").shows("order-007", "!order-017")
+		}
+		if rows := strings.Count(newest.click("Export CSV").Body.String(), "\n"); rows != 121 {
+			t.Errorf("the export has %d rows", rows)
+		}
+		c.Produce("orders", brokertest.Record{Value: []byte("fresh")})
+		tail := b.get(newest.attribute("data-tail=", "")).shows("fresh", "!order-119")
+		produceOrders(c)
+		b.get(tail.attribute("data-tail=", "")).shows("!fresh", "skipped 70 offsets")
+
+		b.get("topics/orders?from=soon").expect(http.StatusBadRequest, "Key contains")
+		for _, path := range []string{"topics/none", "topics/orders?partition=2", "topics/orders/record?partition=0&offset=999", "groups/details?id=x", "none"} {
+			b.get(path).expect(http.StatusNotFound)
+		}
+	}, ordersTopic)
+}
+
+func TestTransactionOutcomes(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		cl := newKafkaClient(t, c, kgo.TransactionalID("billing"), kgo.DefaultProduceTopic("t"))
+		for _, value := range []string{"first", "second", "third"} {
+			must(t, cl.BeginTransaction())
+			must(t, cl.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr())
+			if value != "third" {
+				must(t, cl.EndTransaction(t.Context(), value == "second"))
+			}
+		}
+		b := openConsole(t, c)
+		for _, from := range []string{"newest", "beginning"} {
+			b.get("topics/t?from="+from).shows("first aborted", "second 6 B", "third pending")
+		}
+		b.get("transactions?state=open").shows("billing Ongoing")
+	}, brokertest.Topic("t", 1))
+}
+
+func TestTopicActions(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		b := openConsole(t, c, readWrite)
+		b.act("create-topic", "topic=t&partitions=2&settings=retention.ms%3D12345").shows("was created", "t in sync 2")
+		b.post("actions/create-topic", "topic=t").expect(http.StatusBadRequest, "already exists")
+		b.act("add-partitions", "topic=t&partitions=3").shows("Partitions 3")
+		b.act("produce", "topic=t&partition=2&value=hello&headers=a%3Db").shows("Size 0 2 ", "null hello a: b")
+		b.act("set-config", "topic=t&setting=cleanup.policy&value=compact").shows("cleanup.policy compact", "retention.ms 12345")
+		b.act("set-config", "topic=t&setting=retention.ms").shows("!12345")
+		b.post("actions/set-config", "topic=t&setting=retention.ms&value=long").expect(http.StatusBadRequest)
+		b.post("actions/delete-topic", "topic=t&confirmation=u").expect(http.StatusBadRequest)
+		b.act("delete-topic", "topic=t&confirmation=t").shows("No topics found")
+	})
+}
+
+// applyReset posts the form of a preview.
+func (r response) applyReset() response {
+	return r.browser.post(r.attribute("action=", ""), "offsets="+url.QueryEscape(r.attribute(`name="offsets" value=`, "")))
+}
+
+func TestResetAppliesThePreview(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		commitOffsets(t, c, "g", 10)
+		produceOrders(c)
+		b := openConsole(t, c, readWrite)
+		for target, want := range map[string]string{
+			"beginning": "0 reads 10 records again", "11": "11 skips 1 record", "-3": "7 reads", "%2B9223372036854775807": "60 skips", "21s+ago": "50 skips",
+		} {
+			b.get("groups/reset?id=g&to=" + target).shows("orders 0 10 " + want)
+		}
+		preview := b.get("groups/reset?id=g&to=end&partition=1")
+		b.get("topics/orders/consumers").shows("g Empty classic orders 100")
+		produceOrders(c)
+		preview.applyReset().expect(http.StatusSeeOther)
+		b.get("groups").click("g").shows("orders 0 – 10 120 110", "orders 1 – 60 120 60")
+
+		member := newKafkaClient(t, c, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.ClientID("worker"), kgo.DisableAutoCommit())
+		must(t, member.PollFetches(t.Context()).Err())
+		b.get("groups/details?id=g").shows("orders 0 worker 10", "Members 1")
+		preview.applyReset().expect(http.StatusConflict)
+		b.post("actions/delete-group", "id=g").expect(http.StatusConflict)
+		member.LeaveGroup()
+		b.act("delete-group", "id=g").shows("No groups found")
+	}, ordersTopic)
+}
+
+// A failed lookup must not look like "no record is that new", because the reset would then skip all records.
+func TestResetFailsIfALookupFails(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		commitOffsets(t, c, "g", 0)
+		c.On(kmsg.ListOffsets).If(func(r *brokertest.Request) bool {
+			return r.Body.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp >= 0
+		}).Fail(kerr.UnknownServerError.Code)
+		openConsole(t, c, readWrite).get("groups/reset?id=g&to=1h+ago").expect(http.StatusBadRequest, "UNKNOWN_SERVER_ERROR", "!Apply")
+	}, ordersTopic)
+}
+
+func TestClusterWithAFailedBroker(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		b := openConsole(t, c, readWrite)
+		b.act("create-topic", "topic=orders&partitions=3&replicas=3")
+		b.act("create-topic", "topic=single&partitions=3&replicas=1")
+		c.Settle()
+		produceOrders(c)
+		b.get("").shows("all replicas are in sync", "Brokers 3", "leads in epoch").click("Node 2").shows("node.id 2")
+		c.Stop(2)
+		c.Settle()
+		b.get("").shows("Broker 2 is down", "1 partition without a leader", "2 out of sync")
+		b.get("topics").shows("orders under-replicated 3 3 120", "single offline 3 1 –")
+		b.get("topics/orders").shows("order-118", "order-119")
+		b.get("topics/single").shows("1 unavailable partition").click("Export CSV").expect(http.StatusServiceUnavailable)
+		b.get("topics/single/partitions").shows("offline 2 out of sync")
+	}, brokertest.Nodes(3))
+}
+
+func TestHostileTextIsEscaped(t *testing.T) {
+	const hostile = `../"'><img src=x>&a=#`
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		c.Produce("orders", brokertest.Record{Key: []byte(hostile + "\u202e"), Value: fmt.Appendf(nil, "[%q]", hostile), Headers: []brokertest.Header{{Key: hostile}}})
+		commitOffsets(t, c, hostile, 0)
+		b := openConsole(t, c, readWrite)
+		list, group := b.get("topics/orders?key="+url.QueryEscape(hostile)), b.get("groups").click(hostile)
+		for _, page := range []response{list, list.click("0"), group, group.click("Reset offsets")} {
+			if page.shows(hostile, "!\u202e"); strings.Contains(page.Body.String(), "<img src=x") {
+				t.Errorf("not escaped: %s", page.Body)
+			}
+		}
+	}, ordersTopic)
+}
+
+func TestDeepJSONStaysSmall(t *testing.T) {
+	if size := len(fmt.Sprint(ui.JSON(strings.Repeat("[", 5000)))); size > 40*5000 {
+		t.Errorf("5,000 brackets became %d bytes", size)
+	}
+}

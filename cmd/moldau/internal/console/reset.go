@@ -1,0 +1,116 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+)
+
+const (
+	activeGroupMessage = "This group has members. Stop them first."
+	allTopics          = "all topics" // No topic has this name, because it contains a space.
+	// plannedOffsetFormat is one line of the preview's form: topic, partition and new offset.
+	plannedOffsetFormat = "%s %d %d\n"
+)
+
+// resetPage shows the preview of an offset reset. Its form carries the offsets themselves, so the reset does
+// exactly what the preview shows, even if records arrive in between.
+func resetPage(v *visit) (ui.Page, error) {
+	gr, err := v.loadGroup()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	if _, err := v.loadProgress(gr); err != nil {
+		return ui.Page{}, err
+	}
+	page := ui.Page{Title: "Reset offsets", Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}, {Label: gr.label(), URL: groupURL(gr.id)}}}
+	page.Content = g.Group{
+		g.If(!v.mayChange, ui.Notice(ui.Neutral, readOnlyMessage)), g.If(gr.state != "Empty", ui.Notice(ui.Warning, activeGroupMessage)),
+		ui.Toolbar("Preview", ui.Hidden("id", gr.id),
+			ui.Select("Topic", "topic", v.param("topic"), append([]string{allTopics}, gr.offsets.topicNames()...)...),
+			ui.Input("Partition", "partition", v.param("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
+			ui.Input("Reset to", "to", v.param("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), suggestions("targets")),
+			suggestionList("targets", "beginning", "end")),
+	}
+	if v.param("to") == "" {
+		page.Content = append(page.Content, ui.Empty("Choose where the group continues. Nothing changes until you apply the preview."))
+		return page, nil
+	}
+	plan, err := v.planReset(gr)
+	if err != nil {
+		return page, err
+	}
+	table := ui.NewTable("Preview", "No partition is selected.", "Topic", "Partition", "Current offset", "New offset", "Effect")
+	var planned strings.Builder
+	for _, change := range plan {
+		p := change.Partition
+		table.AddRow(p.Topic, p.Partition, gr.offsets.find(p), change.To, resetEffect(change))
+		fmt.Fprintf(&planned, plannedOffsetFormat, p.Topic, p.Partition, change.To)
+	}
+	apply := ui.PostForm(actionURL("reset-offsets", "id", gr.id), ui.Hidden("offsets", planned.String()), ui.Submit("Apply these offsets"))
+	page.Content = append(page.Content, table, ui.Footer("Nothing has changed yet.", g.If(v.mayChange && len(plan) > 0, apply)))
+	return page, nil
+}
+
+func (v *visit) planReset(gr *group) ([]cluster.OffsetChange, error) {
+	topics := gr.offsets.topicNames()
+	if name := cmp.Or(v.param("topic"), allTopics); name != allTopics {
+		topics = []string{name}
+	}
+	partition, err := v.numberParam("partition", 32)
+	if err != nil || len(topics) == 0 {
+		return nil, err
+	}
+	target := strings.ReplaceAll(strings.TrimSpace(v.param("to")), ",", "")
+	if at, ok := parseTime(target, time.Now()); ok {
+		target = at.Format(time.RFC3339Nano)
+	}
+	plan, err := v.kafka.PlanOffsetReset(v.ctx, topics, gr.offsets, target)
+	if errors.Is(err, cluster.ErrInvalidResetTarget) {
+		return nil, refuse(http.StatusBadRequest, "Offsets cannot be reset to %q. Use beginning, end, an offset, +N, -N, or %s.", target, timeExamples)
+	}
+	return slices.DeleteFunc(plan, func(c cluster.OffsetChange) bool { return partition >= 0 && int64(c.Partition.Partition) != partition }), err
+}
+
+func resetEffect(c cluster.OffsetChange) g.Node {
+	switch {
+	case c.From < 0:
+		return ui.Muted("first offset of this group")
+	case c.To < c.From:
+		return ui.Badge(ui.Warning, "reads "+ui.Plural(c.From-c.To, "record")+" again")
+	case c.To > c.From:
+		return ui.Badge(ui.Bad, "skips "+ui.Plural(c.To-c.From, "record"))
+	}
+	return ui.Muted("no change")
+}
+
+func resetOffsets(v *visit) (string, error) {
+	gr, err := v.loadGroup()
+	if err != nil {
+		return "", err
+	}
+	offsets := kadm.Offsets{}
+	for line := range strings.SplitSeq(strings.TrimSpace(v.param("offsets")), "\n") {
+		o := kadm.Offset{LeaderEpoch: -1}
+		if _, err := fmt.Sscanf(line, plannedOffsetFormat, &o.Topic, &o.Partition, &o.At); err != nil || o.At < 0 {
+			return "", refuse(http.StatusBadRequest, "The offsets in the form are not valid. Open the preview again.")
+		}
+		offsets.Add(o)
+	}
+	if gr.isShare() {
+		results, err := v.kafka.AlterShareGroupOffsets(v.ctx, gr.id, offsets)
+		return groupURL(gr.id), cmp.Or(err, results.Error())
+	}
+	return groupURL(gr.id), v.kafka.CommitAllOffsets(v.ctx, gr.id, offsets)
+}

@@ -1,0 +1,149 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/records"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+const hiddenRecordsMessage = "Records are hidden, because " + config.ConsoleRecords + " is false."
+
+// selection is the records of a topic that the parameters of a request select.
+type selection struct {
+	records.Query
+
+	fetch records.FetchFunc
+	// unavailablePartitions counts the selected partitions that have no range, because no leader answers.
+	unavailablePartitions int
+}
+
+// selectRecords is the only way to a topic's records, so it is the only place that has to hide them.
+func (v *visit) selectRecords(t topic) (sel selection, _ error) {
+	if !v.showsRecords {
+		return sel, refuse(http.StatusForbidden, hiddenRecordsMessage)
+	}
+	sel.fetch = records.FetchFromLeaders(v.kafka.Raw, kmsg.MetadataResponseTopic{Topic: &t.name, TopicID: t.id, Partitions: t.partitions})
+	switch number, err := v.numberParam("partition", 32); {
+	case err != nil:
+		return sel, err
+	case number >= int64(len(t.partitions)):
+		return sel, kerr.UnknownTopicOrPartition
+	case number >= 0:
+		t.partitions = t.partitions[number : number+1]
+	}
+	partitions := onlinePartitions(t)
+	starts, ends := v.loadOffsets(partitions, cluster.Earliest), v.loadOffsets(partitions, cluster.Latest)
+	from := strings.TrimSpace(v.param("from"))
+	wanted, err := v.resolveStart(from, partitions)
+	if err != nil {
+		return sel, err
+	}
+	counts := wanted.countUpTo(ends)
+	for _, p := range partitions {
+		if starts.find(p) != nil && counts.find(p) != nil {
+			sel.Ranges = append(sel.Ranges, records.Range{Partition: p.Partition, Start: max(starts[p], ends[p]-counts[p]), End: ends[p]})
+		}
+	}
+	sel.unavailablePartitions = len(t.partitions) - len(sel.Ranges)
+	sel.NewestFirst, sel.BudgetBytes = from == "" || from == "newest", records.DefaultBudgetBytes
+	sel.Filter = records.Filter{
+		Key: v.param("key"), Value: v.param("value"), Header: v.param("header"),
+		KeyFormat: records.Format(v.param("key-as")), ValueFormat: records.Format(v.param("value-as")),
+	}
+	return sel, nil
+}
+
+// resolveStart converts the parameter "from" to the lowest selected offset of each partition.
+func (v *visit) resolveStart(from string, partitions []cluster.Partition) (partitionValues, error) {
+	if at, ok := parseTime(from, time.Now()); ok {
+		return v.loadOffsets(partitions, at.UnixMilli()), nil
+	}
+	offset, err := strconv.ParseUint(strings.ReplaceAll(from, ",", ""), 10, 63)
+	if err != nil && !slices.Contains([]string{"", "newest", "beginning"}, from) {
+		return nil, refuse(http.StatusBadRequest, "Records cannot begin at %q. Use newest, beginning, an offset, or %s.", from, timeExamples)
+	}
+	offsets := partitionValues{}
+	for _, p := range partitions {
+		offsets[p] = int64(offset)
+	}
+	return offsets, nil
+}
+
+const timeExamples = `a time such as "2026-01-31 14:00" (UTC) or "15m ago"`
+
+// parseTime parses a point in time. It refuses times before 1970, because negative timestamps have special
+// meanings in ListOffsets.
+func parseTime(text string, now time.Time) (time.Time, bool) {
+	if age, ok := strings.CutSuffix(text, " ago"); ok {
+		d, err := time.ParseDuration(age)
+		return now.Add(-d), err == nil && now.Add(-d).Unix() >= 0
+	}
+	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if at, err := time.Parse(layout, strings.Replace(text, "T", " ", 1)); err == nil {
+			return at, at.Unix() >= 0
+		}
+	}
+	return time.Time{}, false
+}
+
+// A cursor holds one offset for each partition in a URL, as PARTITION-OFFSET joined by dots. The parameter
+// "start" has lower bounds, and the parameter "end" has upper bounds.
+
+// maxBrowsedPartitions keeps a cursor shorter than the 8 KiB that proxies accept.
+const maxBrowsedPartitions = 256
+
+func rangeStart(r records.Range) int64 { return r.Start }
+func rangeEnd(r records.Range) int64   { return r.End }
+
+func formatCursor(ranges []records.Range, offset func(records.Range) int64) string {
+	parts := make([]string, len(ranges))
+	for i, r := range ranges {
+		parts[i] = fmt.Sprintf("%d-%d", r.Partition, offset(r))
+	}
+	return strings.Join(parts, ".")
+}
+
+// parseCursor ignores invalid parts.
+func parseCursor(text string) map[int32]int64 {
+	offsets := map[int32]int64{}
+	for part := range strings.SplitSeq(text, ".") {
+		var partition int32
+		var offset int64
+		if _, err := fmt.Sscanf(part, "%d-%d", &partition, &offset); err == nil && offset >= 0 {
+			offsets[partition] = offset
+		}
+	}
+	return offsets
+}
+
+// narrowToPage applies the cursors of the request, and tells the user which partitions the page leaves out.
+func (v *visit) narrowToPage(sel *selection) {
+	if sel.unavailablePartitions > 0 {
+		v.notices = append(v.notices, ui.Notice(ui.Warning, "This page leaves out "+ui.Plural(sel.unavailablePartitions, "unavailable partition")+"."))
+	}
+	sel.Ranges = slices.DeleteFunc(sel.Ranges, func(r records.Range) bool { return r.End == 0 })
+	if len(sel.Ranges) > maxBrowsedPartitions {
+		sel.Ranges = sel.Ranges[:maxBrowsedPartitions]
+		v.notices = append(v.notices, ui.Notice(ui.Warning,
+			fmt.Sprintf("This page reads partitions up to %d. Enter a partition to read another one.", sel.Ranges[len(sel.Ranges)-1].Partition)))
+	}
+	starts, ends := parseCursor(v.param("start")), parseCursor(v.param("end"))
+	for i := range sel.Ranges {
+		r := &sel.Ranges[i]
+		r.Start = max(r.Start, starts[r.Partition])
+		if end, ok := ends[r.Partition]; ok {
+			r.End = min(r.End, end)
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package console
+
+import (
+	"context"
+	"crypto/rand"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/records"
+)
+
+const (
+	maxSessions     = 256
+	sessionLifetime = 12 * time.Hour
+	// clientLifetime is how long a session reuses its connections. After that it logs in to Kafka again, so
+	// a deleted user or a changed password ends the session.
+	clientLifetime = 30 * time.Second
+	kafkaTimeout   = 5 * time.Second
+)
+
+// session is a person who uses the console. Any goroutine may call it.
+type session struct {
+	name      string         // Empty without SASL.
+	mechanism sasl.Mechanism // Holds the password. Nil without SASL.
+	expiresAt time.Time      // Zero unless the session is in a sessionStore.
+	idle      atomic.Pointer[sessionClient]
+}
+
+type sessionClient struct {
+	*cluster.Client
+
+	expiresAt time.Time
+}
+
+// withClient calls work with a client that no other request uses at the same time. A stored session keeps
+// one client for its next request, because a SCRAM login to each broker costs more CPU than a page.
+func (s *session) withClient(node broker.ConsoleNode, work func(*cluster.Client) error) error {
+	cl := s.idle.Swap(nil)
+	if cl == nil {
+		fresh, err := s.newClient(node)
+		if err != nil {
+			return err
+		}
+		cl = &sessionClient{fresh, time.Now().Add(clientLifetime)}
+	}
+	reusable := false
+	defer func() {
+		if !reusable || !s.idle.CompareAndSwap(nil, cl) {
+			cl.Close()
+			return
+		}
+		time.AfterFunc(time.Until(cl.expiresAt), func() {
+			if s.idle.CompareAndSwap(cl, nil) {
+				cl.Close()
+			}
+		})
+	}()
+	err := work(cl.Client)
+	reusable = err == nil && !s.expiresAt.IsZero() && time.Now().Before(cl.expiresAt)
+	return err
+}
+
+func (s *session) newClient(node broker.ConsoleNode, opts ...kgo.Opt) (*cluster.Client, error) {
+	address, err := node.Address()
+	if err != nil {
+		return nil, err
+	}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, kafkaTimeout)
+		defer cancel()
+		return node.Dial(ctx, network, address)
+	}
+	opts = append(opts, kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.ClientID("moldau-console"), kgo.DisableClientMetrics(),
+		kgo.BrokerMaxReadBytes(records.MaxBatchBytes), kgo.MetadataMinAge(100*time.Millisecond))
+	if s.mechanism != nil {
+		opts = append(opts, kgo.SASL(s.mechanism))
+	}
+	return cluster.NewClient(kafkaTimeout, opts...)
+}
+
+// sessionStore holds the sessions of logged-in browsers in memory. Any goroutine may call it.
+type sessionStore struct {
+	mu struct {
+		sync.Mutex
+
+		byToken map[string]*session
+	}
+}
+
+// add stores a session and returns its secret token. If the store is full, the oldest session ends.
+func (st *sessionStore) add(s *session, now time.Time) (token string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.mu.byToken == nil {
+		st.mu.byToken = map[string]*session{}
+	}
+	all := st.mu.byToken
+	maps.DeleteFunc(all, func(_ string, s *session) bool { return !now.Before(s.expiresAt) })
+	if len(all) >= maxSessions {
+		delete(all, slices.MinFunc(slices.Collect(maps.Keys(all)), func(a, b string) int { return all[a].expiresAt.Compare(all[b].expiresAt) }))
+	}
+	token, s.expiresAt = rand.Text(), now.Add(sessionLifetime)
+	all[token] = s
+	return token
+}
+
+// find returns nil if the token is unknown or its session has expired.
+func (st *sessionStore) find(token string, now time.Time) *session {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if s := st.mu.byToken[token]; s != nil && now.Before(s.expiresAt) {
+		return s
+	}
+	return nil
+}
+
+func (st *sessionStore) remove(token string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	delete(st.mu.byToken, token)
+}

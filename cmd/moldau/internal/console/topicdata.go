@@ -1,0 +1,172 @@
+package console
+
+import (
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+)
+
+// topic is the metadata of a topic. Its partitions are sorted.
+type topic struct {
+	name       string
+	id         [16]byte
+	isInternal bool
+	partitions []kmsg.MetadataResponseTopicPartition
+	err        error
+}
+
+// loadTopics returns the named topics, or all topics that the user may describe. It asks this node, which is
+// known to be up, and does not use the client's metadata cache.
+func (v *visit) loadTopics(names ...string) ([]topic, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	for _, name := range names {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	resp, err := req.RequestWith(v.ctx, v.kafka.Raw.SeedBrokers()[0])
+	if err != nil {
+		return nil, err
+	}
+	topics := make([]topic, len(resp.Topics))
+	for i, t := range resp.Topics {
+		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
+		topics[i] = topic{*t.Topic, t.TopicID, t.IsInternal, t.Partitions, kerr.ErrorForCode(t.ErrorCode)}
+	}
+	return topics, nil
+}
+
+// loadTopic returns the topic that the path names.
+func (v *visit) loadTopic() (topic, error) {
+	topics, err := v.loadTopics(v.request.PathValue("topic"))
+	if err != nil {
+		return topic{}, err
+	}
+	return topics[0], topics[0].err
+}
+
+func (t topic) partition(number int32) cluster.Partition {
+	return cluster.Partition{Topic: t.name, Partition: number}
+}
+
+// onlinePartitions returns the partitions that have a leader.
+func onlinePartitions(topics ...topic) (online []cluster.Partition) {
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			if p.Leader >= 0 {
+				online = append(online, t.partition(p.Partition))
+			}
+		}
+	}
+	return online
+}
+
+// partitionValues has an offset, a count or a size for each partition. Unknown values are missing.
+type partitionValues map[cluster.Partition]int64
+
+func (values partitionValues) find(p cluster.Partition) *int64 {
+	if n, ok := values[p]; ok {
+		return &n
+	}
+	return nil
+}
+
+// sum returns nil if the value of any partition of the topic is unknown.
+func (values partitionValues) sum(t topic) *int64 {
+	var total int64
+	for _, p := range t.partitions {
+		n, ok := values[t.partition(p.Partition)]
+		if !ok {
+			return nil
+		}
+		total += n
+	}
+	return &total
+}
+
+// countUpTo returns the number of offsets up to the given ends. The offset -1 stands for the end.
+func (values partitionValues) countUpTo(ends partitionValues) partitionValues {
+	counts := partitionValues{}
+	for p, start := range values {
+		if end, ok := ends[p]; ok && start >= 0 {
+			counts[p] = max(end-start, 0)
+		} else if ok {
+			counts[p] = 0
+		}
+	}
+	return counts
+}
+
+// loadOffsets returns the offsets for a timestamp, cluster.Earliest or cluster.Latest. A failure becomes a notice.
+func (v *visit) loadOffsets(partitions []cluster.Partition, timestampMs int64) partitionValues {
+	offsets := make(partitionValues, len(partitions))
+	if len(partitions) == 0 || v.offsetsFailed {
+		return offsets
+	}
+	found, err := v.kafka.OffsetsForTimestamp(v.ctx, partitions, timestampMs)
+	v.warnIfFailed("Offsets", err)
+	v.offsetsFailed = err != nil
+	for p, result := range found {
+		if result.Err == nil {
+			offsets[p] = result.At
+		}
+	}
+	return offsets
+}
+
+// loadSizes returns the bytes of each partition at its leader. It requires the right to describe the cluster.
+func (v *visit) loadSizes(topics ...topic) partitionValues {
+	requests := map[int32]*kmsg.DescribeLogDirsRequest{}
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			if requests[p.Leader] == nil {
+				requests[p.Leader] = kmsg.NewPtrDescribeLogDirsRequest()
+			}
+			req := requests[p.Leader]
+			if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != t.name {
+				req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: t.name})
+			}
+			last := &req.Topics[len(req.Topics)-1]
+			last.Partitions = append(last.Partitions, p.Partition)
+		}
+	}
+	delete(requests, -1)
+	sizes := make(partitionValues, len(topics))
+	for leader, req := range requests {
+		resp, err := req.RequestWith(v.ctx, v.kafka.Raw.Broker(int(leader)))
+		if err != nil {
+			v.warnIfFailed("Sizes", err)
+			continue
+		}
+		for _, dir := range resp.Dirs {
+			for _, t := range dir.Topics {
+				for _, p := range t.Partitions {
+					sizes[cluster.Partition{Topic: t.Topic, Partition: p.Partition}] = p.Size
+				}
+			}
+		}
+	}
+	return sizes
+}
+
+// maxTimeLookups limits the offset lookups by time for the rates on one page. Each lookup reads a batch.
+const maxTimeLookups = 1000
+
+// loadRateHistory returns a topic's records per second during the given time before now, oldest first. It
+// looks up offsets by time, so it needs no stored samples, but relies on the timestamps of the records.
+func (v *visit) loadRateHistory(t topic, ends partitionValues, window time.Duration) []float64 {
+	const maxPeriods = 30
+	rates := make([]float64, min(maxPeriods, maxTimeLookups/2/len(t.partitions)))
+	now, later := time.Now(), int64(0)
+	for i := range rates {
+		period := window / time.Duration(len(rates))
+		since := v.loadOffsets(onlinePartitions(t), now.Add(-time.Duration(i+1)*period).UnixMilli()).countUpTo(ends).sum(t)
+		if since == nil {
+			return nil
+		}
+		rates[len(rates)-1-i], later = float64(max(*since-later, 0))/period.Seconds(), *since
+	}
+	return rates
+}

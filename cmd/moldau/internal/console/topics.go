@@ -1,0 +1,192 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+)
+
+const (
+	topicsURL  = ui.Root + "topics"
+	rateWindow = 5 * time.Minute
+)
+
+func topicURL(name string) string { return topicsURL + "/" + url.PathEscape(name) }
+
+func topicsPage(v *visit) (ui.Page, error) {
+	all, err := v.loadTopics()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	all = slices.DeleteFunc(all, func(t topic) bool { return t.isInternal && v.param("internal") != "shown" })
+	all = searchAndSort(v, all, func(t topic) string { return t.name })
+	if v.param("sort") == "size" {
+		sizes := make(map[string]int64, len(all))
+		for p, size := range v.loadSizes(all...) {
+			sizes[p.Topic] += size
+		}
+		slices.SortStableFunc(all, func(a, b topic) int { return cmp.Compare(sizes[b.name], sizes[a.name]) })
+	}
+	shown, pageLinks := paginate(v, all)
+	partitions := onlinePartitions(shown...)
+	ends, sizes := v.loadOffsets(partitions, cluster.Latest), v.loadSizes(shown...)
+	counts := v.loadOffsets(partitions, cluster.Earliest).countUpTo(ends)
+	recent := v.loadOffsets(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).countUpTo(ends)
+	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Records", "Size", "Rate (5 min)")
+	for _, t := range shown {
+		var rate any
+		if n := recent.sum(t); n != nil {
+			rate = ui.Rate(float64(*n) / rateWindow.Seconds())
+		}
+		table.AddRow(ui.Link(t.name, topicURL(t.name)), stateBadge(t.state()), len(t.partitions), len(t.partitions[0].Replicas),
+			counts.sum(t), optionalBytes(sizes.sum(t)), rate)
+	}
+	positiveNumber := g.Group{h.Type("number"), h.Min("1"), h.Placeholder("The broker's default")}
+	return ui.Page{
+		Title: "Topics", Badges: countBadge(len(all)),
+		Actions: v.dialog(ui.Neutral, "Create topic", actionURL("create-topic"), ui.Input("Name", "topic", "", h.Required()),
+			ui.Input("Partitions", "partitions", "", positiveNumber), ui.Input("Replicas", "replicas", "", positiveNumber),
+			ui.TextArea("Settings, one per line", "settings", "cleanup.policy=compact")),
+		Content: g.Group{
+			v.searchBar("Name", ui.Select("Sort by", "sort", v.param("sort"), "name", "size"), ui.Select("Internal topics", "internal", v.param("internal"), "hidden", "shown")),
+			table, pageLinks,
+		},
+	}, nil
+}
+
+func countBadge(n int) g.Node { return ui.Badge(ui.Neutral, string(ui.Count(n))) }
+
+func optionalBytes(size *int64) any {
+	if size == nil {
+		return nil
+	}
+	return ui.Bytes(*size)
+}
+
+func partitionState(leader int32, replicas, inSync []int32) string {
+	switch {
+	case leader < 0:
+		return "offline"
+	case len(inSync) < len(replicas):
+		return "under-replicated"
+	}
+	return "in sync"
+}
+
+// state returns the worst state of the topic's partitions.
+func (t topic) state() string {
+	worst := "in sync"
+	for _, p := range t.partitions {
+		if worst == "in sync" || p.Leader < 0 {
+			worst = partitionState(p.Leader, p.Replicas, p.ISR)
+		}
+	}
+	return worst
+}
+
+func replicaBadges(replicas, inSync []int32) g.Node {
+	return g.Map(replicas, func(id int32) g.Node {
+		if !slices.Contains(inSync, id) {
+			return ui.Badge(ui.Bad, fmt.Sprintf("%d out of sync", id))
+		}
+		return ui.Badge(ui.Neutral, strconv.Itoa(int(id)))
+	})
+}
+
+// topicPage returns a page with the tabs of a topic.
+func (v *visit) topicPage(t topic, actions g.Node, content ...g.Node) ui.Page {
+	tab := func(label, path string) ui.NavLink {
+		return ui.NavLink{Label: label, URL: topicURL(t.name) + path, Current: v.request.URL.Path == topicURL(t.name)+path}
+	}
+	tabs := []ui.NavLink{tab("Records", ""), tab("Partitions", "/partitions"), tab("Consumers", "/consumers"), tab("Configuration", "/configuration")}
+	return ui.Page{
+		Title: t.name, Parents: []ui.NavLink{{Label: "Topics", URL: topicsURL}}, Badges: stateBadge(t.state()), Actions: actions,
+		Content: append(g.Group{ui.Tabs(tabs)}, content...),
+	}
+}
+
+func partitionsPage(v *visit) (ui.Page, error) {
+	t, err := v.loadTopic()
+	if err != nil {
+		return ui.Page{}, err
+	}
+	starts, ends := v.loadOffsets(onlinePartitions(t), cluster.Earliest), v.loadOffsets(onlinePartitions(t), cluster.Latest)
+	counts, sizes := starts.countUpTo(ends), v.loadSizes(t)
+	table := ui.NewTable("Partitions", "", "Partition", "Leader", "Replicas", "First offset", "End offset", "Records", "Size")
+	shown, pageLinks := paginate(v, t.partitions)
+	for _, p := range shown {
+		id, number, leader := t.partition(p.Partition), strconv.Itoa(int(p.Partition)), g.Textf("Node %d", p.Leader)
+		if p.Leader < 0 {
+			leader = stateBadge("offline")
+		}
+		table.AddRow(ui.Link(number, withParams(topicURL(t.name), "partition", number)), leader, replicaBadges(p.Replicas, p.ISR),
+			starts.find(id), ends.find(id), counts.find(id), optionalBytes(sizes.find(id)))
+	}
+	var chart g.Node
+	if rates := v.loadRateHistory(t, ends, time.Hour); len(rates) > 1 {
+		chart = ui.Stats(ui.Stat("Records in", ui.Rate(rates[len(rates)-1]), ui.Sparkline(rates, "last hour, by record timestamps", ui.Rate)))
+	}
+	add := v.dialog(ui.Neutral, "Add partitions", actionURL("add-partitions", "topic", t.name),
+		ui.Muted("Keys then map to other partitions. Partitions cannot be removed."),
+		ui.Input("New total", "partitions", "", h.Type("number"), h.Min(strconv.Itoa(len(t.partitions)+1)), h.Required()))
+	return v.topicPage(t, add,
+		ui.Stats(ui.Stat("Partitions", len(t.partitions)), ui.Stat("Records", counts.sum(t)), ui.Stat("Size", optionalBytes(sizes.sum(t)))),
+		chart, table, pageLinks), nil
+}
+
+// parsePairs parses lines of the form NAME=VALUE.
+func parsePairs(text string) (pairs [][2]string, _ error) {
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
+			pairs = append(pairs, [2]string{strings.TrimSpace(name), strings.TrimSpace(value)})
+		} else if name != "" {
+			return nil, refuse(http.StatusBadRequest, "Write %q as name=value.", name)
+		}
+	}
+	return pairs, nil
+}
+
+func createTopic(v *visit) (string, error) {
+	partitions, partitionsErr := v.numberParam("partitions", 32)
+	replicas, replicasErr := v.numberParam("replicas", 16)
+	pairs, settingsErr := parsePairs(v.param("settings"))
+	if err := cmp.Or(partitionsErr, replicasErr, settingsErr); err != nil {
+		return "", err
+	}
+	settings := map[string]*string{}
+	for _, pair := range pairs {
+		settings[pair[0]] = &pair[1]
+	}
+	result, err := v.kafka.CreateTopic(v.ctx, int32(partitions), int16(replicas), settings, v.param("topic"))
+	// Show the list, because the topic's own page fails until its leaders are ready.
+	return withParams(topicsURL, "search", v.param("topic")), withBrokerMessage(err, result.ErrMessage)
+}
+
+func deleteTopic(v *visit) (string, error) {
+	if v.param("confirmation") != v.param("topic") {
+		return "", refuse(http.StatusBadRequest, "The topic was not deleted, because the typed name is not the name of the topic.")
+	}
+	result, err := v.kafka.DeleteTopic(v.ctx, v.param("topic"))
+	return topicsURL, withBrokerMessage(err, result.ErrMessage)
+}
+
+func addPartitions(v *visit) (string, error) {
+	total, err := v.numberParam("partitions", 32)
+	if err != nil {
+		return "", err
+	}
+	name := v.param("topic")
+	results, err := v.kafka.UpdatePartitions(v.ctx, max(int(total), 0), name)
+	return topicURL(name) + "/partitions", cmp.Or(err, withBrokerMessage(results[name].Err, results[name].ErrMessage))
+}

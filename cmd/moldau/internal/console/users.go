@@ -1,0 +1,48 @@
+package console
+
+import (
+	"net/http"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	g "maragu.dev/gomponents"
+	h "maragu.dev/gomponents/html"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
+)
+
+const usersURL = ui.Root + "users"
+
+func usersPage(v *visit) (ui.Page, error) {
+	users, err := v.kafka.DescribeUserSCRAMs(v.ctx)
+	if err != nil {
+		return ui.Page{}, err
+	}
+	all := searchAndSort(v, users.Sorted(), func(u kadm.DescribedUserSCRAM) string { return u.User })
+	shown, pageLinks := paginate(v, all)
+	table := ui.NewTable("Users", "No SCRAM users found.", v.withActionColumn("User", "Mechanisms", "Rights")...)
+	for _, u := range shown {
+		table.AddRow(u.User, g.Map(u.CredInfos, func(c kadm.CredInfo) g.Node { return ui.Badge(ui.Neutral, c.Mechanism.String()) }),
+			ui.Link("ACLs", withParams(aclsURL, "search", "User:"+u.User)),
+			v.dialog(ui.Bad, "Delete", actionURL("delete-user", "user", u.User),
+				h.P(ui.Text("This deletes the user "+u.User+". Its ACLs, tokens and open connections remain."))))
+	}
+	set := v.dialog(ui.Neutral, "Set user", actionURL("set-user"), ui.Muted("This creates a user, or changes the password of a user."),
+		ui.Input("User", "user", "", h.Required(), h.AutoComplete("off")),
+		ui.Input("Password", "password", "", h.Type("password"), h.Required(), h.AutoComplete("new-password")))
+	return ui.Page{Title: "Users", Badges: countBadge(len(all)), Actions: set, Content: g.Group{v.searchBar("Name"), table, pageLinks}}, nil
+}
+
+func setUser(v *visit) (string, error) {
+	if v.param("password") == "" {
+		return "", refuse(http.StatusBadRequest, "The password must not be empty.")
+	}
+	return usersURL, v.kafka.SetUserPassword(v.ctx, v.param("user"), v.param("password"))
+}
+
+func deleteUser(v *visit) (string, error) {
+	found, err := v.kafka.DeleteUser(v.ctx, v.param("user"))
+	if err == nil && !found {
+		err = refuse(http.StatusNotFound, "This user does not exist.")
+	}
+	return usersURL, err
+}
