@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/lag"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
@@ -22,9 +23,13 @@ import (
 //
 // As in Kafka, topics that the client may not describe come last, and repeated partitions
 // are answered once.
-func listOffsets(_ context.Context, env *Env, call *Call, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
+//
+// A broker that measures the lag of groups also asks for timestamps; see package lag. It needs only
+// CLUSTER_ACTION, which allows it to fetch every topic.
+func listOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	view, twice := env.newPartitionLookup(call), duplicatePartitions(req)
+	measuresLag := lag.AsksForRecordTimes(req) && env.isClusterNode(call.Conn)
 	served := newTopicResultMerger(func(into *kmsg.ListOffsetsResponseTopic, more kmsg.ListOffsetsResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
@@ -32,7 +37,7 @@ func listOffsets(_ context.Context, env *Env, call *Call, req *kmsg.ListOffsetsR
 	for _, t := range req.Topics {
 		rt := kmsg.NewListOffsetsResponseTopic()
 		rt.Topic = t.Topic
-		if !env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
+		if !measuresLag && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 			for _, p := range t.Partitions {
 				rt.Partitions = append(rt.Partitions, listOffsetsErrorResult(p.Partition, kerr.TopicAuthorizationFailed.Code))
 			}
@@ -65,6 +70,9 @@ func listOffsets(_ context.Context, env *Env, call *Call, req *kmsg.ListOffsetsR
 		}
 	}
 	resp.Topics = slices.Concat(served.topics, refused)
+	if measuresLag {
+		lag.AddRecordTimes(ctx, view.image, env.Replicas, req, resp)
+	}
 	return resp, nil
 }
 

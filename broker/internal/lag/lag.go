@@ -1,0 +1,125 @@
+// Package lag measures how far groups are behind their partitions, in records and in seconds.
+//
+// The coordinator of a group measures it, so that exactly one node reports each group. It takes the
+// committed offsets first, and then asks the leader of each partition for the high watermark and for the
+// timestamp of the next record (remote.go). Nothing is cached or estimated. A value that cannot be
+// measured in time is NaN, never 0.
+package lag
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/group"
+)
+
+// Position is a group's place in one partition.
+type Position struct {
+	Topic     *controller.Topic
+	Partition int32
+	Offset    int64 // The committed offset.
+	// Records is the high watermark minus Offset, and at least 0.
+	Records float64
+	// Seconds is the age of the first record that the group has not consumed, or 0 if there is none.
+	Seconds float64
+}
+
+// Replicas finds the replicas of this broker.
+type Replicas interface {
+	Partition(topic string, n int32) (*replica.Partition, error)
+}
+
+// Meter measures positions. It is safe for concurrent use.
+type Meter struct {
+	NodeID   int32
+	Replicas Replicas
+	// Send sends a request to another broker.
+	Send func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error)
+}
+
+// NewPositions returns the positions for a group's offsets, sorted and not measured yet. It leaves out
+// negative offsets and those of deleted topics.
+func NewPositions(im *controller.Image, offsets []group.PartitionOffset) []Position {
+	positions := make([]Position, 0, len(offsets))
+	for _, o := range offsets {
+		t, ok := im.Topic(o.Topic)
+		if !ok || o.Offset < 0 || o.TopicID != [16]byte{} && o.TopicID != t.ID {
+			continue
+		}
+		if _, ok := t.Partition(o.Partition); ok {
+			positions = append(positions, Position{Topic: t, Partition: o.Partition, Offset: o.Offset, Records: math.NaN(), Seconds: math.NaN()})
+		}
+	}
+	slices.SortFunc(positions, func(a, b Position) int {
+		return cmp.Or(cmp.Compare(a.Topic.Name, b.Topic.Name), cmp.Compare(a.Partition, b.Partition))
+	})
+	return positions
+}
+
+// Measure sets Records and Seconds of as many positions as it can before ctx ends. It asks all leaders at
+// the same time, so that one that does not answer costs only its own partitions.
+func (m Meter) Measure(ctx context.Context, positions []*Position) {
+	byLeader := map[int32][]*Position{}
+	for _, p := range positions {
+		leader := p.Topic.Partitions[p.Partition].Leader
+		byLeader[leader] = append(byLeader[leader], p)
+	}
+	var remote sync.WaitGroup
+	defer remote.Wait()
+	for leader, led := range byLeader {
+		if leader >= 0 && leader != m.NodeID {
+			remote.Go(func() { m.measureAtLeader(ctx, leader, led) })
+		}
+	}
+	now := time.Now()
+	for _, p := range byLeader[m.NodeID] {
+		r := FindReplica(m.Replicas, p.Topic, p.Partition)
+		if end, ok := ReadHighWatermark(r); ok {
+			p.setLag(now, end, readNextRecordTimeMs(ctx, r, p.Offset))
+		}
+	}
+}
+
+// ReadHighWatermark returns the latest offset that ListOffsets would tell a consumer. It fails if r is nil,
+// does not lead, or has not learned the high watermark since its election.
+func ReadHighWatermark(r *replica.Partition) (offset int64, ok bool) {
+	if r == nil {
+		return 0, false
+	}
+	latest, err := r.ListOffset(replica.Latest, replica.ListOffsetOptions{CurrentEpoch: -1, Client: true})
+	return latest.Offset, err == nil
+}
+
+// FindReplica returns this broker's replica of a partition, or nil.
+func FindReplica(replicas Replicas, t *controller.Topic, partition int32) *replica.Partition {
+	if r, err := replicas.Partition(t.Name, partition); err == nil && r.TopicID() == t.ID {
+		return r
+	}
+	return nil
+}
+
+// readNextRecordTimeMs may read the disk, so it gives up when ctx has ended.
+func readNextRecordTimeMs(ctx context.Context, r *replica.Partition, offset int64) int64 {
+	if r == nil || ctx.Err() != nil {
+		return replica.UnknownRecordTime
+	}
+	return r.NextRecordTimeMs(offset)
+}
+
+func (p *Position) setLag(now time.Time, highWatermark, nextRecordMs int64) {
+	p.Records = float64(max(highWatermark-p.Offset, 0))
+	switch {
+	case p.Records == 0 || nextRecordMs == replica.NoNextRecord:
+		p.Seconds = 0
+	case nextRecordMs >= 0:
+		p.Seconds = float64(max(now.UnixMilli()-nextRecordMs, 0)) / 1000
+	}
+}

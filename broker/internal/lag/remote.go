@@ -1,0 +1,126 @@
+package lag
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// recordTimesTag is a tagged field (KIP-482) that Moldau's brokers add to ListOffsets. Without it, only a
+// Fetch of a whole batch for each position could tell the timestamps. Kafka ignores the field, so the lag
+// in its partitions is known only in records.
+//
+// In the request, the field is a list of topic id, partition (int32) and offset (int64). In the response,
+// it has the result of replica.Partition.NextRecordTimeMs (int64) for each of them.
+const (
+	recordTimesTag = 0x4d4c // Far from the tags of Kafka, which count from 0.
+	queryBytes     = 16 + 4 + 8
+	answerBytes    = 8
+)
+
+// maxPositionsPerRequest bounds the disk reads that one request causes.
+const maxPositionsPerRequest = 2000
+
+type topicPartition struct {
+	topic     string
+	partition int32
+}
+
+func (m Meter) measureAtLeader(ctx context.Context, leader int32, positions []*Position) {
+	for chunk := range slices.Chunk(positions, maxPositionsPerRequest) {
+		resp, err := m.Send(ctx, leader, newListOffsetsRequest(chunk))
+		if err != nil {
+			return
+		}
+		applyListOffsetsResponse(time.Now(), resp.(*kmsg.ListOffsetsResponse), chunk)
+	}
+}
+
+func newListOffsetsRequest(positions []*Position) *kmsg.ListOffsetsRequest {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Version, req.ReplicaID = 6, -1 // The first version with tagged fields.
+	queries := make([]byte, 0, queryBytes*len(positions))
+	topicIndex := map[string]int{}
+	listed := make(map[topicPartition]bool, len(positions))
+	for _, p := range positions {
+		queries = append(queries, p.Topic.ID[:]...)
+		queries = binary.BigEndian.AppendUint32(queries, uint32(p.Partition))
+		queries = binary.BigEndian.AppendUint64(queries, uint64(p.Offset))
+		key := topicPartition{p.Topic.Name, p.Partition}
+		if listed[key] {
+			continue // ListOffsets rejects a partition that is listed twice.
+		}
+		listed[key] = true
+		if _, ok := topicIndex[key.topic]; !ok {
+			topicIndex[key.topic] = len(req.Topics)
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: key.topic})
+		}
+		t := &req.Topics[topicIndex[key.topic]]
+		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: replica.Latest})
+	}
+	req.UnknownTags.Set(recordTimesTag, queries)
+	return req
+}
+
+func applyListOffsetsResponse(now time.Time, resp *kmsg.ListOffsetsResponse, positions []*Position) {
+	highWatermarks := make(map[topicPartition]int64, len(positions))
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode == 0 {
+				highWatermarks[topicPartition{t.Topic, p.Partition}] = p.Offset
+			}
+		}
+	}
+	answers := findRecordTimesField(&resp.UnknownTags)
+	for i, p := range positions {
+		nextRecordMs := replica.UnknownRecordTime
+		if len(answers) == answerBytes*len(positions) {
+			nextRecordMs = int64(binary.BigEndian.Uint64(answers[answerBytes*i:]))
+		}
+		if end, ok := highWatermarks[topicPartition{p.Topic.Name, p.Partition}]; ok {
+			p.setLag(now, end, nextRecordMs)
+		}
+	}
+}
+
+func findRecordTimesField(tags *kmsg.Tags) (field []byte) {
+	tags.Each(func(tag uint32, value []byte) {
+		if tag == recordTimesTag {
+			field = value
+		}
+	})
+	return field
+}
+
+// AsksForRecordTimes reports whether a request has the well-formed tagged field of a Meter.
+func AsksForRecordTimes(req *kmsg.ListOffsetsRequest) bool {
+	size := len(findRecordTimesField(&req.UnknownTags))
+	return size > 0 && size%queryBytes == 0 && size <= maxPositionsPerRequest*queryBytes
+}
+
+// maxReadTime limits the disk reads for one request, so that a slow disk costs the lag in seconds and
+// not the whole response.
+const maxReadTime = 500 * time.Millisecond
+
+// AddRecordTimes answers the tagged field of a request for which AsksForRecordTimes is true. The caller
+// must have checked that the client may read all topics.
+func AddRecordTimes(ctx context.Context, im *controller.Image, replicas Replicas, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
+	ctx, cancel := context.WithTimeout(ctx, maxReadTime)
+	defer cancel()
+	var answers []byte
+	for query := range slices.Chunk(findRecordTimesField(&req.UnknownTags), queryBytes) {
+		var r *replica.Partition
+		if t, ok := im.TopicByID([16]byte(query)); ok {
+			r = FindReplica(replicas, t, int32(binary.BigEndian.Uint32(query[16:])))
+		}
+		offset := int64(binary.BigEndian.Uint64(query[20:]))
+		answers = binary.BigEndian.AppendUint64(answers, uint64(readNextRecordTimeMs(ctx, r, offset)))
+	}
+	resp.UnknownTags.Set(recordTimesTag, answers)
+}
