@@ -1,0 +1,132 @@
+# Alert rules for Prometheus. They read only /metrics, and expect one job for each cluster.
+groups:
+  - name: moldau
+    rules:
+      - alert: MoldauNodeDown
+        expr: up == 0 and on (job, instance) max_over_time(moldau_node_info[1d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer."
+          description: Check the process, and ask /readyz whether the node is still starting.
+      - alert: MoldauNodeNotReady
+        expr: moldau_node_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready."
+          description: The node's /readyz gives the reason.
+      - alert: MoldauNoActiveController
+        expr: sum by (job) (moldau_controller_active) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no active controller."
+          description: A majority of the controllers must run and reach each other.
+      - alert: MoldauFrequentQuorumElections
+        expr: max by (job) (changes(moldau_quorum_epoch[15m])) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "The controllers of {{ $labels.job }} keep electing a leader."
+          description: Check their network and the latency of their disks.
+      - alert: MoldauBrokerFenced
+        expr: max by (job) (moldau_controller_fenced_brokers) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} brokers of {{ $labels.job }} are fenced."
+          description: Start them, or unregister them if they are gone for good.
+      - alert: MoldauOfflinePartitions
+        expr: max by (job) (moldau_controller_offline_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no leader."
+          description: Find them with kafka-topics.sh --describe --unavailable-partitions, and start their brokers.
+      - alert: MoldauPartitionsBelowMinISR
+        expr: sum by (job) (moldau_replica_under_min_isr_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} reject writes with acks=all."
+          description: Find the missing replicas with kafka-topics.sh --describe --under-min-isr-partitions.
+      - alert: MoldauUnderReplicatedPartitions
+        expr: sum by (job) (moldau_replica_under_replicated_partitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have a replica that is not in sync."
+          description: Look for a broker that is stopped or slow.
+      - alert: MoldauUncleanLeaderElection
+        expr: increase(moldau_controller_unclean_elections_total[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has elected a leader that may lack committed records."
+          description: Check whether producers must send records again.
+      - alert: MoldauOfflineReplicas
+        expr: moldau_replica_offline > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} logs on {{ $labels.instance }} have failed."
+          description: Repair the disk and restart the node.
+      - alert: MoldauDiskAlmostFull
+        expr: moldau_logstore_disk_free_bytes / moldau_logstore_disk_size_bytes < 0.1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has less than 10% of its disk left."
+          description: Enlarge the volume or lower the retention.
+      - alert: MoldauDiskFillingUp
+        expr: predict_linear(moldau_logstore_disk_free_bytes[6h], 24 * 3600) < 0 and moldau_logstore_disk_free_bytes / moldau_logstore_disk_size_bytes < 0.4
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within a day."
+          description: Enlarge the volume or lower the retention.
+      - alert: MoldauCompactionStopped
+        expr: moldau_logstore_uncompactable_logs > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} damaged logs on {{ $labels.instance }} are not compacted."
+          description: The node's log names them.
+      - alert: MoldauFileDescriptorsLow
+        expr: process_open_fds / process_max_fds > 0.9 and on (job, instance) moldau_node_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses over 90% of its file descriptors."
+          description: Raise the limit or set max.connections.
+      - alert: MoldauCoordinatorUnavailable
+        expr: moldau_coordinator_unavailable_shards > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.coordinator }} coordinator on {{ $labels.instance }} does not serve {{ $value }} partitions."
+          description: Check the node's log and the replicas of the internal topics.
+      - alert: MoldauGroupLagging
+        expr: max by (job, group) (moldau_group_lag_seconds and moldau_group_members > 0) > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind."
+          description: Check its consumers, or add more.
+      - alert: MoldauLagIncomplete
+        expr: moldau_group_unmeasured_offsets + moldau_group_omitted_groups > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot report the lag of all its groups."
+          description: Look for offline partitions, or delete abandoned groups.
+      - alert: MoldauLongTransaction
+        expr: moldau_txn_oldest_open_seconds > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction on {{ $labels.instance }} has been open for over ten minutes."
+          description: It blocks consumers with read_committed. Find it with kafka-transactions.sh list.
+      - alert: MoldauInternalError
+        expr: increase(moldau_server_panics_total[15m]) > 0 or increase(moldau_coordinator_shard_panics_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has hit a bug."
+          description: Please report it with the stack trace from the node's log.
