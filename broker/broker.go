@@ -179,12 +179,14 @@ type runningNode struct {
 	// controllers is the server for the controller listeners, or nil if the node has none.
 	controllers *server.Server
 	metrics     *server.Metrics // Shared by the client and controller servers.
+	clientEnv   *api.Env        // The handler of the client listeners.
 	// connSettings has the newest settings that limit client connections.
 	connSettings map[string]string
 
 	telemetry *telemetry.Receiver // Nil unless the node is a broker with an admin listener.
 
 	neighbours *interBrokerClients
+	lagClients *interBrokerClients // For scrapes, which must not delay transactions. May be nil.
 	fetchers   *replication.Fetchers
 	proposals  *replication.ISRChangeSender
 

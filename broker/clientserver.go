@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/protocol"
 )
@@ -53,6 +54,9 @@ func (r *runningNode) openListeners() error {
 func (r *runningNode) serverMetrics() *server.Metrics {
 	if r.metrics == nil {
 		r.metrics = server.NewMetrics(r.cfg.Metrics)
+		if r.settings.admin != "" {
+			r.metrics.Requests = new(instrument.Requests)
+		}
 	}
 	return r.metrics
 }
@@ -83,10 +87,11 @@ func (r *runningNode) newClientServer() (*server.Server, error) {
 
 // clientRequestHandler returns the handler of all client requests.
 func (r *runningNode) clientRequestHandler(buffers *protocol.BufferPool) server.Handler {
+	r.clientEnv = r.newHandlerEnv(buffers)
 	if r.cfg.Wrap == nil {
-		return r.newHandlerEnv(buffers)
+		return r.clientEnv
 	}
-	return r.cfg.Wrap(r.newHandlerEnv(buffers))
+	return r.cfg.Wrap(r.clientEnv)
 }
 
 var _ server.Handler = (*api.Env)(nil)

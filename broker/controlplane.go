@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/metrics"
 	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/quota"
@@ -40,6 +41,7 @@ type controlPlane struct {
 	peers       peer.Options   // For connections to controllers.
 	quotas      *quota.Manager // Has the quotas of the newest image.
 	deletions   recentTopicDeletions
+	activity    metrics.MetadataActivity
 	// othersHaveLog asks the other controllers whether they have metadata records.
 	othersHaveLog func() bool
 	// published is signaled when a new metadata image is available.
@@ -97,10 +99,12 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 	peers.RequestTimeout = forwardTimeout
 	c.remote = peer.NewControllerClient(peers, c.locateController)
 	c.forClients = peer.NewControllerClient(peers, c.locateController)
+	shardMetrics := coordinator.NewMetrics(cfg.Metrics, "controller")
+	shardMetrics.QueueTime, shardMetrics.ProcessingTime = &c.activity.QueueTime, &c.activity.ProcessingTime
 	c.runtime = coordinator.New(coordinator.Options{
 		Name:    "controller",
 		Logger:  cfg.Logger,
-		Metrics: coordinator.NewMetrics(cfg.Metrics, "controller"),
+		Metrics: shardMetrics,
 		NewShard: func(int32) coordinator.Shard {
 			return controller.NewFromSnapshot(controller.Config{
 				NodeID:            s.nodeID,
@@ -197,6 +201,7 @@ func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 		st, err := reader.Next(ctx,
 			func() { replica = controller.NewImageBuilder(c.clusterID, controller.SupportedFeatures()) },
 			func(b batch.Batch) error {
+				c.activity.ObserveAppliedBatch(time.Now(), b.MaxTimestamp())
 				_, err := coordinator.ReplayBatch(replica, b)
 				return err
 			})
@@ -220,6 +225,9 @@ func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 		}
 		if im, ok := replica.Image(st.Committed, st.LeaderID, st.Epoch); ok {
 			last = st.Committed
+			if leads != nil {
+				c.activity.CountUncleanElections(c.image.Load(), im)
+			}
 			c.publishMetadataImage(im)
 		}
 	}

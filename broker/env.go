@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -68,6 +69,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		SharePartitions: r.sharePartitions,
 
 		Quotas:               r.control.quotas,
+		Requests:             r.serverMetrics().Requests,
 		Telemetry:            r.telemetry,
 		TokenSecret:          r.settings.delegationTokenConfig().Secret,
 		CheckDynamicSettings: r.checkDynamicSettings,
@@ -206,9 +208,10 @@ func (r *runningNode) serveMetricsAndConsole() {
 	if r.adminRouter == nil {
 		return
 	}
-	metrics := r.cfg.Gatherer
+	node := r.newMetricsNode()
+	metrics := prometheus.Gatherer(node)
 	if r.telemetry != nil {
 		metrics = r.telemetry.GathererWithClientMetrics(metrics)
 	}
-	r.adminRouter.SetStartedHandler(admin.Handler(admin.Options{Metrics: metrics, CACertificate: r.CACertificate(), Console: r.newConsole()}))
+	r.adminRouter.SetStartedHandler(admin.Handler(admin.Options{Metrics: metrics, KafkaMetrics: node, CACertificate: r.CACertificate(), Console: r.newConsole()}))
 }

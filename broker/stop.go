@@ -34,6 +34,9 @@ func (r *runningNode) close(failure error) error {
 		r.sharePartitions.Close()
 		r.deadLetterClients.close()
 	}
+	if r.lagClients != nil {
+		r.lagClients.close()
+	}
 	if r.loops.stop != nil {
 		r.loops.stop()
 		r.loops.Wait()

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/txn"
@@ -30,6 +31,7 @@ const (
 // markers and allocates producer ids for the shards.
 type txnCoordinator struct {
 	*shardedCoordinator
+	loadTime instrument.Durations
 
 	// ids allocates a range of unused producer ids.
 	ids     func(ctx context.Context, count int32) (first int64, n int32, err error)
@@ -50,6 +52,8 @@ func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func
 		Version:              func() int16 { return control.image.Load().FeatureLevel(metadata.FeatureTransaction) },
 		Logger:               host.Logger,
 	}
+	metrics := coordinator.NewMetrics(host.Metrics, "transaction")
+	metrics.LoadTime = &t.loadTime
 	t.shardedCoordinator = newShardedCoordinator(txnStateTopicCreateRequest(s), control, coordinator.Options{
 		Name:     "transaction",
 		NewShard: func(int32) coordinator.Shard { return txn.New(cfg) },
@@ -58,7 +62,7 @@ func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func
 		// Kafka waits for the log write for up to the transaction's timeout. This broker uses
 		// request.timeout.ms, because clients wait no longer than that anyway.
 		CommitTimeout: s.values.DurationFromMillis("request.timeout.ms"),
-		Metrics:       coordinator.NewMetrics(host.Metrics, "transaction"),
+		Metrics:       metrics,
 	})
 	t.fewerReplicas = s.allowsFewerInternalTopicReplicas("transaction.state.log.replication.factor")
 	t.markers = newTxnMarkerSender(t, write)

@@ -2,6 +2,7 @@
 // authentication, so it should listen on loopback only.
 //
 //	/metrics       Prometheus metrics
+//	/metrics/NAME  the same under the names that Kafka's dashboards read
 //	/livez         200 while the process runs
 //	/readyz        200 if the node is ready, otherwise 503 and the reason; also /healthz
 //	/v1/           the same check as Strimzi's agent and Redpanda answer it
@@ -30,6 +31,8 @@ import (
 // Options configures the handler.
 type Options struct {
 	Metrics prometheus.Gatherer
+	// KafkaMetrics serves the paths below /metrics. It may be nil.
+	KafkaMetrics http.Handler
 	// CACertificate is the generated certificate authority as PEM, or nil.
 	CACertificate []byte
 	// Console serves /console and all paths below it, and checks access itself. It may be nil.
@@ -43,6 +46,9 @@ const maxConcurrentScrapes = 4
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxConcurrentScrapes}))
+	if o.KafkaMetrics != nil {
+		mux.Handle("GET /metrics/{page}", limitConcurrentScrapes(o.KafkaMetrics))
+	}
 	if o.CACertificate != nil {
 		mux.HandleFunc("GET /ca.pem", func(w http.ResponseWriter, _ *http.Request) {
 			writeTextResponse(w, http.StatusOK, string(o.CACertificate))
@@ -59,6 +65,20 @@ func Handler(o Options) http.Handler {
 	mux.HandleFunc("GET /debug/pprof/symbol", requireLoopbackClient(pprof.Symbol))
 	mux.HandleFunc("GET /debug/pprof/trace", requireLoopbackClient(pprof.Trace))
 	return mux
+}
+
+// limitConcurrentScrapes makes a request wait while maxConcurrentScrapes others are served.
+func limitConcurrentScrapes(h http.Handler) http.HandlerFunc {
+	running := make(chan struct{}, maxConcurrentScrapes)
+	return func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case running <- struct{}{}:
+			defer func() { <-running }()
+			h.ServeHTTP(w, r)
+		case <-r.Context().Done():
+			writeTextResponse(w, http.StatusServiceUnavailable, "too many scrapes run at the same time; try again")
+		}
+	}
 }
 
 // requireLoopbackClient refuses clients on other machines. Profiles reveal the broker's internals and slow it

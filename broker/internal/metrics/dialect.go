@@ -1,0 +1,80 @@
+package metrics
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// family is a measurement as one page shows it.
+type family struct {
+	*measurement
+	name       string
+	labelNames []string
+	scale      float64 // Converts the measured value to the unit of the name.
+	// withClusterName adds kafka-lag-exporter's label cluster_name.
+	withClusterName bool
+}
+
+// dialect is a way to name measurements.
+type dialect struct {
+	column func(*measurement) string // Selects a name from the table; "" leaves the row out.
+	// nameRules are pairs of old and new parts of names. labelRules are pairs of whole label names.
+	nameRules, labelRules []string
+	baseUnits             bool // The names use seconds, whatever unit Kafka uses.
+	withClusterName       bool
+}
+
+func jmxColumn(m *measurement) string { return m.jmx }
+
+// strimziLabelRules exist because Strimzi writes only the names of metrics in lower case.
+var strimziLabelRules = []string{
+	"clientid", "clientId", "client_software_name", "clientSoftwareName", "client_software_version", "clientSoftwareVersion",
+}
+
+var ownDialect = dialect{column: func(m *measurement) string { return m.own }, baseUnits: true}
+
+// findPageDialects returns the dialects of the page /metrics/NAME, or nil if there is no such page.
+func findPageDialects(name string) []dialect {
+	switch name {
+	case "jmx": // Prometheus's jmx_exporter with Strimzi's rules.
+		return []dialect{{column: jmxColumn, labelRules: strimziLabelRules, nameRules: []string{
+			"persec", "_total", "raft_metrics", "raftmetrics", "raft_channel_metrics", "raftchannelmetrics",
+			"_connections", "_connections_software", "blockedpercent", "blockedpercent_count",
+		}}}
+	case "confluent": // jmx_exporter with Confluent's rules, which Grafana's mixin also uses.
+		return []dialect{{column: jmxColumn, nameRules: []string{"socket_server_metrics", "socketservermetrics"}}}
+	case "strimzi": // Strimzi's metrics reporter.
+		return []dialect{{column: jmxColumn, labelRules: strimziLabelRules, nameRules: []string{
+			"persec", "persec_total", "blockedpercent", "blockedpercent_total", "current_state", "current_state_info",
+			"_byte_total", "_byte", "_request_total", "_request", "_response_total", "_response",
+		}}}
+	case "kafka-exporter":
+		return []dialect{
+			{column: func(m *measurement) string { return m.exporter }, labelRules: []string{"group", "consumergroup"}},
+			{column: func(m *measurement) string { return m.lagExporter }, baseUnits: true, withClusterName: true},
+		}
+	}
+	return nil
+}
+
+// listFamilies returns the rows of the table that have a name in this dialect.
+func (d dialect) listFamilies() (families []family) {
+	renamer := strings.NewReplacer(d.nameRules...)
+	for _, m := range table() {
+		if d.column(m) == "" {
+			continue
+		}
+		f := family{m, renamer.Replace(d.column(m)), slices.Clone(m.from.labelNames), 1, d.withClusterName}
+		if !d.baseUnits {
+			f.scale = cmp.Or(m.kafkaUnit, 1)
+		}
+		for rule := range slices.Chunk(d.labelRules, 2) {
+			if i := slices.Index(f.labelNames, rule[0]); i >= 0 {
+				f.labelNames[i] = rule[1]
+			}
+		}
+		families = append(families, f)
+	}
+	return families
+}

@@ -1,0 +1,168 @@
+package metrics_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+type groupPartition struct {
+	group     string
+	partition int32
+}
+
+// lagReader learns the lag in the topic "orders" as a plain consumer of that topic and of __consumer_offsets.
+type lagReader struct {
+	client     *kgo.Client
+	committed  map[groupPartition]int64
+	timestamps map[int32][]time.Time // By partition and offset.
+}
+
+// pollBriefly returns no records if none arrive for a while. Time passes only while the bubble is idle.
+func pollBriefly(cl *kgo.Client, limit int) []*kgo.Record {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	return cl.PollRecords(ctx, limit).Records()
+}
+
+func (r *lagReader) readToEnd(c *cluster) {
+	for records := pollBriefly(r.client, 0); len(records) > 0; records = pollBriefly(r.client, 0) {
+		for _, record := range records {
+			var key kmsg.OffsetCommitKey
+			var value kmsg.OffsetCommitValue
+			if record.Topic == "orders" {
+				r.timestamps[record.Partition] = append(r.timestamps[record.Partition], record.Timestamp)
+			} else if key.ReadFrom(record.Key) == nil && key.Version <= 1 {
+				c.check(value.ReadFrom(record.Value))
+				r.committed[groupPartition{key.Group, key.Partition}] = value.Offset
+			}
+		}
+	}
+}
+
+// TestLagEqualsIndependentReaders runs groups on three nodes. Each partition has one replica, so a
+// coordinator has no copy of two thirds of them.
+func TestLagEqualsIndependentReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 6
+		c := startCluster(t, combined, combined, combined)
+		c.createTopic("orders", partitions, 1, nil)
+		members := map[string]*kgo.Client{}
+		for _, group := range []string{"a", "b", "c"} {
+			c.commit(group, "orders", partitions, 0)
+			opts := []kgo.Opt{kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit()}
+			if group == "c" {
+				opts = append(opts, kgo.ServerSideBalancer())
+			}
+			members[group] = c.newClient(opts...)
+		}
+		time.Sleep(time.Second)
+		reader := lagReader{
+			c.newClient(kgo.ConsumeTopics("orders", "__consumer_offsets"), kgo.FetchMaxWait(time.Second)), map[groupPartition]int64{}, map[int32][]time.Time{},
+		}
+		random := rand.New(rand.NewPCG(1, 2))
+		for range 5 {
+			c.produce(c.client, "orders", partitions)
+			c.produce(c.client, "orders", 1+random.Int32N(partitions))
+			for _, member := range members {
+				c.check(member.CommitRecords(t.Context(), member.PollRecords(t.Context(), 1+random.IntN(partitions)).Records()...))
+			}
+			reader.readToEnd(c)
+			if len(reader.committed) != len(members)*partitions {
+				t.Fatalf("__consumer_offsets has only %v", reader.committed)
+			}
+			reader.compareWithAPIAndMetrics(c)
+		}
+		c.expectSums(ownPage, map[string]float64{
+			`moldau_group_groups{type="classic",state="Stable"}`: 2, `moldau_group_groups{type="consumer"}`: 1, "moldau_group_members": 3,
+		})
+	})
+}
+
+func (r *lagReader) compareWithAPIAndMetrics(c *cluster) {
+	ends, err := c.admin.ListEndOffsets(c.t.Context(), "orders")
+	c.check(err)
+	fetched := c.admin.FetchManyOffsets(c.t.Context(), "a", "b", "c")
+	exporter, own := map[string]float64{}, map[string]float64{}
+	for at, offset := range r.committed {
+		unread := r.timestamps[at.partition][offset:]
+		records, seconds := float64(len(unread)), 0.0
+		if len(unread) > 0 {
+			seconds = float64(time.Now().UnixMilli()-unread[0].UnixMilli()) / 1000
+		}
+		if byAPI := ends["orders"][at.partition].Offset - fetched[at.group].Fetched["orders"][at.partition].At; byAPI != int64(len(unread)) {
+			c.t.Errorf("%v: the lag is %d by the API and %v by the logs", at, byAPI, records)
+		}
+		ofGroup := fmt.Sprintf("group=%q}", at.group)
+		ofPartition := fmt.Sprintf(`group=%q,topic="orders",partition="%d"}`, at.group, at.partition)
+		exporter["kafka_consumergroup_current_offset{consumer"+ofPartition] = float64(offset)
+		exporter["kafka_consumergroup_lag{consumer"+ofPartition] = records
+		exporter["kafka_consumergroup_lag_sum{consumer"+ofGroup] += records
+		exporter["kafka_consumergroup_group_lag_seconds{"+ofPartition] = seconds
+		exporter["kafka_consumer_lag_millis{consumer"+ofPartition] = seconds * 1000
+		own["moldau_group_lag_records{"+ofGroup] += records
+		own["moldau_group_lag_seconds{"+ofGroup] = max(own["moldau_group_lag_seconds{"+ofGroup], seconds)
+	}
+	c.expectSums(exporterPage, exporter)
+	c.expectSums(ownPage, own)
+}
+
+func TestLagAtTheEdgesOfALog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, combined)
+		c.createTopic("orders", 1, 1, nil)
+		c.produce(c.client, "orders", 1)
+		time.Sleep(time.Minute)
+		oldestKept := &kgo.Record{Topic: "orders"}
+		c.check(c.client.ProduceSync(t.Context(), oldestKept).FirstErr())
+		c.produceTransaction("orders", 1) // Offset 2, and the marker at 3.
+		_, err := c.admin.DeleteRecords(t.Context(), kadm.OffsetsList{{Topic: "orders", At: 1}}.Offsets())
+		c.check(err)
+		want := map[string]float64{}
+		for group, tc := range map[string]struct {
+			offset           int64
+			records, seconds float64
+		}{
+			"before the log start": {0, 4, 30},
+			"at a marker":          {3, 1, 0},
+			"at the end":           {4, 0, 0},
+			"beyond the end":       {9, 0, 0},
+			"without an offset":    {-1, noSeries, noSeries},
+		} {
+			c.commit(group, "orders", 1, tc.offset)
+			want[fmt.Sprintf("moldau_group_lag_records{group=%q}", group)] = tc.records
+			want[fmt.Sprintf("moldau_group_lag_seconds{group=%q}", group)] = tc.seconds
+		}
+		time.Sleep(time.Until(oldestKept.Timestamp.Add(30 * time.Second)))
+		c.expectSums(ownPage, want)
+
+		_, err = c.admin.DeleteTopic(t.Context(), "orders")
+		c.check(err)
+		c.expectSums(exporterPage, map[string]float64{"kafka_consumergroup_current_offset": noSeries})
+	})
+}
+
+func TestHostileGroupNamesKeepPagesValid(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, combined)
+		c.createTopic("orders", 1, 1, nil)
+		c.produce(c.client, "orders", 1)
+		long := strings.Repeat("é", 5000)
+		for _, group := range []string{"\"} 1\nforged\\", "\xff", "\xfe", long + "a", long + "b"} {
+			c.commit(group, "orders", 1, 0)
+		}
+		for page, name := range map[string]string{ownPage: "moldau_group_lag_records", exporterPage: "kafka_consumergroup_lag"} {
+			if series := c.scrape(page)[name]; len(series) != 5 || len(series.String()) > 2000 {
+				t.Errorf("want five short series, got %v", series)
+			}
+		}
+	})
+}

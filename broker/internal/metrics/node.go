@@ -1,0 +1,85 @@
+// Package metrics serves the measurements of a node under several sets of names: Moldau's own, those of
+// Kafka's JMX metrics in three dialects, and those of kafka_exporter. docs/metrics.md describes them.
+//
+// Begin with table.go, which has one row for each measurement. A dialect (dialect.go) names the rows. A
+// scrape reads the node's state when a row first needs it (scrape.go), and page.go writes each series
+// directly to the response. Between scrapes the package does no work.
+//
+// A sum over all nodes counts nothing twice, because each fact has one reporter:
+//
+//	a replica's log      the broker that has the replica
+//	a partition          its leader; without a leader, the unfenced broker with the lowest id
+//	a group and its lag  its coordinator
+//	the cluster          the active controller; for kafka_exporter, the unfenced broker with the lowest id
+package metrics
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/lag"
+	"github.com/moldau-broker/moldau/broker/internal/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/broker/internal/replication"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+)
+
+// Node gives access to the parts of a started node. All of them must be safe for concurrent use.
+type Node struct {
+	ID       int32
+	Image    func() *controller.Image
+	IsReady  func() bool
+	Registry prometheus.Gatherer // Has the metrics that other packages register.
+	Server   *server.Metrics     // Its field Requests must be set.
+	Quorum   *quorum.Node
+	Metadata *MetadataActivity
+	Quotas   *quota.Manager
+	Broker   *Broker // Nil if the node is only a controller.
+}
+
+// Broker gives access to the parts that only a broker has.
+type Broker struct {
+	State                func() int // The number of Kafka's BrokerState.
+	Replicas             *replica.Manager
+	Fetchers             *replication.Fetchers
+	FetchSessions        func() session.CacheStats
+	Groups, Transactions *coordinator.Runtime
+	TransactionLoadTime  *instrument.Durations
+	Lag                  lag.Meter
+}
+
+// MetadataActivity measures the controller, and how the node follows the metadata log. It is safe for
+// concurrent use.
+type MetadataActivity struct {
+	QueueTime, ProcessingTime instrument.Durations // Of the controller's inputs.
+
+	uncleanElections atomic.Int64
+	applyDelayMs     atomic.Int64
+}
+
+// ObserveAppliedBatch records how old a batch of the metadata log was when the node applied it.
+func (a *MetadataActivity) ObserveAppliedBatch(now time.Time, timestampMs int64) {
+	a.applyDelayMs.Store(max(now.UnixMilli()-timestampMs, 0))
+}
+
+// CountUncleanElections counts the unclean elections between two successive images. Only the active
+// controller may call it.
+func (a *MetadataActivity) CountUncleanElections(before, after *controller.Image) {
+	for _, t := range after.Delta().Changed {
+		for _, p := range t.Partitions {
+			if !p.Recovering || p.Leader < 0 {
+				continue
+			}
+			if old, ok := before.Partition(t.Name, p.ID); ok && (!old.Recovering || old.Leader != p.Leader) {
+				a.uncleanElections.Add(1)
+			}
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package metrics
+
+import (
+	"bufio"
+	"context"
+	"math"
+	"net/http"
+	"path"
+	"strconv"
+	"strings"
+
+	dto "github.com/prometheus/client_model/go"
+)
+
+// Gather implements prometheus.Gatherer. It returns the registered metrics, and the measurements that have
+// a name of Moldau's own.
+func (n *Node) Gather() ([]*dto.MetricFamily, error) {
+	s := newScrape(context.Background(), n)
+	families, err := s.registered()
+	for _, f := range ownDialect.listFamilies() {
+		gathered := &dto.MetricFamily{Name: &f.name, Help: &f.help, Type: f.metricType().Enum()}
+		f.forEachSeries(s, func(value float64, l labels) {
+			m := new(dto.Metric)
+			if gathered.GetType() == dto.MetricType_COUNTER {
+				m.Counter = &dto.Counter{Value: &value}
+			} else {
+				m.Gauge = &dto.Gauge{Value: &value}
+			}
+			for i := range f.labelNames {
+				m.Label = append(m.Label, &dto.LabelPair{Name: &f.labelNames[i], Value: new(l[i])})
+			}
+			gathered.Metric = append(gathered.Metric, m)
+		})
+		if len(gathered.Metric) > 0 {
+			families = append(families, gathered)
+		}
+	}
+	return families, err
+}
+
+// forEachSeries leaves out the values that could not be measured.
+func (f *family) forEachSeries(s *scrape, emit emitFunc) {
+	if f.from.needsBroker && s.Broker == nil {
+		return
+	}
+	f.from.read(s, func(value float64, l labels) {
+		if !math.IsNaN(value) {
+			emit(value*f.scale, l)
+		}
+	})
+}
+
+// ServeHTTP serves the page that the last element of the path names, in Prometheus's text format. It does
+// not use the client library, which would allocate and sort objects for each of 150,000 series.
+func (n *Node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	dialects := findPageDialects(path.Base(r.URL.Path))
+	if dialects == nil {
+		http.Error(w, "no such page; use /metrics, /metrics/kafka-exporter, /metrics/jmx, /metrics/confluent or /metrics/strimzi", http.StatusNotFound)
+		return
+	}
+	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+	out := bufio.NewWriterSize(w, 64<<10)
+	s := newScrape(r.Context(), n)
+	for _, d := range dialects {
+		for _, f := range d.listFamilies() {
+			f.writeText(out, s)
+		}
+	}
+	_ = out.Flush() // An error means that the client is gone.
+}
+
+func (f *family) writeText(out *bufio.Writer, s *scrape) {
+	// The header goes out with the first series, so that a family without series is left out.
+	text := []byte("# HELP " + f.name + " " + f.help + "\n# TYPE " + f.name + " " + strings.ToLower(f.metricType().String()) + "\n")
+	f.forEachSeries(s, func(value float64, l labels) {
+		text = append(text, f.name...)
+		separator := byte('{')
+		if f.withClusterName {
+			text, separator = appendLabel(text, separator, "cluster_name", s.image.ClusterID), ','
+		}
+		for i, name := range f.labelNames {
+			text, separator = appendLabel(text, separator, name, l[i]), ','
+		}
+		if separator == ',' {
+			text = append(text, '}')
+		}
+		text = append(appendValue(append(text, ' '), value), '\n')
+		_, _ = out.Write(text) // Flush returns the error.
+		text = text[:0]
+	})
+}
+
+func appendLabel(text []byte, separator byte, name, value string) []byte {
+	text = append(append(append(text, separator), name...), '=', '"')
+	for i := range len(value) {
+		switch c := value[i]; c {
+		case '\\', '"':
+			text = append(text, '\\', c)
+		case '\n':
+			text = append(text, '\\', 'n')
+		default:
+			text = append(text, c)
+		}
+	}
+	return append(text, '"')
+}
+
+func appendValue(text []byte, value float64) []byte {
+	if math.Abs(value) < 1<<53 && value == math.Trunc(value) {
+		return strconv.AppendInt(text, int64(value), 10) // Faster, and offsets get no exponent.
+	}
+	return strconv.AppendFloat(text, value, 'g', -1, 64)
+}

@@ -1,0 +1,193 @@
+package metrics
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/lag"
+	"github.com/moldau-broker/moldau/broker/internal/quorum"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/replica"
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/txn"
+)
+
+// Together, all waits of a scrape stay below Prometheus's default timeout of 10 seconds.
+const (
+	shardTimeout = time.Second
+	lagTimeout   = 3 * time.Second
+)
+
+// These limits bound the series of one node, because any client can create groups.
+const (
+	maxGroups    = 10_000
+	maxPositions = 100_000
+)
+
+// scrape is the state of the node as one request sees it. Each function field reads its part on the
+// first call. Only one goroutine may use a scrape.
+type scrape struct {
+	*Node
+	now    time.Time
+	image  *controller.Image
+	status quorum.Status
+	// reportsCluster is true on the unfenced broker with the lowest id.
+	reportsCluster bool
+	numbers        []string // See formatPartitionNumber.
+
+	registered   func() ([]*dto.MetricFamily, error)
+	partitions   func() []partition
+	groups       func() shardReplies[[]group.Summary]
+	lags         func() groupLags
+	transactions func() shardReplies[txn.Summary]
+	requests     func() []instrument.RequestStats
+	quotaUsage   func() map[quota.Account]quota.Usage
+}
+
+func newScrape(ctx context.Context, n *Node) *scrape {
+	s := &scrape{Node: n, now: time.Now(), image: n.Image(), status: n.Quorum.Status()}
+	for b := range s.image.Brokers() {
+		if !b.Fenced {
+			s.reportsCluster = b.ID == n.ID
+			break
+		}
+	}
+	s.registered = sync.OnceValues(s.gatherRegisteredMetrics)
+	s.partitions = sync.OnceValue(s.listPartitions)
+	s.groups = sync.OnceValue(func() shardReplies[[]group.Summary] {
+		return queryShards[[]group.Summary](ctx, n.Broker.Groups, group.SummaryRequest{})
+	})
+	s.lags = sync.OnceValue(func() groupLags { return s.measureLags(ctx) })
+	s.transactions = sync.OnceValue(func() shardReplies[txn.Summary] {
+		return queryShards[txn.Summary](ctx, n.Broker.Transactions, txn.SummaryRequest{})
+	})
+	s.requests = sync.OnceValue(func() []instrument.RequestStats { return n.Server.Requests.Stats(time.Now()) })
+	s.quotaUsage = sync.OnceValue(func() map[quota.Account]quota.Usage { return n.Quotas.UsageByAccount(s.now) })
+	return s
+}
+
+// gatherRegisteredMetrics returns the metrics of the node's registry, and those of the process and the Go
+// runtime, which the client library keeps in its default registry.
+func (s *scrape) gatherRegisteredMetrics() (families []*dto.MetricFamily, err error) {
+	if s.Registry != nil {
+		families, err = s.Registry.Gather()
+	}
+	defaults, _ := prometheus.DefaultGatherer.Gather() // Errors come from the program that embeds the broker.
+	for _, f := range defaults {
+		name := f.GetName()
+		if (strings.HasPrefix(name, "go_") || strings.HasPrefix(name, "process_")) && findFamily(families, name) == nil {
+			families = append(families, f)
+		}
+	}
+	return families, err
+}
+
+func findFamily(families []*dto.MetricFamily, name string) *dto.MetricFamily {
+	if i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == name }); i >= 0 {
+		return families[i]
+	}
+	return nil
+}
+
+// formatPartitionNumber is strconv.Itoa without an allocation for each series.
+func (s *scrape) formatPartitionNumber(n int32) string {
+	for len(s.numbers) <= int(n) {
+		s.numbers = append(s.numbers, strconv.Itoa(len(s.numbers)))
+	}
+	return s.numbers[n]
+}
+
+// partition is a partition of which this broker has a replica, or which it reports.
+type partition struct {
+	*controller.Partition
+	topic    string
+	replica  *replica.Partition // Nil if this broker has no open replica.
+	reported bool               // No other node reports the state of the partition.
+}
+
+func (s *scrape) listPartitions() (all []partition) {
+	for t := range s.image.Topics() {
+		for _, state := range t.Partitions {
+			p := partition{Partition: state, topic: t.Name, reported: state.Leader == s.ID || state.Leader < 0 && s.reportsCluster}
+			if slices.Contains(state.Replicas, s.ID) {
+				p.replica = lag.FindReplica(s.Broker.Replicas, t, state.ID)
+			}
+			if p.reported || p.replica != nil {
+				all = append(all, p)
+			}
+		}
+	}
+	return all
+}
+
+type shardReplies[T any] struct {
+	replies     []T
+	unavailable int // The number of shards that did not reply.
+}
+
+func queryShards[T any](ctx context.Context, rt *coordinator.Runtime, request any) shardReplies[T] {
+	ctx, cancel := context.WithTimeout(ctx, shardTimeout)
+	defer cancel()
+	replies, unavailable := rt.QueryAvailableShards(ctx, request)
+	result := shardReplies[T]{unavailable: unavailable}
+	for _, reply := range replies {
+		result.replies = append(result.replies, reply.(T))
+	}
+	return result
+}
+
+type groupLag struct {
+	label     string
+	members   int
+	positions []lag.Position
+}
+
+type groupLags struct {
+	groups  []groupLag
+	omitted int // The number of groups beyond maxGroups or maxPositions.
+}
+
+func (s *scrape) measureLags(ctx context.Context) groupLags {
+	summaries := slices.Concat(s.groups().replies...)
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
+	var lags groupLags
+	summaries, lags.omitted = selectGroups(summaries)
+	lags.groups = make([]groupLag, len(summaries))
+	var all []*lag.Position
+	for i, g := range summaries {
+		positions := lag.NewPositions(s.image, g.Offsets)
+		lags.groups[i] = groupLag{instrument.LabelValue(g.ID), g.Members, positions}
+		for j := range positions {
+			all = append(all, &positions[j])
+		}
+	}
+	s.Broker.Lag.Measure(ctx, all)
+	return lags
+}
+
+// selectGroups applies maxGroups and maxPositions. It prefers groups with members, because a surplus
+// usually consists of abandoned groups.
+func selectGroups(groups []group.Summary) (selected []group.Summary, omitted int) {
+	slices.SortFunc(groups, func(a, b group.Summary) int {
+		return cmp.Or(cmp.Compare(min(b.Members, 1), min(a.Members, 1)), cmp.Compare(a.ID, b.ID))
+	})
+	selected, positions := groups[:0], 0
+	for _, g := range groups {
+		if len(selected) < maxGroups && positions+len(g.Offsets) <= maxPositions {
+			selected, positions = append(selected, g), positions+len(g.Offsets)
+		}
+	}
+	return selected, len(groups) - len(selected)
+}

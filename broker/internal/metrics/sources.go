@@ -1,0 +1,229 @@
+package metrics
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
+	"github.com/moldau-broker/moldau/broker/internal/quota"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+	"github.com/moldau-broker/moldau/protocol/metadata"
+)
+
+// labels holds the label values of a series. It is an array, so that passing it allocates nothing.
+type labels [3]string
+
+// emitFunc receives one series. The value NaN means that it could not be measured.
+type emitFunc func(value float64, l labels)
+
+// source produces the series of one measurement.
+type source struct {
+	labelNames  []string
+	read        func(*scrape, emitFunc)
+	needsBroker bool
+}
+
+type number interface {
+	~int | ~int32 | ~int64 | ~float64
+}
+
+func oneIf(condition bool) int {
+	if condition {
+		return 1
+	}
+	return 0
+}
+
+func nodeSeries(read func(*scrape, emitFunc), labelNames ...string) source {
+	return source{labelNames: labelNames, read: read}
+}
+
+func brokerSeries(read func(*scrape, emitFunc), labelNames ...string) source {
+	return source{labelNames: labelNames, read: read, needsBroker: true}
+}
+
+func nodeValue[N number](value func(*scrape) N) source {
+	return nodeSeries(func(s *scrape, emit emitFunc) { emit(float64(value(s)), labels{}) })
+}
+
+func brokerValue[N number](value func(*scrape) N) source { return brokerSeries(nodeValue(value).read) }
+
+// onlyOn restricts a source to the nodes that meet a condition.
+func onlyOn(condition func(*scrape) bool, src source) source {
+	read := src.read
+	src.read = func(s *scrape, emit emitFunc) {
+		if condition(s) {
+			read(s, emit)
+		}
+	}
+	return src
+}
+
+func isActiveController(s *scrape) bool { return s.status.Leadership != nil }
+func reportsCluster(s *scrape) bool     { return s.reportsCluster }
+
+func clusterValue(value func(*scrape) int) source {
+	return onlyOn(isActiveController, nodeValue(value))
+}
+
+// readRegistered returns a registered counter or gauge. If labelValue is not empty, it selects a series.
+func (s *scrape) readRegistered(name, labelValue string) float64 {
+	families, _ := s.registered() // Even after an error, the families that were returned are valid.
+	for _, m := range findFamily(families, name).GetMetric() {
+		matches := labelValue == ""
+		for _, label := range m.GetLabel() {
+			matches = matches || label.GetValue() == labelValue
+		}
+		if matches {
+			return m.GetCounter().GetValue() + m.GetGauge().GetValue()
+		}
+	}
+	return math.NaN()
+}
+
+func registeredValue(name string) source {
+	return nodeValue(func(s *scrape) float64 { return s.readRegistered(name, "") })
+}
+
+// procValue reads a line "key: number" of a file in Linux's /proc/self.
+func procValue(file, key string, unitBytes float64) source {
+	return nodeValue(func(*scrape) float64 {
+		text, _ := os.ReadFile("/proc/self/" + file) // Other systems have no such file, and get no series.
+		fields := strings.Fields(string(text))
+		if i := slices.Index(fields, key+":"); i >= 0 && i+1 < len(fields) {
+			if n, err := strconv.ParseFloat(fields[i+1], 64); err == nil {
+				return n * unitBytes
+			}
+		}
+		return math.NaN()
+	})
+}
+
+func countBrokers(fenced bool) func(*scrape) int {
+	return func(s *scrape) (n int) {
+		for b := range s.image.Brokers() {
+			n += oneIf(b.Fenced == fenced)
+		}
+		return n
+	}
+}
+
+func readBrokerAddresses(s *scrape, emit emitFunc) {
+	for b := range s.image.Brokers() {
+		if !b.Fenced && len(b.Endpoints) > 0 {
+			at := b.Endpoints[0]
+			emit(1, labels{instrument.LabelValue(net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port)))), strconv.Itoa(int(b.ID))})
+		}
+	}
+}
+
+func readQuorumRole(s *scrape, emit emitFunc) {
+	role := s.status.Role.String()
+	if role == "follower" && !slices.ContainsFunc(s.status.Voters, func(v metadata.VoterNode) bool { return v.ID == s.ID }) {
+		role = "observer"
+	}
+	emit(1, labels{role})
+}
+
+// emitQuantiles emits the percentiles that Kafka's histograms have, spelled as jmx_exporter does.
+func emitQuantiles(emit emitFunc, h *instrument.Histogram, secondLabel string) {
+	for _, q := range []struct {
+		label string
+		share float64
+	}{{"0.50", .5}, {"0.75", .75}, {"0.95", .95}, {"0.98", .98}, {"0.99", .99}, {"0.999", .999}} {
+		emit(h.QuantileSeconds(q.share), labels{q.label, secondLabel})
+	}
+}
+
+func recentQuantiles(durations func(*scrape) *instrument.Durations) source {
+	return nodeSeries(func(s *scrape, emit emitFunc) { emitQuantiles(emit, durations(s).Recent(s.now), "") }, "quantile")
+}
+
+// kafkaSpelling turns kmsg's name of an API into Kafka's.
+var kafkaSpelling = strings.NewReplacer("ID", "Id", "SASL", "Sasl", "SCRAM", "Scram", "ACL", "Acl", "PartitionAssignments", "PartitionReassignments")
+
+func requestPhase(phase instrument.Phase) source {
+	return nodeSeries(func(s *scrape, emit emitFunc) {
+		for _, api := range s.requests() {
+			emitQuantiles(emit, api.Recent[phase], kafkaSpelling.Replace(api.Name))
+		}
+	}, "quantile", "request")
+}
+
+func readRequestCounts(s *scrape, emit emitFunc) {
+	for _, api := range s.requests() {
+		emit(float64(api.Count), labels{kafkaSpelling.Replace(api.Name)})
+	}
+}
+
+func readResponseErrors(s *scrape, emit emitFunc) {
+	for e, count := range s.Server.Requests.Errors() {
+		name := strconv.Itoa(int(e.Code))
+		switch known := kerr.TypedErrorForCode(e.Code); e.Code {
+		case kerr.NotLeaderForPartition.Code:
+			name = "NOT_LEADER_OR_FOLLOWER" // Package kerr has the name from before Kafka 2.6.
+		case known.Code:
+			name = known.Message
+		}
+		emit(float64(count), labels{name, kafkaSpelling.Replace(kmsg.NameForKey(e.Key))})
+	}
+}
+
+func perListener[N number](value func(*scrape, *server.ListenerActivity) N) source {
+	return nodeSeries(func(s *scrape, emit emitFunc) {
+		for name, activity := range s.Server.Listeners() {
+			emit(float64(value(s, activity)), labels{name})
+		}
+	}, "listener")
+}
+
+func countConnections(_ *scrape, a *server.ListenerActivity) (total int) {
+	for _, n := range a.ConnectionsBySoftware() {
+		total += n
+	}
+	return total
+}
+
+// maxClientLibraries bounds the series of a listener, because clients name their library before they log in.
+const maxClientLibraries = 100
+
+func readClientSoftware(s *scrape, emit emitFunc) {
+	for listener, activity := range s.Server.Listeners() {
+		counts, series := activity.ConnectionsBySoftware(), map[labels]int{}
+		mostUsedFirst := slices.SortedFunc(maps.Keys(counts), func(a, b server.ClientSoftware) int {
+			return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version))
+		})
+		for rank, software := range mostUsedFirst {
+			name, version := cmp.Or(software.Name, "unknown"), cmp.Or(software.Version, "unknown")
+			if rank >= maxClientLibraries {
+				name, version = "other", "other"
+			}
+			series[labels{instrument.LabelValue(name), instrument.LabelValue(version), listener}] += counts[software]
+		}
+		for l, n := range series {
+			emit(float64(n), l)
+		}
+	}
+}
+
+func perQuotaAccount(quotaName string, value func(quota.Usage) float64) source {
+	return nodeSeries(func(s *scrape, emit emitFunc) {
+		for account, usage := range s.quotaUsage() {
+			if account.Quota == quotaName {
+				emit(value(usage), labels{account.ID, account.User})
+			}
+		}
+	}, "client_id", "user")
+}
+
+func usedRate(u quota.Usage) float64            { return u.Rate }
+func meanThrottleSeconds(u quota.Usage) float64 { return u.MeanThrottleSeconds }

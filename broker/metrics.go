@@ -1,0 +1,26 @@
+package broker
+
+import (
+	"github.com/moldau-broker/moldau/broker/internal/lag"
+	"github.com/moldau-broker/moldau/broker/internal/metrics"
+)
+
+// newMetricsNode connects the pages of metrics to the parts of this node, which must have started.
+func (r *runningNode) newMetricsNode() *metrics.Node {
+	node := &metrics.Node{
+		ID: r.meta.NodeID, Image: r.control.image.Load, Registry: r.cfg.Gatherer,
+		IsReady: func() bool { return r.checkHealth().NotReadyReason == "" },
+		Server:  r.serverMetrics(), Quorum: r.control.node, Metadata: &r.control.activity, Quotas: r.control.quotas,
+	}
+	if !r.settings.roles.Broker {
+		return node
+	}
+	r.lagClients = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
+	node.Broker = &metrics.Broker{
+		State:    func() int { return int(r.checkHealth().State) },
+		Replicas: r.replicas, Fetchers: r.fetchers, FetchSessions: r.clientEnv.Fetches.Stats,
+		Groups: r.groups.runtime, Transactions: r.txns.runtime, TransactionLoadTime: &r.txns.loadTime,
+		Lag: lag.Meter{NodeID: r.meta.NodeID, Replicas: r.replicas, Send: r.lagClients.Do},
+	}
+	return node
+}
