@@ -9,6 +9,9 @@ import "slices"
 
 // All lists all scenarios of this package.
 var All = slices.Concat(
+	groupScenarios,
+	stateScenarios,
+	offsetScenarios,
 	sessionScenarios,
 	acquireScenarios,
 	acknowledgeScenarios,
