@@ -9,6 +9,7 @@ import (
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
 // consumerGroupTransientState is the part of a consumer group's state that is not persisted in the log.
@@ -169,7 +170,7 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
 	if d.oldMetadata {
 		d.oldMetadata = false
-		ch.addRecords(consumerGroupTombstone(keyOldMetadata, ch.g.id))
+		ch.addRecords(flex.Tombstone(keyOldMetadata, ch.g.id))
 	}
 }
 
@@ -277,9 +278,9 @@ func (ch *consumerGroupUpdate) replaceStaticMember(old *consumerMember, id strin
 	d.putMember(&m)
 	d.target[id] = target
 	ch.addRecords(
-		consumerGroupTombstone(keyCurrent, ch.g.id, old.id),
-		consumerGroupTombstone(keyTarget, ch.g.id, old.id),
-		consumerGroupTombstone(keyMember, ch.g.id, old.id),
+		flex.Tombstone(keyCurrent, ch.g.id, old.id),
+		flex.Tombstone(keyTarget, ch.g.id, old.id),
+		flex.Tombstone(keyMember, ch.g.id, old.id),
 		memberRecord(ch.g.id, &m),
 		targetAssignmentRecord(ch.g.id, id, target),
 		currentAssignmentRecord(ch.g.id, &m),
@@ -318,9 +319,9 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 	d := ch.mutableState()
 	for _, m := range members {
 		ch.addRecords(
-			consumerGroupTombstone(keyCurrent, ch.g.id, m.id),
-			consumerGroupTombstone(keyTarget, ch.g.id, m.id),
-			consumerGroupTombstone(keyMember, ch.g.id, m.id),
+			flex.Tombstone(keyCurrent, ch.g.id, m.id),
+			flex.Tombstone(keyTarget, ch.g.id, m.id),
+			flex.Tombstone(keyMember, ch.g.id, m.id),
 		)
 		d.removeMember(m.id)
 		delete(d.target, m.id)
@@ -344,14 +345,14 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 func (c *consumerGroup) tombstones(group string) (out []coordinator.Record) {
 	for _, typ := range []int16{keyCurrent, keyTarget, keyMember} {
 		for _, id := range sortedKeys(c.members) {
-			out = append(out, consumerGroupTombstone(typ, group, id))
+			out = append(out, flex.Tombstone(typ, group, id))
 		}
 		if typ == keyTarget {
-			out = append(out, consumerGroupTombstone(keyTargetEpoch, group))
+			out = append(out, flex.Tombstone(keyTargetEpoch, group))
 		}
 	}
 	for _, regex := range sortedKeys(c.regexes) {
-		out = append(out, consumerGroupTombstone(keyRegex, group, regex))
+		out = append(out, flex.Tombstone(keyRegex, group, regex))
 	}
-	return append(out, consumerGroupTombstone(keyOldMetadata, group), consumerGroupTombstone(keyEpoch, group))
+	return append(out, flex.Tombstone(keyOldMetadata, group), flex.Tombstone(keyEpoch, group))
 }

@@ -10,10 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kbin"
-
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
 // again writes a record of a consumer group from what was read of it.
@@ -36,7 +35,7 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 
 // keyAbout is what a key names after the group.
 func keyAbout(k []byte) string {
-	key := recordValueReader{kbin.Reader{Src: k[2:]}}
+	key := flex.NewReader(k[2:])
 	_ = key.String()
 	if len(key.Src) == 0 {
 		return ""

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
 // image is a cluster of a test. A topic's id is its name, padded.
@@ -183,7 +183,7 @@ func showPartitions(p assign.PartitionSet) string {
 var stateNames = map[memberReconciliationState]string{settled: "settled", unrevoked: "unrevoked", unreleased: "unreleased", unknown: "unknown"}
 
 func showConsumerRecord(typ int16, r coordinator.Record) string {
-	key := recordValueReader{kbin.Reader{Src: r.Key[2:]}}
+	key := flex.NewReader(r.Key[2:])
 	name := fmt.Sprintf("%s/%s", map[int16]string{
 		keyEpoch: "epoch", keyOldMetadata: "metadata", keyMember: "member", keyTargetEpoch: "target",
 		keyTarget: "target", keyCurrent: "current", keyRegex: "regex",
@@ -197,7 +197,7 @@ func showConsumerRecord(typ int16, r coordinator.Record) string {
 		return name + " gone"
 	}
 	c := newConsumerGroup()
-	v := &recordValueReader{kbin.Reader{Src: r.Value[2:]}}
+	v := flex.NewReader(r.Value[2:])
 	c.replayRecord(typ, about, v)
 	must(v.Complete())
 	return name + " " + map[int16]func() string{

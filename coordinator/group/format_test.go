@@ -101,7 +101,7 @@ func againGroup(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 }
 
 func againEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Record {
-	n.Add("value.version", consumerValue)
+	n.Add("value.version", 0)
 	n.Add("value.epoch", g.consumers.epoch)
 	n.Add("value.tags", 1)
 	n.Add("value.tag", "0 of 8 bytes")
@@ -112,7 +112,7 @@ func againEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 func againMember(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	m := g.consumers.members["m1"]
 	n.Add("key.member", m.id)
-	n.Add("value.version", consumerValue)
+	n.Add("value.version", 0)
 	n.Add("value.instanceId", orNull(m.instance))
 	n.Add("value.rackId", orNull(m.rack))
 	n.Add("value.clientId", m.clientID)
@@ -128,7 +128,7 @@ func againMember(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 }
 
 func againTargetEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Record {
-	n.Add("value.version", consumerValue)
+	n.Add("value.version", 0)
 	n.Add("value.assignmentEpoch", g.consumers.assignmentEpoch)
 	n.Add("value.tags", 0)
 	return targetAssignmentEpochRecord(g.id, g.consumers)
@@ -136,7 +136,7 @@ func againTargetEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Reco
 
 func againTarget(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	n.Add("key.member", "m1")
-	n.Add("value.version", consumerValue)
+	n.Add("value.version", 0)
 	n.Add("value.topicPartitions", formatPartitions(g.consumers.target["m1"]))
 	n.Add("value.tags", 0)
 	return targetAssignmentRecord(g.id, "m1", g.consumers.target["m1"])
@@ -145,7 +145,7 @@ func againTarget(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 func againCurrent(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	m := g.consumers.members["m1"]
 	n.Add("key.member", m.id)
-	n.Add("value.version", consumerValue)
+	n.Add("value.version", 0)
 	n.Add("value.memberEpoch", m.epoch)
 	n.Add("value.previousMemberEpoch", m.previousEpoch)
 	n.Add("value.state", int8(m.state))
@@ -158,7 +158,7 @@ func againCurrent(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 func againRegex(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	r := g.consumers.regexes["^o"]
 	n.Add("key.regex", "^o")
-	n.Add("value.version", consumerValue)
+	n.Add("value.version", 0)
 	n.Add("value.topics", r.topics)
 	n.Add("value.metadataVersion", r.version)
 	n.Add("value.timestamp", r.atMs)

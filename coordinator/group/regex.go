@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 	"github.com/moldau-broker/moldau/protocol/pattern"
 )
 
@@ -126,7 +127,7 @@ func (ch *consumerGroupUpdate) deleteResolvedRegex(regex string) {
 		return
 	}
 	delete(ch.mutableState().regexes, regex)
-	ch.addRecords(consumerGroupTombstone(keyRegex, ch.g.id, regex))
+	ch.addRecords(flex.Tombstone(keyRegex, ch.g.id, regex))
 }
 
 // refreshRegexes asks the broker to match the group's subscription regexes against the topics. It
