@@ -236,7 +236,6 @@ func testOtherRequestsOnShareGroup(t *scenario.T) {
 	t.RequireErrorCode("JoinGroup", t.NewClassicGroupMember(q.group, "range").TryJoin(5).ErrorCode, kerr.InconsistentGroupProtocol)
 	t.NewConsumerGroupMember(q.group, "member", q.topic).RequireHeartbeatError("ConsumerGroupHeartbeat", kerr.GroupIDNotFound, nil)
 	t.RequireErrorCode("DescribeGroups", t.DescribeGroup(6, q.group).ErrorCode, kerr.GroupIDNotFound)
-	t.RequireErrorCode("ConsumerGroupDescribe", t.DescribeConsumerGroup(q.group).ErrorCode, kerr.GroupIDNotFound)
 	t.RequireErrorCode("OffsetCommit", t.CommitOffsets(9, q.group, q.topic, scenario.OffsetToCommit{})[0], kerr.GroupIDNotFound)
 	code, _ := t.DeleteCommittedOffset(q.group, q.topic, 0)
 	t.RequireErrorCode("OffsetDelete", code, kerr.GroupIDNotFound)

@@ -107,8 +107,8 @@ func testOffsetsOfInvalidGroup(t *scenario.T) {
 
 func testRewindGroup(t *scenario.T) {
 	m := newMemberWithRecords(t, 3)
-	m.acknowledge(ack(0, 2, accept, accept, release))
-	m.fetch(withSessionEpoch(finalEpoch))
+	m.acknowledge(ack(0, 2, accept))
+	_ = m.conn.Close() // The leader keeps the old state in memory until the last member has disconnected.
 	m.leave()
 	m.alterOffset(1)
 	m.join().acquire("1-2#1")
