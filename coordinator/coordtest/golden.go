@@ -1,6 +1,8 @@
 package coordtest
 
 import (
+	"encoding/hex"
+	"os"
 	"strings"
 	"testing"
 
@@ -21,4 +23,30 @@ func ReadGoldenRecord(t testing.TB, name string) (r coordinator.Record, notes fo
 		}
 	}
 	return r, golden.Annotations()
+}
+
+// ReadHexRecords reads a file with one record per line: its key and its value in hex, or "null" for
+// a tombstone. Lines that begin with # are comments.
+func ReadHexRecords(t testing.TB, path string) (records []coordinator.Record) {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	decode := func(field string) []byte {
+		if field == "null" {
+			return nil
+		}
+		b, err := hex.DecodeString(field)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Fields(line); fields[0] != "#" {
+			records = append(records, coordinator.Record{Key: decode(fields[0]), Value: decode(fields[1])})
+		}
+	}
+	return records
 }

@@ -52,7 +52,7 @@ type lacking struct{ rights, want string }
 
 // rightsTable is every route and every right that its handler asks for. The answers are
 // as KafkaApis, ControllerApis, AuthHelper and ConfigAdminManager of Kafka make them.
-var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfShareSessions, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfStreamsGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
+var rightsTable = slices.Concat(rightsOfTopics, rightsOfRecords, rightsOfShareSessions, rightsOfShareGroups, rightsOfCluster, rightsOfConfigs, rightsOfGroups, rightsOfStreamsGroups, rightsOfOffsets, rightsOfTransactions, rightsOfSecurity, rightsOfTelemetry)
 
 // rightsIn takes a list of rights apart.
 func rightsIn(list string) []string {
@@ -404,11 +404,14 @@ func rightsNode(t *testing.T) *Env {
 	}
 	n.MetadataLog = func(_ context.Context, req kmsg.Request) (kmsg.Response, error) { return req.ResponseKind(), nil }
 	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
-	n.Features = func() Features { return Features{Finalized: map[string]int16{groupFeature: 1, "streams.version": 1}} }
+	n.Features = func() Features {
+		return Features{Finalized: map[string]int16{groupFeature: 1, "share.version": 1, "streams.version": 1}}
+	}
 	n.AutoCreate = func(_ context.Context, topic string, _ ControllerSender) error {
 		n.topic(topic, 9, 1)
 		return nil
 	}
+	n.ShareState = newObligingShareState(n.Env)
 	n.openShareSession()
 	return n.Env
 }
@@ -427,6 +430,9 @@ func (obligingGroups) WriteTxnMarker(context.Context, int32, coordinator.TxnMark
 func (obligingGroups) FindCoordinator(context.Context, string) (int32, error) { return 1, nil }
 
 func (obligingGroups) CallShard(_ context.Context, name string, in any) (any, error) {
+	if reply := answerShareGroupInput(in); reply != nil {
+		return reply, nil
+	}
 	rq := in.(group.Request)
 	switch resp := rq.Body.ResponseKind().(type) {
 	case *kmsg.JoinGroupResponse:

@@ -9,16 +9,19 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/internal/sharestate"
 	"github.com/moldau-broker/moldau/coordinator/share"
+	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // maxShareMemberIDBytes is the length of a UUID with dashes.
 const maxShareMemberIDBytes = 36
 
+func (e *Env) areShareGroupsEnabled() bool { return e.features().Finalized[records.FeatureShare] >= 1 }
+
 // checkShareGroupAccess returns an error unless share groups are enabled and the client may do an
 // operation on the group.
 func (e *Env) checkShareGroupAccess(call *Call, op kmsg.ACLOperation, groupID string) *kerr.Error {
 	switch {
-	case e.features().Finalized["share.version"] < 1:
+	case !e.areShareGroupsEnabled():
 		return kerr.UnsupportedVersion
 	case !e.mayAccessGroup(call.Conn, op, groupID):
 		return kerr.GroupAuthorizationFailed
@@ -30,13 +33,12 @@ func (e *Env) checkShareGroupAccess(call *Call, op kmsg.ACLOperation, groupID st
 // leaves, and gets its assignment.
 func shareGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
-	isHidden := func(topic string) bool { return !env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, topic) }
 	switch err := env.checkShareGroupAccess(call, kmsg.ACLOperationRead, req.GroupID); {
 	case err != nil:
 		resp.ErrorCode = err.Code
 	case req.MemberID == "" || len(req.MemberID) > maxShareMemberIDBytes:
 		resp.ErrorCode = kerr.InvalidRequest.Code
-	case slices.ContainsFunc(req.SubscribedTopicNames, isHidden):
+	case !env.mayDescribeAllTopics(call.Conn, req.SubscribedTopicNames):
 		resp.ErrorCode = kerr.TopicAuthorizationFailed.Code
 	default:
 		return callGroupCoordinator(ctx, env, call, req.GroupID, req, func(resp *kmsg.ShareGroupHeartbeatResponse, errorCode int16) {
@@ -47,47 +49,37 @@ func shareGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.Sh
 }
 
 // shareGroupDescribe serves ShareGroupDescribe (77), version 1: state, members and assignments of share
-// groups. As in Kafka, groups that the client may not describe come first, then those with an empty id.
+// groups.
 func shareGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)
-	var denied, invalid, described []kmsg.ShareGroupDescribeResponseGroup
-	for _, id := range req.GroupIDs {
-		g, list := shareGroupErrorResult(id, kerr.InvalidGroupID.Code), &invalid
-		if err := env.checkShareGroupAccess(call, kmsg.ACLOperationDescribe, id); err != nil {
-			g.ErrorCode, list = err.Code, &denied
-		} else if id != "" {
-			g, list = env.describeShareGroup(ctx, call, req, id), &described
-		}
-		if err := call.reserveResponseMemory(&g); err != nil {
-			return resp, err
-		}
-		*list = append(*list, g)
-	}
-	resp.Groups = slices.Concat(denied, invalid, described)
-	return resp, nil
+	var err error
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.GroupIDs, env.areShareGroupsEnabled(), shareGroupErrorResult,
+		func(id string) (kmsg.ShareGroupDescribeResponseGroup, error) {
+			return env.describeShareGroup(ctx, call, req, id)
+		})
+	return resp, err
 }
 
-func (e *Env) describeShareGroup(ctx context.Context, call *Call, req *kmsg.ShareGroupDescribeRequest, id string) kmsg.ShareGroupDescribeResponseGroup {
+func (e *Env) describeShareGroup(ctx context.Context, call *Call, req *kmsg.ShareGroupDescribeRequest, id string) (g kmsg.ShareGroupDescribeResponseGroup, err error) {
 	one := &kmsg.ShareGroupDescribeRequest{Version: req.Version, GroupIDs: []string{id}}
 	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, one))
 	if err != nil {
-		return shareGroupErrorResult(id, coordinatorErrorCode(err))
+		return g, err
 	}
-	g := out.(*kmsg.ShareGroupDescribeResponse).Groups[0]
+	g = out.(*kmsg.ShareGroupDescribeResponse).Groups[0]
 	for _, m := range g.Members {
 		for _, t := range m.Assignment.TopicPartitions {
 			if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 				g = shareGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
 				g.ErrorMessage = new("The group has described topic(s) that the client is not authorized to describe.")
-				return g
+				return g, nil
 			}
 		}
 	}
-	g.AuthorizedOperations = unasked
 	if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
 		g.AuthorizedOperations = e.authorizedOperations(call.Conn, groupOperations, kmsg.ACLResourceTypeGroup, id)
 	}
-	return g
+	return g, nil
 }
 
 func shareGroupErrorResult(id string, errorCode int16) kmsg.ShareGroupDescribeResponseGroup {

@@ -113,9 +113,10 @@ func (c *Client) DeleteGroupStates(ctx context.Context, groupID string) int16 {
 	if err != nil {
 		return c.opts.ErrorCode(err)
 	}
-	codes, err := c.deleteStates(ctx, reply.(sharegroup.Deletion))
+	deletion := reply.(sharegroup.Deletion)
+	codes, err := c.deleteStates(ctx, deletion)
 	for _, code := range codes {
 		return code
 	}
-	return c.opts.ErrorCode(err)
+	return cmp.Or(deletion.ErrorCode, c.opts.ErrorCode(err))
 }

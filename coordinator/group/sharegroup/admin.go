@@ -93,7 +93,7 @@ func (gs *Groups) beginOffsetsAlteration(c group.Call, req *kmsg.AlterShareGroup
 			switch {
 			case rp.Partition < 0 || rp.Partition >= topic.Partitions:
 				p.ErrorCode, p.ErrorMessage = codeAndMessage(kerr.UnknownTopicOrPartition)
-			case g != nil && g.partitions[topic.ID].deleting && c.Now().Before(g.calls[topic.ID].deadline):
+			case g != nil && g.isDeletionRunning(topic.ID, c.Now()):
 				p.ErrorCode, p.ErrorMessage = kerr.CoordinatorLoadInProgress.Code, new("The offsets of this topic are being deleted. Try again.")
 			default:
 				offsets.set(topic.ID, rp.Partition, rp.StartOffset)
@@ -128,7 +128,7 @@ func (gs *Groups) beginOffsetsDeletion(c group.Call, req *kmsg.DeleteShareGroupO
 	}
 	g := gs.groups[req.GroupID]
 	var ids []assign.TopicID
-	var failed []kmsg.DeleteShareGroupOffsetsResponseTopic
+	var deleted, failed []kmsg.DeleteShareGroupOffsetsResponseTopic
 	for _, rt := range req.Topics {
 		result := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: rt.Topic}
 		topic, exists := c.Cluster().Topic(rt.Topic)
@@ -139,11 +139,14 @@ func (gs *Groups) beginOffsetsDeletion(c group.Call, req *kmsg.DeleteShareGroupO
 			failed = append(failed, result)
 		} else if !slices.Contains(ids, topic.ID) {
 			result.TopicID, ids = topic.ID, append(ids, topic.ID)
-			resp.Topics = append(resp.Topics, result)
+			deleted = append(deleted, result)
 		}
 	}
-	resp.Topics = append(resp.Topics, failed...)
-	return OffsetsDeletion{gs.beginDeletion(c, g, ids), resp}
+	deletion := gs.beginDeletion(c, g, ids)
+	if resp.ErrorCode = deletion.ErrorCode; resp.ErrorCode == 0 {
+		resp.Topics = slices.Concat(deleted, failed)
+	}
+	return OffsetsDeletion{deletion, resp}
 }
 
 // GroupDeletionRequest prepares a DeleteGroups request. The reply is a Deletion of all the group's

@@ -14,7 +14,7 @@
 //
 // These invariants hold, and a property test checks them:
 //
-//	only initialized partitions are assigned
+//	only initialized partitions are assigned, and each of them has a state
 //	a heartbeat never initializes an initialized partition, because that would reset its progress
 //	a repeated initialization has a higher epoch, so a delayed earlier attempt is fenced
 //	the assignment epoch is at most the group epoch, a member's epoch at most the assignment epoch

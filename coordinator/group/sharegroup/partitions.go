@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/group"
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
@@ -163,6 +165,8 @@ func (gs *Groups) finishInitialization(c group.Call, result InitializationResult
 type Deletion struct {
 	Group  string
 	Topics []assign.TopicID
+	// ErrorCode is set if the deletion cannot begin now. There are no topics then.
+	ErrorCode int16
 }
 
 // DeletionResult reports the end of a Deletion. The reply is nil.
@@ -173,8 +177,17 @@ type DeletionResult struct {
 	Errors map[assign.TopicID]int16
 }
 
+// isDeletionRunning reports whether a request to delete states of a topic may still be on its way. No
+// epoch fences such a request, so nothing else may happen to the topic meanwhile.
+func (g *shareGroup) isDeletionRunning(topic assign.TopicID, now time.Time) bool {
+	return g.partitions[topic].deleting && now.Before(g.calls[topic].deadline)
+}
+
 // beginDeletion marks topics of the group as deleting.
 func (gs *Groups) beginDeletion(c group.Call, g *shareGroup, topics []assign.TopicID) Deletion {
+	if slices.ContainsFunc(topics, func(id assign.TopicID) bool { return g.isDeletionRunning(id, c.Now()) }) {
+		return Deletion{ErrorCode: kerr.CoordinatorLoadInProgress.Code} // Clients retry after this error.
+	}
 	next := maps.Clone(g.partitions)
 	for _, id := range topics {
 		next[id] = stateTopic{name: next[id].name, deleting: true}

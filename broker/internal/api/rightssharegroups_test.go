@@ -1,0 +1,146 @@
+package api
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/sharestate"
+	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/group/assign"
+	"github.com/moldau-broker/moldau/coordinator/group/sharegroup"
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// newObligingShareState returns a client for which each partition starts at offset 0 and has the lag 1.
+func newObligingShareState(env *Env) *sharestate.Client {
+	return sharestate.NewClient(sharestate.Options{
+		NodeID: 1, Logger: env.Logger, Shares: obligingGroups{}, Groups: obligingGroups{}, ErrorCode: coordinatorErrorCode, Image: env.Image,
+		HighWatermark: func(string, int32) (int64, error) { return 1, nil },
+	})
+}
+
+// answerShareGroupInput answers for a share group that consumes topic t. It returns nil for other inputs.
+func answerShareGroupInput(in any) any {
+	if rq, ok := in.(group.Request); ok {
+		in = rq.Body
+	}
+	switch in := in.(type) {
+	case share.Request:
+		return share.Result{}
+	case sharegroup.GroupDeletionRequest:
+		return sharegroup.Deletion{}
+	case sharegroup.InitializedPartitionsRequest:
+		return assign.PartitionSet{{1}: {0}}
+	case *kmsg.ShareGroupHeartbeatRequest:
+		return in.ResponseKind()
+	case *kmsg.ShareGroupDescribeRequest:
+		g := kmsg.NewShareGroupDescribeResponseGroup()
+		g.Members = []kmsg.ShareGroupDescribeResponseGroupMember{{}}
+		g.Members[0].Assignment.TopicPartitions = []kmsg.ShareGroupDescribeResponseGroupMemberAssignmentTopicPartition{{Topic: "t"}}
+		return &kmsg.ShareGroupDescribeResponse{Groups: []kmsg.ShareGroupDescribeResponseGroup{g}}
+	case *kmsg.AlterShareGroupOffsetsRequest:
+		topics := make([]kmsg.AlterShareGroupOffsetsResponseTopic, len(in.Topics))
+		return sharegroup.OffsetsAlteration{Response: &kmsg.AlterShareGroupOffsetsResponse{Topics: topics}}
+	case *kmsg.DeleteShareGroupOffsetsRequest:
+		topics := make([]kmsg.DeleteShareGroupOffsetsResponseTopic, len(in.Topics))
+		return sharegroup.OffsetsDeletion{Response: &kmsg.DeleteShareGroupOffsetsResponse{Topics: topics}}
+	}
+	return nil
+}
+
+// rightsOfShareGroups is what is answered about share groups and their states.
+var rightsOfShareGroups = []rightsRow{
+	{
+		name: "ShareGroupHeartbeat", suffice: []string{"READ GROUP g; DESCRIBE TOPIC t"},
+		req: func() kmsg.Request {
+			return &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}}
+		},
+		served: `{}`,
+		without: []lacking{
+			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`},
+			{"DESCRIBE TOPIC t", `{TOPIC_AUTHORIZATION_FAILED}`},
+		},
+	},
+	{
+		name: "ShareGroupDescribe", suffice: []string{"DESCRIBE GROUP g; DESCRIBE TOPIC t"},
+		req: func() kmsg.Request {
+			return &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{"g"}}
+		},
+		served: `{Groups:[{Members:[{Assignment:{TopicPartitions:[{Topic:"t"}]}}]}]}`,
+		without: []lacking{
+			{"DESCRIBE GROUP g", `{Groups:[{GROUP_AUTHORIZATION_FAILED GroupID:"g"}]}`},
+			{"DESCRIBE TOPIC t", `{Groups:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"The group has described topic(s) that the client is not authorized to describe." GroupID:"g"}]}`},
+		},
+	},
+	{
+		name: "DescribeShareGroupOffsets", suffice: []string{"DESCRIBE GROUP g; DESCRIBE TOPIC t"},
+		req: func() kmsg.Request {
+			return &kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
+				GroupID: "g", Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}},
+			}}}
+		},
+		served: `{Groups:[{GroupID:"g" Topics:[{Topic:"t" TopicID:id1 Partitions:[{Lag:1}]}]}]}`,
+		without: []lacking{
+			{"DESCRIBE GROUP g", `{Groups:[{GroupID:"g" GROUP_AUTHORIZATION_FAILED}]}`},
+			{"DESCRIBE TOPIC t", `{Groups:[{GroupID:"g" Topics:[{Topic:"t" Partitions:[{StartOffset:-1 TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed."}]}]}]}`},
+		},
+	},
+	{
+		name: "DescribeShareGroupOffsets of all topics", suffice: []string{"DESCRIBE GROUP g; DESCRIBE TOPIC t"},
+		req: func() kmsg.Request {
+			return &kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}}
+		},
+		served: `{Groups:[{GroupID:"g" Topics:[{Topic:"t" TopicID:id1 Partitions:[{Lag:1}]}]}]}`,
+		without: []lacking{
+			{"DESCRIBE GROUP g", `{Groups:[{GroupID:"g" GROUP_AUTHORIZATION_FAILED}]}`},
+			{"DESCRIBE TOPIC t", `{Groups:[{GroupID:"g"}]}`},
+		},
+	},
+	{
+		name: "AlterShareGroupOffsets", suffice: []string{"READ GROUP g; READ TOPIC t"},
+		req: func() kmsg.Request {
+			return &kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+				Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}},
+			}}}
+		},
+		served: `{Topics:[{}]}`,
+		without: []lacking{
+			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED ErrorMessage:"Group authorization failed."}`},
+			{"READ TOPIC t", `{Topics:[{Topic:"t" Partitions:[{TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed."}]}]}`},
+		},
+	},
+	{
+		name: "DeleteShareGroupOffsets", suffice: []string{"DELETE GROUP g; READ TOPIC t"},
+		req: func() kmsg.Request {
+			return &kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}}
+		},
+		served: `{Topics:[{}]}`,
+		without: []lacking{
+			{"DELETE GROUP g", `{GROUP_AUTHORIZATION_FAILED ErrorMessage:"Group authorization failed."}`},
+			{"READ TOPIC t", `{Topics:[{Topic:"t" TOPIC_AUTHORIZATION_FAILED ErrorMessage:"Topic authorization failed."}]}`},
+		},
+	},
+	ofCluster("FindCoordinator of a share partition", "CLUSTER_ACTION", func() kmsg.Request {
+		return &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: coordinatorOfShareStates, CoordinatorKeys: []string{"g:AQAAAAAAAAAAAAAAAAAAAA:0"}}
+	}, `{Coordinators:[{Key:"g:AQAAAAAAAAAAAAAAAAAAAA:0" NodeID:1 Host:"host1" Port:9092 ErrorMessage:""}]}`,
+		`{Coordinators:[{Key:"g:AQAAAAAAAAAAAAAAAAAAAA:0" NodeID:-1 Port:-1 CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}`),
+	shareStateRights(&kmsg.InitializeShareGroupStateRequest{GroupID: "g", Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
+		Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{}},
+	}}}),
+	shareStateRights(&kmsg.ReadShareGroupStateRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateRequestTopic{{
+		Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{}},
+	}}}),
+	shareStateRights(&kmsg.WriteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.WriteShareGroupStateRequestTopic{{
+		Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{}},
+	}}}),
+	shareStateRights(&kmsg.DeleteShareGroupStateRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
+		Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{}},
+	}}}),
+	shareStateRights(&kmsg.ReadShareGroupStateSummaryRequest{GroupID: "g", Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
+		Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{}},
+	}}}),
+}
+
+func shareStateRights(req kmsg.Request) rightsRow {
+	return ofCluster(kmsg.NameForKey(req.Key()), "CLUSTER_ACTION", func() kmsg.Request { return req }, `{Topics:[{Partitions:[{}]}]}`,
+		`{Topics:[{Partitions:[{CLUSTER_AUTHORIZATION_FAILED ErrorMessage:"Cluster authorization failed."}]}]}`)
+}

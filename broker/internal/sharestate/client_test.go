@@ -1,0 +1,106 @@
+package sharestate
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/coordinator/share"
+)
+
+// shardOnNode2 is a share coordinator that runs on broker 2.
+type shardOnNode2 func(share.Request) share.Result
+
+func (shardOnNode2) FindCoordinator(context.Context, string) (int32, error) { return 2, nil }
+
+func (s shardOnNode2) CallShard(_ context.Context, _ string, in any) (any, error) {
+	return s(in.(share.Request)), nil
+}
+
+// newRemoteClient returns the client of broker 1. network sees each message first, and may fail it.
+func newRemoteClient(shard shardOnNode2, network func(kmsg.Request) error) *Client {
+	server := NewClient(Options{NodeID: 2, Shares: shard})
+	return NewClient(Options{
+		NodeID: 1, Shares: shard, ErrorCode: func(error) int16 { return kerr.CoordinatorNotAvailable.Code },
+		Send: func(ctx context.Context, _ int32, req kmsg.Request) (kmsg.Response, error) {
+			received, resp := kmsg.RequestForKey(req.Key()), req.ResponseKind()
+			received.SetVersion(req.GetVersion())
+			if err := errors.Join(network(req), received.ReadFrom(req.AppendTo(nil))); err != nil {
+				return nil, err
+			}
+			return resp, resp.ReadFrom(server.Serve(ctx, received).AppendTo(nil))
+		},
+	})
+}
+
+func TestEachOperationCrossesTheWire(t *testing.T) {
+	batches := []share.Batch{{First: 5, Last: 6, DeliveryState: 2, DeliveryCount: 7}}
+	for op, states := range map[share.Operation][2]share.State{
+		share.Initialize:  {{StateEpoch: 1, StartOffset: 3}},
+		share.Read:        {{LeaderEpoch: 2}, {StateEpoch: 1, StartOffset: 3, Batches: batches}},
+		share.Write:       {{StateEpoch: 1, LeaderEpoch: 2, StartOffset: 3, DeliveryCompleteCount: 4, Batches: batches}},
+		share.Delete:      {},
+		share.ReadSummary: {{}, {StateEpoch: 1, LeaderEpoch: 2, StartOffset: 3, DeliveryCompleteCount: 4}},
+	} {
+		sent := share.Request{Operation: op, Key: share.Key{Group: "g", TopicID: [16]byte{8}, Partition: 9}, State: states[0]}
+		result := share.Result{State: states[1], ErrorCode: kerr.FencedStateEpoch.Code, ErrorMessage: new("fenced")}
+		var received share.Request
+		c := newRemoteClient(func(r share.Request) share.Result { received = r; return result }, func(kmsg.Request) error { return nil })
+		got := c.executeAll(t.Context(), []share.Request{sent})[0]
+		if diff := cmp.Diff([]any{sent, result}, []any{received, got}, cmpopts.EquateEmpty()); diff != "" {
+			t.Error(diff)
+		}
+	}
+}
+
+func TestWaitingRequestsTravelTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sizes []int
+		c := newRemoteClient(func(r share.Request) share.Result { return share.Result{State: share.State{StateEpoch: r.LeaderEpoch}} },
+			func(req kmsg.Request) error {
+				sizes = append(sizes, len(splitRequest(req)))
+				time.Sleep(time.Second)
+				return nil
+			})
+		var callers sync.WaitGroup
+		for i, k := range []share.Key{{Group: "g"}, {Group: "g"}, {Group: "h"}, {Group: "g"}, {Group: "g", Partition: 1}, {Group: "g", TopicID: [16]byte{1}}} {
+			callers.Go(func() {
+				req := share.Request{Operation: share.Read, Key: k, State: share.State{LeaderEpoch: int32(i)}}
+				if got := c.executeAll(t.Context(), []share.Request{req})[0]; got.StateEpoch != int32(i) {
+					t.Errorf("caller %d got %+v", i, got)
+				}
+			})
+			synctest.Wait()
+		}
+		callers.Wait()
+		if !slices.Equal(sizes, []int{1, 3, 1, 1}) {
+			t.Errorf("the messages had %v partitions", sizes)
+		}
+	})
+}
+
+func TestRequestsAreRetriedForALimitedTime(t *testing.T) {
+	for outage, want := range map[time.Duration]int16{10 * time.Second: 0, retryTime + 1: kerr.CoordinatorNotAvailable.Code} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			c := newRemoteClient(func(share.Request) share.Result { return share.Result{} }, func(kmsg.Request) error {
+				if time.Since(began) < outage {
+					return errors.New("connection refused")
+				}
+				return nil
+			})
+			if got := c.executeAll(t.Context(), []share.Request{{Key: share.Key{Group: "g"}}})[0]; got.ErrorCode != want {
+				t.Errorf("after an outage of %v, the result is %+v", outage, got)
+			}
+		})
+	}
+}

@@ -1,0 +1,188 @@
+package share
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"pgregory.net/rapid"
+
+	"github.com/moldau-broker/moldau/coordinator"
+	"github.com/moldau-broker/moldau/coordinator/coordtest"
+)
+
+// testShard is a shard whose topics all have the same number of partitions.
+type testShard struct {
+	*coordtest.ShardSimulator
+
+	cfg        Config
+	partitions int32
+	records    []coordinator.Record // By offset.
+	prunedEnd  int64
+}
+
+func newTestShard(updatesPerSnapshot int) *testShard {
+	s := &testShard{partitions: 100}
+	s.cfg = Config{
+		UpdatesPerSnapshot: updatesPerSnapshot, PruneInterval: time.Minute, ColdSnapshotInterval: 2 * time.Minute,
+		CountPartitions: func([16]byte) int32 { return s.partitions },
+	}
+	s.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(s.cfg) }, 1)
+	s.OnEvent = func(e coordtest.ShardEvent) {
+		if prune, ok := e.Send.(PruneRequest); ok {
+			s.prunedEnd = max(s.prunedEnd, prune.End)
+		} else if e.Record != nil {
+			s.records = append(s.records, *e.Record)
+		}
+	}
+	return s
+}
+
+func TestRecordsEqualKafkas(t *testing.T) {
+	want := coordtest.ReadHexRecords(t, "testdata/kafka-4.4-records.txt")
+	k, _ := ParseKey("compat-my2tsj5e-31.group2:with:colons:erlSB0skS5O7zY_witK6eA:0")
+	s := newTestShard(500)
+	s.ShiftWallClock(time.UnixMilli(0x01a2acaab797).Sub(s.Now()))
+	s.SubmitInput(Request{Key: k, Operation: Initialize})
+	for _, written := range []State{
+		{DeliveryCompleteCount: 7, Batches: []Batch{{1, 2, 4, 1}, {4, 8, 2, 1}}},
+		{StartOffset: 6, DeliveryCompleteCount: 3},
+		{StartOffset: 2, DeliveryCompleteCount: 9, Batches: []Batch{{3, 3, 0, 1}}},
+		{StartOffset: 6, DeliveryCompleteCount: 1},
+	} {
+		s.SubmitInput(Request{k, written, Write})
+	}
+	s.partitions = 0 // The topic is deleted.
+	s.AdvanceClock(time.Hour)
+	if diff := cmp.Diff(want, s.records); diff != "" {
+		t.Error(diff)
+	}
+}
+
+// modelState stores a state offset by offset.
+type modelState struct {
+	stateEpoch, leaderEpoch int32
+	start                   int64
+	progress                [30]int // 10 * delivery count + delivery state, or 0.
+}
+
+func (m *modelState) batches() (batches []Batch) {
+	for offset := m.start; int(offset) < len(m.progress); offset++ {
+		if p := m.progress[offset]; p != 0 && offset > m.start && p == m.progress[offset-1] {
+			batches[len(batches)-1].Last = offset
+		} else if p != 0 {
+			batches = append(batches, Batch{offset, offset, int8(p % 10), int16(p / 10)})
+		}
+	}
+	return batches
+}
+
+// applyToModel applies a request and reports whether the shard must accept it.
+func applyToModel(model map[Key]*modelState, req Request) bool {
+	switch m := model[req.Key]; {
+	case req.Operation == Delete:
+		delete(model, req.Key)
+	case req.Operation == Initialize && m == nil:
+		model[req.Key] = &modelState{stateEpoch: req.StateEpoch, start: req.StartOffset}
+	case m == nil, req.Operation != Read && req.StateEpoch < m.stateEpoch, req.Operation != Initialize && req.LeaderEpoch < m.leaderEpoch:
+		return false
+	case req.Operation == Initialize:
+		*m = modelState{stateEpoch: req.StateEpoch, leaderEpoch: m.leaderEpoch, start: req.StartOffset}
+	case req.Operation == Read:
+		m.leaderEpoch = req.LeaderEpoch
+	default:
+		m.start = max(m.start, req.StartOffset)
+		for _, b := range req.Batches {
+			for offset := b.First; offset <= b.Last; offset++ {
+				m.progress[offset] = max(m.progress[offset], 10*int(b.DeliveryCount)+int(b.DeliveryState))
+			}
+		}
+	}
+	return true
+}
+
+func drawRequest(t *rapid.T) Request {
+	upTo := func(most int32) int32 { return rapid.Int32Range(0, most).Draw(t, "n") }
+	req := Request{
+		Key:       Key{Group: "g", Partition: upTo(1)},
+		State:     State{StateEpoch: upTo(1), LeaderEpoch: upTo(1), StartOffset: int64(upTo(10))},
+		Operation: []Operation{Write, Initialize, Write, Write, Read, Write, Delete, Write}[upTo(7)],
+	}
+	for range upTo(4) {
+		req.Batches = append(req.Batches, Batch{int64(upTo(29)), 29 - int64(upTo(29)), int8(upTo(4)), 1 + int16(upTo(2))})
+	}
+	return req
+}
+
+// TestStatesFollowModel compares the shard with a model, and also a shard that has replayed only the
+// part of the log that is not pruned.
+func TestStatesFollowModel(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		s, model := newTestShard(rapid.IntRange(0, 4).Draw(t, "updates per snapshot")), map[Key]*modelState{}
+		for range 50 {
+			switch rapid.IntRange(0, 9).Draw(t, "event") {
+			case 3, 4:
+				s.AdvanceClock(70 * time.Second)
+			case 5:
+				s.Failover()
+			case 6:
+				s.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("too few replicas")})
+			}
+			req := drawRequest(t)
+			if reply, _ := s.SubmitAndGetReply(req); reply.Err == nil && applyToModel(model, req) != (reply.Body.(Result).ErrorCode == 0) {
+				t.Fatalf("%#v has the wrong result %+v", req, reply.Body)
+			}
+			pruned := New(s.cfg)
+			for _, r := range s.records[s.prunedEnd:] {
+				if err := pruned.Replay(coordinator.RecordMetadata{}, r); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for _, shard := range []*Shard{s.Shard().(*Shard), pruned} {
+				if len(shard.states) != len(model) {
+					t.Fatalf("the shard has %d states, want %d", len(shard.states), len(model))
+				}
+				for k, m := range model {
+					if got := shard.states[k]; got.StateEpoch != m.stateEpoch || got.StartOffset != m.start || !slices.Equal(got.Batches, m.batches()) {
+						t.Fatalf("%v is %+v, want %+v", k, got, m)
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestIdleLogShrinksToOneSnapshotPerState(t *testing.T) {
+	s := newTestShard(500)
+	k := Key{Group: strings.Repeat("g", cleanupBytes/30)} // The snapshots need several batches.
+	for k.Partition = range s.partitions {
+		s.SubmitInput(Request{Key: k, Operation: Initialize})
+		s.SubmitInput(Request{Key: k, Operation: Write})
+	}
+	s.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("too few replicas")})
+	s.AdvanceClock(time.Hour)
+	if s.prunedEnd != 200 || len(s.records) != 300 {
+		t.Errorf("the log has the offsets %d to %d, want 200 to 300", s.prunedEnd, len(s.records))
+	}
+}
+
+func TestMergeAtExtremeOffsets(t *testing.T) {
+	got := normalizeBatches([]Batch{{math.MaxInt64, math.MaxInt64, 2, 1}, {math.MinInt64, math.MaxInt64, 0, 1}}, Unknown)
+	if diff := cmp.Diff([]Batch{{0, math.MaxInt64 - 1, 0, 1}, {math.MaxInt64, math.MaxInt64, 2, 1}}, got); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestDamagedRecordsAreErrors(t *testing.T) {
+	for _, r := range coordtest.ReadHexRecords(t, "testdata/kafka-4.4-records.txt") {
+		for n := range r.Value {
+			if New(Config{}).Replay(coordinator.RecordMetadata{}, coordinator.Record{Key: r.Key, Value: r.Value[:n]}) == nil {
+				t.Errorf("the first %d bytes of %x were accepted", n, r.Value)
+			}
+		}
+	}
+}
