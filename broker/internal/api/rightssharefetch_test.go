@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/broker/internal/share"
-	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // rightsOfShareSessions has the requests of a share group's members to partition leaders.
@@ -43,9 +42,8 @@ var rightsOfShareSessions = []rightsRow{
 	},
 }
 
-// openShareSession enables share groups, and opens a session for the member m of the group g.
+// openShareSession opens a session for the member m of the group g.
 func (n *node1) openShareSession() {
-	n.commit(&record.FeatureLevelRecord{Name: record.FeatureShare, FeatureLevel: 1})
 	n.SharePartitions = share.NewManager(share.Config{
 		MaxSessions: 1, Store: emptyShareStore{}, Image: n.Image, Layers: n.Layers, Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
 	})

@@ -14,7 +14,6 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/share"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/coordinator/controller"
-	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // The acquire modes of ShareFetch (KIP-1206).
@@ -140,14 +139,13 @@ func shareAcknowledge(ctx context.Context, env *Env, call *Call, req *kmsg.Share
 }
 
 func (c *shareCall) checkGroupAndMember(group, member *string) error {
-	switch {
-	case c.image.FeatureLevel(records.FeatureShare) < 1:
-		return kerr.UnsupportedVersion
-	case group == nil:
+	if group == nil {
 		return kerr.InvalidRequest
-	case !c.env.mayAccessGroup(c.call.Conn, kmsg.ACLOperationRead, *group):
-		return kerr.GroupAuthorizationFailed
-	case member == nil || *member == "" || len(*member) > maxShareMemberIDBytes:
+	}
+	if err := c.env.checkShareGroupAccess(c.call, kmsg.ACLOperationRead, *group); err != nil {
+		return err
+	}
+	if member == nil || *member == "" || len(*member) > maxShareMemberIDBytes {
 		return kerr.InvalidRequest
 	}
 	return nil

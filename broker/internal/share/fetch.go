@@ -128,7 +128,7 @@ func (f *fetch) attachPartitions() (usable bool) {
 				added = append(added, src.partition)
 			}
 		}
-		usable = usable || src.Err == nil
+		usable, f.mayDecline = usable || src.Err == nil, f.mayDecline || src.Err != nil
 	}
 	g.startLoadingLocked(added)
 	g.mu.fetches = append(g.mu.fetches, f)

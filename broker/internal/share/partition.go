@@ -155,7 +155,7 @@ func (p *partition) wakeNextFetchLocked() {
 		return
 	}
 	for _, f := range p.group.mu.fetches {
-		if f.wokenBy == nil && f.session.hasPartitionLocked(p.id) {
+		if (f.wokenBy == nil || f.wokenBy == p) && f.session.hasPartitionLocked(p.id) {
 			f.wokenBy = p
 			signal(f.wakeup)
 			if !f.mayDecline {

@@ -64,7 +64,7 @@ func (q *queue) expect(got, want string) {
 }
 
 func (q *queue) newClient(options ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(q.Addrs()...), kgo.Dialer(q.Dial), kgo.ConnIdleTimeout(10*time.Minute))...)
+	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(q.Addrs()...), kgo.Dialer(q.Dial), kgo.ConnIdleTimeout(10*time.Minute), kgo.RequestTimeoutOverhead(30*time.Second))...)
 	q.require(err)
 	q.t.Cleanup(client.Close)
 	return client
