@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 	"github.com/moldau-broker/moldau/logstore"
@@ -63,6 +65,7 @@ type fetch struct {
 // fetchSource is the state of one partition in a fetch.
 type fetchSource struct {
 	FetchResult
+	inSession           *sessionPartition
 	partition           *partition
 	hasRoom, hasRecords bool
 }
@@ -92,7 +95,8 @@ func (f *fetch) listSources() {
 	}
 	f.sources = make([]fetchSource, len(s.order))
 	for i := range f.sources {
-		f.sources[i].PartitionID = s.order[(s.cursor+i)%len(s.order)]
+		p := s.order[(s.cursor+i)%len(s.order)]
+		f.sources[i] = fetchSource{FetchResult: FetchResult{PartitionID: p.id}, inSession: p, partition: p.lastUsed}
 	}
 	g.mu.Unlock()
 
@@ -101,6 +105,9 @@ func (f *fetch) listSources() {
 		src := &f.sources[i]
 		if src.Err = f.Client.CheckPartition(src.PartitionID); src.Err != nil {
 			unknown = append(unknown, src.PartitionID)
+			if src.partition != nil && errors.Is(src.Err, kerr.UnknownTopicID) {
+				src.Err = kerr.UnknownTopicOrPartition // Kafka's answer for a topic that the session has known.
+			}
 		}
 	}
 	if len(unknown) > maxUnknownPartitions {
@@ -123,11 +130,15 @@ func (f *fetch) attachPartitions() (usable bool) {
 	var added []*partition
 	for i := range f.sources {
 		src := &f.sources[i]
-		if src.partition = g.mu.partitions[src.PartitionID]; src.Err == nil && src.partition == nil {
+		if src.Err == nil && (src.partition == nil || src.partition.evicted != nil) {
+			src.partition = g.mu.partitions[src.PartitionID]
+		}
+		if src.Err == nil && src.partition == nil {
 			if src.partition, src.Err = g.addPartitionLocked(src.PartitionID, f.Client); src.Err == nil {
 				added = append(added, src.partition)
 			}
 		}
+		src.inSession.lastUsed = src.partition
 		usable, f.mayDecline = usable || src.Err == nil, f.mayDecline || src.Err != nil
 	}
 	g.startLoadingLocked(added)
@@ -222,12 +233,9 @@ func (f *fetch) finish() (results []FetchResult) {
 		if len(src.Deliveries) > 0 {
 			s.cursor = (began + i + 1) % len(f.sources)
 		}
-		mustList, inSession := s.partitions[src.PartitionID]
-		if src.Err != nil || len(src.Deliveries) > 0 || mustList && src.hasRoom {
+		if src.Err != nil || len(src.Deliveries) > 0 || src.inSession.mustList && src.hasRoom {
 			results = append(results, src.FetchResult)
-			if inSession {
-				s.partitions[src.PartitionID] = src.Err != nil
-			}
+			src.inSession.mustList = src.Err != nil
 		}
 	}
 	return results

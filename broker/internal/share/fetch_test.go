@@ -139,7 +139,7 @@ func TestTopicDeletionEndsWaitingFetch(t *testing.T) {
 		_, err := kadm.NewClient(q.admin).DeleteTopic(q.t.Context(), topic)
 		q.require(err)
 		q.expect(resultNow(waiting), "NOT_LEADER_FOR_PARTITION")
-		q.expect(a.fetch(1), "UNKNOWN_TOPIC_ID")
+		q.expect(a.fetch(1), "UNKNOWN_TOPIC_OR_PARTITION")
 	})
 }
 

@@ -38,13 +38,10 @@ func runWithQueue(t *testing.T, partitions int, test func(*queue), options ...br
 		q.topicID = topics[topic].ID
 		q.configureGroup("share.auto.offset.reset=earliest")
 		// A first member makes the coordinator create the state of the partitions.
-		for _, req := range []*kmsg.ShareGroupHeartbeatRequest{{SubscribedTopicNames: []string{topic}}, {MemberEpoch: -1}} {
-			req.GroupID, req.MemberID = group, "first"
-			resp, err := req.RequestWith(t.Context(), q.admin)
-			q.require(err)
-			q.require(kerr.ErrorForCode(resp.ErrorCode))
-			time.Sleep(2 * time.Second)
-		}
+		first := q.newClient(kgo.ShareGroup(group), kgo.ConsumeTopics(topic))
+		time.Sleep(15 * time.Second)
+		first.Close()
+		synctest.Wait()
 		test(q)
 	})
 }

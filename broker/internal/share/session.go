@@ -25,14 +25,21 @@ type Session struct {
 	// The group's mutex guards the following fields.
 	nextEpoch    int32
 	stopWatching func() bool // Stops waiting for the end of the connection.
-	// partitions has the partitions that the member fetches from. The value is true if the next
-	// response must list the partition even without records, because it is new or had an error.
-	partitions map[PartitionID]bool
+	partitions   map[PartitionID]*sessionPartition
 	// order has the same partitions. A fetch begins at the index cursor, which lies after the last
 	// partition that gave records, so that no partition starves.
-	order  []PartitionID
+	order  []*sessionPartition
 	cursor int
 	fetch  *fetch // The running fetch, or nil.
+}
+
+// sessionPartition is a partition that a member fetches from. The group's mutex guards it.
+type sessionPartition struct {
+	id PartitionID
+	// mustList is set if the next response must list the partition even without records, because it is
+	// new or had an error.
+	mustList bool
+	lastUsed *partition // Saves a lookup in each fetch. It may be nil or evicted.
 }
 
 // OpenSession opens a session that is closed at the latest when the context of its connection ends.
@@ -56,7 +63,7 @@ func (m *Manager) OpenSession(connection context.Context, groupID, member string
 		g.signalIfUnusedLocked()
 		return nil, kerr.ShareSessionLimitReached
 	}
-	s := &Session{group: g, member: member, nextEpoch: 1, partitions: map[PartitionID]bool{}}
+	s := &Session{group: g, member: member, nextEpoch: 1, partitions: map[PartitionID]*sessionPartition{}}
 	s.stopWatching = context.AfterFunc(connection, func() { s.Close(connection) })
 	g.mu.sessions[member] = s
 	m.sessionCount.Add(1)
@@ -136,21 +143,19 @@ func (s *Session) Close(ctx context.Context) {
 func (s *Session) updatePartitionsLocked(added, forgotten []PartitionID) {
 	for _, id := range added {
 		if !s.hasPartitionLocked(id) {
-			s.partitions[id], s.order = true, append(s.order, id)
+			p := &sessionPartition{id: id, mustList: true}
+			s.partitions[id], s.order = p, append(s.order, p)
 		}
 	}
 	for _, id := range forgotten {
 		delete(s.partitions, id)
 	}
 	if len(s.order) > len(s.partitions) {
-		s.order = slices.Clone(slices.DeleteFunc(s.order, func(id PartitionID) bool { return !s.hasPartitionLocked(id) }))
+		s.order = slices.Clone(slices.DeleteFunc(s.order, func(p *sessionPartition) bool { return !s.hasPartitionLocked(p.id) }))
 	}
 }
 
-func (s *Session) hasPartitionLocked(id PartitionID) bool {
-	_, ok := s.partitions[id]
-	return ok
-}
+func (s *Session) hasPartitionLocked(id PartitionID) bool { return s.partitions[id] != nil }
 
 // PartitionAcks holds the validated acknowledgements for one partition, and their result.
 type PartitionAcks struct {
