@@ -1,0 +1,206 @@
+package streams
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/compat/scenario"
+)
+
+type (
+	heartbeatRequest  = kmsg.StreamsGroupHeartbeatRequest
+	heartbeatResponse = kmsg.StreamsGroupHeartbeatResponse
+	subtopology       = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
+	copartitionGroup  = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
+)
+
+// The status codes in a heartbeat response.
+const (
+	staleTopology int8 = iota
+	missingSourceTopics
+	incorrectlyPartitioned
+	missingInternalTopics
+	shutdownApplication
+	assignmentDelayed
+	missingClientTags
+)
+
+// application is a streams group and its topology.
+type application struct {
+	t             *scenario.T
+	group, input  string
+	subtopologies []subtopology
+}
+
+// newApplication returns an application with the subtopology "0", which reads a new topic. Its group
+// assigns tasks without delay, unless the settings say otherwise.
+func newApplication(t *scenario.T, partitions int32, settings ...string) *application {
+	t.NewestAPIVersion(kmsg.StreamsGroupHeartbeat, 1) // It skips the scenario if the broker has no streams groups.
+	a := &application{t: t, group: t.NewGroupID()}
+	defaults := []string{"streams.initial.rebalance.delay.ms=0"}
+	if t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, a.group, "streams.assignment.interval.ms") != "" {
+		defaults = append(defaults, "streams.assignment.interval.ms=0")
+	}
+	a.configure(append(defaults, settings...)...)
+	a.input = t.NewTopic(partitions)
+	a.subtopologies = []subtopology{{SubtopologyID: "0", SourceTopics: []string{a.input}}}
+	return a
+}
+
+func (a *application) configure(settings ...string) {
+	a.t.SetConfigsAndWait(kmsg.ConfigResourceTypeGroupConfig, a.group, settings...)
+}
+
+func (a *application) newInternalTopicList(partitions int32) []kmsg.TopicInfo {
+	name := a.t.UniqueName("internal")
+	a.t.DeleteTopicOnCleanup(name)
+	return []kmsg.TopicInfo{{Topic: name, NumPartitions: partitions}}
+}
+
+// addChangelog makes the last subtopology stateful.
+func (a *application) addChangelog() *kmsg.TopicInfo {
+	topics := a.newInternalTopicList(0)
+	a.subtopologies[len(a.subtopologies)-1].StateChangelogTopics = topics
+	return &topics[0]
+}
+
+// addRepartitionStage adds a subtopology that reads the output of the last one. It returns the topic between them.
+func (a *application) addRepartitionStage(partitions int32) string {
+	topics, n := a.newInternalTopicList(partitions), len(a.subtopologies)
+	a.subtopologies[n-1].RepartitionSinkTopics = []string{topics[0].Topic}
+	a.subtopologies = append(a.subtopologies, subtopology{SubtopologyID: fmt.Sprint(n), RepartitionSourceTopics: topics})
+	return topics[0].Topic
+}
+
+func describeGroup(t *scenario.T, group string) kmsg.StreamsGroupDescribeResponseGroup {
+	req := &kmsg.StreamsGroupDescribeRequest{Groups: []string{group}, IncludeTopologyDescription: true, IncludeAuthorizedOperations: true}
+	return scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.StreamsGroupDescribeResponse](t, t.NewestAPIVersion(kmsg.StreamsGroupDescribe, 1), req).Groups)
+}
+
+func (a *application) describe() kmsg.StreamsGroupDescribeResponseGroup {
+	g := describeGroup(a.t, a.group)
+	a.t.RequireNoErrorCode("StreamsGroupDescribe", g.ErrorCode)
+	return g
+}
+
+func (a *application) requireState(want string) {
+	scenario.RequireEqual(a.t, "state", a.describe().State, want)
+}
+
+// stabilize sends heartbeats until all members of the group have their target assignment.
+func (a *application) stabilize(members ...*member) {
+	a.t.WaitUntil("a stable group", func() bool {
+		for _, m := range members {
+			m.heartbeat()
+		}
+		return a.describe().State == "Stable"
+	})
+}
+
+// member is a thread of an application. Its fields are those of its next heartbeat.
+type member struct {
+	heartbeatRequest
+
+	t *scenario.T
+}
+
+// newMember returns a member in a process of its own. It has not joined yet.
+func (a *application) newMember(id string) *member {
+	m := &member{t: a.t, heartbeatRequest: heartbeatRequest{
+		Version: a.t.NewestAPIVersion(kmsg.StreamsGroupHeartbeat, 1),
+		Group:   a.group, MemberID: id, ProcessID: new("process-" + id), RebalanceTimeoutMillis: 300_000,
+		Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: slices.Clone(a.subtopologies)},
+	}}
+	m.reset()
+	a.t.Cleanup(func() { a.t.RunOnConn(a.t.Dial(), func() { m.send(withEpoch(-1)) }) })
+	return m
+}
+
+// start adds a member to a group that has the given members, and waits until the group is stable.
+func (a *application) start(id string, others ...*member) *member {
+	m := a.newMember(id)
+	a.stabilize(append(others, m)...)
+	return m
+}
+
+// reset drops the member's tasks, so that its next heartbeat joins the group.
+func (m *member) reset() {
+	m.MemberEpoch, m.ActiveTasks, m.StandbyTasks, m.WarmupTasks = 0, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+}
+
+func withEpoch(epoch int32) func(*heartbeatRequest) {
+	return func(r *heartbeatRequest) { r.MemberEpoch, r.Topology = epoch, nil }
+}
+
+func withoutTasks(r *heartbeatRequest) { r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = nil, nil, nil }
+
+// send sends a heartbeat. The member ignores the response.
+func (m *member) send(changes ...func(*heartbeatRequest)) *heartbeatResponse {
+	req := m.heartbeatRequest
+	if req.MemberEpoch != 0 {
+		req.Topology = nil
+	}
+	for _, change := range changes {
+		change(&req)
+	}
+	return scenario.RoundTrip[*heartbeatResponse](m.t, m.Version, &req)
+}
+
+// heartbeat sends a heartbeat that must succeed. The member accepts the epochs and tasks in the response.
+func (m *member) heartbeat(changes ...func(*heartbeatRequest)) *heartbeatResponse {
+	resp := m.send(changes...)
+	m.t.RequireNoErrorCode("heartbeat of "+m.MemberID, resp.ErrorCode)
+	m.MemberEpoch, m.EndpointInformationEpoch = resp.MemberEpoch, resp.EndpointInformationEpoch
+	if resp.ActiveTasks != nil {
+		m.ActiveTasks, m.StandbyTasks, m.WarmupTasks = resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks
+	}
+	return resp
+}
+
+func (m *member) leave() { m.heartbeat(withEpoch(-1)) }
+
+func (m *member) requireError(want *kerr.Error, message string, changes ...func(*heartbeatRequest)) {
+	resp := m.send(changes...)
+	m.t.RequireErrorCode("heartbeat that should fail with: "+message, resp.ErrorCode, want)
+	m.t.RequireContains("error message", resp.ErrorMessage, message)
+}
+
+// waitForStatus sends heartbeats until a response has a status that contains the text.
+func (m *member) waitForStatus(code int8, text string) {
+	m.t.WaitUntil(fmt.Sprintf("status %d with %q", code, text), func() bool {
+		return slices.ContainsFunc(m.heartbeat().Status, func(s kmsg.StreamsGroupHeartbeatResponseStatus) bool {
+			return s.StatusCode == code && strings.Contains(s.StatusDetail, text)
+		})
+	})
+}
+
+func (m *member) waitForActiveTasks(want ...string) {
+	m.t.WaitUntil(fmt.Sprint("the active tasks ", want), func() bool {
+		m.heartbeat()
+		return slices.Equal(taskNames(m.ActiveTasks), want)
+	})
+}
+
+func (m *member) requireTaskCounts(active, standby int) {
+	scenario.RequireEqualLists(m.t, "numbers of active, standby and warm-up tasks of "+m.MemberID,
+		[]int{len(taskNames(m.ActiveTasks)), len(taskNames(m.StandbyTasks)), len(m.WarmupTasks)}, []int{active, standby, 0})
+}
+
+// taskNames returns sorted names such as 0_3, for partition 3 of subtopology 0.
+func taskNames(lists ...[]kmsg.TaskIDs) (names []string) {
+	for _, ids := range slices.Concat(lists...) {
+		for _, n := range ids.Partitions {
+			names = append(names, fmt.Sprint(ids.SubtopologyID, "_", n))
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func newTaskList(subtopologyID string, partitions ...int32) []kmsg.TaskIDs {
+	return []kmsg.TaskIDs{{SubtopologyID: subtopologyID, Partitions: partitions}}
+}
