@@ -1,0 +1,49 @@
+package topology
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// TestResolve has the cases in which Kafka fails or has no limit. The compatibility suite has the others.
+func TestResolve(t *testing.T) {
+	source := Subtopology{SubtopologyID: "0", SourceTopics: []string{"in"}, RepartitionSinkTopics: []string{"a", "b", "c"}}
+	// The second subtopology reads a, b and c with the given sizes, and joins the topics at the indexes.
+	join := func(a, b, c int32, indexes ...int16) []Subtopology {
+		return []Subtopology{source, {
+			SubtopologyID: "1", CopartitionGroups: []CopartitionGroup{{RepartitionSourceTopics: indexes}},
+			RepartitionSourceTopics: []kmsg.TopicInfo{{Topic: "a", NumPartitions: a}, {Topic: "b", NumPartitions: b}, {Topic: "c", NumPartitions: c}},
+		}}
+	}
+	for name, c := range map[string]struct {
+		subtopologies []Subtopology
+		want          string
+	}{
+		"a fixed size decides its copartition group": {join(1, 0, 0, 0, 1), "a=1 b=1 c=2"},
+		"a fixed size does not affect other groups":  {join(0, 0, 7, 0, 1), "a=2 b=2 c=7"},
+		"two fixed sizes conflict":                   {join(3, 4, 0, 0, 1), "[{a=3, b=4}]"},
+		"an index is too large":                      {join(0, 0, 0, 3), "does not read"},
+		"an index is negative":                       {join(0, 0, 0, -1), "does not read"},
+		"a size is negative":                         {join(-1, 0, 0), "negative partition count"},
+		"an id is used twice":                        {[]Subtopology{source, source}, "defined twice"},
+		"the number of tasks is at the limit":        {join(MaxTasks-2, 0, 0), "a=99998"},
+		"there is one task too many":                 {join(MaxTasks-1, 0, 0), "has 100001 tasks"},
+		"there are too many topics":                  {[]Subtopology{{SourceTopics: slices.Repeat([]string{"in"}, maxTopicReferences+1)}}, "Split the application"},
+	} {
+		plan, err := Resolve(&Topology{Subtopologies: c.subtopologies}, func(topic string) int32 { return map[string]int32{"in": 2}[topic] })
+		parts := []string{fmt.Sprint(err)}
+		if err == nil {
+			parts[0] = fmt.Sprint(plan.Problem)
+			for _, topic := range plan.MissingTopics {
+				parts = append(parts, fmt.Sprint(topic.Topic, "=", topic.NumPartitions))
+			}
+		}
+		if got := strings.Join(parts, " "); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want a text with %q", name, got, c.want)
+		}
+	}
+}
