@@ -58,17 +58,17 @@ func (s *Shard) newConsumerGroupUpdate(g *group) *consumerGroupUpdate {
 
 // startConsumerGroupUpdate looks up a consumer group by id and starts an update of that group. If a
 // member is joining, it may create the group, or convert a classic group to a consumer group.
-func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupUpdate, *apiError) {
+func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupUpdate, *APIError) {
 	g := s.groups[id]
 	switch {
 	case g == nil && !joins:
-		return nil, newAPIError(kerr.GroupIDNotFound, "Consumer group %s not found.", id)
+		return nil, NewAPIError(kerr.GroupIDNotFound, "Consumer group %s not found.", id)
 	case g == nil:
 		return s.newConsumerGroupUpdate(newGroup(id, s.nowMs())), nil
 	case g.consumers != nil:
 		return s.newConsumerGroupUpdate(g), nil
 	case !joins || g.typed != nil:
-		return nil, newAPIError(kerr.GroupIDNotFound, "Group %s is not a consumer group.", id)
+		return nil, NewAPIError(kerr.GroupIDNotFound, "Group %s is not a consumer group.", id)
 	case g.state != empty:
 		return s.upgradeToConsumerGroup(g)
 	}
@@ -80,12 +80,12 @@ func (s *Shard) startConsumerGroupUpdate(id string, joins bool) (*consumerGroupU
 
 // checkGroupCapacity returns an error if the member is new and the group has reached its maximum size. A
 // static member that rejoins with a known instance id does not count as new.
-func (ch *consumerGroupUpdate) checkGroupCapacity(id string, instance *string) *apiError {
+func (ch *consumerGroupUpdate) checkGroupCapacity(id string, instance *string) *APIError {
 	most := ch.s.cfg.Consumer.MaxSize
 	if ch.now.staticMember(instance) != nil || ch.now.members[id] != nil || len(ch.now.members) < most {
 		return nil
 	}
-	return newAPIError(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", most)
+	return NewAPIError(kerr.GroupMaxSizeReached, "The consumer group has reached its maximum capacity of %d members.", most)
 }
 
 func (ch *consumerGroupUpdate) addRecords(records ...coordinator.Record) {
@@ -127,7 +127,7 @@ func (ch *consumerGroupUpdate) apply() {
 
 // updateMember stores a member's updated metadata, such as its subscription. If the update affects
 // the assignment, the group gets a new epoch and a new target assignment.
-func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq Request) *apiError {
+func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq Request) *APIError {
 	changed := ch.now.members[m.id] == nil || !was.sameMetadata(m)
 	renamed := !slices.Equal(was.topics, m.topics)
 	ch.newSubscription = renamed || was.regex != m.regex
@@ -226,7 +226,7 @@ func (ch *consumerGroupUpdate) assignorInput() assign.Group {
 }
 
 // reconcileMember moves a member one step towards its target assignment.
-func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.PartitionSet) (*consumerMember, *apiError) {
+func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.PartitionSet) (*consumerMember, *APIError) {
 	reads := make(map[assign.TopicID]bool)
 	c := assignmentReconciler{
 		epoch: ch.now.assignmentEpoch, target: ch.now.target[m.id], owned: owned, newSubscription: ch.newSubscription,
@@ -243,7 +243,7 @@ func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.P
 	}
 	next, ok := c.nextMemberState(m)
 	if !ok {
-		return nil, newAPIError(kerr.FencedMemberEpoch,
+		return nil, NewAPIError(kerr.FencedMemberEpoch,
 			"The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.")
 	}
 	if next.sameAssignment(m) {

@@ -102,13 +102,13 @@ func (ch *consumerGroupUpdate) updateAssignmentAfterJoin(was, m *consumerMember,
 	downgraded = replaced != nil && replaced.classic == nil && ch.shouldDowngradeToClassic(1, m)
 	ch.noAssign = downgraded
 	if err := ch.updateMember(was, m, rq); err != nil {
-		return nil, false, err.code
+		return nil, false, err.Code
 	}
 	next = m
 	if !downgraded || ch.now.assignmentEpoch >= ch.now.epoch {
-		var err *apiError
+		var err *APIError
 		if next, err = ch.reconcileMember(m, owned); err != nil {
-			return nil, false, err.code
+			return nil, false, err.Code
 		}
 	}
 	if downgraded {

@@ -15,15 +15,16 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// apiError is the error code and message of a rejected request. The message uses Kafka's
+// APIError is the error code and message of a rejected request. The message uses Kafka's
 // wording, because clients show it to their users.
-type apiError struct {
-	code    int16
-	message string
+type APIError struct {
+	Code    int16
+	Message string
 }
 
-func newAPIError(err *kerr.Error, format string, args ...any) *apiError {
-	return &apiError{err.Code, fmt.Sprintf(format, args...)}
+// NewAPIError returns an error with a formatted message.
+func NewAPIError(err *kerr.Error, format string, args ...any) *APIError {
+	return &APIError{err.Code, fmt.Sprintf(format, args...)}
 }
 
 // beatMakesNoID is the first ConsumerGroupHeartbeat version in which the client, not the
@@ -44,42 +45,42 @@ func (s *Shard) handleConsumerGroupHeartbeat(t coordinator.RequestID, rq Request
 		err = s.joinOrUpdateConsumer(rq, req, resp)
 	}
 	if err != nil {
-		*resp = kmsg.ConsumerGroupHeartbeatResponse{Version: req.Version, ErrorCode: err.code, ErrorMessage: &err.message}
+		*resp = kmsg.ConsumerGroupHeartbeatResponse{Version: req.Version, ErrorCode: err.Code, ErrorMessage: &err.Message}
 	}
 	s.queueReply(t, resp)
 }
 
 // validateConsumerHeartbeat runs the checks of a ConsumerGroupHeartbeat request that do not depend on the
 // group's state.
-func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *apiError {
+func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) *APIError {
 	blank := func(v *string) bool { return v != nil && strings.TrimSpace(*v) == "" }
 	needsID := req.Version >= beatMakesNoID || req.MemberEpoch > 0 || req.MemberEpoch == epochLeaves
 	switch {
 	case needsID && blank(&req.MemberID):
-		return newAPIError(kerr.InvalidRequest, "MemberId can't be empty.")
+		return NewAPIError(kerr.InvalidRequest, "MemberId can't be empty.")
 	case blank(&req.Group):
-		return newAPIError(kerr.InvalidRequest, "GroupId can't be empty.")
+		return NewAPIError(kerr.InvalidRequest, "GroupId can't be empty.")
 	case blank(req.InstanceID):
-		return newAPIError(kerr.InvalidRequest, "InstanceId can't be empty.")
+		return NewAPIError(kerr.InvalidRequest, "InstanceId can't be empty.")
 	case blank(req.RackID):
-		return newAPIError(kerr.InvalidRequest, "RackId can't be empty.")
+		return NewAPIError(kerr.InvalidRequest, "RackId can't be empty.")
 	case req.MemberEpoch < epochLeavesFor:
-		return newAPIError(kerr.InvalidRequest, "MemberEpoch is invalid.")
+		return NewAPIError(kerr.InvalidRequest, "MemberEpoch is invalid.")
 	case req.MemberEpoch == epochLeavesFor && req.InstanceID == nil:
-		return newAPIError(kerr.InvalidRequest, "InstanceId can't be null.")
+		return NewAPIError(kerr.InvalidRequest, "InstanceId can't be null.")
 	}
 	if req.MemberEpoch == epochJoins {
 		switch {
 		case req.RebalanceTimeoutMillis == noRebalanceLimit:
-			return newAPIError(kerr.InvalidRequest, "RebalanceTimeoutMs must be provided in first request.")
+			return NewAPIError(kerr.InvalidRequest, "RebalanceTimeoutMs must be provided in first request.")
 		case req.Topics == nil || len(req.Topics) > 0:
-			return newAPIError(kerr.InvalidRequest, "TopicPartitions must be empty when (re-)joining.")
+			return NewAPIError(kerr.InvalidRequest, "TopicPartitions must be empty when (re-)joining.")
 		case req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
-			return newAPIError(kerr.InvalidRequest, "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
+			return NewAPIError(kerr.InvalidRequest, "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
 		}
 	}
 	if req.ServerAssignor != nil && !slices.Contains(s.cfg.Consumer.Assignors, *req.ServerAssignor) {
-		return newAPIError(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.",
+		return NewAPIError(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.",
 			*req.ServerAssignor, strings.Join(s.cfg.Consumer.Assignors, ", "))
 	}
 	return nil
@@ -87,7 +88,7 @@ func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatReques
 
 // joinOrUpdateConsumer handles a ConsumerGroupHeartbeat that is not a request to leave: either a join
 // or a regular heartbeat.
-func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *apiError {
+func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *APIError {
 	if req.MemberID == "" {
 		req.MemberID = s.newConsumerMemberID()
 	}
@@ -156,7 +157,7 @@ func (m *consumerMember) updateFromHeartbeat(rq Request, req *kmsg.ConsumerGroup
 
 // getOrCreateMember looks up the member that sent a heartbeat, or creates it if it is joining for the
 // first time.
-func (ch *consumerGroupUpdate) getOrCreateMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.PartitionSet) (*consumerMember, *apiError) {
+func (ch *consumerGroupUpdate) getOrCreateMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.PartitionSet) (*consumerMember, *APIError) {
 	if req.InstanceID != nil {
 		return ch.getOrCreateStaticMember(req, joins, owned)
 	}
@@ -165,7 +166,7 @@ func (ch *consumerGroupUpdate) getOrCreateMember(req *kmsg.ConsumerGroupHeartbea
 	case m == nil && joins:
 		return newConsumerMember(req.MemberID), nil
 	case m == nil:
-		return nil, newAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, req.Group)
+		return nil, NewAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, req.Group)
 	}
 	return m, m.validateEpoch(req.MemberEpoch, owned)
 }
@@ -173,7 +174,7 @@ func (ch *consumerGroupUpdate) getOrCreateMember(req *kmsg.ConsumerGroupHeartbea
 // getOrCreateStaticMember looks up or creates the static member that sent a heartbeat. A rejoining member
 // replaces the previous member with the same instance id, provided that the previous member
 // has left.
-func (ch *consumerGroupUpdate) getOrCreateStaticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.PartitionSet) (*consumerMember, *apiError) {
+func (ch *consumerGroupUpdate) getOrCreateStaticMember(req *kmsg.ConsumerGroupHeartbeatRequest, joins bool, owned assign.PartitionSet) (*consumerMember, *APIError) {
 	instance := *req.InstanceID
 	old := ch.now.staticMember(req.InstanceID)
 	switch {
@@ -183,15 +184,15 @@ func (ch *consumerGroupUpdate) getOrCreateStaticMember(req *kmsg.ConsumerGroupHe
 		}
 		return newConsumerMember(req.MemberID), nil
 	case old == nil:
-		return nil, newAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", instance)
+		return nil, NewAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", instance)
 	case joins && old.classic == nil && old.epoch != epochLeavesFor:
-		return nil, newAPIError(kerr.UnreleasedInstanceID,
+		return nil, NewAPIError(kerr.UnreleasedInstanceID,
 			"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 			req.MemberID, instance, old.id)
 	case joins:
 		return ch.replaceStaticMember(old, req.MemberID), nil
 	case old.id != req.MemberID:
-		return nil, newAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
+		return nil, NewAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
 			req.MemberID, instance, old.id)
 	}
 	return old, old.validateEpoch(req.MemberEpoch, owned)
@@ -200,43 +201,43 @@ func (ch *consumerGroupUpdate) getOrCreateStaticMember(req *kmsg.ConsumerGroupHe
 // validateEpoch returns an error if the member epoch in a heartbeat is invalid. The member may
 // have missed the response with its new epoch, so the previous epoch is also accepted if all
 // partitions that the member owns are assigned to it.
-func (m *consumerMember) validateEpoch(epoch int32, owned assign.PartitionSet) *apiError {
+func (m *consumerMember) validateEpoch(epoch int32, owned assign.PartitionSet) *APIError {
 	const told = "The consumer group member has a %s member epoch (%d) than the one known by the group coordinator (%d). " +
 		"The member must abandon all its partitions and rejoin."
 	switch {
 	case epoch == epochJoins || epoch == m.epoch:
 		return nil
 	case epoch > m.epoch:
-		return newAPIError(kerr.FencedMemberEpoch, told, "greater", epoch, m.epoch)
+		return NewAPIError(kerr.FencedMemberEpoch, told, "greater", epoch, m.epoch)
 	case epoch != m.previousEpoch || owned == nil || !owned.IsSubsetOf(m.assigned):
-		return newAPIError(kerr.FencedMemberEpoch, told, "smaller", epoch, m.epoch)
+		return NewAPIError(kerr.FencedMemberEpoch, told, "smaller", epoch, m.epoch)
 	}
 	return nil
 }
 
 // handleConsumerLeave handles the heartbeat of a member that leaves the group, either permanently
 // or, for a static member, temporarily.
-func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *apiError {
+func (s *Shard) handleConsumerLeave(req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *APIError {
 	g := s.groups[req.Group]
 	switch {
 	case g == nil:
-		return newAPIError(kerr.GroupIDNotFound, "Group %s not found.", req.Group)
+		return NewAPIError(kerr.GroupIDNotFound, "Group %s not found.", req.Group)
 	case g.consumers == nil:
-		return newAPIError(kerr.GroupIDNotFound, "Group %s is not a consumer group.", req.Group)
+		return NewAPIError(kerr.GroupIDNotFound, "Group %s is not a consumer group.", req.Group)
 	}
 	m := g.consumers.members[req.MemberID]
 	if req.InstanceID != nil {
 		m = g.consumers.staticMember(req.InstanceID)
 		switch {
 		case m == nil:
-			return newAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *req.InstanceID)
+			return NewAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *req.InstanceID)
 		case m.id != req.MemberID:
-			return newAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
+			return NewAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.",
 				req.MemberID, *req.InstanceID, m.id)
 		}
 	}
 	if m == nil {
-		return newAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, req.Group)
+		return NewAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", req.MemberID, req.Group)
 	}
 	resp.MemberID, resp.MemberEpoch = &m.id, req.MemberEpoch
 	if req.MemberEpoch == epochLeavesFor {

@@ -18,7 +18,7 @@ const newestConsumerProtocol = 3
 // upgradeToConsumerGroup converts a classic group to a consumer group when a client joins with the consumer
 // protocol. The existing members stay, and their current partitions become their target
 // assignment. Members that are waiting for a rebalance must rejoin.
-func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *apiError) {
+func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *APIError) {
 	if err := s.checkGroupUpgradeAllowed(g); err != nil {
 		return nil, err
 	}
@@ -59,11 +59,11 @@ func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *apiErro
 
 // groupUpgradeError returns the GROUP_ID_NOT_FOUND error that explains why a classic group cannot
 // be upgraded to a consumer group.
-func groupUpgradeError(g *group, why string, args ...any) *apiError {
-	return newAPIError(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.id, fmt.Sprintf(why, args...))
+func groupUpgradeError(g *group, why string, args ...any) *APIError {
+	return NewAPIError(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.id, fmt.Sprintf(why, args...))
 }
 
-func (s *Shard) checkGroupUpgradeAllowed(g *group) *apiError {
+func (s *Shard) checkGroupUpgradeAllowed(g *group) *APIError {
 	switch {
 	case !s.cfg.Consumer.Upgrade:
 		return groupUpgradeError(g, "online upgrade is disabled")
@@ -76,7 +76,7 @@ func (s *Shard) checkGroupUpgradeAllowed(g *group) *apiError {
 }
 
 // toConsumerMember converts a member of a classic group to a member of a consumer group.
-func (s *Shard) toConsumerMember(g *group, m *classicGroupMember) (*consumerMember, *apiError) {
+func (s *Shard) toConsumerMember(g *group, m *classicGroupMember) (*consumerMember, *APIError) {
 	const malformed = "the embedded consumer protocol is malformed"
 	name := ""
 	if g.protocol != nil {
@@ -102,7 +102,7 @@ func (s *Shard) toConsumerMember(g *group, m *classicGroupMember) (*consumerMemb
 		return nil, groupUpgradeError(g, malformed)
 	}
 	if len(a.UserData) > 0 {
-		return nil, newAPIError(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because an unsupported custom assignor is in use. "+
+		return nil, NewAPIError(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because an unsupported custom assignor is in use. "+
 			"Please refer to the documentation or switch to a default assignor before re-attempting the upgrade.", g.id)
 	}
 	for _, at := range a.Topics {

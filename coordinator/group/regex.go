@@ -74,7 +74,7 @@ func (r ResolveRegexRequest) MatchTopics() ResolveRegexResult {
 }
 
 // validateRegex returns an error if a pattern is invalid.
-func validateRegex(expr string) *apiError {
+func validateRegex(expr string) *APIError {
 	_, err := pattern.Compile(expr)
 	if err == nil {
 		return nil
@@ -83,7 +83,7 @@ func validateRegex(expr string) *apiError {
 	if bad, ok := errors.AsType[*syntax.Error](err); ok {
 		why = bad.Code.String()
 	}
-	return newAPIError(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", expr, why)
+	return NewAPIError(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", expr, why)
 }
 
 // regexResolutionState tracks this coordinator's latest search for the topics that match a group's
@@ -98,7 +98,7 @@ type regexResolutionState struct {
 // changeSubscribedRegex prepares the group for a change of a member's subscription regex. It
 // returns true if the change takes effect immediately. It returns false if the regex is unchanged,
 // or if the topics that match the new regex are not known yet.
-func (ch *consumerGroupUpdate) changeSubscribedRegex(was, is string) (matched bool, err *apiError) {
+func (ch *consumerGroupUpdate) changeSubscribedRegex(was, is string) (matched bool, err *APIError) {
 	if was == is {
 		return false, nil
 	}

@@ -1,7 +1,6 @@
 package streams
 
 import (
-	"fmt"
 	"math"
 	"time"
 
@@ -47,7 +46,7 @@ func (c *Coordinator) Handle(call group.Call, id coordinator.RequestID, in any) 
 	case *kmsg.StreamsGroupTopologyDescriptionUpdateRequest:
 		resp := req.ResponseKind().(*kmsg.StreamsGroupTopologyDescriptionUpdateResponse)
 		if err := c.storeDescription(call, req); err != nil {
-			resp.ErrorCode, resp.ErrorMessage = err.code, &err.message
+			resp.ErrorCode, resp.ErrorMessage = err.Code, &err.Message
 		}
 		call.Reply(id, resp)
 	default:
@@ -110,22 +109,12 @@ func (c *Coordinator) getSettings(call group.Call, groupID string) settings {
 	return settings{call.Cluster().GroupConfig(groupID), c.brokerSetting}
 }
 
-func (c *Coordinator) findGroup(call group.Call, id string) (*streamsGroup, *apiError) {
+func (c *Coordinator) findGroup(call group.Call, id string) (*streamsGroup, *group.APIError) {
 	switch {
 	case c.groups[id] != nil:
 		return c.groups[id], nil
 	case call.HasGroup(id):
-		return nil, newAPIError(kerr.GroupIDNotFound, "Group %s is not a streams group.", id)
+		return nil, group.NewAPIError(kerr.GroupIDNotFound, "Group %s is not a streams group.", id)
 	}
-	return nil, newAPIError(kerr.GroupIDNotFound, "Group %s not found.", id)
-}
-
-// apiError is the error code and message of a rejected request.
-type apiError struct {
-	code    int16
-	message string
-}
-
-func newAPIError(err *kerr.Error, format string, args ...any) *apiError {
-	return &apiError{err.Code, fmt.Sprintf(format, args...)}
+	return nil, group.NewAPIError(kerr.GroupIDNotFound, "Group %s not found.", id)
 }

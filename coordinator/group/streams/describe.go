@@ -25,7 +25,7 @@ func (c *Coordinator) describeGroups(call group.Call, req *kmsg.StreamsGroupDesc
 		out := kmsg.NewStreamsGroupDescribeResponseGroup()
 		out.Group = id
 		if g, err := c.findGroup(call, id); err != nil {
-			out.ErrorCode, out.ErrorMessage = err.code, &err.message
+			out.ErrorCode, out.ErrorMessage = err.Code, &err.Message
 		} else {
 			g.describeInto(&out, req.IncludeTopologyDescription)
 		}

@@ -43,9 +43,9 @@ func (d *descriptionState) tryRequestUpload(now time.Time) bool {
 }
 
 // storeDescription handles StreamsGroupTopologyDescriptionUpdate (93), version 0.
-func (c *Coordinator) storeDescription(call group.Call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) *apiError {
+func (c *Coordinator) storeDescription(call group.Call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) *group.APIError {
 	if !c.getSettings(call, req.Group).storesDescriptions() {
-		return newAPIError(kerr.UnsupportedVersion, "The broker has no streams group topology description plugin configured.")
+		return group.NewAPIError(kerr.UnsupportedVersion, "The broker has no streams group topology description plugin configured.")
 	}
 	if err := validateIDs(req.Group, req.MemberID); err != nil {
 		return err
@@ -58,29 +58,29 @@ func (c *Coordinator) storeDescription(call group.Call, req *kmsg.StreamsGroupTo
 		return err
 	}
 	if req.TopologyEpoch != g.topology.Epoch {
-		return newAPIError(kerr.InvalidRequest, "Topology epoch %d does not match the group's current topology epoch %d.", req.TopologyEpoch, g.topology.Epoch)
+		return group.NewAPIError(kerr.InvalidRequest, "Topology epoch %d does not match the group's current topology epoch %d.", req.TopologyEpoch, g.topology.Epoch)
 	}
 	if err := validateNodeTypes(req.TopologyDescription); err != nil {
 		return err
 	}
 	if size := len(req.AppendTo(nil)); size > maxDescriptionBytes {
-		return newAPIError(kerr.StreamsTopologyDescriptionUpdateFailed, "The description has %d bytes, but the broker stores at most %d.", size, maxDescriptionBytes)
+		return group.NewAPIError(kerr.StreamsTopologyDescriptionUpdateFailed, "The description has %d bytes, but the broker stores at most %d.", size, maxDescriptionBytes)
 	}
 	g.description.stored = (*kmsg.StreamsGroupDescribeResponseGroupTopologyDescription)(&req.TopologyDescription)
 	return nil
 }
 
-func validateNodeTypes(d kmsg.TopologyDescription) *apiError {
+func validateNodeTypes(d kmsg.TopologyDescription) *group.APIError {
 	for _, s := range d.Subtopologies {
 		for _, node := range s.Nodes {
 			if node.NodeType < sourceNode || node.NodeType > sinkNode {
-				return newAPIError(kerr.InvalidRequest, "Unknown topology node type: %d", node.NodeType)
+				return group.NewAPIError(kerr.InvalidRequest, "Unknown topology node type: %d", node.NodeType)
 			}
 		}
 	}
 	for _, store := range d.GlobalStores {
 		if store.Source.NodeType != sourceNode || store.Processor.NodeType != processorNode {
-			return newAPIError(kerr.InvalidRequest, "Global store must be composed of a source and a processor node.")
+			return group.NewAPIError(kerr.InvalidRequest, "Global store must be composed of a source and a processor node.")
 		}
 	}
 	return nil

@@ -57,12 +57,12 @@ func (c *Coordinator) handleHeartbeat(call group.Call, rq group.Request, req *km
 		err = c.joinOrUpdateMember(call, rq, req, reply)
 	}
 	if err != nil {
-		return NewHeartbeatErrorReply(req, err.code, &err.message)
+		return NewHeartbeatErrorReply(req, err.Code, &err.Message)
 	}
 	return reply
 }
 
-func (c *Coordinator) leaveGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) *apiError {
+func (c *Coordinator) leaveGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) *group.APIError {
 	g, err := c.findGroup(call, req.Group)
 	if err != nil {
 		return err
@@ -89,37 +89,37 @@ func (g *streamsGroup) noteShutdownRequest(req *kmsg.StreamsGroupHeartbeatReques
 }
 
 // findMember returns the member that sent a request. instanceID may be nil.
-func (g *streamsGroup) findMember(id string, instanceID *string) (member, *apiError) {
+func (g *streamsGroup) findMember(id string, instanceID *string) (member, *group.APIError) {
 	if instanceID == nil {
 		m, ok := g.members[id]
 		if !ok {
-			return m, newAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", id, g.id)
+			return m, group.NewAPIError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", id, g.id)
 		}
 		return m, nil
 	}
 	m, ok := g.findStaticMember(instanceID, id)
 	switch {
 	case !ok:
-		return m, newAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *instanceID)
+		return m, group.NewAPIError(kerr.UnknownMemberID, "Instance id %s is unknown.", *instanceID)
 	case m.id != id:
-		return m, newAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", id, *instanceID, m.id)
+		return m, group.NewAPIError(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", id, *instanceID, m.id)
 	}
 	return m, nil
 }
 
 // findOrNewGroup returns the group for a heartbeat. A joining member may create the group, also in
 // place of a classic group without members.
-func (c *Coordinator) findOrNewGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *apiError) {
+func (c *Coordinator) findOrNewGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *group.APIError) {
 	switch exists := call.HasGroup(req.Group); {
 	case req.MemberEpoch == epochJoin && (!exists || call.IsEmptyClassicGroup(req.Group)):
 		return newStreamsGroup(req.Group), nil
 	case !exists:
-		return nil, newAPIError(kerr.GroupIDNotFound, "Streams group %s not found.", req.Group)
+		return nil, group.NewAPIError(kerr.GroupIDNotFound, "Streams group %s not found.", req.Group)
 	}
 	return c.findGroup(call, req.Group)
 }
 
-func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest, reply *HeartbeatReply) *apiError {
+func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest, reply *HeartbeatReply) *group.APIError {
 	g, err := c.findOrNewGroup(call, req)
 	if err != nil {
 		return err
@@ -162,7 +162,7 @@ func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req 
 }
 
 // admitMember returns the sender of a heartbeat in the state that it had before the heartbeat.
-func (u *update) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskSet) (member, *apiError) {
+func (u *update) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskSet) (member, *group.APIError) {
 	if req.MemberEpoch != epochJoin {
 		m, err := u.findMember(req.MemberID, req.InstanceID)
 		if err != nil {
@@ -176,11 +176,11 @@ func (u *update) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskS
 	case isKnownInstance && static.epoch == epochTemporaryLeave:
 		return u.replaceStaticMember(static, req.MemberID), nil
 	case isKnownInstance:
-		return member{}, newAPIError(kerr.UnreleasedInstanceID,
+		return member{}, group.NewAPIError(kerr.UnreleasedInstanceID,
 			"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 			req.MemberID, *req.InstanceID, static.id)
 	case !isKnownMember && int64(len(u.members)) >= limit:
-		return member{}, newAPIError(kerr.GroupMaxSizeReached, "The streams group has reached its maximum capacity of %d members.", limit)
+		return member{}, group.NewAPIError(kerr.GroupMaxSizeReached, "The streams group has reached its maximum capacity of %d members.", limit)
 	}
 	return u.getOrNewMember(req.MemberID), nil
 }
@@ -219,7 +219,7 @@ func (u *update) updateMemberMetadata(before member, rq group.Request, req *kmsg
 
 // acceptTopology stores the topology of a group's first member. Later members must send the same
 // topology, or one with an older epoch. t is nil unless the member joins.
-func (u *update) acceptTopology(t *topology.Topology) *apiError {
+func (u *update) acceptTopology(t *topology.Topology) *group.APIError {
 	isSame := func(a, b topology.Subtopology) bool {
 		return bytes.Equal(appendSubtopology(nil, a), appendSubtopology(nil, b))
 	}
@@ -229,13 +229,13 @@ func (u *update) acceptTopology(t *topology.Topology) *apiError {
 		u.topology = indexTopology(t)
 		u.addRecords(encodeTopologyRecord(u.id, t))
 	case t.Epoch != u.topology.Epoch || !maps.EqualFunc(indexTopology(t).byID, u.topology.byID, isSame):
-		return newAPIError(kerr.InvalidRequest, "Topology updates are not supported yet.")
+		return group.NewAPIError(kerr.InvalidRequest, "Topology updates are not supported yet.")
 	}
 	return nil
 }
 
 // storeTaskOffsets remembers the changelog offsets in a heartbeat.
-func (u *update) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *apiError) {
+func (u *update) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *group.APIError) {
 	if req.TaskOffsets == nil && req.TaskEndOffsets == nil {
 		return nil
 	}
@@ -253,7 +253,7 @@ func (u *update) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *
 
 // parseTaskOffsets returns the previous offsets if the list is null. It ignores unknown subtopologies,
 // whose state an older version of the application may have left on the member's disk.
-func (g *streamsGroup) parseTaskOffsets(list []kmsg.TaskOffset, previous map[topology.Task]int64) (map[topology.Task]int64, *apiError) {
+func (g *streamsGroup) parseTaskOffsets(list []kmsg.TaskOffset, previous map[topology.Task]int64) (map[topology.Task]int64, *group.APIError) {
 	if list == nil {
 		return previous, nil
 	}
@@ -265,7 +265,7 @@ func (g *streamsGroup) parseTaskOffsets(list []kmsg.TaskOffset, previous map[top
 		}
 		task := topology.Task{Subtopology: s.SubtopologyID, Partition: o.Partition}
 		if _, seen := offsets[task]; seen {
-			return nil, newAPIError(kerr.InvalidRequest, "Task offsets contain a duplicate entry for subtopology %s and partition %d.", o.SubtopologyID, o.Partition)
+			return nil, group.NewAPIError(kerr.InvalidRequest, "Task offsets contain a duplicate entry for subtopology %s and partition %d.", o.SubtopologyID, o.Partition)
 		}
 		offsets[task] = o.Offset
 	}

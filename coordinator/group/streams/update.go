@@ -133,7 +133,7 @@ func (u *update) replaceStaticMember(m member, newID string) member {
 }
 
 // refreshPlan compares the topology with the cluster's topics, if these have changed.
-func (u *update) refreshPlan() *apiError {
+func (u *update) refreshPlan() *group.APIError {
 	cluster := u.call.Cluster()
 	if u.plan != nil && u.planVersion == cluster.Version() {
 		return nil
@@ -148,7 +148,7 @@ func (u *update) refreshPlan() *apiError {
 		return t.Partitions
 	})
 	if err != nil {
-		return newAPIError(kerr.StreamsInvalidTopology, "%v", err)
+		return group.NewAPIError(kerr.StreamsInvalidTopology, "%v", err)
 	}
 	validated := u.topology.Epoch
 	if plan.Problem != nil {
