@@ -241,7 +241,13 @@ func (d *configDescriber) describeGroupConfigs(name string) ([]kmsg.DescribeConf
 	layers := d.env.Layers(d.im)
 	layers.Group = d.im.Config(controller.KindGroup, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, def := range config.GroupSettings() {
+	defs := slices.Clone(config.GroupSettings())
+	for _, setting := range slices.Sorted(maps.Keys(layers.Group)) {
+		if def, ok := config.LookupGroupSetting(setting); ok && def.Internal { // Kafka lists an internal setting once it is set.
+			defs = append(defs, def)
+		}
+	}
+	for _, def := range defs {
 		if d.isRequested(def.Name) {
 			synonyms := layers.GroupSynonyms(def)
 			out = append(out, d.describeSetting(def, synonyms[0].Value, false, synonyms))
