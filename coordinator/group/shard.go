@@ -309,8 +309,12 @@ func (s *Shard) cancelTimer(key timerKey) {
 	s.eff.Timers = append(s.eff.Timers, coordinator.Timer{Key: key})
 }
 
-// newMemberID returns a member id as Kafka generates it: a prefix and a random UUID.
-func (s *Shard) newMemberID(prefix string) string { return prefix + "-" + s.randomUUIDString() }
+// newMemberID returns a member id as Kafka generates it: a prefix and a random UUID. It shortens
+// a very long prefix, because records store the length of the id in 16 bits.
+func (s *Shard) newMemberID(prefix string) string {
+	const maxPrefixRunes = 8000 // A rune has at most four bytes.
+	return fmt.Sprintf("%.*s-%s", maxPrefixRunes, prefix, s.randomUUIDString())
+}
 
 // randomUUIDString returns a random UUID.
 func (s *Shard) randomUUIDString() string {
