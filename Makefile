@@ -171,6 +171,11 @@ faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rol
 	cd integration && $(GO) test -count=1 -timeout 0 -v -run '^TestFaults$$' . \
 		-faults $(or $(DURATION),2m) -faults.seed $(or $(SEED),1) -faults.only '$(ONLY)' $(if $(SECURE),-faults.secure)
 
+.PHONY: streams-groups
+streams-groups: ## Kafka Streams with group.protocol=streams across kill -9, and kafka-streams-groups; also BROKER=apache
+	compat/apache/control tools
+	cd integration && $(GO) test -count=1 -v -run TestStreamsGroupAcrossKill . -streams-groups -against $(BROKER)
+
 .PHONY: mixed
 mixed: build ## clusters of Moldau and Apache Kafka 4.2 and 4.4 together, judged by Apache's tools
 	compat/apache/control tools

@@ -13,8 +13,9 @@ import org.apache.kafka.streams.kstream.Produced;
  * Counts the words of a topic's lines with Kafka Streams, exactly once, until standard input is
  * closed.
  *
- * <p>Arguments: bootstrap, application id, input topic, output topic, state directory. Without a
- * cache each word of the input becomes one record of the output: the word and its count so far.
+ * <p>Arguments: bootstrap, application id, input topic, output topic, state directory, and further
+ * settings as NAME=VALUE. Without a cache each word of the input becomes one record of the output:
+ * the word and its count so far.
  */
 public final class WordCount {
     private WordCount() {}
@@ -31,8 +32,11 @@ public final class WordCount {
         p.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         p.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         p.put(StreamsConfig.consumerPrefix(ConsumerConfig.AUTO_OFFSET_RESET_CONFIG), "earliest");
-        // The shortest that brokers allow: a killed application's share is given on soon.
-        p.put(StreamsConfig.consumerPrefix(ConsumerConfig.SESSION_TIMEOUT_MS_CONFIG), 6000);
+        Arrays.stream(args).skip(5).map(setting -> setting.split("=", 2)).forEach(pair -> p.put(pair[0], pair[1]));
+        if (!p.containsKey(StreamsConfig.GROUP_PROTOCOL_CONFIG)) {
+            // With the shortest session that brokers allow, the tasks of a killed application move soon.
+            p.put(StreamsConfig.consumerPrefix(ConsumerConfig.SESSION_TIMEOUT_MS_CONFIG), 6000);
+        }
 
         StreamsBuilder builder = new StreamsBuilder();
         builder.<String, String>stream(args[2])

@@ -18,7 +18,7 @@
   <packaging>pom</packaging>
 
   <properties>
-    <kafka.version>4.2.2</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <log4j.version>2.25.5</log4j.version>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
