@@ -105,7 +105,7 @@ func (c *shareCall) findFetchSession(req *kmsg.ShareFetchRequest) error {
 		req.ShareSessionEpoch == share.OpeningEpoch && len(c.acks) > 0:
 		err = kerr.InvalidRequest
 	case req.ShareSessionEpoch == share.OpeningEpoch:
-		c.session, err = c.env.SharePartitions.OpenSession(cmp.Or(c.call.Conn.Lifetime, context.Background()), *req.GroupID, *req.MemberID)
+		c.session, err = c.env.SharePartitions.OpenSession(cmp.Or(c.call.Conn.Lifetime, context.Background()), c.call.Conn.Draining, *req.GroupID, *req.MemberID)
 	default:
 		c.session, err = c.env.SharePartitions.ContinueSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
 	}

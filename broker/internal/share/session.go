@@ -43,8 +43,9 @@ type sessionPartition struct {
 }
 
 // OpenSession opens a session that is closed at the latest when the context of its connection ends.
-// It replaces an earlier session of the member, which keeps its locks.
-func (m *Manager) OpenSession(connection context.Context, groupID, member string) (*Session, error) {
+// It replaces an earlier session of the member, which keeps its locks. The channel draining, which may
+// be nil, is closed before a stopping broker closes its connections.
+func (m *Manager) OpenSession(connection context.Context, draining <-chan struct{}, groupID, member string) (*Session, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.lifetime.Err() != nil {
@@ -64,7 +65,13 @@ func (m *Manager) OpenSession(connection context.Context, groupID, member string
 		return nil, kerr.ShareSessionLimitReached
 	}
 	s := &Session{group: g, member: member, nextEpoch: 1, partitions: map[PartitionID]*sessionPartition{}}
-	s.stopWatching = context.AfterFunc(connection, func() { s.Close(connection) })
+	s.stopWatching = context.AfterFunc(connection, func() {
+		select {
+		case <-draining: // A release would use up a delivery attempt, although the member did not fail.
+		default:
+			s.Close(connection)
+		}
+	})
 	g.mu.sessions[member] = s
 	m.sessionCount.Add(1)
 	return s, nil
