@@ -26,7 +26,7 @@ var (
 	metricGauge          = protobufTag{5, protowire.BytesType}
 	metricSum            = protobufTag{7, protowire.BytesType}
 	dataPoints           = protobufTag{1, protowire.BytesType}
-	sumTemporality       = protobufTag{2, protowire.VarintType}
+	dataTemporality      = protobufTag{2, protowire.VarintType}
 	pointDouble          = protobufTag{4, protowire.Fixed64Type}
 	pointInt             = protobufTag{6, protowire.Fixed64Type}
 	pointAttributes      = protobufTag{7, protowire.BytesType}
@@ -40,9 +40,10 @@ var (
 
 const temporalityDelta = 1
 
-// metricDataPoint is one data point of a gauge or a sum.
+// metricDataPoint is the value of one series. A point of a histogram becomes several of them.
 type metricDataPoint struct {
 	name       string
+	suffix     string            // For the parts of a histogram, such as "_count".
 	attributes []metricAttribute // The attributes of the resource come first.
 	value      float64
 	delta      bool // The value is the change since the previous push.
@@ -50,7 +51,7 @@ type metricDataPoint struct {
 
 type metricAttribute struct{ key, value string }
 
-// decodeOTLP calls visit for each point of the wanted gauges and sums in a MetricsData message.
+// decodeOTLP calls visit for each point of the wanted metrics in a MetricsData message.
 // The attributes of a point are valid only during the call.
 func decodeOTLP(data []byte, wanted func(name string) bool, visit func(metricDataPoint)) error {
 	var d protobufDecoder
@@ -73,20 +74,33 @@ type protobufDecoder struct{ err error }
 // visitDataPoints calls visit for each data point of the metric. The argument p supplies the name and
 // the attributes that all these points share.
 func (d *protobufDecoder) visitDataPoints(metric []byte, p metricDataPoint, visit func(metricDataPoint)) {
-	data, shared := d.lastFieldWithTags(metric, metricGauge, metricSum), len(p.attributes)
-	p.delta = data.tag == metricSum && d.lastFieldWithTags(data.bytes, sumTemporality).bits == temporalityDelta
+	data, shared := d.lastFieldWithTags(metric, metricGauge, metricSum, metricHistogram, metricExponentialHistogram, metricSummary), len(p.attributes)
+	p.delta = data.tag != metricGauge && d.lastFieldWithTags(data.bytes, dataTemporality).bits == temporalityDelta
 	for encoded := range d.fieldsWithTags(data.bytes, dataPoints) {
-		switch value := d.lastFieldWithTags(encoded.bytes, pointDouble, pointInt); value.tag {
-		case pointDouble:
-			p.value = math.Float64frombits(value.bits)
-		case pointInt:
-			p.value = float64(int64(value.bits))
+		p.attributes = d.appendAttributes(p.attributes[:shared], encoded.bytes, attributesTagOf(data.tag))
+		switch data.tag {
+		case metricGauge, metricSum:
+			d.visitNumber(encoded.bytes, p, visit)
+		case metricHistogram:
+			d.visitCountAndSum(encoded.bytes, p, visit)
+			d.visitBuckets(encoded.bytes, p, visit)
 		default:
-			continue
+			d.visitCountAndSum(encoded.bytes, p, visit)
 		}
-		p.attributes = d.appendAttributes(p.attributes[:shared], encoded.bytes, pointAttributes)
-		visit(p)
 	}
+}
+
+// visitNumber visits the point of a gauge or a sum, if it has a value.
+func (d *protobufDecoder) visitNumber(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
+	switch value := d.lastFieldWithTags(encoded, pointDouble, pointInt); value.tag {
+	case pointDouble:
+		p.value = math.Float64frombits(value.bits)
+	case pointInt:
+		p.value = float64(int64(value.bits))
+	default:
+		return
+	}
+	visit(p)
 }
 
 // appendAttributes appends the attributes that have scalar values. It stops as soon as the list is

@@ -1,6 +1,6 @@
 // Package telemetry receives the metrics that clients push (KIP-714), and converts them to
 // Prometheus series. Begin with Receiver. The rules of the protocol are in package clients.
-// Histograms and summaries are skipped. See docs/telemetry.md.
+// See docs/telemetry.md.
 package telemetry
 
 import (
@@ -48,7 +48,12 @@ type Receiver struct {
 		image    *controller.Image            // The source of settings.
 		settings map[string]map[string]string // By the name of the subscription.
 		registry *clients.Registry
-		store    clientMetricsStore
+	}
+	// The series have their own lock, so that a scrape never waits behind a flood of requests. A push
+	// takes it only while it holds one of the decodeSlots.
+	series struct {
+		sync.Mutex
+		store clientMetricsStore
 	}
 }
 
@@ -61,7 +66,7 @@ func NewReceiver(cfg Config) *Receiver {
 	r.droppedPoints = promauto.With(cfg.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "moldau_telemetry_dropped_points_total", Help: "Pushed data points that were duplicates or exceeded a limit.",
 	})
-	r.mu.registry, r.mu.store.pushes = clients.NewRegistry(cfg.MaxBytes), map[clientLabels]storedClientMetrics{}
+	r.mu.registry, r.series.store.pushes = clients.NewRegistry(cfg.MaxBytes), map[clientLabels]storedClientMetrics{}
 	return r
 }
 
@@ -128,9 +133,9 @@ func (r *Receiver) decodeAndStore(from clientLabels, assignment clients.MergedSu
 	if req.Terminating {
 		lifetime = clients.MinLifetime // The final values only have to last until the next scrape.
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	stored := len(samples) - r.mu.store.replace(time.Now(), from, samples, lifetime)
+	r.series.Lock()
+	defer r.series.Unlock()
+	stored := len(samples) - r.series.store.replace(time.Now(), from, samples, lifetime)
 	r.droppedPoints.Add(float64(points - stored))
 	return nil
 }
@@ -191,9 +196,9 @@ func (r *Receiver) refreshSubscriptionsLocked() (invalid map[string]error) {
 // have the same xxHash, and a client could construct such a pair.
 func (r *Receiver) GathererWithClientMetrics(broker prometheus.Gatherer) prometheus.Gatherer {
 	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
-		r.mu.Lock()
-		values := r.mu.store.snapshot(time.Now())
-		r.mu.Unlock()
+		r.series.Lock()
+		values := r.series.store.snapshot(time.Now())
+		r.series.Unlock()
 		families, err := broker.Gather()
 		return append(families, toMetricFamilies(values)...), err
 	})

@@ -2,6 +2,7 @@ package telemetry
 
 import (
 	"bytes"
+	"encoding/binary"
 	"log/slog"
 	"math"
 	"net/http"
@@ -100,6 +101,61 @@ func TestOmittedDeltaKeepsItsSum(t *testing.T) {
 	})
 }
 
+// Clients that invent instance ids are not throttled, so they can keep the registry and the decoders busy.
+func TestScrapeDoesNotWaitForRequests(t *testing.T) {
+	r := newSubscribedReceiver(t, "*")
+	subscribeAndPush(r, "c", codec.None, encodeSum("n", 1, 1))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for range maxConcurrentDecodes {
+		r.decodeSlots <- struct{}{}
+	}
+	if got := scrape(t, r); len(got) != 1 {
+		t.Errorf("got %q, want one series", got)
+	}
+}
+
+// encodeDistribution returns a delta of the metric h with count 6, sum 2.5, the attribute k=v and further fields.
+func encodeDistribution(kind, attributes protowire.Number, fields ...[]byte) []byte {
+	point := nested(1, []byte{4<<3 | 1}, packed(uint64(6)), []byte{5<<3 | 1}, packed(2.5),
+		nested(attributes, nested(1, []byte("k")), nested(2, nested(1, []byte("v")))), slices.Concat(fields...))
+	return nested(1, nested(2, nested(2, nested(1, []byte("h")), nested(kind, point, []byte{2 << 3, 1}))))
+}
+
+func packed[V uint64 | float64](values ...V) []byte {
+	encoded, _ := binary.Append(nil, binary.LittleEndian, values) // It cannot fail for these types.
+	return encoded
+}
+
+func TestHistogramsAddUp(t *testing.T) {
+	const totals = `count{k="v"} 12;sum{k="v"} 5;`
+	const buckets = `bucket{k="v",le="+Inf"} 12;bucket{k="v",le="0.5"} 2;bucket{k="v",le="4"} 6;`
+	counts, unpackedBound := nested(6, packed[uint64](1, 2, 3)), []byte{7<<3 | 1}
+	shorten := strings.NewReplacer("kafka_client_h_", "", `client_id="c",client_instance_id="BAAAAAAAAAAAAAAAAAAAAA",`, "", `,principal="User:a"`, "", "\n", ";")
+	for name, tc := range map[string]struct {
+		data []byte
+		want string
+	}{
+		"packed bounds":            {encodeDistribution(9, 9, counts, nested(7, packed(0.5, 4))), buckets + totals},
+		"unpacked bounds":          {encodeDistribution(9, 9, counts, unpackedBound, packed(0.5), unpackedBound, packed(4.0)), buckets + totals},
+		"too few bounds":           {encodeDistribution(9, 9, counts, nested(7, packed(0.5))), totals},
+		"equal bounds":             {encodeDistribution(9, 9, counts, nested(7, packed(0.5, 0.5))), totals},
+		"a truncated bound":        {encodeDistribution(9, 9, counts, nested(7, []byte{1})), ""},
+		"an exponential histogram": {encodeDistribution(10, 1), totals},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newSubscribedReceiver(t, "*")
+			for range 2 {
+				time.Sleep(5 * time.Minute)
+				subscribeAndPush(r, "c", codec.None, tc.data)
+			}
+			if got := shorten.Replace(strings.Join(scrape(t, r), "")); got != tc.want {
+				t.Errorf("%s: got %s, want %s", name, got, tc.want)
+			}
+		})
+	}
+}
+
 func TestLimitsOfOnePush(t *testing.T) {
 	var many []byte
 	for i := range maxPointsPerPush + 1 {
@@ -149,6 +205,8 @@ func FuzzPush(f *testing.F) {
 	validLine := regexp.MustCompile(`^kafka_client_\w*\{([a-zA-Z]\w*="([^"\\\n]|\\["\\n])*",?)+\} \S+\n$`)
 	f.Add(encodeSum("a_b", 2, 1, "k_1", "?"), "a.b", "k.1", "\xff")
 	f.Add(encodeSum("", 1, math.NaN(), "", "v", "1", "v", "a.b", "v", "a-b", "w"), "\n\xff", "__name__", "\"\\\n")
+	f.Add(encodeDistribution(9, 9, nested(6, packed[uint64](1, 2)), nested(7, packed(0.5))), "h_count", "k", "v")
+	f.Add(encodeDistribution(11, 7), "h", "k", "v")
 	f.Add([]byte{0x0a, 0xff}, "n", "client_id", "")
 	f.Fuzz(func(t *testing.T, data []byte, name, key, value string) {
 		r := newSubscribedReceiver(t, "*")

@@ -57,7 +57,7 @@ func (s clientLabels) seriesKeyForDataPoint(p metricDataPoint) (seriesKey, bool)
 		labels[name] = toLabelValue(a.value)
 	}
 	labels["client_instance_id"], labels["client_id"], labels["principal"] = s.instanceID, s.clientID, s.principal
-	parts := []string{namePrefix + toPrometheusName(strings.TrimPrefix(p.name, "org.apache.kafka."))}
+	parts := []string{namePrefix + toPrometheusName(strings.TrimPrefix(p.name, "org.apache.kafka.")) + p.suffix}
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
 		parts = append(parts, name, labels[name])
 	}
