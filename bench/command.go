@@ -32,7 +32,7 @@ func Command() *cobra.Command {
 			"Without --topic it creates a topic, and deletes it afterwards.",
 	}
 	cmd.AddCommand(produceCommand(), consumeCommand(), e2eCommand(), baselineServerCommand(), compareCommand(), clusterCommand(),
-		securityCommand(), loginsCommand())
+		securityCommand(), loginsCommand(), shareCommand())
 	return cmd
 }
 

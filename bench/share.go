@@ -1,0 +1,159 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+// shareNodeSettings is the server.properties template for both Moldau and Apache Kafka.
+const shareNodeSettings = `process.roles=broker,controller
+node.id=0
+listeners=PLAINTEXT://%s,CONTROLLER://%s
+controller.quorum.voters=0@%[2]s
+controller.listener.names=CONTROLLER
+offsets.topic.replication.factor=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+group.share.record.lock.duration.ms=60000
+group.share.assignment.interval.ms=0
+`
+
+// shareBench compares share groups on this broker and on Apache Kafka.
+type shareBench struct {
+	sideBySideOptions
+	nodes []*brokerProcess // Moldau, then Apache Kafka if it is measured.
+}
+
+func shareCommand() *cobra.Command {
+	var b shareBench
+	cmd := &cobra.Command{
+		Use:    "share",
+		Hidden: true,
+		Short:  "Measure share groups on this broker and on Apache Kafka (make bench-share)",
+		Args:   cobra.NoArgs,
+		RunE:   func(cmd *cobra.Command, _ []string) error { return b.run(cmd.Context(), cmd.OutOrStdout()) },
+	}
+	b.addFlags(cmd)
+	return cmd
+}
+
+// run runs the benchmark. Missing a performance target is not an error.
+func (b *shareBench) run(ctx context.Context, out io.Writer) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, partLimit)
+	defer cancel()
+	machine := readMachineInfo()
+	if b.dir, err = os.MkdirTemp(b.dir, "moldau-bench-"); err != nil {
+		return err
+	}
+	defer func() {
+		for _, n := range b.nodes {
+			_ = n.kill() // The process may have ended already.
+		}
+		err = errors.Join(err, os.RemoveAll(b.dir))
+	}()
+	if err := b.startNode(ctx, "Moldau", moldauNodeCommand(b.moldau)); err != nil {
+		return err
+	}
+	if b.apache != "" {
+		if err := b.startNode(ctx, nameApache, apacheNodeCommand(b.apache)); err != nil {
+			return err
+		}
+	}
+	speed, err := b.measureSpeed(ctx)
+	if err != nil {
+		return err
+	}
+	memory, err := b.measureMemory(ctx)
+	if err != nil {
+		return err
+	}
+	return b.writeReportSection(out, "Results", machine, append(speed, memory...))
+}
+
+func (b *shareBench) startNode(ctx context.Context, name string, command nodeCommandBuilder) error {
+	addrs, err := freeAddrs(2)
+	if err != nil {
+		return err
+	}
+	n := &brokerProcess{name: name, addr: addrs[0]}
+	if err := n.startWithSettings(ctx, b.dir, fmt.Sprintf(shareNodeSettings, addrs[0], addrs[1]), command); err != nil {
+		return err
+	}
+	b.nodes = append(b.nodes, n)
+	_, err = n.awaitFirstResponse(ctx)
+	return err
+}
+
+// fillTopics creates and fills one topic on each node.
+func (b *shareBench) fillTopics(ctx context.Context, partitions int, load ProduceLoad) (targets []TargetBroker, err error) {
+	for _, n := range b.nodes {
+		t := n.asLoadTarget()
+		t.Partitions = partitions
+		if t.Topic, _, err = t.ensureTopic(ctx); err != nil { // The topic is removed with the node's directory.
+			return nil, err
+		}
+		if _, err := Produce(ctx, t, load); err != nil {
+			return nil, fmt.Errorf("%s: %w", n.name, err)
+		}
+		targets = append(targets, t)
+	}
+	return targets, nil
+}
+
+func (b *shareBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRow, err error) {
+	// With 16 partitions, each of 64 members can have a full response within the limit of locks.
+	records := int64(b.scale * 4e6)
+	targets, err := b.fillTopics(ctx, 16, ProduceLoad{RecordBytes: 100, BatchBytes: 16 << 10, Acks: -1, Count: records})
+	if err != nil {
+		return nil, err
+	}
+	for _, members := range []int{64, 8, 1} { // The most members come first, because they warm the JVM fastest.
+		load := shareLoad{members: members, records: records, timeLimit: time.Duration(b.scale * float64(4*time.Second)), acknowledge: true}
+		var trials []func() (Result, error)
+		for _, t := range targets {
+			trials = append(trials, func() (Result, error) { return load.run(ctx, t) })
+		}
+		runs, err := runTrialsInterleaved(trials)
+		if err != nil {
+			return nil, err
+		}
+		name := fmt.Sprintf("group of %d: ", members)
+		cpu := reportRowOfMedians(name+"CPU of the broker", "%.0f ns/record", runs, func(r Result) float64 { return float64(r.CPUPerRecord()) })
+		cpu.goals = []performanceGoal{{text: "at most half of Apache Kafka's", limit: 0.5, ofApache: true}}
+		rows = append(rows, reportRowOfMedians(name+"acquired and acknowledged", "%.0f records/s", runs, Result.RecordsPerSecond), cpu)
+	}
+	return rows, nil
+}
+
+func (b *shareBench) measureMemory(ctx context.Context) ([]kafkaComparisonRow, error) {
+	partitions := max(1, int(min(b.scale, 1)*1000))
+	load := shareLoad{members: 1, records: int64(partitions) * 2000, timeLimit: 50 * time.Second} // No lock expires in this time.
+	// Produce adds one record to each partition as a warm-up.
+	targets, err := b.fillTopics(ctx, partitions, ProduceLoad{RecordBytes: 10, BatchBytes: 2 << 10, Acks: -1, Count: load.records - int64(partitions)})
+	if err != nil {
+		return nil, err
+	}
+	idle := kafkaComparisonRow{name: fmt.Sprintf("memory with %d partitions, before the group", partitions), format: "%.0f MiB"}
+	busy := kafkaComparisonRow{name: "memory with 2,000 records in flight on each", format: "%.0f MiB"}
+	for i, t := range targets {
+		before, err := readProcessMemory(t.PID)
+		if err != nil {
+			return nil, err
+		}
+		r, err := load.run(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		if r.Records < load.records {
+			return nil, fmt.Errorf("%s delivered only %d of %d records in %v", b.nodes[i].name, r.Records, load.records, load.timeLimit)
+		}
+		idle.values, busy.values = append(idle.values, float64(before.anonBytes)/(1<<20)), append(busy.values, float64(r.Broker.AnonPeakBytes)/(1<<20))
+	}
+	return []kafkaComparisonRow{idle, busy}, nil
+}
