@@ -9,7 +9,7 @@ import (
 
 // Anomaly is observed behavior that a correct broker never produces.
 type Anomaly struct {
-	Name string // Jepsen's name for the anomaly.
+	Name string // Jepsen's name for the anomaly, if it has one.
 	Text string
 }
 

@@ -6,6 +6,8 @@
 // The package does not depend on a client library: a test run records operations, watermarks
 // and committed offsets, and FindAnomalies examines them afterwards. Each record value is unique in a
 // run and identifies its record.
+//
+// FindQueueAnomalies does the same for the deliveries and acknowledgements of a share group.
 package history
 
 import (

@@ -1,0 +1,145 @@
+package history
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// QueueHistory is what the producers and the members of one share group observed. All times are
+// measured on one clock, from the start of the run.
+type QueueHistory struct {
+	LockDuration  time.Duration // share.record.lock.duration.ms
+	DeliveryLimit int           // share.delivery.count.limit
+	Produced      []Record      // The records that the broker has acknowledged.
+	Sessions      []*ShareSession
+}
+
+// ShareSession is the share session of one member with one leader of one partition.
+type ShareSession struct {
+	Member      string
+	LeaderEpoch int32 // At the start of the session.
+	// ConfirmedUntil is the last time at which the session is known to have been open, with the
+	// same leader epoch. Locks end with their session or leader, so they promise nothing after it.
+	ConfirmedUntil time.Duration
+	Deliveries     []Delivery
+}
+
+// AcknowledgementType is a member's decision about a record. Except for Ignore, the values are those of the protocol.
+type AcknowledgementType int8
+
+// The decisions of a member.
+const (
+	Ignore AcknowledgementType = iota // The member lets the lock expire.
+	Accept
+	Release
+	Reject
+	Renew // The member renews the lock once, and then lets it expire.
+)
+
+// Delivery is one acquisition of one record.
+type Delivery struct {
+	Record
+	Count                    int // The delivery count in the response.
+	FetchSent, FetchAnswered time.Duration
+	Ack                      AcknowledgementType
+	AckOutcome               OperationOutcome // Aborted means that the broker refused it.
+	AckSent, AckAnswered     time.Duration
+}
+
+func (d Delivery) finishesRecord() bool { return d.Ack == Accept || d.Ack == Reject }
+
+type sessionDelivery struct {
+	Delivery
+	session *ShareSession
+}
+
+func (d sessionDelivery) String() string {
+	return fmt.Sprintf("%s in leader epoch %d: %+v", d.session.Member, d.session.LeaderEpoch, d.Delivery)
+}
+
+// FindQueueAnomalies returns the anomalies of a run that ended with an empty queue:
+//
+//   - never-delivered: no member received a produced record.
+//   - unfinished: deliveries stopped before an accept, a reject or the delivery limit.
+//   - wrong-value: a delivery does not have the value that was produced at its offset.
+//   - count-out-of-range: a delivery count is below one or above the limit.
+//   - double-lock: a record was delivered while it was locked.
+//   - finished-redelivered: a record was delivered after a confirmed accept or reject.
+//   - count-not-raised: the delivery count did not grow after a confirmed release.
+func FindQueueAnomalies(h *QueueHistory) (found []Anomaly) {
+	byPosition := map[recordPosition][]sessionDelivery{}
+	for _, session := range h.Sessions {
+		for _, delivery := range session.Deliveries {
+			d, position := sessionDelivery{delivery, session}, recordPosition{delivery.Partition, delivery.Offset}
+			if d.Count < 1 || d.Count > h.DeliveryLimit {
+				found = append(found, Anomaly{"count-out-of-range", d.String()})
+			}
+			for _, other := range byPosition[position] {
+				if name := h.conflictBetween(other, d); name != "" {
+					found = append(found, Anomaly{name, fmt.Sprintf("%v, and %v", other, d)})
+				}
+			}
+			byPosition[position] = append(byPosition[position], d)
+		}
+	}
+	for _, record := range h.Produced {
+		deliveries := byPosition[recordPosition{record.Partition, record.Offset}]
+		if name := h.anomalyOfRecord(record, deliveries); name != "" {
+			found = append(found, Anomaly{name, fmt.Sprintf("%+v has the deliveries %v", record, deliveries)})
+		}
+	}
+	return found
+}
+
+// anomalyOfRecord returns the name of an anomaly in all deliveries of a record, or "".
+func (h *QueueHistory) anomalyOfRecord(record Record, deliveries []sessionDelivery) string {
+	mayBeLast := func(d sessionDelivery) bool {
+		return d.finishesRecord() && d.AckOutcome != Aborted || d.Count >= h.DeliveryLimit
+	}
+	switch {
+	case len(deliveries) == 0:
+		return "never-delivered"
+	case slices.ContainsFunc(deliveries, func(d sessionDelivery) bool { return d.Value != record.Value }):
+		return "wrong-value"
+	case !slices.ContainsFunc(deliveries, mayBeLast):
+		return "unfinished"
+	}
+	return ""
+}
+
+// conflictBetween returns the name of an anomaly in two deliveries of the same record, or "".
+func (h *QueueHistory) conflictBetween(first, second sessionDelivery) string {
+	if second.FetchAnswered < first.FetchAnswered {
+		first, second = second, first
+	}
+	// A deposed leader can deliver records until it learns of its successor.
+	if second.session.LeaderEpoch < first.session.LeaderEpoch {
+		return ""
+	}
+	sameLeader := first.session.LeaderEpoch == second.session.LeaderEpoch
+	afterAck := first.AckOutcome == Committed && first.AckAnswered < second.FetchSent
+	switch {
+	case sameLeader && second.FetchAnswered < min(h.earliestLockEnd(first), h.earliestLockEnd(second)):
+		return "double-lock"
+	case afterAck && first.finishesRecord():
+		return "finished-redelivered"
+	case afterAck && first.Ack == Release && second.Count <= first.Count:
+		return "count-not-raised"
+	}
+	return ""
+}
+
+// earliestLockEnd returns the time before which the lock of a delivery cannot have ended.
+func (h *QueueHistory) earliestLockEnd(d sessionDelivery) time.Duration {
+	const timerPrecision = 10 * time.Millisecond
+	duration := h.LockDuration - timerPrecision
+	end := d.FetchSent + duration
+	switch {
+	case d.Ack == Renew && d.AckOutcome == Committed && d.AckAnswered < end:
+		end = d.AckSent + duration
+	case d.Ack == Release || d.finishesRecord():
+		end = min(end, d.AckSent)
+	}
+	return min(end, d.session.ConfirmedUntil)
+}

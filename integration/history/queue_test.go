@@ -1,0 +1,77 @@
+package history
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// redelivery is a correct history. One member has a record from second 1 and releases it in
+// second 5. Another member gets it in second 13 and accepts it. A lock lasts ten seconds.
+type redelivery struct {
+	*QueueHistory
+	first, second *Delivery
+}
+
+func newRedelivery() redelivery {
+	record := Record{Partition: "p", Offset: 7, Value: "v"}
+	session := func(start time.Duration, count int, ack AcknowledgementType) *ShareSession {
+		return &ShareSession{ConfirmedUntil: time.Hour, Deliveries: []Delivery{{
+			Record: record, Count: count, FetchSent: start, FetchAnswered: start + time.Second,
+			Ack: ack, AckOutcome: Committed, AckSent: start + 5*time.Second, AckAnswered: start + 6*time.Second,
+		}}}
+	}
+	first, second := session(0, 1, Release), session(12*time.Second, 2, Accept)
+	h := &QueueHistory{LockDuration: 10 * time.Second, DeliveryLimit: 5, Produced: []Record{record}, Sessions: []*ShareSession{first, second}}
+	return redelivery{h, &first.Deliveries[0], &second.Deliveries[0]}
+}
+
+func (r redelivery) redeliverAt(at time.Duration) redelivery {
+	r.second.FetchSent, r.second.FetchAnswered = at, at
+	return r
+}
+
+func TestFindQueueAnomalies(t *testing.T) {
+	const early, late = 4 * time.Second, 9 * time.Second // Before and after the first acknowledgement.
+	for name, tc := range map[string]struct {
+		plant func(redelivery)
+		want  string
+	}{
+		"nothing is planted":                   {func(redelivery) {}, ""},
+		"nobody gets the record":               {func(r redelivery) { r.Sessions = nil }, "never-delivered"},
+		"a released record does not return":    {func(r redelivery) { r.second.Ack = Release }, "unfinished"},
+		"the last accept is refused":           {func(r redelivery) { r.second.AckOutcome = Aborted }, "unfinished"},
+		"the last accept gets no answer":       {func(r redelivery) { r.second.AckOutcome = Unknown }, ""},
+		"the record reaches the limit":         {func(r redelivery) { r.second.Ack, r.second.Count = Ignore, 5 }, ""},
+		"the record exceeds the limit":         {func(r redelivery) { r.second.Count = 6 }, "count-out-of-range"},
+		"the count starts at zero":             {func(r redelivery) { r.first.Count = 0 }, "count-out-of-range"},
+		"a release is forgotten":               {func(r redelivery) { r.second.Count = 1 }, "count-not-raised"},
+		"an acquisition is forgotten":          {func(r redelivery) { r.first.Ack, r.second.Count = Ignore, 1 }, ""},
+		"the value changes":                    {func(r redelivery) { r.first.Value = "w" }, "wrong-value"},
+		"an accepted record returns":           {func(r redelivery) { r.first.Ack = Accept }, "finished-redelivered"},
+		"a new leader forgets a reject":        {func(r redelivery) { r.first.Ack, r.Sessions[1].LeaderEpoch = Reject, 1 }, "finished-redelivered"},
+		"a deposed leader misses an accept":    {func(r redelivery) { r.first.Ack, r.Sessions[0].LeaderEpoch = Accept, 1 }, ""},
+		"an accept without an answer is lost":  {func(r redelivery) { r.first.Ack, r.first.AckOutcome = Accept, Unknown }, ""},
+		"two members have the record":          {func(r redelivery) { r.redeliverAt(early) }, "double-lock"},
+		"a release ends the lock":              {func(r redelivery) { r.redeliverAt(r.first.AckSent) }, ""},
+		"a new leader ends the lock":           {func(r redelivery) { r.redeliverAt(early).Sessions[1].LeaderEpoch = 1 }, ""},
+		"the end of the session ends the lock": {func(r redelivery) { r.redeliverAt(early).Sessions[0].ConfirmedUntil = early }, ""},
+		"the lock expires early":               {func(r redelivery) { r.redeliverAt(late).first.Ack = Ignore }, "double-lock"},
+		"a renewal has no effect":              {func(r redelivery) { r.first.Ack = Renew }, "double-lock"},
+		"a renewal is refused":                 {func(r redelivery) { r.first.Ack, r.first.AckOutcome = Renew, Aborted }, ""},
+	} {
+		r := newRedelivery()
+		tc.plant(r)
+		for range 2 { // The order of the sessions must not matter.
+			var got []string
+			for _, anomaly := range FindQueueAnomalies(r.QueueHistory) {
+				got = append(got, anomaly.Name)
+			}
+			if strings.Join(got, " ") != tc.want {
+				t.Errorf("%s: found %q, want %q", name, got, tc.want)
+			}
+			slices.Reverse(r.Sessions)
+		}
+	}
+}
