@@ -225,11 +225,11 @@ func signal(s syscall.Signal) func(*testing.T, *MoldauBroker) {
 
 // disturb disturbs node i, or all nodes, and waits until the cluster is whole again. While one
 // node is away, the clients must go on.
-func (c *cluster) disturb(t *testing.T, d disturbance, i int, load *clusterLoad) {
+func (c *cluster) disturb(t *testing.T, d disturbance, i int, load interface{ progress(t *testing.T) }) {
 	t.Helper()
 	name, nodes := fmt.Sprintf("%s of node %d", d.name, i+1), []int{i}
 	if d.all {
-		name, nodes = d.name+" of all nodes", []int{0, 1, 2}
+		name, nodes = d.name+" of all nodes", []int{0, 1, 2}[:len(c.nodes)]
 	}
 	began := time.Now()
 	for _, i := range nodes {

@@ -52,7 +52,7 @@ func TestFaults(t *testing.T) {
 	counts := r.load.check()
 	r.heal(t)
 	r.checkNodes()
-	r.checkLogs()
+	r.checkLogsForAlarms(t)
 	r.checkReplicas(t)
 	r.report(drawn, counts)
 }
@@ -200,12 +200,12 @@ func (r *faultRun) checkNodes() {
 	}
 }
 
-// checkLogs fails the test if a node has logged an alarm.
-func (r *faultRun) checkLogs() {
-	for i, n := range r.nodes {
+// checkLogsForAlarms fails the test if a node has logged an alarm.
+func (c *cluster) checkLogsForAlarms(t *testing.T) {
+	for i, n := range c.nodes {
 		for line := range strings.Lines(n.LogOutput()) {
 			if alarms.MatchString(line) {
-				r.t.Errorf("node %d has logged: %s", i+1, line)
+				t.Errorf("node %d has logged: %s", i+1, line)
 				break
 			}
 		}

@@ -1,0 +1,99 @@
+package integration
+
+import (
+	"context"
+	"flag"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+var (
+	queueFaultsTime = flag.Duration("queue-faults", 0, "how long TestQueueFaults causes faults; 0 skips the test")
+	queueNodes      = flag.Int("queue-faults.nodes", 3, "the number of nodes of TestQueueFaults: 1 or 3")
+)
+
+// TestQueueFaults runs a share group while nodes are killed, stopped and paused, and while leaders
+// move. Afterwards the queue must become empty, and its history must have no anomaly.
+func TestQueueFaults(t *testing.T) {
+	if *queueFaultsTime == 0 {
+		t.Skip("SKIP faults of queues: they take minutes; run make queue-faults")
+	}
+	c := startQueueCluster(t, *queueNodes)
+	load := startQueueLoad(t, c)
+	load.progress(t)
+	random := rand.New(rand.NewPCG(*faultsSeed, 0))
+	// Clients could not find a single node on a new port.
+	kinds := slices.DeleteFunc(slices.Clone(disturbances), func(d disturbance) bool { return d.name == "new port" })
+	faults := 0
+	for end := time.Now().Add(*queueFaultsTime); time.Now().Before(end); faults++ {
+		d := kinds[random.IntN(len(kinds))]
+		d.all = d.all || len(c.nodes) == 1
+		c.disturb(t, d, random.IntN(len(c.nodes)), load)
+		if len(c.nodes) > 1 {
+			c.moveLeadersRandomly(t, random)
+			load.progress(t)
+		}
+		<-time.After(time.Duration(random.Int64N(int64(2 * queueLockDuration)))) // Let some locks expire.
+	}
+	t.Logf("%d faults on %d nodes, seed %d", faults, len(c.nodes), *faultsSeed)
+	load.drainAndCheck(t)
+	c.checkLogsForAlarms(t)
+}
+
+func startQueueCluster(t *testing.T, nodes int) *cluster {
+	settings := []string{
+		"group.share.min.record.lock.duration.ms=1000", "share.coordinator.state.topic.num.partitions=4",
+		// Snapshots and pruning must happen within a short run.
+		"share.coordinator.snapshot.update.records.per.snapshot=200", "share.coordinator.state.topic.prune.interval.ms=2000",
+	}
+	if nodes == 1 {
+		settings = append(settings, "default.replication.factor=1", "min.insync.replicas=1", "offsets.topic.replication.factor=1",
+			"share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1")
+	} else {
+		settings = append(settings, "share.coordinator.state.topic.replication.factor=3", "share.coordinator.state.topic.min.isr=2")
+	}
+	var addrs, controllers []string
+	for range nodes {
+		addrs, controllers = append(addrs, freeAddr(t)), append(controllers, freeAddr(t))
+	}
+	c := stoppedCluster(t, addrs, controllers)
+	for _, n := range c.nodes {
+		for _, setting := range settings {
+			n.args = append(n.args, "--set", setting)
+		}
+	}
+	c.start(t)
+	c.heal(t)
+	return c
+}
+
+// moveLeadersRandomly draws a leader for each partition. This also moves the coordinators.
+func (c *cluster) moveLeadersRandomly(t *testing.T, random *rand.Rand) {
+	ctx, cancel := context.WithTimeout(t.Context(), healIn)
+	defer cancel()
+	topics, err := c.adm.ListTopicsWithInternal(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var assignments kadm.AlterPartitionAssignmentsReq
+	for _, topic := range topics.Sorted() {
+		for _, p := range topic.Partitions.Sorted() {
+			first := random.IntN(len(p.Replicas))
+			assignments.Assign(p.Topic, p.Partition, slices.Concat(p.Replicas[first:], p.Replicas[:first]))
+		}
+	}
+	if err := waitUntil(ctx, "the move of the leaders", func() bool {
+		if altered, err := c.adm.AlterPartitionAssignments(ctx, assignments); err != nil || altered.Error() != nil {
+			return false
+		}
+		elected, err := c.adm.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
+		t.Logf("leaders of %d topics have moved", len(elected))
+		return err == nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,169 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/integration/history"
+)
+
+const (
+	queueTopic               = "jobs"
+	queueGroup               = "workers"
+	queuePartitions          = 3
+	queueMembersPerPartition = 3
+	queueLockDuration        = time.Second
+	queueDeliveryLimit       = 10
+)
+
+// queueLoad is the producers and members of TestQueueFaults.
+type queueLoad struct {
+	cluster                    *cluster
+	topicID                    [16]byte
+	began                      time.Time
+	stopProducers, stopMembers func()
+	acknowledgements           [queuePartitions]atomic.Int64 // The number of successful requests.
+
+	mu struct {
+		sync.Mutex
+		history history.QueueHistory
+	}
+}
+
+func startQueueLoad(t *testing.T, c *cluster) *queueLoad {
+	configureShareGroup(t, c.client, queueGroup, queueLockDuration, queueDeliveryLimit)
+	created, err := c.adm.CreateTopic(t.Context(), queuePartitions, -1, nil, queueTopic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.heal(t)
+	producer, err := kgo.NewClient(append(queueClientOptions(c), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := &queueLoad{cluster: c, topicID: created.ID, began: time.Now()}
+	l.mu.history = history.QueueHistory{LockDuration: queueLockDuration, DeliveryLimit: queueDeliveryLimit}
+	l.stopProducers = startRepeating(t, queuePartitions, func(_ context.Context, worker int, random *rand.Rand) {
+		l.produceBatch(t.Context(), producer, int32(worker), random)
+	})
+	t.Cleanup(producer.Close) // It ends a write that waits for a broken cluster.
+	l.stopMembers = startRepeating(t, queuePartitions*queueMembersPerPartition, l.runSession)
+	return l
+}
+
+func queueClientOptions(c *cluster) []kgo.Opt {
+	return []kgo.Opt{
+		kgo.SeedBrokers(c.addrs()...), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(2 * time.Second),
+		kgo.RequestTimeoutOverhead(2 * *clusterSession), kgo.ProduceRequestTimeout(*clusterSession),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }),
+	}
+}
+
+// configureShareGroup must run before the topic is created. A node that knows the topic then also knows the settings.
+func configureShareGroup(t *testing.T, client *kgo.Client, group string, lockDuration time.Duration, deliveryLimit int) {
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "share.auto.offset.reset", Value: new("earliest")},
+			{Name: "share.record.lock.duration.ms", Value: new(strconv.FormatInt(lockDuration.Milliseconds(), 10))},
+			{Name: "share.delivery.count.limit", Value: new(strconv.Itoa(deliveryLimit))},
+		},
+	}}}
+	if resp, err := req.RequestWith(t.Context(), client); err != nil || resp.Resources[0].ErrorCode != 0 {
+		t.Fatalf("configure the group: %+v, %v", resp, err)
+	}
+}
+
+// startRepeating starts workers that repeat a step with pauses. The result stops them and waits for them.
+func startRepeating(t *testing.T, workers int, step func(ctx context.Context, worker int, random *rand.Rand)) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	for worker := range workers {
+		running.Go(func() {
+			for random := rand.New(rand.NewPCG(*faultsSeed, uint64(worker))); ctx.Err() == nil; <-time.After(*faultsInterval) {
+				step(ctx, worker, random)
+			}
+		})
+	}
+	t.Cleanup(running.Wait)
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+func queueRecord(r *kgo.Record) history.Record {
+	return history.Record{Partition: history.Partition(fmt.Sprint(queueTopic, "-", r.Partition)), Offset: r.Offset, Value: string(r.Value)}
+}
+
+func (l *queueLoad) produceBatch(ctx context.Context, producer *kgo.Client, partition int32, random *rand.Rand) {
+	batch := make([]*kgo.Record, 1+random.IntN(12))
+	for i := range batch {
+		batch[i] = &kgo.Record{Topic: queueTopic, Partition: partition, Value: fmt.Append(nil, random.Uint64())}
+	}
+	results := producer.ProduceSync(ctx, batch...)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, result := range results {
+		if result.Err == nil {
+			l.mu.history.Produced = append(l.mu.history.Produced, queueRecord(result.Record))
+		}
+	}
+}
+
+// progress waits until more records of every partition have been acknowledged.
+func (l *queueLoad) progress(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), healIn)
+	defer cancel()
+	for p := range l.acknowledgements {
+		before := l.acknowledgements[p].Load()
+		if err := waitUntil(ctx, fmt.Sprint("acknowledgements in partition ", p), func() bool {
+			return l.acknowledgements[p].Load() > before+queueMembersPerPartition
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// drainAndCheck stops the producers, waits until the broker reports no lag, and checks the history.
+func (l *queueLoad) drainAndCheck(t *testing.T) {
+	l.stopProducers()
+	ctx, cancel := context.WithTimeout(t.Context(), healIn)
+	defer cancel()
+	var partitions []kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
+	if err := waitUntil(ctx, "an empty queue", func() bool {
+		req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: queueGroup}}}
+		if resp, err := req.RequestWith(ctx, l.cluster.client); err == nil && len(resp.Groups[0].Topics) == 1 {
+			partitions = resp.Groups[0].Topics[0].Partitions
+		}
+		empty := 0
+		for _, p := range partitions {
+			if p.ErrorCode == 0 && p.Lag == 0 {
+				empty++
+			}
+		}
+		return empty == queuePartitions
+	}); err != nil {
+		t.Errorf("%v: %+v", err, partitions)
+	}
+	l.stopMembers()
+	h, deliveries := &l.mu.history, 0
+	for _, session := range h.Sessions {
+		deliveries += len(session.Deliveries)
+	}
+	anomalies := history.FindQueueAnomalies(h)
+	t.Logf("%d records, %d deliveries in %d sessions, %d anomalies", len(h.Produced), deliveries, len(h.Sessions), len(anomalies))
+	for _, anomaly := range anomalies[:min(len(anomalies), 20)] {
+		t.Error(anomaly)
+	}
+}
