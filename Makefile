@@ -103,6 +103,10 @@ bench-cluster: build apache-tools ## three nodes beside three of Apache Kafka; w
 bench-security: build apache-tools ## TLS and 1,000 logins at once, beside Apache Kafka; writes docs/benchmarks-security.md
 	bin/moldau-bench security --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/benchmarks-security.md
 
+.PHONY: bench-share
+bench-share: build apache-tools ## share groups beside Apache Kafka's; writes docs/benchmarks-share.md
+	bin/moldau-bench share --apache $(or $(APACHE_HOME),.apache) --commit $(VERSION) --report docs/benchmarks-share.md
+
 .PHONY: benchstat
 benchstat: ## Go benchmarks, six runs; REF=main compares with that commit
 	.ci/benchstat $(REF)
@@ -130,6 +134,14 @@ franz-go: build ## franz-go's own test suite (BROKER as for suite)
 .PHONY: confluent-kafka-go
 confluent-kafka-go: build ## confluent-kafka-go's own tests, both protocols of groups; needs cgo (BROKER as for suite)
 	compat/confluent-kafka-go/run $(BROKER)
+
+.PHONY: librdkafka-share
+librdkafka-share: build ## librdkafka's own tests of share groups; needs npm and a C++ compiler (BROKER as for suite)
+	compat/librdkafka/run $(BROKER)
+
+.PHONY: java-share
+java-share: apache-tools ## Java's share consumer across kill -9 (BROKER=apache: the control), and Apache's share tools on both brokers
+	cd integration && $(GO) test -count=1 -v -run '^TestShare(Tools|ConsumerOfJava)$$' . -java-share -against $(BROKER)
 
 .PHONY: segmentio
 segmentio: build ## kafka-go's own tests, on localhost:9092 (BROKER=apache: the control)
@@ -175,6 +187,11 @@ faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rol
 streams-groups: ## Kafka Streams with group.protocol=streams across kill -9, and kafka-streams-groups; also BROKER=apache
 	compat/apache/control tools
 	cd integration && $(GO) test -count=1 -v -run TestStreamsGroupAcrossKill . -streams-groups -against $(BROKER)
+
+.PHONY: queue-faults
+queue-faults: ## a share group on NODES (3, or 1) nodes under kills, pauses and leader moves for DURATION (2m), from SEED
+	cd integration && $(GO) test -count=1 -timeout 0 -v -run '^TestQueueFaults$$' . \
+		-queue-faults $(or $(DURATION),2m) -queue-faults.nodes $(or $(NODES),3) -faults.seed $(or $(SEED),1)
 
 .PHONY: mixed
 mixed: build ## clusters of Moldau and Apache Kafka 4.2 and 4.4 together, judged by Apache's tools

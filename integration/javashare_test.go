@@ -1,0 +1,80 @@
+package integration
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+var javaShare = flag.Bool("java-share", false, "run the tests of Java's share consumer and tools")
+
+func skipWithoutJavaShareFlag(t *testing.T) {
+	if !*javaShare {
+		t.Skip("SKIP Java's share consumer: it takes a minute; run make java-share")
+	}
+}
+
+// TestShareTools requires that Apache's tools for share groups succeed and print the same on both brokers.
+func TestShareTools(t *testing.T) {
+	skipWithoutJavaShareFlag(t)
+	const file = "testdata/share.session"
+	java := newJavaTools(t)
+	want := playSessions(t, NewApacheBroker(t), []string{file}, java.run)[file]
+	got := playSessions(t, NewMoldauBroker(t), []string{file}, java.run)[file]
+	for i, line := range sessionLines(t, file) {
+		if !strings.Contains(want[i], "\nexit 0\n") || got[i] != want[i] {
+			t.Errorf("%s\nApache:\n%s\nMoldau:\n%s", line.text, want[i], got[i])
+		}
+	}
+}
+
+// TestShareConsumerOfJava uses every type of acknowledgement in both acquire modes, before and after
+// a kill of the broker. The consumers keep running, and no finished record may return.
+func TestShareConsumerOfJava(t *testing.T) {
+	skipWithoutJavaShareFlag(t)
+	requireJava(t)
+	b := newBroker(t)
+	b.Start(t)
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.DefaultProduceTopic(queueTopic))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	outputs := map[string]chan string{"batch_optimized": make(chan string, 1000), "record_limit": make(chan string, 1000)}
+	for mode := range outputs {
+		configureShareGroup(t, client, mode, 30*time.Second, 3)
+	}
+	createTopic(t, admin(t, b.Addr()), queueTopic, 1)
+	for mode, output := range outputs {
+		defer startJavaProcess(t, func(line string) { output <- line }, "ShareWorker", b.Addr(), queueTopic, mode, mode).closeStdinAndWait(t)
+	}
+	produceAndCheck := func(first int) {
+		if err := client.ProduceSync(t.Context(), kgo.StringRecord("ACCEPT"), kgo.StringRecord("RELEASE"), kgo.StringRecord("REJECT"), kgo.StringRecord("RENEW")).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		want := strings.Split(fmt.Sprintf("%d 1 ACCEPT,%d 1 RELEASE,%[2]d 2 RELEASE,%[2]d 3 RELEASE,%d 1 REJECT,%d 1 ACCEPT,%[4]d 1 RENEW", first, first+1, first+2, first+3), ",")
+		for mode, output := range outputs {
+			var got []string
+			for range want {
+				select {
+				case line := <-output:
+					got = append(got, line)
+				case <-time.After(programEndsIn):
+					t.Fatalf("%s: got only %q, want %q", mode, got, want)
+				}
+			}
+			if slices.Sort(got); !slices.Equal(got, want) {
+				t.Fatalf("%s: got %q, want %q", mode, got, want)
+			}
+		}
+	}
+	produceAndCheck(0)
+	b.Kill(t)
+	b.Start(t)
+	produceAndCheck(4)
+}
