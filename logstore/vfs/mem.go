@@ -42,6 +42,7 @@ type inode struct {
 	data    []byte             // Current content of a file.
 	durable []byte             // Durable content of a file, without the pending edits.
 	pending []unsyncedFileEdit // Changes since the last sync, oldest first.
+	shared  bool               // A clone uses the same bytes; see CloneAll.
 
 	modTime time.Time
 }

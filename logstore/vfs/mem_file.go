@@ -24,6 +24,7 @@ type memFile struct {
 func (m *Mem) editFileLocked(n *inode, e unsyncedFileEdit) {
 	m.mu.seq++
 	e.seq = m.mu.seq
+	n.copySharedBytes()
 	n.data = e.apply(n.data)
 	if len(n.pending) == 0 {
 		m.mu.dirty = append(m.mu.dirty, n)

@@ -1,0 +1,42 @@
+package vfs
+
+import "slices"
+
+// CloneAll returns a copy of each file system. All copies show the same moment, and all their data
+// counts as synced. A copy shares the bytes of a file with the original until one of them changes that
+// file, so the cost depends only on the number of files.
+//
+// Concurrent calls must pass the same file systems in the same order.
+func CloneAll(originals ...*Mem) []*Mem {
+	for _, m := range originals {
+		m.mu.Lock()
+	}
+	clones := make([]*Mem, len(originals))
+	for i, m := range originals {
+		clones[i] = NewMemFS()
+		clones[i].mu.now, clones[i].mu.root = m.mu.now, shareTree(m.mu.root)
+		m.mu.Unlock()
+	}
+	return clones
+}
+
+// shareTree copies a file or directory tree without copying the bytes of files.
+func shareTree(n *inode) *inode {
+	if !n.isDir() {
+		n.shared = true
+		return &inode{data: n.data, durable: n.data, shared: true, modTime: n.modTime}
+	}
+	dir := newDir(n.modTime)
+	for name, child := range n.entries {
+		dir.entries[name] = shareTree(child)
+		dir.synced[name] = dir.entries[name]
+	}
+	return dir
+}
+
+// copySharedBytes gives a file its own bytes, so that it can be changed.
+func (n *inode) copySharedBytes() {
+	if n.shared {
+		n.data, n.durable, n.shared = slices.Clone(n.data), slices.Clone(n.durable), false
+	}
+}
