@@ -61,7 +61,8 @@ type Broker struct {
 		state     admin.BrokerState
 		waiting   string // See Waiting.
 		server    *server.Server
-		authority []byte // See CACertificate.
+		serving   *runningNode // Nil until clients are served.
+		authority []byte       // See CACertificate.
 	}
 }
 
@@ -227,6 +228,7 @@ func (r *runningNode) openDataDirectory(f initialQuorum) error {
 		PointsInterval:        r.settings.values.DurationFromMillis("log.flush.offset.checkpoint.interval.ms"),
 		RetentionInterval:     r.settings.values.DurationFromMillis("log.retention.check.interval.ms"),
 		FirstRetention:        firstRetention,
+		SkippedSince:          r.cfg.Harness.SkippedSince,
 	})
 	if err != nil {
 		return err
@@ -490,6 +492,9 @@ func (r *runningNode) startServingClients(ctx context.Context) error {
 	}
 	r.serveMetricsAndConsole()
 	r.setPhase(admin.Running, "")
+	r.mu.Lock()
+	r.mu.serving = r
+	r.mu.Unlock()
 	r.logListeners()
 	r.logKafkaStartupLines()
 	close(r.ready)

@@ -12,13 +12,15 @@ func (r *runningNode) runLogCleaner(ctx context.Context) {
 	if !r.settings.values.Bool("log.cleaner.enable") {
 		return
 	}
-	r.store.RunCleaner(ctx, func() logstore.CleanerConfig {
-		v := layeredBrokerSettings(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerValues()
-		return logstore.CleanerConfig{
-			MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
-			MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),
-			BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second"),
-			Backoff:        v.DurationFromMillis("log.cleaner.backoff.ms"),
-		}
-	})
+	r.store.RunCleaner(ctx, r.cleanerConfig)
+}
+
+func (r *runningNode) cleanerConfig() logstore.CleanerConfig {
+	v := layeredBrokerSettings(r.settings.static, r.control.image.Load(), r.meta.NodeID).BrokerValues()
+	return logstore.CleanerConfig{
+		MapBytes:       v.Int("log.cleaner.dedupe.buffer.size"),
+		MapLoad:        v.Float("log.cleaner.io.buffer.load.factor"),
+		BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second"),
+		Backoff:        v.DurationFromMillis("log.cleaner.backoff.ms"),
+	}
 }

@@ -48,6 +48,8 @@ type Config struct {
 	// answer them itself. Only packages under broker/ can set it, because server.Handler is an
 	// internal type.
 	Wrap func(server.Handler) server.Handler
+	// Harness is for brokers that tests control.
+	Harness Harness
 	// Logger receives the broker's log. Default: none.
 	Logger *slog.Logger
 	// Metrics registers the broker's metrics. Default: a new registry, which the admin

@@ -103,12 +103,14 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 	shardMetrics.QueueTime, shardMetrics.ProcessingTime = &c.activity.QueueTime, &c.activity.ProcessingTime
 	c.runtime = coordinator.New(coordinator.Options{
 		Name:    "controller",
+		Seed:    cfg.Harness.Seed,
 		Logger:  cfg.Logger,
 		Metrics: shardMetrics,
 		NewShard: func(int32) coordinator.Shard {
 			return controller.NewFromSnapshot(controller.Config{
 				NodeID:            s.nodeID,
 				ClusterID:         meta.ClusterID,
+				FirstProducerID:   cfg.Harness.FirstProducerID,
 				Schema:            controller.KafkaConfigSchema{Static: s.static},
 				NumPartitions:     int32(s.values.Int("num.partitions")),
 				ReplicationFactor: int16(s.values.Int("default.replication.factor")),

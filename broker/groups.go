@@ -89,6 +89,8 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 	g.deletions.pending = make(map[int32][]*controller.Topic)
 	g.shardedCoordinator = newShardedCoordinator(offsetsTopicCreateRequest(s), control, coordinator.Options{
 		Name:     "group",
+		Now:      host.Harness.coordinatorClock(),
+		Seed:     host.Harness.Seed,
 		NewShard: func(int32) coordinator.Shard { return group.New(cfg) },
 		Deliver:  g.handleShardMessage,
 		Logger:   host.Logger,

@@ -21,11 +21,15 @@ func (r *runningNode) openAdminListener() error {
 	if r.settings.admin == "" {
 		return nil
 	}
+	r.adminRouter = admin.NewRouter(r.checkHealth)
+	if mount := r.cfg.Harness.MountAdmin; mount != nil {
+		mount(r.adminRouter)
+		return nil
+	}
 	l, err := r.cfg.ListenFunc("tcp", r.settings.admin)
 	if err != nil {
 		return fmt.Errorf("the admin listener cannot have %s: %w; set another by %s", r.settings.admin, err, config.AdminListener)
 	}
-	r.adminRouter = admin.NewRouter(r.checkHealth)
 	ctx, stop := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
 	serving.Go(func() {

@@ -56,6 +56,7 @@ func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func
 	metrics.LoadTime = &t.loadTime
 	t.shardedCoordinator = newShardedCoordinator(txnStateTopicCreateRequest(s), control, coordinator.Options{
 		Name:     "transaction",
+		Now:      host.Harness.coordinatorClock(),
 		NewShard: func(int32) coordinator.Shard { return txn.New(cfg) },
 		Deliver:  t.handleShardMessage,
 		Logger:   host.Logger,

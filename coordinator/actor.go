@@ -88,7 +88,7 @@ func newShardActor(rt *Runtime, partition, epoch int32, log Log) *shardActor {
 		log:       log,
 		logger:    rt.opts.Logger.With(slog.Int("partition", int(partition)), slog.Int("epoch", int(epoch))),
 		done:      make(chan struct{}),
-		rand:      newRand(),
+		rand:      rt.newRand(partition, epoch),
 		published: -1,
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())

@@ -37,6 +37,10 @@ type Options struct {
 	// CommitTimeout is how long a reply may wait for the preceding records to be committed.
 	// After the timeout the caller gets ErrNotCommitted. Default: no limit.
 	CommitTimeout time.Duration
+	// Now is the clock of the shards. Default time.Now. If it jumps forward, call FireDueTimers.
+	Now func() time.Time
+	// Seed, if not 0, makes the random numbers of the shards predictable. Clients can then guess member ids.
+	Seed uint64
 	// Metrics of this runtime. Default: unregistered metrics.
 	Metrics *Metrics
 }
@@ -65,6 +69,9 @@ type Runtime struct {
 func New(opts Options) *Runtime {
 	if opts.Logger == nil {
 		opts.Logger = slog.Default()
+	}
+	if opts.Now == nil {
+		opts.Now = time.Now
 	}
 	if opts.QueueLimit <= 0 {
 		opts.QueueLimit = DefaultQueueLimit
@@ -196,6 +203,21 @@ func (rt *Runtime) QueryAvailableShards(ctx context.Context, in any) (replies []
 	return replies, unavailable
 }
 
+// timerCheck is the input with which FireDueTimers wakes a shard's owner. The shard does not see it.
+type timerCheck struct{}
+
+// FireDueTimers fires the due timers of all shards, and returns when the shards have handled them.
+func (rt *Runtime) FireDueTimers(ctx context.Context) error {
+	for {
+		if err := rt.WaitUntilLoaded(ctx); err != nil {
+			return err
+		}
+		if _, err := rt.SubmitToAllShards(ctx, func() any { return timerCheck{} }); !errors.Is(err, ErrLoading) {
+			return err
+		}
+	}
+}
+
 // WaitUntilLoaded waits until no shard is loading, or until ctx ends.
 func (rt *Runtime) WaitUntilLoaded(ctx context.Context) error {
 	for _, a := range rt.sortedActors() {
@@ -238,7 +260,10 @@ func (rt *Runtime) sortedActors() []*shardActor {
 
 // newRand returns a shard's source of randomness. It uses ChaCha8 because member ids come
 // from it, and a client that guesses a member id can act as that member.
-func newRand() *rand.Rand {
+func (rt *Runtime) newRand(partition, epoch int32) *rand.Rand {
+	if rt.opts.Seed != 0 {
+		return rand.New(rand.NewPCG(rt.opts.Seed, uint64(partition)<<32|uint64(epoch)))
+	}
 	var seed [32]byte
 	crand.Read(seed[:]) // Never fails.
 	return rand.New(rand.NewChaCha8(seed))

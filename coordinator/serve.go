@@ -81,10 +81,15 @@ func (a *shardActor) runWorkItem(w workItem) error {
 		}
 		a.publishCommittedOffset()
 	}
-	if w.due {
+	_, isTimerCheck := w.job.in.(timerCheck)
+	if w.due || isTimerCheck {
 		if err := a.fireDueTimers(); err != nil {
 			return err
 		}
+	}
+	if isTimerCheck {
+		a.sendReply(Reply{To: w.job.ticket})
+		return nil
 	}
 	if m, ok := w.job.in.(TxnMarker); ok {
 		return a.writeTxnMarker(w.job.ticket, m)
@@ -267,7 +272,7 @@ func (a *shardActor) sendReply(r Reply) {
 // newCallContext returns the current time, the random source and the log end offset, for the next call
 // into the shard.
 func (a *shardActor) newCallContext() ShardCallContext {
-	return ShardCallContext{Now: time.Now(), Rand: a.rand, NextOffset: a.log.LogEndOffset()}
+	return ShardCallContext{Now: a.rt.opts.Now(), Rand: a.rand, NextOffset: a.log.LogEndOffset()}
 }
 
 // scheduleNextTimer sets a.alarm to fire at the earliest deadline in a.timers, so that one
@@ -283,9 +288,9 @@ func (a *shardActor) scheduleNextTimer() {
 		a.alarm.Stop()
 	case !ok:
 	case a.alarm == nil:
-		a.alarm = time.AfterFunc(max(0, time.Until(at)), a.onTimerDue)
+		a.alarm = time.AfterFunc(max(0, at.Sub(a.rt.opts.Now())), a.onTimerDue)
 	default:
-		a.alarm.Reset(max(0, time.Until(at)))
+		a.alarm.Reset(max(0, at.Sub(a.rt.opts.Now())))
 	}
 }
 

@@ -40,7 +40,7 @@ func (l *Log) planCompaction(now time.Time, st *logState) (compact.Plan, []compa
 		c := compact.SegmentInfo{Base: seg.BaseOffset(), End: st.segments[i+1].BaseOffset(), SizeBytes: seg.Size()}
 		c.IndexBytes, c.TimesBytes = seg.IndexSizes()
 		if rules.MinLag > 0 {
-			at, err := newestRecordTime(seg)
+			at, err := l.newestRecordTime(seg)
 			if err != nil {
 				return compact.Plan{}, nil, err
 			}

@@ -51,13 +51,23 @@ func (c CleanerConfig) withDefaults() CleanerConfig {
 func (s *Store) RunCleaner(ctx context.Context, settings func() CleanerConfig) {
 	for ctx.Err() == nil {
 		cfg := settings().withDefaults()
-		s.compactAll(ctx, cfg)
+		s.CompactNow(ctx, cfg)
 		wait := time.NewTimer(cfg.Backoff)
 		select {
 		case <-ctx.Done():
 			wait.Stop()
 		case <-wait.C:
 		}
+	}
+}
+
+// CompactNow compacts the logs that need it. It first waits for a compaction that is already running.
+func (s *Store) CompactNow(ctx context.Context, cfg CleanerConfig) {
+	select {
+	case s.cleanerTurn <- struct{}{}:
+		defer func() { <-s.cleanerTurn }()
+		s.compactAll(ctx, cfg.withDefaults())
+	case <-ctx.Done():
 	}
 }
 

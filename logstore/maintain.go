@@ -56,7 +56,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	if s.upkeep.retention.IsZero() {
 		s.upkeep.retention = now.Add(min(s.opt.FirstRetention, s.opt.RetentionInterval) - s.opt.RetentionInterval)
 	}
-	every(s.opt.RetentionInterval, &s.upkeep.retention, func() error { return s.applyRetention(now) })
+	every(s.opt.RetentionInterval, &s.upkeep.retention, func() error { return s.ApplyRetention(now) })
 	every(s.opt.ProducerExpiryInterval, &s.upkeep.producers, func() error {
 		for _, l := range logs {
 			l.mu.Lock()
@@ -72,9 +72,11 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	return errors.Join(errs...)
 }
 
-// applyRetention applies the retention limits to all logs except the metadata log. It also deletes
+// ApplyRetention applies the retention limits to all logs except the metadata log. It also deletes
 // the files of segments that are no longer part of a log.
-func (s *Store) applyRetention(now time.Time) error {
+func (s *Store) ApplyRetention(now time.Time) error {
+	s.retentionRun.Lock()
+	defer s.retentionRun.Unlock()
 	var errs []error
 	began := s.now()
 	logs := s.allLogs()

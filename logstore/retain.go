@@ -77,7 +77,7 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 		}
 		if withTimes {
 			var err error
-			if r.newest, err = newestRecordTime(s); err != nil {
+			if r.newest, err = l.newestRecordTime(s); err != nil {
 				return nil, err
 			}
 		}
@@ -86,7 +86,7 @@ func (l *Log) segmentRetentionInfos(withTimes bool) ([]segmentRetentionInfo, err
 	return list, nil
 }
 
-func newestRecordTime(s *segment.Segment) (time.Time, error) {
+func (l *Log) newestRecordTime(s *segment.Segment) (time.Time, error) {
 	if s.Size() == 0 {
 		return time.Time{}, nil // The time is unused: an empty segment is never removed.
 	}
@@ -97,7 +97,8 @@ func newestRecordTime(s *segment.Segment) (time.Time, error) {
 	if ts < 0 {
 		return s.ModTime()
 	}
-	return time.UnixMilli(ts), nil
+	newest := time.UnixMilli(ts)
+	return newest.Add(-l.store.opt.SkippedSince(newest)), nil
 }
 
 // Each retention rule below returns how many of the oldest segments to remove. A rule stops at

@@ -21,7 +21,8 @@ func (l *Log) shouldRollSegment(now time.Time, x batchRange) (bool, error) {
 		return false, nil
 	}
 	waited, err := active.AgeForRoll(x.newest, now)
-	return waited > cfg.maxSegmentAge()-l.writer.jitter, err
+	skipped := l.store.opt.SkippedSince(time.UnixMilli(x.newest - waited.Milliseconds()))
+	return waited > cfg.maxSegmentAge()-l.writer.jitter-skipped, err
 }
 
 // maxRelative is the largest distance between a segment's base offset and an offset in it,

@@ -59,6 +59,9 @@ type Options struct {
 	// Config.ProducerIDExpiry. Default 10 min. Kafka's
 	// producer.id.expiration.check.interval.ms.
 	ProducerExpiryInterval time.Duration
+	// SkippedSince returns how much older a record with this timestamp is than the clock says, because
+	// a test has skipped time. Default: always 0.
+	SkippedSince func(time.Time) time.Duration
 	// Accept is called with the content of meta.properties before Open changes anything. If
 	// Accept rejects the directory with an error, Open returns that error. Default: accept
 	// every directory.
@@ -74,6 +77,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Rand == nil {
 		o.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
+	}
+	if o.SkippedSince == nil {
+		o.SkippedSince = func(time.Time) time.Duration { return 0 }
 	}
 	o.LoadThreads = orDefault(o.LoadThreads, 2)
 	o.MaxFiles = orDefault(o.MaxFiles, 8192)
@@ -135,6 +141,8 @@ type Store struct {
 	cleanerSecret  [16]byte             // Secret for hashing record keys; see compact.NewOffsetMap.
 	cleaned        offsetCheckpointFile // The log cleaner's checkpoint; used only by the cleaner.
 	highWatermarks offsetCheckpointFile // The high watermark checkpoint; used only by RunMaintenance.
+	retentionRun   sync.Mutex           // Held by ApplyRetention.
+	cleanerTurn    chan struct{}        // Holds a token while logs are compacted.
 	// pointsFile holds the checkpoint files for recovery points and log start offsets. Its mutex
 	// serializes the writes, because an outdated offset that is too high could lose records after a
 	// crash.
@@ -165,7 +173,7 @@ const lockName = ".lock"
 // Errors are *DirLockedError, *DirNotWritableError and *NewerFormatError.
 func Open(o Options) (*Store, error) {
 	o = o.withDefaults()
-	s := &Store{opt: o, fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: o.Metrics, brokerEpoch: -1}
+	s := &Store{opt: o, fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: o.Metrics, brokerEpoch: -1, cleanerTurn: make(chan struct{}, 1)}
 	s.pool = segment.NewFilePool(o.FS, o.MaxFiles, o.MaxMaps)
 	s.pool.OnDamage = s.logDamagedRecords
 	s.random.Rand = o.Rand

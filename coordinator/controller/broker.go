@@ -452,7 +452,7 @@ func (s *Shard) allocateProducerIDs(_ *requestOrTimerContext, req *kmsg.Allocate
 		resp.ErrorCode = refusal.code()
 		return nil, resp
 	}
-	first := max(s.producerID, 0)
+	first := max(s.producerID, s.cfg.FirstProducerID)
 	if first > 1<<63-1-ProducerIDBlock {
 		resp.ErrorCode = kerr.UnknownServerError.Code // No producer ids are left. Kafka returns the same error.
 		return nil, resp

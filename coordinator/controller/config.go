@@ -16,6 +16,8 @@ type Config struct {
 	// ClusterID is the cluster's id from meta.properties. Brokers of other clusters
 	// cannot register.
 	ClusterID string
+	// FirstProducerID is the lowest producer id to assign. Default 0.
+	FirstProducerID int64
 	// Schema validates the settings of topics, brokers, groups and client metrics.
 	Schema ConfigSchema
 	// Bootstrap holds the records that the controller writes first if the metadata log is

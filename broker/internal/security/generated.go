@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// authorityFile names the file that stores the generated CA certificate and its private key. The
+// AuthorityFile names the file that stores the generated CA certificate and its private key. The
 // file is in the data directory, so that clients still trust the broker after a restart.
-const authorityFile = ".moldau_ca.pem"
+const AuthorityFile = ".moldau_ca.pem"
 
 // generatedCertificate is the certificate of TLS listeners that have no keystore.
 type generatedCertificate struct {
@@ -39,7 +39,7 @@ func (g *generatedCertificate) get(*tls.ClientHelloInfo) (*tls.Certificate, erro
 // It returns the CA certificate as PEM. The listeners' certificate will be valid for the given
 // hosts. With moldau.tls=true, call LoadOrCreateCertAuthority before any listener opens.
 func (n *Manager) LoadOrCreateCertAuthority(fsys vfs.FS, dir string, hosts []string) ([]byte, error) {
-	path := filepath.Join(dir, authorityFile)
+	path := filepath.Join(dir, AuthorityFile)
 	text, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		text, err = createCertAuthorityFile(fsys, path)
