@@ -17,7 +17,8 @@
 // turn on authentication, encryption and authorization for clients.
 //
 // Tests can cause failures: of the machine and the network with Crash, Kill, Restart, Cut and Heal,
-// and of single requests with On. Reset prepares the cluster for the next test.
+// and of single requests with On. The WaitFor methods wait for clients, and Advance skips time. Reset,
+// Snapshot and Fork prepare a cluster for the next test. Package testapi offers the same over HTTP.
 //
 // Begin with Start and the functions that return an Option. docs/brokertest.md has examples, also for
 // users of franz-go's kfake.

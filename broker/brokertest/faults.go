@@ -1,8 +1,11 @@
 package brokertest
 
 import (
-	"github.com/moldau-broker/moldau/broker"
-	"github.com/moldau-broker/moldau/logstore/vfs"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/testcluster"
 )
 
 // Crash simulates a power failure of the given nodes, or of all nodes if none are given. A node
@@ -12,10 +15,7 @@ import (
 // in-memory storage, which is the default.
 func (c *Cluster) Crash(nodes ...int) {
 	c.t.Helper()
-	if c.opts.disk || c.opts.dir != "" {
-		c.t.Fatal("Crash: a power cut can be played with data in memory only; use Kill, or leave out Disk and Dir")
-	}
-	c.crash(c.selectNodes(nodes), vfs.CrashLoseAll)
+	c.failOnError(c.cluster.Crash(nodes...))
 }
 
 // Kill simulates kill -9 of the given nodes, or of all nodes if none are given. A node stops at
@@ -23,31 +23,14 @@ func (c *Cluster) Crash(nodes ...int) {
 // starts the node again.
 func (c *Cluster) Kill(nodes ...int) {
 	c.t.Helper()
-	c.crash(c.selectNodes(nodes), vfs.CrashKeepAll)
-}
-
-// crash stops nodes and replaces each node's disk with a copy of the data that survives the
-// crash. It breaks the connections first, so that a node cannot acknowledge data that is
-// missing from the copy.
-func (c *Cluster) crash(nodes []*node, mode vfs.CrashMode) {
-	<-c.turn
-	defer func() { c.turn <- struct{}{} }()
-	for _, n := range nodes {
-		c.isolateNode(n)
-	}
-	for _, n := range nodes {
-		n.storage = n.storage.simulateCrash(c.chance, mode)
-	}
-	c.stop(nodes, broker.ErrAbort) //nolint:errcheck // The brokers may fail, because their disks are gone.
+	c.failOnError(c.cluster.Kill(nodes...))
 }
 
 // Stop shuts down the given nodes, or all nodes if none are given, as SIGTERM would. Each node
 // first hands its partitions over to the other nodes. Restart starts a node again.
 func (c *Cluster) Stop(nodes ...int) {
 	c.t.Helper()
-	<-c.turn
-	defer func() { c.turn <- struct{}{} }()
-	c.failOnError(c.stop(c.selectNodes(nodes), nil))
+	c.failOnError(c.cluster.Stop(nodes...))
 }
 
 // Restart starts the given nodes, or all nodes if none are given, with their existing data
@@ -58,11 +41,20 @@ func (c *Cluster) Stop(nodes ...int) {
 // to reach an active controller, because too many nodes are down or because of Cut.
 func (c *Cluster) Restart(nodes ...int) {
 	c.t.Helper()
-	<-c.turn
-	defer func() { c.turn <- struct{}{} }()
-	picked := c.selectNodes(nodes)
-	c.failOnError(c.stop(picked, nil))
-	c.failOnError(c.start(picked))
+	c.failOnError(c.cluster.Restart(nodes...))
+}
+
+// Pause makes the given nodes, or all nodes if none are given, unresponsive until Resume. Clients keep
+// their connections but get no responses, and the other nodes cannot reach a paused node.
+func (c *Cluster) Pause(nodes ...int) {
+	c.t.Helper()
+	c.failOnError(c.cluster.Pause(nodes...))
+}
+
+// Resume ends Pause. The nodes answer the requests that have waited.
+func (c *Cluster) Resume(nodes ...int) {
+	c.t.Helper()
+	c.failOnError(c.cluster.Resume(nodes...))
 }
 
 // Cut breaks connections and refuses new ones until Heal. All nodes keep running.
@@ -75,49 +67,42 @@ func (c *Cluster) Restart(nodes ...int) {
 // nodes.
 func (c *Cluster) Cut(nodes ...int) {
 	c.t.Helper()
-	if len(nodes) > 0 {
-		first := c.selectNodes(nodes[:1])[0]
-		for _, other := range c.selectNodes(nodes[1:]) {
-			if other != first {
-				c.links.disconnectNodePair(first.id, other.id)
-			}
-		}
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.cut = true
-	for _, n := range c.nodes {
-		n.net.blockConnections()
-	}
+	c.failOnError(c.cluster.Cut(nodes...))
 }
 
 // Heal undoes all earlier calls of Cut.
-func (c *Cluster) Heal() {
-	c.links.restoreAllLinks()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.cut = false
-	for id := range c.mu.running {
-		c.nodes[id-1].net.allowConnections()
-	}
+func (c *Cluster) Heal() { c.cluster.Heal() }
+
+// Advance lets time pass at once, as if no client did anything in that time. Members of groups,
+// transactions and offsets expire, and retention and compaction run. The clocks of clients and the
+// timeouts between nodes are not affected; a testing/synctest bubble moves those too.
+func (c *Cluster) Advance(d time.Duration) {
+	c.t.Helper()
+	c.failOnError(c.cluster.Advance(c.t.Context(), d))
 }
 
-// Reset returns the cluster to its state after Start, so that tests can share the cluster. It
-// removes the hooks, undoes Cut and restarts all nodes on empty disks. It then applies the Topic
-// and Records options again. Connections break, but addresses do not change.
-func (c *Cluster) Reset() {
-	c.t.Helper()
-	<-c.turn
-	defer func() { c.turn <- struct{}{} }()
-	if c.opts.dir != "" {
-		c.t.Fatalf("Reset: %s is not Start's to empty; use Disk in place of Dir", c.opts.dir)
-	}
-	c.hooks.clear()
-	c.failOnError(c.stopAll())
-	c.Heal()
-	for _, n := range c.nodes {
-		n.storage = newNodeStorage(c.t, c.opts, n.id)
-	}
-	c.failOnError(c.startWithInitialData())
+// SetMaxVersions replaces the option MaxVersions until the next Reset. Connections break, so that clients
+// ask for the versions again.
+func (c *Cluster) SetMaxVersions(lookup func(key int16) (highest int16, ok bool)) {
+	c.cluster.SetMaxVersions(lookup)
 }
+
+type (
+	// Rule selects the requests that a hook intercepts. Its methods Times, Skip, Client, Topic, Node and If
+	// return a copy with an additional condition. Its other methods add the hook; see On.
+	Rule = testcluster.Rule
+	// Hook intercepts the requests that match a Rule. Count returns their number, and Remove ends the hook.
+	Hook = testcluster.Hook
+	// Request is a request of a client, before the broker processes it.
+	Request = testcluster.Request
+	// Handler answers requests in place of the broker; see Rule.Handle.
+	Handler = testcluster.Handler
+)
+
+// On starts the definition of a hook for requests of the given APIs, or of all APIs if none
+// are given. Complete the definition with Fail, Delay, Throttle, Drop, LoseAnswer, CloseAfter, Observe
+// or Handle. Hooks run in the order in which they were defined, and each one either answers
+// the request or passes it on. Hooks do not see the requests that nodes send to each other.
+//
+//	mb.On(kmsg.Produce).Times(2).Fail(kerr.NotLeaderForPartition.Code)
+func (c *Cluster) On(keys ...kmsg.Key) Rule { return c.cluster.On(keys...) }

@@ -5,16 +5,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"maps"
 	"net"
-	"slices"
-	"strings"
-	"time"
-
-	"github.com/moldau-broker/moldau/broker/internal/security/certs"
-	"github.com/moldau-broker/moldau/protocol"
-	"github.com/moldau-broker/moldau/protocol/config"
 )
 
 // Users creates users from a map of user names to passwords. Clients must then log in with PLAIN,
@@ -22,75 +14,32 @@ import (
 // cluster keeps its users and creates no new ones.
 func Users(passwords map[string]string) Option {
 	return func(o *options) {
-		if len(passwords) == 0 {
-			o.errs = append(o.errs, errors.New("the option Users needs at least one user"))
+		if o.Users == nil {
+			o.Users = map[string]string{}
 		}
-		for _, name := range slices.Sorted(maps.Keys(passwords)) {
-			entry := name + ":" + passwords[name]
-			if strings.Contains(name, ":") || strings.Contains(entry, ",") || entry != strings.TrimSpace(entry) {
-				o.errs = append(o.errs, fmt.Errorf("user %q: use no colon in the name, and no comma or outer space in name and password", name))
-			}
-			o.users = append(o.users, entry)
-		}
-		o.clientProtocol = o.clientProtocol.WithSASL()
+		maps.Copy(o.Users, passwords)
 	}
 }
 
 // TLS makes clients connect with TLS. See TLSConfig, DialTLS and CACertificate. All nodes have the
 // same certificate, also after Restart and Reset. It is valid for 90 days.
-func TLS() Option { return func(o *options) { o.clientProtocol = o.clientProtocol.WithTLS() } }
+func TLS() Option { return func(o *options) { o.TLS = true } }
 
 // ACLs turns authorization on: a user may do only what an ACL allows. The users named in superUsers
 // may do everything. The methods of Cluster may also do everything, so a test can create ACLs with
 // Cluster.Do. This option requires the option Users.
 func ACLs(superUsers ...string) Option {
-	return func(o *options) {
-		// Make the anonymous principal a super user, because the brokers and the test helper Cluster.Do
-		// use it. This is safe, because all other clients must log in.
-		o.superUsers = append(o.superUsers, protocol.AnonymousPrincipal)
-		for _, name := range superUsers {
-			o.superUsers = append(o.superUsers, "User:"+strings.TrimPrefix(name, "User:"))
-		}
-	}
-}
-
-// addSecuritySettings converts the options Users, TLS and ACLs to broker settings.
-func (o *options) addSecuritySettings() error {
-	if len(o.users) > 0 {
-		o.settings[config.FirstUsers] = strings.Join(o.users, ",")
-	}
-	if len(o.superUsers) > 0 {
-		if len(o.users) == 0 {
-			return errors.New("the option ACLs needs the option Users, because ACLs apply only to clients that log in")
-		}
-		o.settings["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-		o.settings["super.users"] = strings.Join(o.superUsers, ";") + ";" + o.settings["super.users"]
-	}
-	if !o.clientProtocol.UsesTLS() {
-		return nil
-	}
-	authority, err := certs.NewAuthority(time.Now())
-	if err != nil {
-		return err
-	}
-	cert, err := authority.Issue(time.Now(), "brokertest", []string{"localhost", "127.0.0.1"})
-	if err != nil {
-		return err
-	}
-	keystore, err := certs.EncodePEM(cert)
-	o.settings["ssl.keystore.key"] = string(keystore) // The broker also finds the certificate in this setting.
-	o.caCertificate = authority.CertificatePEM()
-	return err
+	return func(o *options) { o.ACLs, o.SuperUsers = true, append(o.SuperUsers, superUsers...) }
 }
 
 // CACertificate returns the PEM certificate that clients must trust. It is nil without the option TLS.
-func (c *Cluster) CACertificate() []byte { return slices.Clone(c.opts.caCertificate) }
+func (c *Cluster) CACertificate() []byte { return c.cluster.CACertificate() }
 
 // TLSConfig returns a new client configuration that trusts the certificate of the nodes. It returns
 // nil if the cluster was started without the option TLS.
 func (c *Cluster) TLSConfig() *tls.Config {
 	trusted := x509.NewCertPool()
-	if !trusted.AppendCertsFromPEM(c.opts.caCertificate) {
+	if !trusted.AppendCertsFromPEM(c.CACertificate()) {
 		return nil
 	}
 	return &tls.Config{RootCAs: trusted, ServerName: "localhost", MinVersion: tls.VersionTLS12}

@@ -1,4 +1,4 @@
-package brokertest
+package testcluster
 
 import (
 	"context"
@@ -46,12 +46,17 @@ func newInterNodeNetwork(nodes int) *interNodeNetwork {
 	return l
 }
 
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
 // dialer returns the function with which a node connects to the others.
-func (l *interNodeNetwork) dialer(from int) func(context.Context, string, string) (net.Conn, error) {
+func (l *interNodeNetwork) dialer(from int, dialClientPort dialFunc) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		host, _, err := net.SplitHostPort(address)
 		if err != nil {
 			return nil, err
+		}
+		if l.ids[host] == 0 { // The web console connects like a client.
+			return dialClientPort(ctx, network, address)
 		}
 		conn, err := l.mem.DialFrom(ctx, nodeHostAddress(from), network, address)
 		// Check reachability after dialing, because a concurrent call of disconnectNodePair may miss this

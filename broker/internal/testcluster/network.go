@@ -1,16 +1,18 @@
-package brokertest
+package testcluster
 
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"net"
 	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 )
 
@@ -25,18 +27,31 @@ type clientNetwork interface {
 	// blockConnections resets all connections and refuses new ones until allowConnections is called.
 	blockConnections()
 	allowConnections()
+	// holdNewConnections makes new TCP connections wait until releaseNewConnections is called.
+	holdNewConnections()
+	releaseNewConnections()
 	close()
 }
 
-// newClientNetwork creates the TCP or in-memory network through which clients connect to one node.
-func newClientNetwork(o *options, id int) (clientNetwork, error) {
-	switch {
-	case o.memoryNet || inSynctestBubble():
-		return newMemoryNetwork(cmp.Or(o.port, 9092) + id - 1), nil
-	case o.port == 0:
-		return newTCPNetwork(0)
+// openClientPort binds a listener. It adds portOffset to the listener's ports, unless they are 0.
+func openClientPort(l broker.ClientListener, portOffset int, inMemory bool) (clientPort, error) {
+	p := clientPort{ClientListener: l}
+	if inMemory || p.Port != 0 {
+		p.Port = cmp.Or(p.Port, 9092) + portOffset
 	}
-	return newTCPNetwork(o.port + id - 1)
+	if inMemory {
+		p.clientNetwork = newMemoryNetwork(p.Port)
+	} else {
+		sockets, err := newTCPNetwork(p.bindAddress())
+		if err != nil {
+			return p, err
+		}
+		p.clientNetwork, p.Port = sockets, sockets.listener.Addr().(*net.TCPAddr).Port
+	}
+	if p.AdvertisedPort = p.Port; l.AdvertisedPort != 0 {
+		p.AdvertisedPort = l.AdvertisedPort + portOffset
+	}
+	return p, nil
 }
 
 // memoryNetwork connects clients to a node in memory, without sockets.
@@ -76,13 +91,18 @@ func (m *memoryNetwork) blockConnections() {
 
 func (m *memoryNetwork) allowConnections() { m.severed.Store(false) }
 
+func (m *memoryNetwork) holdNewConnections() {}
+
+func (m *memoryNetwork) releaseNewConnections() {}
+
 func (m *memoryNetwork) close() { m.blockConnections() }
 
 // tcpNetwork holds a TCP port for the whole test, so that no other process can take the port
 // while the broker is down. While the broker is down, it resets new connections.
 type tcpNetwork struct {
-	listener *net.TCPListener
-	done     chan struct{}
+	listener  *net.TCPListener
+	accepting gate
+	done      chan struct{}
 
 	mu struct {
 		sync.Mutex
@@ -94,8 +114,8 @@ type tcpNetwork struct {
 	}
 }
 
-func newTCPNetwork(port int) (*tcpNetwork, error) {
-	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+func newTCPNetwork(address string) (*tcpNetwork, error) {
+	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -116,9 +136,14 @@ func (s *tcpNetwork) acceptLoop() {
 	defer close(s.done)
 	for {
 		c, err := s.listener.AcceptTCP()
-		if err != nil {
+		if errors.Is(err, net.ErrClosed) {
 			return
 		}
+		if err != nil { // For example, the process has too many open files.
+			time.Sleep(10 * time.Millisecond)
+			continue
+		}
+		s.accepting.wait(context.Background(), nil)
 		s.mu.Lock()
 		d := s.mu.broker
 		if s.mu.severed || d == nil {
@@ -176,16 +201,17 @@ func (s *tcpNetwork) allowConnections() {
 	s.mu.severed = false
 }
 
+func (s *tcpNetwork) holdNewConnections() { s.accepting.shut() }
+
+func (s *tcpNetwork) releaseNewConnections() { s.accepting.open() }
+
 func (s *tcpNetwork) close() {
 	s.listener.Close() //nolint:errcheck // The port is released in any case.
 	<-s.done
 	s.blockConnections()
 }
 
-func (s *tcpNetwork) listen(_, address string) (net.Listener, error) {
-	if address != s.addr() {
-		return nil, fmt.Errorf("this test's broker listens on %s only, not on %s", s.addr(), address)
-	}
+func (s *tcpNetwork) listen(_, _ string) (net.Listener, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.broker != nil {

@@ -1,4 +1,4 @@
-package brokertest
+package testcluster
 
 import (
 	"bytes"
@@ -46,6 +46,9 @@ func (h *requestInterceptor) Serve(ctx context.Context, call *api.Call) (api.Enc
 	}
 	x := &interceptedCall{next: h.next, call: call, list: list}
 	x.req = Request{Body: body, ClientID: call.ClientIDOrEmpty(), Peer: call.Conn.Peer, Node: h.node, x: x}
+	if refusal := x.preventFetchSession(); refusal != nil {
+		return x.buildEncodedResponse(refusal), nil
+	}
 	return x.runNextHookOrBroker(ctx, 0)
 }
 
@@ -89,7 +92,7 @@ func (x *interceptedCall) requestForHook(rest int) *Request {
 // runNextHookOrBroker passes the request to the first remaining hook that matches it, or to the broker.
 func (x *interceptedCall) runNextHookOrBroker(ctx context.Context, from int) (api.EncodedResponse, error) {
 	for i, h := range x.list[from:] {
-		if h.matches(&x.req) {
+		if h.matches(ctx, &x.req) {
 			return h.act(ctx, x, from+i+1)
 		}
 	}

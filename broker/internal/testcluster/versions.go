@@ -1,4 +1,4 @@
-package brokertest
+package testcluster
 
 import (
 	"context"
@@ -17,13 +17,37 @@ type apiVersionLimiter struct {
 	highest func(key int16) (int16, bool)
 }
 
-// limitAPIVersions wraps a handler so that it supports only the API versions that the MaxVersions
-// option allows.
-func limitAPIVersions(next server.Handler, highest func(key int16) (int16, bool)) server.Handler {
-	if highest == nil {
-		return next
+// VersionLimits returns the highest version of an API to support, or false to disable the API.
+type VersionLimits = func(key int16) (highest int16, ok bool)
+
+// SetMaxVersions changes the limits until the next reset; nil removes them. It breaks the connections
+// of clients, because a client asks for the versions only when it connects.
+func (c *Cluster) SetMaxVersions(limits VersionLimits) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.maxVersions = limits
+	for id := range c.mu.running {
+		if c.nodes[id-1].forEachPort(clientNetwork.blockConnections); !c.mu.cut {
+			c.nodes[id-1].forEachPort(clientNetwork.allowConnections)
+		}
 	}
-	return apiVersionLimiter{next, highest}
+}
+
+// versionLimitSwitch is a handler that applies the cluster's current version limits, if it has any.
+type versionLimitSwitch struct {
+	next server.Handler
+	c    *Cluster
+}
+
+// Serve implements server.Handler.
+func (s versionLimitSwitch) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+	s.c.mu.Lock()
+	limits := s.c.mu.maxVersions
+	s.c.mu.Unlock()
+	if limits == nil {
+		return s.next.Serve(ctx, call)
+	}
+	return apiVersionLimiter{s.next, limits}.Serve(ctx, call)
 }
 
 // Serve implements server.Handler.

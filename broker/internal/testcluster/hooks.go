@@ -1,8 +1,9 @@
-package brokertest
+package testcluster
 
 import (
 	"context"
 	"net"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -58,19 +59,29 @@ type Rule struct {
 	node   int
 	accept func(*Request) bool
 	times  int
+	skip   int
+	topic  string
 }
 
-// On starts the definition of a hook for requests of the given APIs, or of all APIs if none
-// are given. Complete the definition with Fail, Delay, Drop, LoseAnswer, CloseAfter, Observe
-// or Handle. Hooks run in the order in which they were defined, and each one either answers
-// the request or passes it on. Hooks do not see the requests that nodes send to each other.
-//
-//	mb.On(kmsg.Produce).Times(2).Fail(kerr.NotLeaderForPartition.Code)
+// On starts the definition of a hook for requests of the given APIs, or of all APIs if none are given.
 func (c *Cluster) On(keys ...kmsg.Key) Rule { return Rule{c: c, keys: keys, times: -1} }
 
 // Times limits the hook to the next n requests. Default: no limit.
 func (r Rule) Times(n int) Rule {
 	r.times = n
+	return r
+}
+
+// Skip lets the first n matching requests pass. For example, Skip(2).Times(1) selects the third request.
+func (r Rule) Skip(n int) Rule {
+	r.skip = n
+	return r
+}
+
+// Topic limits the hook to requests that name this topic or its id. With Fail, the broker still processes
+// the other topics of the request.
+func (r Rule) Topic(name string) Rule {
+	r.topic = name
 	return r
 }
 
@@ -82,8 +93,9 @@ func (r Rule) Client(id string) Rule {
 
 // Node limits the hook to requests that this node receives.
 func (r Rule) Node(id int) Rule {
-	r.c.t.Helper()
-	r.c.failOnError(r.c.opts.checkNodeID(id))
+	if err := r.c.cfg.checkNodeIDs(id); err != nil {
+		r.c.cfg.ReportDefect("%v", err)
+	}
 	r.node = id
 	return r
 }
@@ -99,6 +111,11 @@ func (r Rule) If(accept func(*Request) bool) Rule {
 // error code field of the response. The broker does not process the request. For a Produce
 // request with acks=0, Fail closes the connection instead.
 func (r Rule) Fail(code int16) *Hook {
+	if r.topic != "" {
+		return r.Handle(func(ctx context.Context, req *Request) (kmsg.Response, error) {
+			return r.lookUpTopic(ctx).failInRequest(ctx, req, code)
+		})
+	}
 	return r.registerHook(func(_ context.Context, x *interceptedCall, _ int) (api.EncodedResponse, error) {
 		return x.buildEncodedResponse(errorResponse(x.req.Body, code)), nil
 	})
@@ -118,6 +135,23 @@ func (r Rule) Delay(d time.Duration) *Hook {
 		case <-ctx.Done():
 			return api.EncodedResponse{}, context.Cause(ctx)
 		}
+	})
+}
+
+// Throttle answers as if the client had exceeded a quota: the response reports the throttle time, and
+// the broker reads nothing from the connection for that time.
+func (r Rule) Throttle(d time.Duration) *Hook {
+	setThrottleTime := func(ctx context.Context, req *Request) (kmsg.Response, error) {
+		resp, err := req.Serve(ctx)
+		if t, ok := resp.(kmsg.SetThrottleResponse); ok {
+			t.SetThrottle(int32(d.Milliseconds()))
+		}
+		return resp, err
+	}
+	return r.registerHook(func(ctx context.Context, x *interceptedCall, rest int) (api.EncodedResponse, error) {
+		a, err := x.callHookHandler(ctx, setThrottleTime, rest)
+		a.Throttle = d
+		return a, err
 	})
 }
 
@@ -189,8 +223,9 @@ type Hook struct {
 	mu struct {
 		sync.Mutex
 
-		count int
-		left  int // Negative: no limit.
+		count   int
+		skipped int
+		left    int // Negative: no limit.
 	}
 }
 
@@ -208,15 +243,26 @@ func (h *Hook) Remove() {
 	h.hooks.mu.list = slices.DeleteFunc(slices.Clone(h.hooks.mu.list), func(o *Hook) bool { return o == h })
 }
 
-// matches reports whether the hook matches a request. A match increments the hook's request
-// count.
-func (h *Hook) matches(r *Request) bool {
+// appliesToSender reports whether the hook is still active, and selects the request's client and node.
+func (h *Hook) appliesToSender(r *Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.mu.left == 0 || (h.rule.client != "" && h.rule.client != r.ClientID) || (h.rule.node != 0 && h.rule.node != r.Node) {
+	return h.mu.left != 0 && (h.rule.client == "" || h.rule.client == r.ClientID) && (h.rule.node == 0 || h.rule.node == r.Node)
+}
+
+// matches reports whether the hook matches a request. A match increments the hook's request
+// count.
+func (h *Hook) matches(ctx context.Context, r *Request) bool {
+	if !h.appliesToSender(r) || h.rule.topic != "" && !h.rule.lookUpTopic(ctx).isNamedIn(reflect.ValueOf(r.Body).Elem()) {
 		return false
 	}
-	if h.rule.accept != nil && !h.rule.accept(r) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.mu.left == 0 || h.rule.accept != nil && !h.rule.accept(r) {
+		return false
+	}
+	if h.mu.skipped < h.rule.skip {
+		h.mu.skipped++
 		return false
 	}
 	h.mu.count++
@@ -238,7 +284,9 @@ type hookRegistry struct {
 	}
 }
 
-func (h *hookRegistry) clear() {
+// RemoveHooks removes all hooks.
+func (c *Cluster) RemoveHooks() {
+	h := c.hooks
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.list = nil

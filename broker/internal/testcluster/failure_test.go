@@ -1,4 +1,4 @@
-package brokertest
+package testcluster
 
 import (
 	"reflect"

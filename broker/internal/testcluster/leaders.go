@@ -1,4 +1,4 @@
-package brokertest
+package testcluster
 
 import (
 	"context"
@@ -11,29 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
-
-// patience is the timeout for every wait on the cluster. It is well above the slowest reaction
-// with Kafka's defaults: a leader removes an unresponsive follower from the ISR after at most
-// 45 s.
-const patience = 2 * time.Minute
-
-// retryUntilSuccess repeats the callback until it succeeds. After a fixed timeout, it gives up and
-// returns the last error.
-func retryUntilSuccess(ctx context.Context, try func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
-		err := try(ctx)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return fmt.Errorf("gave up waiting for the cluster: %w", err)
-		}
-	}
-}
 
 // servingNodes returns the nodes that serve clients. If some of these nodes can reach a majority of
 // the cluster, it returns only those, because the others may have stale metadata.
@@ -53,18 +30,18 @@ func (c *Cluster) servingNodes() []int {
 	return all
 }
 
-// Leader returns the node that leads a partition. If the leader is down or cut off from the
-// majority, it waits for the next one.
-func (c *Cluster) Leader(topic string, partition int32) int {
-	c.t.Helper()
-	id, err := c.findPartitionLeader(c.t.Context(), topic, partition)
-	if err != nil {
-		c.t.Fatalf("topic %s partition %d: %v", topic, partition, err)
+// servingNodesOrFirst is like servingNodes, but returns node 1 if all nodes are down. A request to that node
+// then fails with errDown.
+func (c *Cluster) servingNodesOrFirst() []int {
+	if ids := c.servingNodes(); len(ids) > 0 {
+		return ids
 	}
-	return id
+	return []int{1}
 }
 
-func (c *Cluster) findPartitionLeader(ctx context.Context, topic string, partition int32) (id int, err error) {
+// Leader returns the node that leads a partition. If the leader is down or cut off from the
+// majority, it waits for the next one.
+func (c *Cluster) Leader(ctx context.Context, timeout time.Duration, topic string, partition int32) (id int, err error) {
 	if len(c.nodes) == 1 {
 		_, err = c.listOffset(ctx, 1, topic, partition, earliest)
 		return 1, err
@@ -72,7 +49,7 @@ func (c *Cluster) findPartitionLeader(ctx context.Context, topic string, partiti
 	if _, err := c.leaderWithHighestEpoch(ctx, topic, partition); err != nil {
 		return 0, err // The partition does not exist, so do not wait.
 	}
-	err = retryUntilSuccess(ctx, func(ctx context.Context) (err error) {
+	err = retryUntilSuccess(ctx, timeout, func(ctx context.Context) (err error) {
 		if id, err = c.leaderWithHighestEpoch(ctx, topic, partition); err != nil {
 			return err
 		}
@@ -106,43 +83,48 @@ func (c *Cluster) leaderWithHighestEpoch(ctx context.Context, topic string, part
 	return int(newest.Leader), nil
 }
 
+// nodeOfBroker returns the number of the node with the given node.id. They differ only if a single node has
+// a node.id from its settings.
+func (c *Cluster) nodeOfBroker(id int32) int {
+	if len(c.nodes) == 1 && id >= 0 {
+		return 1
+	}
+	return int(id)
+}
+
 // Controller returns the node of the active controller. During an election it waits.
-func (c *Cluster) Controller() (id int) {
-	c.t.Helper()
+func (c *Cluster) Controller(ctx context.Context, timeout time.Duration) (id int, err error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
 		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
 	}}
-	c.failOnError(retryUntilSuccess(c.t.Context(), func(ctx context.Context) error {
-		resp, err := c.Do(ctx, req)
+	err = retryUntilSuccess(ctx, timeout, func(ctx context.Context) error {
+		resp, err := ask[*kmsg.DescribeQuorumResponse](ctx, c, c.chooseNode(), req)
 		if err != nil {
 			return err
 		}
-		for _, t := range resp.(*kmsg.DescribeQuorumResponse).Topics {
+		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				id = int(p.LeaderID)
+				id = c.nodeOfBroker(p.LeaderID)
 				return kerr.ErrorForCode(p.ErrorCode)
 			}
 		}
 		return errors.New("there is no active controller")
-	}))
-	return id
+	})
+	return id, err
 }
 
-// Settle waits until the cluster has reacted to all failures and restarts so far. A node
-// counts as alive if it is running and can reach a majority of the nodes. After Settle, every
-// live node lists exactly the live nodes as brokers, all live nodes agree on the leaders, and
-// the ISR of each partition with a leader consists of its replicas on live nodes.
-//
-// Settle fails the test if the cluster is not stable within two minutes, for example because
-// two live nodes cannot reach each other.
-func (c *Cluster) Settle() {
-	c.t.Helper()
-	c.failOnError(retryUntilSuccess(c.t.Context(), c.checkLeadersAndISRsStable))
+// Settle waits until the cluster has reacted to all failures and restarts so far. Package brokertest
+// documents the exact conditions.
+func (c *Cluster) Settle(ctx context.Context, timeout time.Duration) error {
+	if len(c.nodes) == 1 && len(c.servingNodes()) == 1 {
+		return nil
+	}
+	return retryUntilSuccess(ctx, timeout, c.checkLeadersAndISRsStable)
 }
 
 // checkLeadersAndISRsStable returns an error unless all live nodes agree on the leaders and have up-to-date
-// broker lists and ISRs. Settle documents the exact conditions.
+// broker lists and ISRs.
 func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 	var alive []int32
 	for _, n := range c.nodes {
@@ -155,11 +137,11 @@ func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 	}
 	var previous map[string]int32
 	for _, id := range alive {
-		resp, err := c.DoAt(ctx, int(id), kmsg.NewPtrMetadataRequest())
+		resp, err := ask[*kmsg.MetadataResponse](ctx, c, int(id), kmsg.NewPtrMetadataRequest())
 		if err != nil {
 			return err
 		}
-		leaders, err := stablePartitionLeaders(resp.(*kmsg.MetadataResponse), alive)
+		leaders, err := stablePartitionLeaders(resp, alive)
 		if err != nil {
 			return fmt.Errorf("node %d says: %w", id, err)
 		}

@@ -1,0 +1,236 @@
+package brokertest_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/brokertest"
+)
+
+// forEachClusterSize runs a test in a bubble, with one node and with three. The topic orders exists.
+func forEachClusterSize(t *testing.T, test func(*testing.T, *brokertest.Cluster)) {
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				test(t, brokertest.Start(t, brokertest.Nodes(nodes), brokertest.Topic("orders", 1)))
+			})
+		})
+	}
+}
+
+func wantValues(t *testing.T, mb *brokertest.Cluster, topic, want string) {
+	t.Helper()
+	if got := values(mb, topic); got != want {
+		t.Errorf("topic %s has %q, want %q", topic, got, want)
+	}
+}
+
+func failOnError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestSnapshotsAndForksAreIndependent(t *testing.T) {
+	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
+		mb.Produce("orders", brokertest.Record{Value: []byte("tea")})
+		saved := mb.Snapshot()
+		fork := brokertest.Fork(t, saved)
+		fork.Produce("orders", brokertest.Record{Value: []byte("milk")})
+		mb.DeleteTopic("orders")
+		mb.Restore(saved)
+
+		wantValues(t, mb, "orders", "tea")
+		wantValues(t, fork, "orders", "tea milk")
+		fork.Restore(saved)
+		wantValues(t, fork, "orders", "tea")
+	})
+}
+
+// If the new producer got the id of the old one, the broker would drop its record as a duplicate.
+func TestProducerIDsAreNotReusedAfterResetOrRestore(t *testing.T) {
+	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
+		saved := mb.Snapshot()
+		for _, reset := range []func(){mb.Reset, func() { mb.Restore(saved) }} {
+			reset()
+			old := client(t, mb)
+			_, _, err := old.ProducerID(t.Context())
+			failOnError(t, err)
+			reset()
+			produce(t, old, "orders", "tea")
+			produce(t, client(t, mb), "orders", "milk")
+			wantValues(t, mb, "orders", "tea milk")
+		}
+	})
+}
+
+func TestAdvanceAgesOnlyEarlierRecords(t *testing.T) {
+	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
+		for range 2 {
+			mb.Produce("orders", brokertest.Record{Value: []byte("tea")})
+			mb.Advance(6 * 24 * time.Hour)
+			wantValues(t, mb, "orders", "tea")
+			mb.Advance(2 * 24 * time.Hour)
+			wantValues(t, mb, "orders", "")
+		}
+	})
+}
+
+func TestAdvanceCompacts(t *testing.T) {
+	mb := brokertest.Start(t, brokertest.Topic("prices", 1, "cleanup.policy=compact", "segment.ms=3600000"))
+	key := []byte("tea")
+	mb.Produce("prices", brokertest.Record{Key: key, Value: []byte("1")}, brokertest.Record{Key: key, Value: []byte("2")})
+	mb.Advance(2 * time.Hour)
+	mb.Produce("prices", brokertest.Record{Key: key, Value: []byte("3")})
+	mb.Advance(0)
+	wantValues(t, mb, "prices", "2 3")
+}
+
+func TestAdvanceExpiresMembersAndThenOffsets(t *testing.T) {
+	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
+		cl := member(t, mb, "kitchen", "orders")
+		mb.WaitForStableGroup("kitchen", 1)
+		mb.Produce("orders", brokertest.Record{})
+		consume(t, cl, 1)
+		failOnError(t, cl.CommitUncommittedOffsets(t.Context()))
+		mb.Cut()
+		saved := mb.Snapshot()
+		mb.Advance(30 * time.Second)
+		mb.Within(0).WaitForStableGroup("kitchen", 1)
+		mb.Advance(30 * time.Second)
+		mb.Within(0).WaitForStableGroup("kitchen", 0)
+		mb.Within(0).WaitForGroupOffset("kitchen", "orders", 0, 1)
+
+		r := watch(t, func(t testing.TB) {
+			fork := brokertest.Fork(t, saved)
+			fork.WaitForStableGroup("kitchen", 1)
+			fork.Advance(8 * 24 * time.Hour)
+			fork.Group("kitchen")
+		})
+		if !r.Failed() || r.said[0] != "there is no group kitchen" {
+			t.Errorf("after eight days: %q", r.said)
+		}
+		mb.Heal()
+	})
+}
+
+func TestWaitsUnderstandTransactions(t *testing.T) {
+	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
+		writer := client(t, mb, kgo.TransactionalID("till"))
+		for _, commit := range []bool{false, true} {
+			failOnError(t, writer.BeginTransaction())
+			produce(t, writer, "orders", fmt.Sprint(commit))
+			failOnError(t, writer.EndTransaction(t.Context(), kgo.TransactionEndTry(commit)))
+			if got := mb.WaitForTransactionEnd("till"); got != commit {
+				t.Errorf("committed is %v, want %v", got, commit)
+			}
+		}
+		failOnError(t, writer.BeginTransaction())
+		produce(t, writer, "orders", "abandoned")
+		if got := mb.CommittedRecords("orders"); len(got) != 1 || string(got[0].Value) != "true" {
+			t.Errorf("the committed records are %v", got)
+		}
+		mb.Advance(time.Minute)
+		if mb.Within(time.Second).WaitForTransactionEnd("till") {
+			t.Error("the expired transaction was committed")
+		}
+
+		reader := member(t, mb, "kitchen", "orders", kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+		time.AfterFunc(time.Second, func() {
+			if err := reader.CommitRecords(t.Context(), reader.PollFetches(t.Context()).Records()...); err != nil {
+				t.Error(err)
+			}
+		})
+		if at := mb.WaitForGroupAtEnd("kitchen", "orders").Offset("orders", 0); at != 3 {
+			t.Errorf("the group is at offset %d, want 3", at)
+		}
+		synctest.Wait()
+	})
+}
+
+func TestWaitSaysWhatItSaw(t *testing.T) {
+	r := watch(t, func(t testing.TB) {
+		brokertest.Start(t, brokertest.Records("orders", brokertest.Record{})).Within(0).WaitForRecords("orders", 2)
+	})
+	if want := "topic orders has 1 of 2 records"; !strings.Contains(r.output(), want) {
+		t.Errorf("got %q, want %q", r.output(), want)
+	}
+}
+
+func TestPauseHoldsRequestsUntilResume(t *testing.T) {
+	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
+		cl, leader := client(t, mb), mb.Leader("orders", 0)
+		produce(t, cl, "orders", "tea")
+		requests := mb.On(kmsg.Produce).Observe(func(*brokertest.Request) {})
+		mb.Pause(leader)
+		began := time.Now()
+		time.AfterFunc(time.Second, func() { mb.Resume(leader) })
+		produce(t, cl, "orders", "milk")
+		if took := time.Since(began); took < time.Second || requests.Count() != 1 {
+			t.Errorf("the record took %v and %d requests", took, requests.Count())
+		}
+		if mb.Pause(leader); len(mb.Addrs()) > 1 && mb.Leader("orders", 0) == leader {
+			t.Error("the paused node still leads")
+		}
+		mb.Reset()
+		produce(t, client(t, mb), "orders", "tea")
+	})
+}
+
+func TestFailForOneTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.Topic("bills", 1))
+		cl := client(t, mb, kgo.ConsumeTopics("orders", "bills"), kgo.ManualFlushing())
+		time.Sleep(time.Minute) // By now the requests of the fetch session name no topics.
+		denied := kerr.TopicAuthorizationFailed
+		mb.On(kmsg.Produce, kmsg.Fetch).Topic("bills").Fail(denied.Code)
+		if errs := cl.PollFetches(t.Context()).Errors(); len(errs) != 1 || errs[0].Topic != "bills" || !errors.Is(errs[0].Err, denied) {
+			t.Errorf("the consumer got %v", errs)
+		}
+		for topic, want := range map[string]error{"orders": nil, "bills": denied} {
+			cl.Produce(t.Context(), &kgo.Record{Topic: topic, Value: []byte("tea")}, func(_ *kgo.Record, err error) {
+				if !errors.Is(err, want) {
+					t.Errorf("the producer of %s got %v, want %v", topic, err, want)
+				}
+			})
+		}
+		failOnError(t, cl.Flush(t.Context()))
+		wantValues(t, mb, "orders", "tea")
+		wantValues(t, mb, "bills", "")
+	})
+}
+
+func TestThrottleTheThirdRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mb := brokertest.Start(t)
+		cl := client(t, mb)
+		mb.On(kmsg.ListGroups).Skip(2).Times(1).Throttle(3 * time.Second)
+		for i, want := range []int32{0, 0, 3000, 0} {
+			resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(t.Context(), cl)
+			if failOnError(t, err); resp.ThrottleMillis != want {
+				t.Errorf("response %d has the throttle time %d, want %d", i+1, resp.ThrottleMillis, want)
+			}
+		}
+	})
+}
+
+func TestSeedDeterminesIDs(t *testing.T) {
+	ids := func(seed uint64) string {
+		resp, err := brokertest.Start(t, brokertest.Seed(seed), brokertest.Topic("orders", 1)).Do(t.Context(), kmsg.NewPtrMetadataRequest())
+		failOnError(t, err)
+		metadata := resp.(*kmsg.MetadataResponse)
+		return fmt.Sprint(*metadata.ClusterID, metadata.Topics[0].TopicID)
+	}
+	if first, again, other := ids(1), ids(1), ids(2); first != again || first == other {
+		t.Errorf("the seeds 1, 1 and 2 gave\n%s\n%s\n%s", first, again, other)
+	}
+}

@@ -1,0 +1,91 @@
+package brokertest
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+)
+
+type (
+	// Record is a record of a topic, with the fields Partition, Offset, Time, Key, Value and Headers.
+	Record = testcluster.Record
+	// Header is a header of a record, with the fields Key and Value.
+	Header = testcluster.Header
+)
+
+// CreateTopic creates a topic like the option Topic, and returns when all nodes serve it.
+func (c *Cluster) CreateTopic(name string, partitions int, config ...string) {
+	c.t.Helper()
+	configs, err := parseSettings(config)
+	c.failOnError(err)
+	_, err = c.cluster.CreateTopic(c.t.Context(), broker.Topic{Name: name, Partitions: int32(partitions), Configs: configs})
+	c.failOnError(err)
+}
+
+// DeleteTopic deletes a topic.
+func (c *Cluster) DeleteTopic(name string) {
+	c.t.Helper()
+	c.failOnError(c.cluster.DeleteTopic(c.t.Context(), name))
+}
+
+// Topics returns the sorted names of all topics except the internal ones.
+func (c *Cluster) Topics() []string {
+	c.t.Helper()
+	names, err := c.cluster.ListTopics(c.t.Context())
+	c.failOnError(err)
+	return names
+}
+
+// Produce writes records to a topic without a client. The records of a partition form one
+// uncompressed batch. Produce waits for a leader and for all in-sync replicas.
+func (c *Cluster) Produce(topic string, records ...Record) {
+	c.t.Helper()
+	c.failOnError(c.cluster.Produce(c.t.Context(), topic, records))
+}
+
+// Records returns all records of a topic, sorted by partition and offset. It includes the
+// records of open and aborted transactions.
+func (c *Cluster) Records(topic string) []Record {
+	c.t.Helper()
+	records, err := c.cluster.ReadRecords(c.t.Context(), testcluster.RecordQuery{Topic: topic})
+	c.failOnError(err)
+	return records
+}
+
+// CommittedRecords is like Records, but returns only what a consumer with isolation.level=read_committed gets.
+func (c *Cluster) CommittedRecords(topic string) []Record {
+	c.t.Helper()
+	records, err := c.cluster.ReadRecords(c.t.Context(), testcluster.RecordQuery{Topic: topic, CommittedOnly: true})
+	c.failOnError(err)
+	return records
+}
+
+// Group returns the state of a group and its offsets.
+func (c *Cluster) Group(group string) GroupState {
+	c.t.Helper()
+	state, err := c.cluster.DescribeGroup(c.t.Context(), group)
+	c.failOnError(err)
+	return state
+}
+
+// BatchRecords decodes the records of batches in a request or response:
+// ProduceRequestTopicPartition.Records and FetchResponseTopicPartition.RecordBatches. Hooks
+// can use it to see what a client writes or reads. Partition is always zero. In a Produce
+// request the offsets are not final, because the broker assigns them.
+func BatchRecords(batches []byte) ([]Record, error) { return testcluster.BatchRecords(batches) }
+
+// Do sends any request directly to a running node, without a client or connection, and returns the
+// response. It uses the newest supported version of the request. Hooks do not see the request. Do
+// also works while Cut disconnects the clients. Use Do for requests that Cluster has no method for.
+func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return c.cluster.Do(ctx, req)
+}
+
+// DoAt is like Do, but sends the request to a specific node, such as a leader or a
+// coordinator.
+func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
+	return c.cluster.DoAt(ctx, node, req)
+}

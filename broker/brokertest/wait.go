@@ -1,0 +1,105 @@
+package brokertest
+
+import (
+	"time"
+
+	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+)
+
+type (
+	// TopicState has the leader, the replicas and the offsets of each partition of a topic.
+	TopicState = testcluster.TopicState
+	// GroupState has the type, the state, the number of members and the offsets of a group.
+	GroupState = testcluster.GroupState
+)
+
+// Within returns the same cluster with another timeout for Leader, Controller, Settle and the WaitFor
+// methods. The default is two minutes. A wait that gives up fails the test and says what it saw instead.
+func (c *Cluster) Within(timeout time.Duration) *Cluster { return &Cluster{c.t, c.cluster, timeout} }
+
+// WaitForTopic waits until each partition of a topic has a working leader that all nodes know.
+func (c *Cluster) WaitForTopic(topic string) TopicState {
+	c.t.Helper()
+	state, err := c.cluster.WaitForTopic(c.t.Context(), c.waitTimeout, topic)
+	c.failOnError(err)
+	return state
+}
+
+// WaitForRecords waits until a topic has at least count records, and returns all of them like Records.
+func (c *Cluster) WaitForRecords(topic string, count int) []Record {
+	c.t.Helper()
+	records, err := c.cluster.WaitForRecords(c.t.Context(), c.waitTimeout, testcluster.RecordQuery{Topic: topic}, count)
+	c.failOnError(err)
+	return records
+}
+
+// WaitForStableGroup waits until a group is stable and has the given number of members. With 0 members it
+// waits until the group is empty, and with -1 it accepts any stable group.
+func (c *Cluster) WaitForStableGroup(group string, members int) GroupState {
+	c.t.Helper()
+	state, err := c.cluster.WaitForStableGroup(c.t.Context(), c.waitTimeout, group, members)
+	c.failOnError(err)
+	return state
+}
+
+// WaitForGroupAtEnd waits until a group has committed offsets past all CommittedRecords of a topic.
+func (c *Cluster) WaitForGroupAtEnd(group, topic string) GroupState {
+	c.t.Helper()
+	state, err := c.cluster.WaitForGroupAtEnd(c.t.Context(), c.waitTimeout, group, topic)
+	c.failOnError(err)
+	return state
+}
+
+// WaitForGroupOffset waits until a group has committed the given offset or a higher one.
+func (c *Cluster) WaitForGroupOffset(group, topic string, partition int32, offset int64) GroupState {
+	c.t.Helper()
+	state, err := c.cluster.WaitForGroupOffset(c.t.Context(), c.waitTimeout, group, testcluster.GroupOffset{Topic: topic, Partition: partition, Offset: offset})
+	c.failOnError(err)
+	return state
+}
+
+// WaitForTransactionEnd waits until the newest transaction of a transactional id has ended, and reports
+// whether it was committed.
+func (c *Cluster) WaitForTransactionEnd(transactionalID string) (committed bool) {
+	c.t.Helper()
+	txn, err := c.cluster.WaitForTransactionEnd(c.t.Context(), c.waitTimeout, transactionalID)
+	c.failOnError(err)
+	return txn.State == "CompleteCommit"
+}
+
+// WaitForRequests waits until at least count requests have matched a hook.
+func (c *Cluster) WaitForRequests(h *Hook, count int) {
+	c.t.Helper()
+	c.failOnError(testcluster.WaitForCount(c.t.Context(), c.waitTimeout, h.Count, count))
+}
+
+// Leader returns the node that leads a partition. If the leader is down or cut off from the
+// majority, it waits for the next one.
+func (c *Cluster) Leader(topic string, partition int32) int {
+	c.t.Helper()
+	id, err := c.cluster.Leader(c.t.Context(), c.waitTimeout, topic, partition)
+	if err != nil {
+		c.t.Fatalf("topic %s partition %d: %v", topic, partition, err)
+	}
+	return id
+}
+
+// Controller returns the node of the active controller. During an election it waits.
+func (c *Cluster) Controller() int {
+	c.t.Helper()
+	id, err := c.cluster.Controller(c.t.Context(), c.waitTimeout)
+	c.failOnError(err)
+	return id
+}
+
+// Settle waits until the cluster has reacted to all failures and restarts so far. A node
+// counts as alive if it is running and can reach a majority of the nodes. After Settle, every
+// live node lists exactly the live nodes as brokers, all live nodes agree on the leaders, and
+// the ISR of each partition with a leader consists of its replicas on live nodes.
+//
+// Settle fails the test if the cluster is not stable within two minutes, for example because
+// two live nodes cannot reach each other.
+func (c *Cluster) Settle() {
+	c.t.Helper()
+	c.failOnError(c.cluster.Settle(c.t.Context(), c.waitTimeout))
+}

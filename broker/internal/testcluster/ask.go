@@ -1,0 +1,158 @@
+package testcluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+)
+
+// errDown is the error for a request that is made while the broker is down.
+var errDown = errors.New("the broker is down: call Restart first")
+
+// Do sends a request to any running node; see DoAt.
+func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return c.DoAt(ctx, c.chooseNode(), req)
+}
+
+// DoAt sends a request to a node, in the newest version that clients may use. It needs no connection,
+// and hooks do not see it.
+func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
+	return c.sendRequest(ctx, node, req, true)
+}
+
+// ask is like DoAt, but ignores MaxVersions. R is the type of the response.
+func ask[R kmsg.Response](ctx context.Context, c *Cluster, node int, req kmsg.Request) (R, error) {
+	resp, err := c.sendRequest(ctx, node, req, false)
+	typed, _ := resp.(R) // It is nil after an error.
+	return typed, err
+}
+
+// chooseNode returns the node that is most likely able to answer a request.
+func (c *Cluster) chooseNode() int {
+	ids := c.servingNodesOrFirst()
+	return ids[max(0, slices.IndexFunc(ids, c.links.canReachController))]
+}
+
+func (c *Cluster) sendRequest(ctx context.Context, node int, req kmsg.Request, limitVersions bool) (kmsg.Response, error) {
+	if err := c.cfg.checkNodeIDs(node); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	p := c.mu.running[node]
+	if p == nil || !p.isReady() {
+		c.mu.Unlock()
+		return nil, fmt.Errorf("node %d: %w", node, errDown)
+	}
+	p.calls.Add(1)
+	c.mu.Unlock()
+	defer p.calls.Done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.ctx, cancel)()
+
+	handler := p.handler
+	if limitVersions {
+		handler = versionLimitSwitch{handler, c}
+	}
+	resp, err := c.callRequestHandler(ctx, handler, kmsg.NewPtrApiVersionsRequest())
+	if err != nil {
+		return nil, err
+	}
+	for _, k := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
+		if k.ApiKey == req.Key() {
+			req.SetVersion(min(k.MaxVersion, req.MaxVersion()))
+			return c.callRequestHandler(ctx, handler, req)
+		}
+	}
+	return nil, fmt.Errorf("the broker does not serve %s", kmsg.NameForKey(req.Key()))
+}
+
+// callRequestHandler passes a request to the broker's handler.
+func (c *Cluster) callRequestHandler(ctx context.Context, handler server.Handler, req kmsg.Request) (kmsg.Response, error) {
+	id := "brokertest"
+	call := &api.Call{
+		Key: req.Key(), Version: req.GetVersion(), ClientID: &id, Body: req.AppendTo(nil),
+		Conn: &api.Conn{
+			Listener: c.cfg.Listeners[0].Name, Protocol: "PLAINTEXT", Authenticated: true, Principal: c.cfg.Principal,
+			Peer: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, Local: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)},
+		},
+	}
+	a, err := handler.Serve(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	resp, _, err := decodeResponse(call, a)
+	return resp, err
+}
+
+// errorWithMessage returns the error of a Kafka error code, with the broker's message if there is one.
+func errorWithMessage(code int16, message *string) error {
+	err := kerr.ErrorForCode(code)
+	if err != nil && message != nil {
+		return fmt.Errorf("%w (%s)", err, *message)
+	}
+	return err
+}
+
+// createInitialData creates Config.Topics and Config.Records.
+func (c *Cluster) createInitialData(ctx context.Context) error {
+	topics := slices.Clone(c.cfg.Topics)
+	for _, r := range c.cfg.Records {
+		if !slices.ContainsFunc(topics, func(t broker.Topic) bool { return t.Name == r.Topic }) {
+			topics = append(topics, broker.Topic{Name: r.Topic, Partitions: 1})
+		}
+	}
+	for _, t := range topics {
+		if _, err := c.CreateTopic(ctx, t); err != nil && (c.cfg.Dir == "" || !errors.Is(err, kerr.TopicAlreadyExists)) {
+			return err
+		}
+	}
+	for _, r := range c.cfg.Records {
+		if err := c.Produce(ctx, r.Topic, r.Records); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CreateTopic creates a topic and waits until it is served. Partitions must not be 0; -1 is num.partitions.
+func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, error) {
+	entry := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: t.Partitions, ReplicationFactor: cmp.Or(t.Replicas, -1)}
+	for name, value := range t.Configs {
+		entry.Configs = append(entry.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = append(req.Topics, entry)
+	resp, err := ask[*kmsg.CreateTopicsResponse](ctx, c, c.chooseNode(), req)
+	if err == nil {
+		err = errorWithMessage(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+	}
+	if err != nil {
+		return TopicState{}, fmt.Errorf("topic %s was not made: %w", t.Name, err)
+	}
+	return c.WaitForTopic(ctx, Patience, t.Name)
+}
+
+// DeleteTopic deletes a topic.
+func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}
+	resp, err := ask[*kmsg.DeleteTopicsResponse](ctx, c, c.chooseNode(), req)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+	}
+	if err != nil {
+		return fmt.Errorf("topic %s was not deleted: %w", topic, err)
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+	"sync/atomic"
+	"time"
+)
+
+// The limits of Advance between two resets. They keep durations far from overflowing, and bound memory.
+const (
+	maxSkippedTime = 100 * 365 * 24 * time.Hour
+	maxTimeSkips   = 10_000
+)
+
+// timeSkip records one call of Advance.
+type timeSkip struct {
+	at    time.Time     // The real time of the call.
+	total time.Duration // The sum of this skip and all earlier ones.
+}
+
+// skippedTime remembers when time was skipped. A single offset would not do, because clients stamp their
+// records with the real time: a record must age only by the skips that came after it.
+type skippedTime struct {
+	skips atomic.Pointer[[]timeSkip] // Oldest first. Copied on every change.
+}
+
+func (s *skippedTime) list() []timeSkip {
+	if skips := s.skips.Load(); skips != nil {
+		return *skips
+	}
+	return nil
+}
+
+// skippedSince implements broker.Harness.SkippedSince.
+func (s *skippedTime) skippedSince(t time.Time) (skipped time.Duration) {
+	skips := s.list()
+	if len(skips) > 0 {
+		skipped = skips[len(skips)-1].total
+	}
+	if before := sort.Search(len(skips), func(i int) bool { return !skips[i].at.Before(t) }); before > 0 {
+		skipped -= skips[before-1].total
+	}
+	return skipped
+}
+
+// Advance lets time pass at once for groups, transactions and retention, as if no client did anything
+// in that time.
+func (c *Cluster) Advance(ctx context.Context, d time.Duration) error {
+	return c.changeNodes(nil, func(nodes []*node) (err error) {
+		at, earlier, total := time.Now(), slices.Clip(c.clock.list()), c.clock.skippedSince(time.Time{})
+		if d < 0 || d > maxSkippedTime-total || len(earlier) >= maxTimeSkips {
+			return fmt.Errorf("cannot skip %v: between two resets, time can only go forward, at most %d times and by 100 years", d, maxTimeSkips)
+		}
+		// Time passes in growing steps, because one expiry can start the period of the next. For example,
+		// offsets begin to expire only after the last member of their group has expired.
+		for passed := time.Duration(0); ; {
+			passed = min(d, max(time.Second, 2*passed))
+			if d-passed < passed/2 {
+				passed = d // A short last step could end between two periodic checks.
+			}
+			c.clock.skips.Store(new(append(earlier, timeSkip{at, total + passed})))
+			for _, n := range nodes {
+				if p := c.runningBrokerOfNode(n.id); p != nil && p.isReady() {
+					err = errors.Join(err, p.broker.ApplySkippedTime(ctx))
+				}
+			}
+			if passed == d || err != nil {
+				break
+			}
+		}
+		// Timestamps have whole milliseconds. The next record must get a timestamp after the skip.
+		time.Sleep(time.Until(at.Add(time.Millisecond)))
+		return err
+	})
+}

@@ -1,0 +1,152 @@
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+)
+
+// NotFoundError says that a node, group or transaction does not exist.
+type NotFoundError string
+
+func (e NotFoundError) Error() string { return string(e) }
+
+// Cluster is one or more nodes, with the numbers 1, 2 and so on. It is safe for concurrent use.
+type Cluster struct {
+	cfg   Config
+	nodes []*node
+	links *interNodeNetwork
+	hooks *hookRegistry
+	clock skippedTime
+
+	// turn is a lock that must be held to start or stop nodes, and to use the fields below it. Close
+	// closes it.
+	turn            chan struct{}
+	tempDir         string // The data directory with Config.Disk.
+	brokerStarts    uint64
+	firstProducerID int64
+
+	mu struct {
+		sync.Mutex
+
+		running     map[int]*runningBroker // By node.
+		cut         bool                   // Clients are cut off; stays set across restarts.
+		maxVersions VersionLimits
+		advertise   []string // See Config.Advertise.
+	}
+}
+
+// Start starts a cluster and returns when clients can connect. The caller must call Close.
+func Start(cfg Config) (*Cluster, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	return startCluster(cfg, nil)
+}
+
+// startCluster starts a cluster with the data of a snapshot, or with its initial data if from is nil.
+func startCluster(cfg Config, from *Snapshot) (*Cluster, error) {
+	c := &Cluster{cfg: cfg, links: newInterNodeNetwork(cfg.Nodes), hooks: &hookRegistry{defect: cfg.ReportDefect}, turn: make(chan struct{}, 1)}
+	c.mu.running = map[int]*runningBroker{}
+	err := c.setAdvertisedAddresses(cfg.Advertise)
+	if err == nil {
+		err = c.createNodes()
+	}
+	if err == nil {
+		err = c.startWithData(from)
+	}
+	c.turn <- struct{}{}
+	if err != nil {
+		_ = c.Close() // The other nodes usually fail for the same reason.
+		return nil, err
+	}
+	return c, nil
+}
+
+// inSynctestBubble reports whether the caller runs in a testing/synctest bubble, whose clock starts at
+// midnight of 2000-01-01.
+func inSynctestBubble() bool { return time.Now().Year() < 2020 }
+
+// changeNodes takes the lock c.turn and calls change with the given nodes, or with all nodes if ids is
+// empty.
+func (c *Cluster) changeNodes(ids []int, change func([]*node) error) error {
+	if err := c.cfg.checkNodeIDs(ids...); err != nil {
+		return err
+	}
+	if _, open := <-c.turn; !open {
+		return errors.New("the cluster is closed")
+	}
+	defer func() { c.turn <- struct{}{} }()
+	return change(c.selectNodes(ids))
+}
+
+func (c *Cluster) selectNodes(ids []int) []*node {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return len(ids) > 0 && !slices.Contains(ids, n.id) })
+}
+
+// Addrs returns the bound HOST:PORT of each node's first listener.
+func (c *Cluster) Addrs() []string {
+	addrs := make([]string, len(c.nodes))
+	for i, n := range c.nodes {
+		addrs[i] = n.ports[0].addr()
+	}
+	return addrs
+}
+
+// Dial connects to a node, also if the network is in memory.
+func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	to := c.nodes[0].ports[0] // Unknown addresses use the first node's network.
+	for _, n := range c.nodes {
+		if port := n.ports[0]; port.addr() == strings.Replace(address, "localhost:", "127.0.0.1:", 1) {
+			to, address = port, port.addr()
+		}
+	}
+	return to.dial(ctx, network, address)
+}
+
+// ClusterID returns the cluster id. It is empty if only the directory Config.Dir knows it.
+func (c *Cluster) ClusterID() string { return c.cfg.ClusterID }
+
+// CACertificate returns the generated PEM certificate that clients must trust, or nil.
+func (c *Cluster) CACertificate() []byte {
+	if p := c.runningBrokerOfNode(1); p != nil && !c.cfg.TLS {
+		return p.broker.CACertificate()
+	}
+	return slices.Clone(c.cfg.caCertificate)
+}
+
+// AdminHandler returns the admin routes of the first node that serves clients. If there is none, it returns
+// those of the last broker on node 1, which reports that it is not ready. It needs Config.ShareAdmin.
+func (c *Cluster) AdminHandler() http.Handler {
+	id := c.servingNodesOrFirst()[0]
+	return *c.nodes[id-1].admin.Load()
+}
+
+// Close stops the cluster and frees its ports and temporary files. It returns an error if a broker has failed.
+func (c *Cluster) Close() error {
+	if _, open := <-c.turn; !open {
+		return nil
+	}
+	defer close(c.turn)
+	for _, n := range c.nodes {
+		n.forEachPort(clientNetwork.blockConnections) // So that the broker does not wait for its clients.
+	}
+	var cause error
+	if len(c.nodes) > 1 && c.cfg.Dir == "" {
+		cause = broker.ErrAbort // The last node would wait for a controller that has already stopped.
+	}
+	err := c.stop(c.nodes, cause)
+	for _, n := range c.nodes {
+		n.forEachPort(clientNetwork.close)
+	}
+	return errors.Join(err, os.RemoveAll(c.tempDir))
+}

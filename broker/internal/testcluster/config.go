@@ -1,0 +1,217 @@
+package testcluster
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/broker/internal/security/certs"
+	"github.com/moldau-broker/moldau/protocol"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// Config describes a cluster. Only Nodes is required.
+type Config struct {
+	Nodes        int
+	Settings     map[string]string
+	NodeSettings map[int]map[string]string // They override Settings.
+	// Listeners are the client listeners of node 1. The other nodes get higher ports; see portStep.
+	// Default: one listener on a free port of 127.0.0.1.
+	Listeners []broker.ClientListener
+	// Advertise has one HOST:PORT for each node, which clients of the first listener are told. It may be nil.
+	Advertise     []string
+	MemoryNetwork bool
+
+	// Topics and Records are created after the start and after each reset.
+	Topics  []broker.Topic
+	Records []TopicRecords
+	// StartupTopics are passed to the brokers, which create them before they serve clients.
+	StartupTopics []broker.Topic
+
+	// The data is in memory, unless Disk asks for a temporary directory or Dir names a directory. The
+	// cluster never removes Dir or replaces its content.
+	Disk bool
+	Dir  string
+
+	Users      map[string]string // Passwords by user name. If it is not nil, clients must log in.
+	TLS        bool
+	ACLs       bool
+	SuperUsers []string
+	// Principal is the identity of the cluster's own requests. Default User:ANONYMOUS.
+	Principal string
+
+	ClusterID   string
+	Seed        uint64 // See broker.Harness.
+	MaxVersions VersionLimits
+	Logger      *slog.Logger
+	// ReportDefect reports a bug in a hook or in the broker.
+	ReportDefect func(format string, args ...any)
+	// ShareAdmin makes the admin routes available through AdminHandler, instead of a listener.
+	ShareAdmin bool
+	Console    func(broker.ConsoleNode) http.Handler
+
+	caCertificate []byte
+}
+
+// TopicRecords holds records for a topic.
+type TopicRecords struct {
+	Topic   string
+	Records []Record
+}
+
+// LoopbackListener returns the default client listener with the given port.
+func LoopbackListener(port int) broker.ClientListener {
+	return broker.ClientListener{Name: "PLAINTEXT", Host: "127.0.0.1", Port: port, AdvertisedHost: "127.0.0.1"}
+}
+
+// withDefaults checks the configuration and completes it. It does not change the caller's maps and slices.
+func (cfg Config) withDefaults() (Config, error) {
+	if cfg.Nodes < 1 || cfg.Nodes > maxNodes {
+		return cfg, fmt.Errorf("a cluster has 1 to %d nodes, not %d", maxNodes, cfg.Nodes)
+	}
+	settings := defaultTestSettings(cfg.Nodes)
+	maps.Copy(settings, cfg.Settings)
+	cfg.Settings = settings
+	if cfg.Listeners = slices.Clone(cfg.Listeners); len(cfg.Listeners) == 0 {
+		cfg.Listeners = append(cfg.Listeners, LoopbackListener(0))
+	}
+	cfg.Principal = cmp.Or(cfg.Principal, protocol.AnonymousPrincipal)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if cfg.ReportDefect == nil {
+		cfg.ReportDefect = func(string, ...any) {} // The broker logs panics itself.
+	}
+	if cfg.ClusterID == "" && cfg.Dir == "" {
+		// The id must survive a reset, because clients compare it after they reconnect.
+		cfg.ClusterID = base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint64([]byte("moldau.."), cmp.Or(cfg.Seed, rand.Uint64())))
+	}
+	err := errors.Join(cfg.checkNodeIDs(slices.Collect(maps.Keys(cfg.NodeSettings))...), cfg.addUserSettings(), cfg.addTLSSettings())
+	return cfg, err
+}
+
+func (cfg *Config) checkNodeIDs(ids ...int) error {
+	for _, id := range ids {
+		if id < 1 || id > cfg.Nodes {
+			return NotFoundError(fmt.Sprintf("there is no node %d: the nodes are 1 to %d", id, cfg.Nodes))
+		}
+	}
+	return nil
+}
+
+// portStep returns the distance between the ports of two consecutive nodes. It is the smallest distance
+// at which no two listeners get the same port.
+func (cfg *Config) portStep() int {
+	for step := 1; ; step++ {
+		collides := false
+		for _, a := range cfg.Listeners {
+			for _, b := range cfg.Listeners {
+				gap := b.Port - a.Port
+				collides = collides || a.Port != 0 && gap > 0 && gap%step == 0 && gap/step < cfg.Nodes
+			}
+		}
+		if !collides {
+			return step
+		}
+	}
+}
+
+func (cfg *Config) upgradeClientProtocols(upgrade func(security.Protocol) security.Protocol) {
+	for i, l := range cfg.Listeners {
+		cfg.Listeners[i].Protocol = string(upgrade(security.Protocol(cmp.Or(l.Protocol, "PLAINTEXT"))))
+	}
+}
+
+// addUserSettings converts Users and ACLs to broker settings.
+func (cfg *Config) addUserSettings() error {
+	switch {
+	case cfg.Users == nil && cfg.ACLs:
+		return errors.New("the option ACLs needs the option Users, because ACLs apply only to clients that log in")
+	case cfg.Users == nil:
+		return nil
+	case len(cfg.Users) == 0:
+		return errors.New("the option Users needs at least one user")
+	}
+	var users []string
+	for _, name := range slices.Sorted(maps.Keys(cfg.Users)) {
+		entry := name + ":" + cfg.Users[name]
+		if strings.Contains(name, ":") || strings.Contains(entry, ",") || entry != strings.TrimSpace(entry) {
+			return fmt.Errorf("user %q: use no colon in the name, and no comma or outer space in name and password", name)
+		}
+		users = append(users, entry)
+	}
+	cfg.Settings[config.FirstUsers] = strings.Join(users, ",")
+	cfg.upgradeClientProtocols(security.Protocol.WithSASL)
+	if cfg.ACLs {
+		// Make the anonymous principal a super user, because the brokers and Cluster.Do use it. This is
+		// safe, because all other clients must log in.
+		superUsers := []string{protocol.AnonymousPrincipal}
+		for _, name := range cfg.SuperUsers {
+			superUsers = append(superUsers, "User:"+strings.TrimPrefix(name, "User:"))
+		}
+		cfg.Settings["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+		cfg.Settings["super.users"] = strings.Join(append(superUsers, cfg.Settings["super.users"]), ";")
+	}
+	return nil
+}
+
+// addTLSSettings generates the certificate that all nodes use, if TLS is set.
+func (cfg *Config) addTLSSettings() error {
+	if !cfg.TLS {
+		return nil
+	}
+	cfg.upgradeClientProtocols(security.Protocol.WithTLS)
+	authority, err := certs.NewAuthority(time.Now())
+	if err != nil {
+		return err
+	}
+	cert, err := authority.Issue(time.Now(), "brokertest", []string{"localhost", "127.0.0.1", cmp.Or(cfg.Listeners[0].AdvertisedHost, "::1")})
+	if err != nil {
+		return err
+	}
+	keystore, err := certs.EncodePEM(cert)
+	cfg.Settings["ssl.keystore.key"] = string(keystore) // The broker also finds the certificate in this setting.
+	cfg.caCertificate = authority.CertificatePEM()
+	return err
+}
+
+// defaultTestSettings returns the settings that differ from Kafka's defaults, because they suit tests
+// better.
+func defaultTestSettings(nodes int) map[string]string {
+	replicas := min(nodes, 3)
+	factor, minISR := strconv.Itoa(replicas), strconv.Itoa(max(1, replicas-1))
+	settings := map[string]string{
+		// Kafka's default of 3 s would delay the first member of each group.
+		"group.initial.rebalance.delay.ms":         "0",
+		"group.streams.initial.rebalance.delay.ms": "0",
+		// Kafka's default of 1 s would delay the assignment of each further member.
+		"group.consumer.assignment.interval.ms": "0",
+		"group.share.assignment.interval.ms":    "0",
+		"group.streams.assignment.interval.ms":  "0",
+		// Give each internal topic only one partition, because every partition needs its own log and
+		// coordinator state.
+		"offsets.topic.num.partitions":                 "1",
+		"transaction.state.log.num.partitions":         "1",
+		"share.coordinator.state.topic.num.partitions": "1",
+		// Kafka's defaults for these settings assume three brokers, but a test cluster may have fewer.
+		"offsets.topic.replication.factor":                 factor,
+		"transaction.state.log.replication.factor":         factor,
+		"transaction.state.log.min.isr":                    minISR,
+		"share.coordinator.state.topic.replication.factor": factor,
+		"share.coordinator.state.topic.min.isr":            minISR,
+	}
+	if nodes > 1 {
+		settings["default.replication.factor"] = factor
+	}
+	return settings
+}

@@ -1,0 +1,111 @@
+package testcluster
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// Crash simulates a power cut: the nodes lose everything that was not fsynced. Like the other methods
+// that take node ids, it applies to all nodes if none are given.
+func (c *Cluster) Crash(ids ...int) error {
+	if !c.isInMemory() {
+		return errors.New("a power cut can be simulated only with data in memory; use Kill for data on a disk")
+	}
+	return c.crash(ids, vfs.CrashLoseAll)
+}
+
+// Kill simulates kill -9: everything that the nodes have written remains.
+func (c *Cluster) Kill(ids ...int) error { return c.crash(ids, vfs.CrashKeepAll) }
+
+func (c *Cluster) isInMemory() bool { return !c.cfg.Disk && c.cfg.Dir == "" }
+
+// crash stops nodes and replaces each node's disk with a copy of the data that survives the
+// crash. It breaks the connections first, so that a node cannot acknowledge data that is
+// missing from the copy.
+func (c *Cluster) crash(ids []int, mode vfs.CrashMode) error {
+	return c.changeNodes(ids, func(nodes []*node) error {
+		for _, n := range nodes {
+			c.isolateNode(n)
+		}
+		for _, n := range nodes {
+			n.storage = n.storage.simulateCrash(mode)
+		}
+		_ = c.stop(nodes, broker.ErrAbort) // The brokers may fail, because their disks are gone.
+		return nil
+	})
+}
+
+// Stop shuts nodes down as SIGTERM would.
+func (c *Cluster) Stop(ids ...int) error {
+	return c.changeNodes(ids, func(nodes []*node) error { return c.stop(nodes, nil) })
+}
+
+// Restart starts nodes with their data. It first shuts down those that are running.
+func (c *Cluster) Restart(ids ...int) error {
+	return c.changeNodes(ids, func(nodes []*node) error {
+		if err := c.stop(nodes, nil); err != nil {
+			return err
+		}
+		return c.start(nodes)
+	})
+}
+
+// Cut separates the first given node from the other given nodes, or from all nodes if only one is given.
+// Without ids, it separates the clients from all nodes.
+func (c *Cluster) Cut(ids ...int) error {
+	if err := c.cfg.checkNodeIDs(ids...); err != nil {
+		return err
+	}
+	if len(ids) > 0 {
+		for _, other := range c.selectNodes(ids[1:]) {
+			if other.id != ids[0] {
+				c.links.disconnectNodePair(ids[0], other.id)
+			}
+		}
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.cut = true
+	for _, n := range c.nodes {
+		n.forEachPort(clientNetwork.blockConnections)
+	}
+	return nil
+}
+
+// Heal undoes all earlier calls of Cut.
+func (c *Cluster) Heal() {
+	c.links.restoreAllLinks()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.cut = false
+	for id := range c.mu.running {
+		c.nodes[id-1].forEachPort(clientNetwork.allowConnections)
+	}
+}
+
+// setAdvertisedAddresses replaces Config.Advertise for the brokers that start from now on.
+func (c *Cluster) setAdvertisedAddresses(addresses []string) error {
+	if len(addresses) == 0 {
+		return nil
+	}
+	if len(addresses) != c.cfg.Nodes {
+		return fmt.Errorf("got %d addresses to advertise; give one for each of the %d nodes", len(addresses), c.cfg.Nodes)
+	}
+	for _, address := range addresses {
+		host, port, _ := net.SplitHostPort(address) // After an error, the port is empty.
+		if _, err := strconv.ParseUint(port, 10, 16); err != nil || net.ParseIP(host).IsUnspecified() || strings.ContainsAny(host, ",$") {
+			return fmt.Errorf("cannot advertise %q; give the HOST:PORT at which clients reach the node", address)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.advertise = addresses
+	return nil
+}

@@ -1,0 +1,275 @@
+package testcluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+)
+
+// node is one machine of the cluster. It exists as long as the cluster.
+type node struct {
+	id      int
+	ports   []clientPort // One for each of Config.Listeners.
+	storage nodeStorage  // Guarded by Cluster.turn.
+	admin   atomic.Pointer[http.Handler]
+	pause   gate // Shut while the node is paused.
+}
+
+// clientPort is a client listener of one node. Its port numbers are never 0.
+type clientPort struct {
+	clientNetwork
+	broker.ClientListener
+}
+
+func (p clientPort) bindAddress() string { return net.JoinHostPort(p.Host, strconv.Itoa(p.Port)) }
+
+func (n *node) forEachPort(do func(clientNetwork)) {
+	for _, p := range n.ports {
+		do(p.clientNetwork)
+	}
+}
+
+// createNodes creates the nodes and binds their ports.
+func (c *Cluster) createNodes() error {
+	for i := range c.cfg.Nodes {
+		n := &node{id: i + 1}
+		c.nodes = append(c.nodes, n)
+		for _, l := range c.cfg.Listeners {
+			port, err := openClientPort(l, i*c.cfg.portStep(), c.cfg.MemoryNetwork || inSynctestBubble())
+			if err != nil {
+				return fmt.Errorf("listener %s of node %d: %w", l.Name, n.id, err)
+			}
+			n.ports = append(n.ports, port)
+		}
+	}
+	return nil
+}
+
+// runningBroker is the broker instance that runs on a node. Each restart creates a new one.
+type runningBroker struct {
+	broker  *broker.Broker
+	ctx     context.Context
+	stop    context.CancelCauseFunc
+	handler server.Handler // The broker's handler without hooks. Valid once ready.
+	done    chan struct{}
+	err     error          // Why the broker stopped. Valid after done is closed.
+	calls   sync.WaitGroup // Running calls of DoAt.
+}
+
+func (p *runningBroker) isReady() bool { return isClosed(p.broker.Ready()) && !isClosed(p.done) }
+
+func isClosed(signal <-chan struct{}) bool {
+	select {
+	case <-signal:
+		return true
+	default:
+		return false
+	}
+}
+
+// interBrokerListener returns a name for the listener between brokers that no client listener has.
+func (c *Cluster) interBrokerListener() string {
+	name := "INTERNAL"
+	for slices.ContainsFunc(c.cfg.Listeners, func(l broker.ClientListener) bool { return l.Name == name }) {
+		name += "_NODES"
+	}
+	return name
+}
+
+// advertisedAddress returns the HOST:PORT that the clients of a node's listener are told. The host is
+// empty if each client gets the address that it connected to.
+func (c *Cluster) advertisedAddress(n *node, listener int) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if listener == 0 && len(c.mu.advertise) > 0 {
+		return c.mu.advertise[n.id-1]
+	}
+	return net.JoinHostPort(n.ports[listener].AdvertisedHost, strconv.Itoa(n.ports[listener].AdvertisedPort))
+}
+
+// brokerSettings returns the settings of a node's broker.
+func (c *Cluster) brokerSettings(n *node) map[string]string {
+	settings := maps.Clone(c.cfg.Settings)
+	maps.Copy(settings, c.cfg.NodeSettings[n.id])
+	// Only client listeners need TLS or SASL, because the nodes talk to each other in memory.
+	internal := c.interBrokerListener()
+	var listeners, advertised, protocols, voters []string
+	for i, p := range n.ports {
+		listeners = append(listeners, p.Name+"://"+p.bindAddress())
+		advertised = append(advertised, p.Name+"://"+c.advertisedAddress(n, i))
+		protocols = append(protocols, p.Name+":"+cmp.Or(p.Protocol, "PLAINTEXT"))
+	}
+	const protocolMap = "listener.security.protocol.map"
+	if settings[protocolMap] == "" || len(c.nodes) > 1 || n.ports[0].Protocol != "" {
+		settings[protocolMap] = strings.Join(append(protocols, internal+":PLAINTEXT", "CONTROLLER:PLAINTEXT"), ",")
+	}
+	if len(c.nodes) > 1 {
+		for _, v := range c.nodes {
+			voters = append(voters, fmt.Sprintf("%d@%s:%d", v.id, nodeHostAddress(v.id), controllerPort))
+		}
+		settings["node.id"] = strconv.Itoa(n.id)
+		settings["controller.quorum.voters"] = strings.Join(voters, ",")
+		settings["inter.broker.listener.name"] = internal
+		host := nodeHostAddress(n.id)
+		listeners = append(listeners, fmt.Sprintf("%s://%s:%d,CONTROLLER://%s:%d", internal, host, brokerPort, host, controllerPort))
+	}
+	settings["listeners"], settings["advertised.listeners"] = strings.Join(listeners, ","), strings.Join(advertised, ",")
+	return settings
+}
+
+// brokerConfig returns the configuration of the next broker on a node.
+func (c *Cluster) brokerConfig(n *node) broker.Config {
+	cfg := broker.Config{
+		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
+		ClusterID: c.cfg.ClusterID, Logger: c.cfg.Logger, Console: c.cfg.Console,
+		Harness: broker.Harness{SkippedSince: c.clock.skippedSince, FirstProducerID: c.firstProducerID},
+	}
+	if c.brokerStarts++; c.cfg.Seed != 0 {
+		// Topic ids must not repeat after a reset, because clients recognize a new topic by its id.
+		cfg.Harness.Seed = c.cfg.Seed + c.brokerStarts<<32
+	}
+	if c.cfg.ShareAdmin {
+		cfg.Harness.MountAdmin = func(h http.Handler) { n.admin.Store(&h) }
+	}
+	if len(c.nodes) > 1 {
+		cfg.Logger = cfg.Logger.With(slog.Int("at_node", n.id))
+		cfg.DialFunc = c.links.dialer(n.id, c.Dial)
+	}
+	cfg.ListenFunc = func(network, address string) (net.Listener, error) {
+		for _, p := range n.ports {
+			if address == p.bindAddress() {
+				return p.listen(network, address)
+			}
+		}
+		return c.links.mem.Listen(network, address)
+	}
+	return cfg
+}
+
+// requestRouterByListener routes requests by listener, so that requests from other brokers bypass hooks and
+// MaxVersions.
+type requestRouterByListener struct {
+	clients, brokers server.Handler
+	brokerListener   string
+}
+
+// Serve implements server.Handler.
+func (h requestRouterByListener) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+	if call.Conn.Listener == h.brokerListener {
+		return h.brokers.Serve(ctx, call)
+	}
+	return h.clients.Serve(ctx, call)
+}
+
+// start starts the given nodes with their stored data. It then waits until the running nodes are
+// ready, but skips nodes that may be unable to reach the active controller. Every caller except
+// Start must hold the lock c.turn.
+func (c *Cluster) start(nodes []*node) error {
+	for _, n := range nodes {
+		if err := c.startNodeWithoutWaiting(n); err != nil {
+			return err
+		}
+	}
+	limit := time.NewTimer(Patience)
+	defer limit.Stop()
+	for _, n := range c.nodes {
+		p := c.runningBrokerOfNode(n.id)
+		if p == nil || !c.links.canReachController(n.id) {
+			continue
+		}
+		select {
+		case <-p.broker.Ready():
+		case <-p.done:
+			return fmt.Errorf("the broker did not start: %w", c.stop([]*node{n}, nil))
+		case <-limit.C:
+			return fmt.Errorf("node %d did not start within %v: it waits for %s", n.id, Patience, p.broker.Waiting())
+		}
+	}
+	return nil
+}
+
+// startNodeWithoutWaiting runs a node and does not wait for it.
+func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
+	p := &runningBroker{done: make(chan struct{})}
+	cfg := c.brokerConfig(n)
+	cfg.Wrap = func(next server.Handler) server.Handler {
+		p.handler = next
+		return requestRouterByListener{
+			brokerListener: c.interBrokerListener(),
+			clients:        pausableHandler{&requestInterceptor{next: versionLimitSwitch{next, c}, hooks: c.hooks, node: n.id}, &n.pause},
+			brokers:        &requestInterceptor{next: next, hooks: &hookRegistry{defect: c.hooks.defect}}, // Only to report panics.
+		}
+	}
+	if p.broker, err = broker.New(cfg); err != nil {
+		return err
+	}
+	c.links.connectNode(n.id)
+	p.ctx, p.stop = context.WithCancelCause(context.Background())
+	go func() {
+		defer close(p.done)
+		p.err = p.broker.Run(p.ctx)
+	}()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mu.running[n.id] = p
+	if !c.mu.cut {
+		n.forEachPort(clientNetwork.allowConnections)
+	}
+	return nil
+}
+
+// runningBrokerOfNode returns the broker that runs on a node, or nil while the node is down.
+func (c *Cluster) runningBrokerOfNode(id int) *runningBroker {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.running[id]
+}
+
+// stop stops nodes at the same time and returns their errors. The cause is nil for a clean
+// stop, or broker.ErrAbort.
+func (c *Cluster) stop(nodes []*node, cause error) error {
+	errs := make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		c.mu.Lock()
+		p := c.mu.running[n.id]
+		delete(c.mu.running, n.id)
+		c.mu.Unlock()
+		if p == nil {
+			continue
+		}
+		all.Go(func() {
+			p.stop(cause)
+			p.calls.Wait()
+			<-p.done
+			c.isolateNode(n)
+			if p.err != nil {
+				errs[i] = fmt.Errorf("node %d: %w", n.id, p.err)
+			}
+		})
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+// isolateNode separates a node from clients and from the other nodes until it starts again.
+func (c *Cluster) isolateNode(n *node) {
+	n.forEachPort(clientNetwork.blockConnections)
+	c.links.disconnectNode(n.id)
+	n.pause.open()
+}

@@ -1,0 +1,91 @@
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/moldau-broker/moldau/broker/internal/api"
+	"github.com/moldau-broker/moldau/broker/internal/server"
+)
+
+// gate lets goroutines wait while it is shut. The zero value is open. It is safe for concurrent use.
+type gate struct {
+	opened atomic.Pointer[chan struct{}] // Nil while the gate is open.
+}
+
+func (g *gate) shut() { g.opened.CompareAndSwap(nil, new(make(chan struct{}))) }
+
+func (g *gate) isShut() bool { return g.opened.Load() != nil }
+
+func (g *gate) open() {
+	if opened := g.opened.Swap(nil); opened != nil {
+		close(*opened)
+	}
+}
+
+// wait returns true when the gate is open, or false if ctx ends or abort is closed first.
+func (g *gate) wait(ctx context.Context, abort <-chan struct{}) bool {
+	opened := g.opened.Load()
+	if opened == nil {
+		return true
+	}
+	select {
+	case <-*opened:
+		return true
+	case <-ctx.Done():
+	case <-abort:
+	}
+	return false
+}
+
+// pausableHandler holds the requests of clients and their responses while a node is paused.
+type pausableHandler struct {
+	next  server.Handler
+	pause *gate
+}
+
+// Serve implements server.Handler.
+func (h pausableHandler) Serve(ctx context.Context, call *api.Call) (response api.EncodedResponse, err error) {
+	if h.pause.isShut() {
+		// The server can watch the connection only after the whole request is read.
+		if call, err = readRequestBody(call); err != nil {
+			return response, err
+		}
+		if !h.pause.wait(ctx, call.Conn.Draining) {
+			return response, errors.New("the connection was closed while the node was paused")
+		}
+	}
+	if response, err = h.next.Serve(ctx, call); err == nil {
+		h.pause.wait(ctx, call.Conn.Draining)
+	}
+	return response, err
+}
+
+// Pause makes nodes unresponsive until Resume. Clients keep their connections but get no responses, and
+// the other nodes cannot reach a paused node. Its timers keep running.
+func (c *Cluster) Pause(ids ...int) error {
+	return c.changeRunningNodes(ids, func(n *node) {
+		n.pause.shut()
+		c.links.disconnectNode(n.id)
+	})
+}
+
+// Resume ends Pause. The nodes answer the requests that have waited.
+func (c *Cluster) Resume(ids ...int) error {
+	return c.changeRunningNodes(ids, func(n *node) {
+		c.links.connectNode(n.id)
+		n.pause.open()
+	})
+}
+
+func (c *Cluster) changeRunningNodes(ids []int, change func(*node)) error {
+	return c.changeNodes(ids, func(nodes []*node) error {
+		for _, n := range nodes {
+			if c.runningBrokerOfNode(n.id) != nil {
+				change(n)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,119 @@
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// producerIDsPerReset is the distance between the first producer ids before and after a reset. It is
+// enough for 100,000 starts of a broker, each of which takes 1,000 ids.
+const producerIDsPerReset = 100_000_000
+
+// Snapshot is the data of all nodes of a cluster at one moment. It never changes, and any number of
+// clusters can use it.
+type Snapshot struct {
+	cfg             Config
+	disks           []*vfs.Mem
+	skips           []timeSkip
+	brokerStarts    uint64
+	firstProducerID int64
+}
+
+// Snapshot saves everything that the nodes have written. It copies no records and does not disturb clients.
+func (c *Cluster) Snapshot() (s *Snapshot, err error) {
+	if !c.isInMemory() {
+		return nil, errors.New("snapshots need a cluster with data in memory")
+	}
+	err = c.changeNodes(nil, func(nodes []*node) error {
+		var disks []*vfs.Mem
+		for _, n := range nodes {
+			disks = append(disks, n.storage.mem)
+		}
+		s = &Snapshot{c.cfg, vfs.CloneAll(disks...), c.clock.list(), c.brokerStarts, c.firstProducerID}
+		return nil
+	})
+	return s, err
+}
+
+// ForkConfig holds the parts of Config in which a fork differs from its original.
+type ForkConfig struct {
+	Port         int // For the first listener; 0 takes a free port. Other listeners always do.
+	Advertise    []string
+	Logger       *slog.Logger                     // Required.
+	ReportDefect func(format string, args ...any) // Default: that of the original.
+}
+
+// Fork starts another cluster with the data and the configuration of a snapshot.
+func Fork(s *Snapshot, fork ForkConfig) (*Cluster, error) {
+	cfg := s.cfg
+	cfg.Listeners, cfg.Advertise, cfg.Logger = nil, fork.Advertise, fork.Logger
+	for _, l := range s.cfg.Listeners {
+		l.Port, l.AdvertisedPort = 0, 0
+		cfg.Listeners = append(cfg.Listeners, l)
+	}
+	cfg.Listeners[0].Port = fork.Port
+	if fork.ReportDefect != nil {
+		cfg.ReportDefect = fork.ReportDefect
+	}
+	return startCluster(cfg, s)
+}
+
+// Reset restarts all nodes with only the initial topics and records. It also ends all hooks, cuts and
+// pauses. If advertise is not empty, it replaces Config.Advertise from now on.
+func (c *Cluster) Reset(advertise ...string) error {
+	if c.cfg.Dir != "" {
+		return fmt.Errorf("a reset would empty the directory %s; keep the data in memory or in a temporary directory instead", c.cfg.Dir)
+	}
+	if err := c.setAdvertisedAddresses(advertise); err != nil {
+		return err
+	}
+	return c.changeNodes(nil, func([]*node) error { return c.startWithData(nil) })
+}
+
+// Restore is like Reset, but the nodes get the data of a snapshot.
+func (c *Cluster) Restore(s *Snapshot) error {
+	if !c.isInMemory() || s.cfg.ClusterID != c.cfg.ClusterID || s.cfg.Nodes != c.cfg.Nodes {
+		return errors.New("the snapshot is from another cluster; fork it instead")
+	}
+	return c.changeNodes(nil, func([]*node) error { return c.startWithData(s) })
+}
+
+// startWithData discards the running brokers and starts new ones with the data of a snapshot, or with the
+// initial data if from is nil. Clients that connect meanwhile wait, so they neither back off nor see a
+// cluster that lacks its initial topics.
+func (c *Cluster) startWithData(from *Snapshot) error {
+	for _, n := range c.nodes {
+		n.forEachPort(clientNetwork.holdNewConnections)
+		defer n.forEachPort(clientNetwork.releaseNewConnections)
+		n.forEachPort(clientNetwork.blockConnections)
+	}
+	if err := c.stop(c.nodes, broker.ErrAbort); err != nil {
+		return err
+	}
+	c.RemoveHooks()
+	c.Heal()
+	c.SetMaxVersions(c.cfg.MaxVersions)
+	c.clock.skips.Store(nil)
+	if from != nil {
+		c.clock.skips.Store(&from.skips)
+		c.brokerStarts, c.firstProducerID = max(c.brokerStarts, from.brokerStarts), max(c.firstProducerID, from.firstProducerID)
+	}
+	if c.brokerStarts > 0 {
+		c.firstProducerID += producerIDsPerReset
+	}
+	if err := c.replaceDisks(from); err != nil {
+		return err
+	}
+	if err := c.start(c.nodes); err != nil {
+		return err
+	}
+	if err := c.Settle(context.Background(), Patience); err != nil || from != nil {
+		return err
+	}
+	return c.createInitialData(context.Background())
+}

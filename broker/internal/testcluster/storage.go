@@ -1,0 +1,86 @@
+package testcluster
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"github.com/moldau-broker/moldau/broker/internal/security"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// nodeStorage holds the file system and the data directory of a node, in memory or on disk.
+type nodeStorage struct {
+	fs    vfs.FS
+	dir   string
+	mem   *vfs.Mem     // Nil unless the data is in memory.
+	fault *vfs.FaultFS // Nil unless the data is on disk.
+}
+
+// replaceDisks gives each node its disk from a snapshot, or its initial disk if from is nil.
+func (c *Cluster) replaceDisks(from *Snapshot) (err error) {
+	if from != nil {
+		for i, disk := range vfs.CloneAll(from.disks...) {
+			c.nodes[i].storage = newMemoryStorage(disk)
+		}
+		return nil
+	}
+	if c.cfg.Disk && c.cfg.Dir == "" {
+		defer func(old string) { err = errors.Join(err, os.RemoveAll(old)) }(c.tempDir)
+		if c.tempDir, err = os.MkdirTemp("", "moldau-test-"); err != nil {
+			return err
+		}
+	}
+	for _, n := range c.nodes {
+		old := n.storage
+		switch dir := cmp.Or(c.cfg.Dir, c.tempDir); {
+		case dir == "":
+			n.storage = newMemoryStorage(vfs.NewMemFS())
+		case len(c.nodes) == 1:
+			n.storage = newDiskStorage(dir)
+		default:
+			n.storage = newDiskStorage(filepath.Join(dir, "node-"+strconv.Itoa(n.id)))
+		}
+		if old.fs != nil {
+			err = errors.Join(err, n.storage.copyCertAuthorityFrom(old))
+		}
+	}
+	return err
+}
+
+// copyCertAuthorityFrom keeps the authority that moldau.tls=true has generated, because clients trust it.
+func (s nodeStorage) copyCertAuthorityFrom(old nodeStorage) error {
+	authority, err := vfs.ReadFile(old.fs, filepath.Join(old.dir, security.AuthorityFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err := errors.Join(err, s.fs.MkdirAll(s.dir, 0o755)); err != nil {
+		return err
+	}
+	return vfs.WriteSecretFile(s.fs, filepath.Join(s.dir, security.AuthorityFile), authority)
+}
+
+func newMemoryStorage(m *vfs.Mem) nodeStorage { return nodeStorage{fs: m, dir: "/data", mem: m} }
+
+func newDiskStorage(dir string) nodeStorage {
+	f := vfs.NewFaultFS(vfs.OS)
+	return nodeStorage{fs: f, dir: dir, fault: f}
+}
+
+// simulateCrash returns a storage with the data that survives a crash. Later writes by the running
+// broker do not affect the result. On a real disk all data survives, regardless of mode.
+func (s nodeStorage) simulateCrash(mode vfs.CrashMode) nodeStorage {
+	if s.mem != nil {
+		return newMemoryStorage(s.mem.SimulateCrash(nil, mode)) // Losing or keeping everything needs no randomness.
+	}
+	killed := errors.New("killed by the test")
+	for _, op := range []vfs.Op{
+		vfs.OpOpen, vfs.OpWrite, vfs.OpTruncate, vfs.OpSync, vfs.OpAllocate, vfs.OpRemove,
+		vfs.OpRemoveAll, vfs.OpRename, vfs.OpMkdir, vfs.OpSyncDir,
+	} {
+		s.fault.Inject(vfs.FaultRule{Op: op, Times: -1, Err: killed})
+	}
+	return newDiskStorage(s.dir)
+}

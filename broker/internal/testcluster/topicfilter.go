@@ -1,0 +1,93 @@
+package testcluster
+
+import (
+	"context"
+	"reflect"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// topicFilter finds a topic in requests of any API. It relies on the field names that kmsg uses throughout.
+type topicFilter struct {
+	name string
+	id   [16]byte // Zero if the topic does not exist.
+}
+
+func (r Rule) lookUpTopic(ctx context.Context) topicFilter {
+	t, _ := r.c.describeTopic(ctx, r.topic) // A request can name a topic that does not exist.
+	return topicFilter{r.topic, t.TopicID}
+}
+
+// isNamedIn reports whether a request or a part of it names the topic.
+func (f topicFilter) isNamedIn(message reflect.Value) bool {
+	for info, field := range message.Fields() {
+		found := false
+		switch value := field.Interface().(type) {
+		case string:
+			found = info.Name == "Topic" && value == f.name
+		case *string:
+			found = info.Name == "Topic" && value != nil && *value == f.name
+		case [16]byte:
+			found = info.Name == "TopicID" && value == f.id && value != [16]byte{}
+		case []string:
+			found = (info.Name == "TopicNames" || info.Name == "SubscribedTopicNames") && slices.Contains(value, f.name)
+		default:
+			for i := 0; isStructList(field) && i < field.Len() && !found; i++ {
+				found = f.isNamedIn(field.Index(i))
+			}
+		}
+		if found {
+			return true
+		}
+	}
+	return false
+}
+
+func isStructList(v reflect.Value) bool {
+	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct
+}
+
+// failInRequest answers with an error code for the topic, and lets the broker process the other topics. If
+// the request has no list of topics at its top level, it fails as a whole.
+func (f topicFilter) failInRequest(ctx context.Context, r *Request, code int16) (kmsg.Response, error) {
+	topicsOf := func(message any) reflect.Value { return reflect.ValueOf(message).Elem().FieldByName("Topics") }
+	topics := topicsOf(r.Body)
+	if !isStructList(topics) || topics.Len() == 0 || !isStructList(topicsOf(r.Body.ResponseKind())) {
+		return errorResponse(r.Body, code), nil
+	}
+	failing, others := reflect.MakeSlice(topics.Type(), 0, 0), reflect.MakeSlice(topics.Type(), 0, 0)
+	for _, t := range topics.Seq2() {
+		if f.isNamedIn(t) {
+			failing = reflect.Append(failing, t)
+		} else {
+			others = reflect.Append(others, t)
+		}
+	}
+	topics.Set(failing)
+	failure := errorResponse(r.Body, code)
+	topics.Set(others)
+	resp, err := r.Serve(ctx)
+	if err != nil || resp == nil {
+		return failure, err
+	}
+	topicsOf(resp).Set(reflect.AppendSlice(topicsOf(resp), topicsOf(failure)))
+	return resp, nil
+}
+
+// preventFetchSession makes a consumer fetch without a session (KIP-227) while a hook selects Fetch requests
+// by topic, because the requests of a session leave out most topics. It returns a response if the request
+// belongs to a session; the client then sends a full request.
+func (x *interceptedCall) preventFetchSession() kmsg.Response {
+	fetch, ok := x.req.Body.(*kmsg.FetchRequest)
+	if !ok || !slices.ContainsFunc(x.list, func(h *Hook) bool { return h.rule.topic != "" && h.appliesToSender(&x.req) }) {
+		return nil
+	}
+	if fetch.SessionEpoch > 0 {
+		return &kmsg.FetchResponse{ErrorCode: kerr.InvalidFetchSessionEpoch.Code}
+	}
+	fetch.SessionEpoch = -1
+	x.applyRequestChanges()
+	return nil
+}
