@@ -243,6 +243,13 @@ func (h *Hook) Remove() {
 	h.hooks.mu.list = slices.DeleteFunc(slices.Clone(h.hooks.mu.list), func(o *Hook) bool { return o == h })
 }
 
+// IsRemoved reports whether Remove or a reset has removed the hook.
+func (h *Hook) IsRemoved() bool {
+	h.hooks.mu.Lock()
+	defer h.hooks.mu.Unlock()
+	return !slices.Contains(h.hooks.mu.list, h)
+}
+
 // appliesToSender reports whether the hook is still active, and selects the request's client and node.
 func (h *Hook) appliesToSender(r *Request) bool {
 	h.mu.Lock()
@@ -284,9 +291,7 @@ type hookRegistry struct {
 	}
 }
 
-// RemoveHooks removes all hooks.
-func (c *Cluster) RemoveHooks() {
-	h := c.hooks
+func (h *hookRegistry) clear() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.mu.list = nil

@@ -240,6 +240,22 @@ func BatchRecords(batches []byte) ([]Record, error) {
 	return collector.records, err
 }
 
+// ProducedRecords decodes the records of a Produce request. It fails if they have more than maxBytes.
+func ProducedRecords(req *kmsg.ProduceRequest, maxBytes int) ([]Record, error) {
+	collector := recordCollector{query: RecordQuery{MaxBytes: maxBytes}}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			if _, err := collector.addBatches(kmsg.FetchResponseTopicPartition{Partition: p.Partition, RecordBatches: p.Records}, 0); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return collector.records, nil
+}
+
+// overheadBytes is about the memory that a record or header takes besides its key and value.
+const overheadBytes = 64
+
 // maxRecordBytes is the greatest size of a decompressed record.
 const maxRecordBytes = 1 << 30
 
@@ -289,9 +305,9 @@ func (r *recordCollector) addBatch(b batch.Batch, partition int32, from int64) e
 		}
 		record := copyRecordFromIterator(partition, records)
 		r.records = append(r.records, record)
-		r.sizeBytes += len(record.Key) + len(record.Value)
+		r.sizeBytes += overheadBytes + len(record.Key) + len(record.Value)
 		for _, h := range record.Headers {
-			r.sizeBytes += len(h.Key) + len(h.Value)
+			r.sizeBytes += overheadBytes + len(h.Key) + len(h.Value)
 		}
 		if r.query.MaxBytes > 0 && r.sizeBytes > r.query.MaxBytes {
 			return fmt.Errorf("the records have more than %d bytes; ask for fewer", r.query.MaxBytes)

@@ -95,7 +95,7 @@ func (c *Cluster) startWithData(from *Snapshot) error {
 	if err := c.stop(c.nodes, broker.ErrAbort); err != nil {
 		return err
 	}
-	c.RemoveHooks()
+	c.hooks.clear()
 	c.Heal()
 	c.SetMaxVersions(c.cfg.MaxVersions)
 	c.clock.skips.Store(nil)

@@ -1,0 +1,51 @@
+package testapi
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// checkExposure refuses listeners that other machines can reach, because they suggest a broker with real users.
+func (cfg Config) checkExposure(adminAddress string, listeners []broker.ClientListener) error {
+	adminHost, _, err := net.SplitHostPort(adminAddress)
+	if err != nil {
+		return fmt.Errorf("setting %s must be HOST:PORT: %w", config.AdminListener, err)
+	}
+	if cfg.InContainer || cfg.AllowRemote {
+		return nil
+	}
+	for _, l := range append([]broker.ClientListener{{Name: config.AdminListener, Host: adminHost}}, listeners...) {
+		if !strings.EqualFold(l.Host, "localhost") && !net.ParseIP(l.Host).IsLoopback() {
+			return fmt.Errorf("the test API can delete all data without a login, and the listener %s is not on loopback; "+
+				"bind it to 127.0.0.1, or confirm with --test-api-allow-remote", l.Name)
+		}
+	}
+	return nil
+}
+
+// checkNotFromWebPage refuses requests that a web page could have caused. A browser adds the header Origin to
+// all such requests except GET. A page can read the response to a GET only if its own domain name resolves to
+// this server (DNS rebinding), and the header Host then has that name.
+func (cfg Config) checkNotFromWebPage(r *http.Request) error {
+	if site := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || site != "" && site != "none" {
+		return &statusError{http.StatusForbidden, "web pages may not use the test API; send the request without the headers Origin and Sec-Fetch-Site"}
+	}
+	if host := (&url.URL{Host: r.Host}).Hostname(); !cfg.AllowRemote && isPublicDomainName(host) {
+		return &statusError{http.StatusForbidden, "a web page could own the host name " + host + "; use localhost or an IP address, or start with --test-api-allow-remote"}
+	}
+	return nil
+}
+
+// isPublicDomainName reports whether a stranger could register the host name.
+func isPublicDomainName(host string) bool {
+	lastDot := strings.LastIndexByte(host, '.')
+	return lastDot >= 0 && net.ParseIP(host) == nil &&
+		!slices.Contains([]string{"localhost", "internal", "local", "svc"}, strings.ToLower(host[lastDot+1:]))
+}

@@ -1,0 +1,260 @@
+package testapi
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+)
+
+// mainCluster is the name of the cluster that the command line configures.
+const mainCluster = "main"
+
+// These limits make a test suite that never cleans up fail with a clear message before memory runs out.
+const (
+	maxClusters  = 64
+	maxSnapshots = 256
+)
+
+// servedCluster is a cluster with the faults that were added over HTTP.
+type servedCluster struct {
+	*testcluster.Cluster
+	name   string
+	faults faultList
+}
+
+type clusterState struct {
+	Name          string                  `json:"name"`
+	ClusterID     string                  `json:"clusterId,omitzero"`
+	Bootstrap     string                  `json:"bootstrapServers"`
+	Nodes         []testcluster.NodeState `json:"nodes"`
+	CACertificate string                  `json:"caCertificate,omitzero" doc:"The generated PEM certificate that TLS clients must trust."`
+}
+
+func (c *servedCluster) describe() clusterState {
+	nodes := c.DescribeNodes()
+	var addresses []string
+	for _, n := range nodes {
+		addresses = append(addresses, n.Address)
+	}
+	return clusterState{c.name, c.ClusterID(), strings.Join(addresses, ","), nodes, string(c.CACertificate())}
+}
+
+// stateAfter returns the result of an operation that has changed the cluster.
+func (c call) stateAfter(err error) (clusterState, error) { return c.cluster.describe(), err }
+
+func (c call) describeCluster(empty) (clusterState, error) { return c.stateAfter(nil) }
+
+type advertiseInput struct {
+	Advertise []string `json:"advertise,omitzero" doc:"For each node, the HOST:PORT that clients are told from now on, such as a mapped port of a container."`
+}
+
+func (c call) resetCluster(in advertiseInput) (clusterState, error) {
+	return c.stateAfter(c.cluster.Reset(in.Advertise...))
+}
+
+type cutInput struct {
+	Nodes []int `json:"nodes,omitzero" doc:"None: cut all clients off. One: cut it off from all other nodes. Several: cut the first off from the rest of them."`
+}
+
+func (c call) cutNetwork(in cutInput) (empty, error) { return empty{}, c.cluster.Cut(in.Nodes...) }
+
+func (c call) healNetwork(empty) (empty, error) {
+	c.cluster.Heal()
+	return empty{}, nil
+}
+
+type advanceInput struct {
+	Millis int64 `json:"ms" min:"0" max:"315360000000" doc:"The time to skip, in milliseconds."`
+}
+
+func (c call) advanceTime(in advanceInput) (empty, error) {
+	return empty{}, c.cluster.Advance(c.ctx, time.Duration(in.Millis)*time.Millisecond)
+}
+
+type versionsInput struct {
+	KafkaVersion string           `json:"kafkaVersion,omitzero" doc:"A release of Kafka, such as 2.8. Default: all versions are offered."`
+	MaxVersions  map[string]int16 `json:"maxVersions,omitzero" doc:"The highest version of single APIs, by name; -1 turns an API off."`
+}
+
+func (in versionsInput) toLimits() (testcluster.VersionLimits, error) {
+	release := kversion.FromString(in.KafkaVersion)
+	if release == nil && in.KafkaVersion != "" {
+		return nil, fmt.Errorf("kafkaVersion %q is unknown; name a release such as 2.8", in.KafkaVersion)
+	}
+	for name := range in.MaxVersions {
+		if apiName(name).key() < 0 {
+			return nil, fmt.Errorf("maxVersions has the unknown API %q; use a name such as Produce", name)
+		}
+	}
+	return func(key int16) (int16, bool) {
+		if highest, ok := in.MaxVersions[kmsg.NameForKey(key)]; ok {
+			return highest, highest >= 0
+		}
+		if release == nil {
+			return math.MaxInt16, true
+		}
+		return release.LookupMaxKeyVersion(key)
+	}, nil
+}
+
+func (c call) emulateVersion(in versionsInput) (empty, error) {
+	limits, err := in.toLimits()
+	if err == nil {
+		c.cluster.SetMaxVersions(limits)
+	}
+	return empty{}, err
+}
+
+type nameInput struct {
+	Name string `json:"name"`
+}
+
+// checkUsableInPath refuses names that could not be deleted again.
+func (in nameInput) checkUsableInPath() error {
+	if strings.Trim(in.Name, ".") == "" || url.PathEscape(in.Name) != in.Name || len(in.Name) > 200 {
+		return errors.New("use a name of 1 to 200 letters, digits, dashes and underscores")
+	}
+	return nil
+}
+
+type newClusterInput struct {
+	nameInput
+	advertiseInput
+	Port int `json:"port" default:"0" min:"0" max:"65535" doc:"The port of node 1; the other nodes get the following ports. 0 takes free ports."`
+}
+
+type startInput struct {
+	newClusterInput
+	versionsInput
+	Nodes        int                 `json:"nodes" default:"1" min:"1" max:"9" doc:"The number of nodes."`
+	Settings     map[string]string   `json:"settings,omitzero" doc:"Broker settings with Kafka's names."`
+	NodeSettings []map[string]string `json:"nodeSettings,omitzero" doc:"Further settings of node 1, node 2 and so on."`
+	Topics       []newTopicInput     `json:"topics,omitzero" doc:"Topics and records that exist after the start and after each reset."`
+	Users        map[string]string   `json:"users,omitzero" doc:"Passwords by user name. Clients must then log in with PLAIN or SCRAM."`
+	TLS          bool                `json:"tls,omitzero" doc:"Clients must use TLS and trust caCertificate of the response."`
+	SuperUsers   []string            `json:"superUsers,omitzero" doc:"Turns ACLs on. These users may do everything."`
+	Disk         bool                `json:"disk,omitzero" doc:"Store the data in a temporary directory instead of memory."`
+	ClusterID    string              `json:"clusterId,omitzero" doc:"Default: a random id."`
+	Seed         int64               `json:"seed,omitzero" min:"0" doc:"If not 0, the cluster id, topic ids and member ids are the same in each run."`
+}
+
+func (c call) startCluster(in startInput) (_ clusterState, err error) {
+	listener := testcluster.LoopbackListener(in.Port)
+	listener.Host, listener.AdvertisedHost = c.server.clientListener.Host, c.server.clientListener.AdvertisedHost
+	cfg := testcluster.Config{
+		Nodes: in.Nodes, Settings: in.Settings, NodeSettings: map[int]map[string]string{},
+		Listeners: []broker.ClientListener{listener}, Advertise: in.Advertise,
+		Users: in.Users, TLS: in.TLS, ACLs: in.SuperUsers != nil, SuperUsers: in.SuperUsers,
+		Disk: in.Disk, ClusterID: in.ClusterID, Seed: uint64(in.Seed),
+	}
+	if cfg.MaxVersions, err = in.toLimits(); err != nil {
+		return clusterState{}, err
+	}
+	for i, settings := range in.NodeSettings {
+		cfg.NodeSettings[i+1] = settings
+	}
+	if slices.ContainsFunc(append(in.NodeSettings, in.Settings), func(s map[string]string) bool { return s["config.providers"] != "" }) {
+		return clusterState{}, errors.New("config.providers cannot be set over HTTP, because it reveals the server's files and variables")
+	}
+	for _, t := range in.Topics {
+		records, err := t.decodeRecords(t.Records)
+		if err != nil {
+			return clusterState{}, err
+		}
+		cfg.Topics, cfg.Records = append(cfg.Topics, t.toTopic()), append(cfg.Records, testcluster.TopicRecords{Topic: t.Name, Records: records})
+	}
+	return c.server.addCluster(in.nameInput, func(log *slog.Logger) (*testcluster.Cluster, error) {
+		cfg.Logger = log
+		return testcluster.Start(cfg)
+	})
+}
+
+// addCluster starts a cluster and makes it available under a name.
+func (s *Server) addCluster(in nameInput, start func(*slog.Logger) (*testcluster.Cluster, error)) (clusterState, error) {
+	if err := s.reserveClusterName(in); err != nil {
+		return clusterState{}, err
+	}
+	started, err := start(s.cfg.Broker.Logger.With(slog.String("cluster", in.Name)))
+	served := &servedCluster{Cluster: started, name: in.Name}
+	s.mu.Lock()
+	closed := s.mu.closed
+	if s.mu.clusters[in.Name] = served; err != nil {
+		delete(s.mu.clusters, in.Name)
+	}
+	s.mu.Unlock()
+	switch {
+	case err != nil:
+		return clusterState{}, err
+	case closed:
+		return clusterState{}, errors.Join(errors.New("the server has stopped"), started.Close())
+	}
+	return served.describe(), nil
+}
+
+func (s *Server) reserveClusterName(in nameInput) error {
+	if err := in.checkUsableInPath(); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, taken := s.mu.clusters[in.Name]; taken {
+		return fmt.Errorf("the cluster %s exists; delete it or use another name", in.Name)
+	}
+	if len(s.mu.clusters) >= maxClusters {
+		return fmt.Errorf("%d clusters are running; delete one first", maxClusters)
+	}
+	s.mu.clusters[in.Name] = nil
+	return nil
+}
+
+func (s *Server) findCluster(name string) (*servedCluster, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.mu.clusters[name]; c != nil {
+		return c, nil
+	}
+	return nil, testcluster.NotFoundError("there is no cluster " + name)
+}
+
+type nameList struct {
+	Names []string `json:"names"`
+}
+
+func listNames[V any](byName map[string]V) nameList {
+	return nameList{append([]string{}, slices.Sorted(maps.Keys(byName))...)}
+}
+
+func (c call) listClusters(empty) (nameList, error) {
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	return listNames(c.server.mu.clusters), nil
+}
+
+func (c call) deleteCluster(in nameInput) (empty, error) {
+	if in.Name == mainCluster {
+		return empty{}, errors.New("the main cluster ends only with the process; reset or stop it instead")
+	}
+	doomed, err := c.server.findCluster(in.Name)
+	if err != nil {
+		return empty{}, err
+	}
+	err = doomed.Close()
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	if c.server.mu.clusters[in.Name] == doomed {
+		delete(c.server.mu.clusters, in.Name)
+	}
+	return empty{}, err
+}

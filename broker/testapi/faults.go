@@ -1,0 +1,186 @@
+package testapi
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+)
+
+// maxFaults bounds the work for each request of a client, which is compared with every fault.
+const maxFaults = 256
+
+type faultRule struct {
+	Action   string    `json:"action" enum:"error,delay,throttle,drop,lose-answer,close-after,observe,hold"`
+	Error    errorName `json:"error,omitzero" doc:"For the action error: Kafka's name of the error."`
+	Code     int16     `json:"errorCode,omitzero" doc:"For the action error: the number of the error, instead of its name."`
+	Millis   int       `json:"ms,omitzero" min:"1" max:"3600000" doc:"For the actions delay and throttle: the time in milliseconds."`
+	APIs     []apiName `json:"apis,omitzero" doc:"Only requests of these APIs, such as Produce."`
+	Topic    string    `json:"topic,omitzero" doc:"Only requests that name this topic."`
+	ClientID string    `json:"clientId,omitzero" doc:"Only requests with this client.id."`
+	Node     int       `json:"node,omitzero" min:"1" doc:"Only requests to this node."`
+	Skip     int       `json:"skip,omitzero" min:"0" doc:"Let this many matching requests pass first."`
+	Times    int       `json:"times,omitzero" min:"1" doc:"The number of requests to disturb. Default: no limit."`
+}
+
+type faultState struct {
+	ID int `json:"id"`
+	faultRule
+	Count    int               `json:"count" doc:"The number of requests that have matched."`
+	Requests []capturedRequest `json:"requests,omitzero" doc:"For the actions observe and hold: the last 100 requests, and all that are still held."`
+}
+
+// fault is a hook that was added over HTTP.
+type fault struct {
+	id      int
+	rule    faultRule
+	hook    *testcluster.Hook
+	capture *requestCapture // Nil unless the action is observe or hold.
+}
+
+func (f *fault) describe() faultState {
+	state := faultState{ID: f.id, faultRule: f.rule, Count: f.hook.Count()}
+	if f.capture != nil {
+		state.Count, state.Requests = f.capture.list() // The hook counts a request before it is captured.
+	}
+	return state
+}
+
+// remove removes the hook and lets the held requests pass.
+func (f *fault) remove() {
+	f.hook.Remove()
+	if f.capture != nil {
+		f.capture.release()
+	}
+}
+
+// install adds the fault's hook to a cluster.
+func (f *fault) install(c *testcluster.Cluster) error {
+	in := f.rule
+	switch {
+	case (in.Action == "error") != (in.Error != "" || in.Code != 0):
+		return errors.New("the action error, and no other, needs the field error or errorCode")
+	case (in.Action == "delay" || in.Action == "throttle") != (in.Millis > 0):
+		return errors.New("the actions delay and throttle, and no others, need the field ms")
+	case in.Node > len(c.Addrs()):
+		return testcluster.NotFoundError(fmt.Sprintf("there is no node %d", in.Node))
+	}
+	var keys []kmsg.Key
+	for _, name := range in.APIs {
+		keys = append(keys, name.key())
+	}
+	rule := c.On(keys...).Topic(in.Topic).Client(in.ClientID).Skip(in.Skip).Times(cmp.Or(in.Times, -1))
+	if in.Node != 0 {
+		rule = rule.Node(in.Node)
+	}
+	switch duration := time.Duration(in.Millis) * time.Millisecond; in.Action {
+	case "error":
+		f.hook = rule.Fail(cmp.Or(in.Code, errorCodesByName()[string(in.Error)]))
+	case "delay":
+		f.hook = rule.Delay(duration)
+	case "throttle":
+		f.hook = rule.Throttle(duration)
+	case "drop":
+		f.hook = rule.Drop()
+	case "lose-answer":
+		f.hook = rule.LoseAnswer()
+	case "close-after":
+		f.hook = rule.CloseAfter()
+	case "observe":
+		f.capture = newRequestCapture()
+		f.hook = rule.Observe(func(r *testcluster.Request) { f.capture.add(r, nil) })
+	case "hold":
+		f.capture = newRequestCapture()
+		f.hook = rule.Handle(f.capture.holdRequest)
+	}
+	return nil
+}
+
+// faultList holds the faults of a cluster. It is safe for concurrent use.
+type faultList struct {
+	mu struct {
+		sync.Mutex
+
+		faults []*fault // Oldest first.
+		lastID int
+	}
+}
+
+// list returns the faults. It forgets those whose hooks were removed, for example by a reset.
+func (l *faultList) list() []*fault {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.faults = slices.DeleteFunc(l.mu.faults, func(f *fault) bool { return f.hook.IsRemoved() })
+	return slices.Clone(l.mu.faults)
+}
+
+func (l *faultList) find(id int) (*fault, error) {
+	for _, f := range l.list() {
+		if f.id == id {
+			return f, nil
+		}
+	}
+	return nil, testcluster.NotFoundError(fmt.Sprintf("there is no fault %d", id))
+}
+
+func (c call) addFault(in faultRule) (faultState, error) {
+	l := &c.cluster.faults
+	if len(l.list()) >= maxFaults {
+		return faultState{}, fmt.Errorf("the cluster has %d faults; remove some first", maxFaults)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := &fault{id: l.mu.lastID + 1, rule: in}
+	if err := f.install(c.cluster.Cluster); err != nil {
+		return faultState{}, err
+	}
+	l.mu.faults, l.mu.lastID = append(l.mu.faults, f), f.id
+	return f.describe(), nil
+}
+
+type faultStates struct {
+	Faults []faultState `json:"faults" doc:"The faults without their requests."`
+}
+
+func (c call) listFaults(empty) (faultStates, error) {
+	states := []faultState{}
+	for _, f := range c.cluster.faults.list() {
+		state := f.describe()
+		state.Requests = nil
+		states = append(states, state)
+	}
+	return faultStates{states}, nil
+}
+
+type faultIDInput struct {
+	ID int `json:"id" min:"1" doc:"The id of the fault."`
+}
+
+func (c call) describeFault(in faultIDInput) (faultState, error) {
+	f, err := c.cluster.faults.find(in.ID)
+	if err != nil {
+		return faultState{}, err
+	}
+	return f.describe(), nil
+}
+
+func (c call) removeFault(in faultIDInput) (empty, error) {
+	f, err := c.cluster.faults.find(in.ID)
+	if err == nil {
+		f.remove()
+	}
+	return empty{}, err
+}
+
+func (c call) removeAllFaults(empty) (empty, error) {
+	for _, f := range c.cluster.faults.list() {
+		f.remove()
+	}
+	return empty{}, nil
+}

@@ -1,0 +1,207 @@
+// Package schema derives JSON schemas from Go types and validates JSON against them. It has only what
+// package testapi needs, because a general validator would be linked into every broker.
+//
+// A struct field is described by its tags: json, doc, default, enum, min and max. It is required unless it
+// has a default or the option omitzero, or is a pointer. A pointer without omitzero may also be null.
+package schema
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Schema is a JSON schema. The zero value accepts everything.
+type Schema struct {
+	// Types has the JSON type, followed by "null" if that is allowed too.
+	Types       []string           `json:"type,omitempty"`
+	Description string             `json:"description,omitempty"`
+	Default     any                `json:"default,omitempty"`
+	Enum        []string           `json:"enum,omitempty"`
+	Minimum     *int64             `json:"minimum,omitempty"`
+	Maximum     *int64             `json:"maximum,omitempty"`
+	Items       *Schema            `json:"items,omitempty"`
+	Properties  map[string]*Schema `json:"properties,omitempty"`
+	Required    []string           `json:"required,omitempty"` // In the order of the struct's fields.
+	// Additional is false for a struct, and the *Schema of the values for a map.
+	Additional any `json:"additionalProperties,omitempty"`
+}
+
+// Enum is implemented by string types that have too many values for a tag.
+type Enum interface{ EnumValues() []string }
+
+// For returns the schema of a type.
+func For(t reflect.Type) *Schema {
+	switch t.Kind() {
+	case reflect.Pointer:
+		return For(t.Elem())
+	case reflect.Interface:
+		return &Schema{}
+	case reflect.Bool:
+		return &Schema{Types: []string{"boolean"}}
+	case reflect.Int, reflect.Int16, reflect.Int32, reflect.Int64:
+		highest := int64(math.MaxInt64) >> (64 - t.Bits())
+		return &Schema{Types: []string{"integer"}, Minimum: new(-highest - 1), Maximum: &highest}
+	case reflect.String:
+		s := &Schema{Types: []string{"string"}}
+		if enum, ok := reflect.Zero(t).Interface().(Enum); ok {
+			s.Enum = enum.EnumValues()
+		}
+		return s
+	case reflect.Slice:
+		return &Schema{Types: []string{"array"}, Items: For(t.Elem())}
+	case reflect.Map:
+		return &Schema{Types: []string{"object"}, Additional: For(t.Elem())}
+	case reflect.Struct:
+		s := &Schema{Types: []string{"object"}, Properties: map[string]*Schema{}, Additional: false}
+		for _, field := range reflect.VisibleFields(t) {
+			if field.IsExported() && !field.Anonymous {
+				s.addProperty(field)
+			}
+		}
+		return s
+	default:
+		panic("BUG: no JSON schema for the type " + t.String())
+	}
+}
+
+func (s *Schema) addProperty(field reflect.StructField) {
+	p := For(field.Type)
+	p.Description = field.Tag.Get("doc")
+	if lowest, err := strconv.ParseInt(field.Tag.Get("min"), 10, 64); err == nil {
+		p.Minimum = &lowest
+	}
+	if highest, err := strconv.ParseInt(field.Tag.Get("max"), 10, 64); err == nil {
+		p.Maximum = &highest
+	}
+	if values, ok := field.Tag.Lookup("enum"); ok {
+		p.Enum = strings.Split(values, ",")
+	}
+	if text, ok := field.Tag.Lookup("default"); ok {
+		p.Default = p.ParseText(text)
+	}
+	name, optional := strings.CutSuffix(field.Tag.Get("json"), ",omitzero")
+	switch {
+	case optional || p.Default != nil:
+	case field.Type.Kind() == reflect.Pointer:
+		p.Types = append(p.Types, "null")
+	default:
+		s.Required = append(s.Required, name)
+	}
+	s.Properties[name] = p
+}
+
+// Is reports whether the schema has the given JSON type.
+func (s *Schema) Is(jsonType string) bool { return slices.Contains(s.Types, jsonType) }
+
+// ParseText converts text from a URL or a command line to a JSON value. If the text is not of the schema's
+// type, Normalize rejects the result.
+func (s *Schema) ParseText(text string) any {
+	if value, err := ParseJSON([]byte(text)); err == nil && !s.Is("string") {
+		return value
+	}
+	return text
+}
+
+// ParseJSON parses JSON without losing the precision of numbers.
+func ParseJSON(text []byte) (value any, err error) {
+	if err := json.Unmarshal(text, new(json.RawMessage)); err != nil {
+		return nil, err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	err = decoder.Decode(&value)
+	return value, err
+}
+
+// Normalize validates a result of ParseJSON and fills in the defaults. It changes the value in place and
+// returns it. The path names the value in errors.
+func (s *Schema) Normalize(path string, value any) (_ any, err error) {
+	if s.Types == nil {
+		return value, nil
+	}
+	switch v := value.(type) {
+	case nil:
+		if s.Is("null") {
+			return value, nil
+		}
+	case bool:
+		if s.Is("boolean") {
+			return v, nil
+		}
+	case string:
+		if s.Enum != nil && !slices.Contains(s.Enum, v) {
+			return nil, fmt.Errorf("%s must be one of %s", path, strings.Join(s.Enum, ", "))
+		}
+		if s.Is("string") {
+			return v, nil
+		}
+	case json.Number:
+		if s.Is("integer") {
+			return s.normalizeInteger(path, v)
+		}
+	case []any:
+		if s.Is("array") {
+			for i := 0; i < len(v) && err == nil; i++ {
+				v[i], err = s.Items.Normalize(fmt.Sprintf("%s[%d]", path, i), v[i])
+			}
+			return v, err
+		}
+	case map[string]any:
+		if s.Is("object") {
+			return v, s.normalizeObject(path, v)
+		}
+	}
+	return nil, fmt.Errorf("%s must have the type %s", path, s.Types[0])
+}
+
+func (s *Schema) normalizeInteger(path string, number json.Number) (int64, error) {
+	n, err := number.Int64()
+	if f, _ := number.Float64(); err != nil && f == math.Trunc(f) && math.Abs(f) <= 1<<53 {
+		n, err = int64(f), nil // JSON Schema counts 1.0 and 1e3 as integers.
+	}
+	if err != nil || n < *s.Minimum || n > *s.Maximum {
+		return 0, fmt.Errorf("%s must be an integer from %d to %d", path, *s.Minimum, *s.Maximum)
+	}
+	return n, nil
+}
+
+func (s *Schema) normalizeObject(path string, object map[string]any) (err error) {
+	ofMapValues, _ := s.Additional.(*Schema)
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		p := cmp.Or(s.Properties[name], ofMapValues)
+		if p == nil {
+			return fmt.Errorf("%s has no field %q; its fields are %v", path, name, slices.Sorted(maps.Keys(s.Properties)))
+		}
+		if object[name], err = p.Normalize(path+"."+name, object[name]); err != nil {
+			return err
+		}
+	}
+	for _, name := range s.Required {
+		if _, ok := object[name]; !ok {
+			return fmt.Errorf("%s needs the field %q", path, name)
+		}
+	}
+	for name, p := range s.Properties {
+		if _, ok := object[name]; !ok && p.Default != nil {
+			object[name] = p.Default
+		}
+	}
+	return nil
+}
+
+// Select returns the schema of an object with only the properties for which keep returns true.
+func (s *Schema) Select(keep func(name string) bool) *Schema {
+	part := *s
+	part.Required = slices.DeleteFunc(slices.Clone(s.Required), func(name string) bool { return !keep(name) })
+	part.Properties = maps.Clone(s.Properties)
+	maps.DeleteFunc(part.Properties, func(name string, _ *Schema) bool { return !keep(name) })
+	return &part
+}

@@ -1,0 +1,248 @@
+package testapi
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/protocol/config"
+)
+
+// testServer is a Server that runs until the end of a test.
+type testServer struct {
+	*Server
+	t testing.TB
+}
+
+// startServer starts a server on free ports. The settings are names and values in turn.
+func startServer(t testing.TB, cfg Config, settings ...string) testServer {
+	t.Helper()
+	s, err := Start(withSettings(cfg, settings...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error)
+	go func() { done <- s.Serve(t.Context()) }()
+	t.Cleanup(func() {
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+	return testServer{s, t}
+}
+
+func withSettings(cfg Config, settings ...string) Config {
+	cfg.Broker.Settings = map[string]string{"listeners": "PLAINTEXT://127.0.0.1:0", config.AdminListener: "127.0.0.1:0"}
+	for pair := range slices.Chunk(settings, 2) {
+		cfg.Broker.Settings[pair[0]] = pair[1]
+	}
+	return cfg
+}
+
+// send sends "METHOD PATH BODY" and returns "STATUS BODY". A relative path is below BasePath.
+func (s testServer) send(request string, headers ...string) string {
+	s.t.Helper()
+	parts := strings.SplitN(request+" ", " ", 3)
+	if parts[1][0] != '/' {
+		parts[1] = BasePath + "/" + parts[1]
+	}
+	req, err := http.NewRequestWithContext(s.t.Context(), parts[0], "http://"+s.Addr().String()+parts[1], strings.NewReader(parts[2]))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	for pair := range slices.Chunk(headers, 2) {
+		req.Header.Set(pair[0], pair[1])
+	}
+	req.Host = req.Header.Get("Host")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return fmt.Sprintf("%d %s", resp.StatusCode, body)
+}
+
+// play sends a request for each line of a script. A line may end with "=> STATUS TEXT", where the response must
+// contain the text. Otherwise the status must be 200.
+func (s testServer) play(script string) {
+	s.t.Helper()
+	for line := range strings.Lines(strings.TrimSpace(script)) {
+		request, want, _ := strings.Cut(strings.TrimSpace(line), " => ")
+		status, text, _ := strings.Cut(cmp.Or(want, "200"), " ")
+		if got := s.send(request); !strings.HasPrefix(got, status) || !strings.Contains(got, text) {
+			s.t.Fatalf("%s\n got %.2000s\nwant %s %s", request, got, status, text)
+		}
+	}
+}
+
+// produceInBackground writes a record to the topic orders with a real client.
+func (s testServer) produceInBackground(value string) <-chan kgo.ProduceResult {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(s.BrokerAddrs()...), kgo.ClientID("shop"), kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(10*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 0 }))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(cl.Close)
+	result := make(chan kgo.ProduceResult, 1)
+	cl.Produce(s.t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}, func(r *kgo.Record, err error) {
+		result <- kgo.ProduceResult{Record: r, Err: err}
+	})
+	return result
+}
+
+// Each file in testdata is a script for play.
+func TestScripts(t *testing.T) {
+	files, err := filepath.Glob("testdata/*.txt")
+	if err != nil || len(files) == 0 {
+		t.Fatal(files, err)
+	}
+	for _, file := range files {
+		t.Run(filepath.Base(file), func(t *testing.T) {
+			script, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			startServer(t, Config{}).play(string(script))
+		})
+	}
+}
+
+func TestFaultsReachClients(t *testing.T) {
+	for action, wantRequests := range map[string]int{
+		`"error","error":"NOT_LEADER_OR_FOLLOWER"`: 2, `"drop"`: 2, `"lose-answer"`: 2, `"close-after"`: 1, `"delay","ms":1`: 1, `"throttle","ms":1`: 1,
+	} {
+		t.Run(action, func(t *testing.T) {
+			s := startServer(t, Config{})
+			s.play(`POST topics {"name":"orders"}
+				POST faults {"action":"observe","apis":["Produce"]}
+				POST faults {"action":"drop","clientId":"other"}
+				POST faults {"apis":["Produce"],"topic":"orders","clientId":"shop","times":1,"action":` + action + `}`)
+			if r := <-s.produceInBackground("tea"); r.Err != nil {
+				t.Fatal(r.Err)
+			}
+			s.play(`GET topics/orders => 200 "endOffset":1
+				GET faults/3 => 200 "count":1
+				GET faults/1 => 200 "count":` + strconv.Itoa(wantRequests))
+		})
+	}
+}
+
+func TestHeldRequestFollowsDecisions(t *testing.T) {
+	s := startServer(t, Config{})
+	s.play(`POST topics {"name":"orders"}
+		POST emulate {"maxVersions":{"Produce":9}}
+		POST faults {"action":"hold","apis":["Produce"]}`)
+	result := s.produceInBackground("tea")
+	s.play(`POST wait/fault {"id":1} => 200 "value":"tea"
+		POST faults/1/requests/1 {"action":"drop"}
+		POST faults/1/requests/1 {"action":"pass"} => 404
+		POST wait/fault {"id":1,"count":2}
+		GET topics/orders => 200 "endOffset":0
+		POST faults/1/requests/2 {"action":"serve"} => 200 "BaseOffset":0
+		POST faults/1/requests/2 {"action":"serve"} => 409 already
+		GET topics/orders => 200 "endOffset":1
+		POST faults/1/requests/2 {"action":"respond","body":{"Topics":[{"Topic":"orders","Partitions":[{"BaseOffset":9007199254740993}]}]}}`)
+	if r := <-result; r.Err != nil || r.Record.Offset != 9007199254740993 {
+		t.Errorf("the client got offset %d and the error %v", r.Record.Offset, r.Err)
+	}
+	s.produceInBackground("milk")
+	s.play(`POST wait/fault {"id":1,"count":3}
+		DELETE faults
+		POST wait/records {"topic":"orders","count":2}`)
+}
+
+func TestWebPagesAreRefused(t *testing.T) {
+	s := startServer(t, Config{})
+	for header, want := range map[string]string{
+		"Origin http://localhost:3000": "403", "Origin null": "403", "Sec-Fetch-Site cross-site": "403",
+		"Host evil.example:9464": "403", "Host localhost.evil.example": "403", "Host evil.example.": "403",
+		"Sec-Fetch-Site none": "200", "Host kafka:9464": "200", "Host [::1]:9464": "200", "Host host.docker.internal": "200",
+	} {
+		if got := s.send("GET topics", strings.Fields(header)...); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: got %s, want %s", header, got, want)
+		}
+	}
+}
+
+func TestReachableListenersNeedConfirmation(t *testing.T) {
+	for _, settings := range [][]string{{config.AdminListener, ":0"}, {"listeners", "PLAINTEXT://0.0.0.0:0"}} {
+		if _, err := Start(withSettings(Config{}, settings...)); err == nil || !strings.Contains(err.Error(), "--test-api-allow-remote") {
+			t.Errorf("%v: got %v", settings, err)
+		}
+	}
+	for _, cfg := range []Config{{AllowRemote: true}, {InContainer: true}} {
+		if err := cfg.checkExposure(":0", nil); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestDataDirectorySurvives(t *testing.T) {
+	withDir := broker.Config{Dir: t.TempDir()}
+	t.Run("a reset is refused if the directory is in use", func(t *testing.T) {
+		startServer(t, Config{Broker: withDir, KeepData: true}).play(`POST topics {"name":"precious"}
+			POST reset => 409 would empty
+			POST crash => 409
+			POST snapshots {"name":"a"} => 409`)
+	})
+	t.Run("by default the directory is not used", func(t *testing.T) {
+		startServer(t, Config{Broker: withDir}).play("GET topics => 200 []\nPOST reset")
+	})
+	startServer(t, Config{Broker: withDir, KeepData: true}).play("GET topics => 200 precious")
+}
+
+func TestResetKeepsIdentityOfSecuredBroker(t *testing.T) {
+	s := startServer(t, Config{}, "node.id", "7", config.GenerateTLS, "true", config.FirstUsers, "alice:secret",
+		"authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"listeners", "INTERNAL://127.0.0.1:0,QUORUM://127.0.0.1:9", "listener.security.protocol.map", "INTERNAL:PLAINTEXT",
+		"controller.listener.names", "QUORUM", "controller.quorum.voters", "7@127.0.0.1:9")
+	if before, after := s.send("GET status"), s.send("POST reset"); before != after || !strings.Contains(after, "BEGIN CERTIFICATE") {
+		t.Errorf("before the reset: %safter it: %s", before, after)
+	}
+	s.play(`POST topics {"name":"orders","records":[{}]} => 200 "endOffset":1`)
+}
+
+func TestManualListsEveryOperation(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/test-api.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, op := range Operations() {
+		if !bytes.Contains(manual, []byte("`"+op.Method+" "+op.Path+"`")) {
+			t.Errorf("the manual does not have %s %s", op.Method, op.Path)
+		}
+	}
+}
+
+// BenchmarkReset measures POST /reset of a cluster with ten topics, a group and a transactional id.
+func BenchmarkReset(b *testing.B) {
+	s := startServer(b, Config{})
+	for b.Loop() {
+		b.StopTimer()
+		for i := range 10 {
+			s.play(fmt.Sprintf(`POST topics {"name":"topic-%d","partitions":3,"records":[{"value":"tea"}]}`, i))
+		}
+		s.play(`POST requests {"api":"FindCoordinator","body":{"CoordinatorKeys":["g"]}}
+			POST requests {"api":"ConsumerGroupHeartbeat","body":{"Group":"g","MemberID":"m","RebalanceTimeoutMillis":1000,"SubscribedTopicNames":["topic-0"],"Topics":[]}}
+			POST requests {"api":"FindCoordinator","body":{"CoordinatorType":1,"CoordinatorKeys":["t"]}}
+			POST requests {"api":"InitProducerID","body":{"TransactionalID":"t","TransactionTimeoutMillis":1000}}`)
+		b.StartTimer()
+		s.play("POST reset")
+	}
+}

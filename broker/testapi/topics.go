@@ -1,0 +1,159 @@
+package testapi
+
+import (
+	"cmp"
+	"encoding/base64"
+	"fmt"
+	"time"
+
+	"github.com/moldau-broker/moldau/broker"
+	"github.com/moldau-broker/moldau/broker/internal/testcluster"
+)
+
+// maxRecordsBytes limits the keys, values and headers in one response.
+const maxRecordsBytes = 64 << 20
+
+type jsonRecord struct {
+	Partition   int32        `json:"partition" default:"0" min:"0"`
+	Offset      int64        `json:"offset" default:"0" doc:"Ignored when writing."`
+	TimestampMs *int64       `json:"timestampMs,omitzero" doc:"Milliseconds since 1970. Default: now."`
+	Key         *string      `json:"key"`
+	Value       *string      `json:"value"`
+	Headers     []jsonHeader `json:"headers,omitzero"`
+}
+
+type jsonHeader struct {
+	Key   string  `json:"key"`
+	Value *string `json:"value"`
+}
+
+type recordList struct {
+	Records []jsonRecord `json:"records"`
+}
+
+type encodingInput struct {
+	Encoding string `json:"encoding" default:"text" enum:"text,base64" doc:"How keys, values and header values are written. Bytes that are not UTF-8 need base64."`
+}
+
+func (e encodingInput) decodeRecords(in []jsonRecord) (out []testcluster.Record, err error) {
+	decode := func(text *string) []byte {
+		if text == nil || err != nil {
+			return nil
+		}
+		data := []byte(*text)
+		if e.Encoding == "base64" {
+			data, err = base64.StdEncoding.DecodeString(*text)
+		}
+		return data
+	}
+	for i, r := range in {
+		record := testcluster.Record{Partition: r.Partition, Key: decode(r.Key), Value: decode(r.Value)}
+		if r.TimestampMs != nil {
+			record.Time = time.UnixMilli(*r.TimestampMs)
+		}
+		for _, h := range r.Headers {
+			record.Headers = append(record.Headers, testcluster.Header{Key: h.Key, Value: decode(h.Value)})
+		}
+		if err != nil {
+			return nil, fmt.Errorf("records[%d]: %w", i, err)
+		}
+		out = append(out, record)
+	}
+	return out, nil
+}
+
+func (e encodingInput) encodeRecords(in []testcluster.Record) recordList {
+	encode := func(data []byte) *string {
+		switch {
+		case data == nil:
+			return nil
+		case e.Encoding == "base64":
+			return new(base64.StdEncoding.EncodeToString(data))
+		}
+		return new(string(data))
+	}
+	out := make([]jsonRecord, len(in))
+	for i, r := range in {
+		out[i] = jsonRecord{r.Partition, r.Offset, new(r.Time.UnixMilli()), encode(r.Key), encode(r.Value), []jsonHeader{}}
+		for _, h := range r.Headers {
+			out[i].Headers = append(out[i].Headers, jsonHeader{h.Key, encode(h.Value)})
+		}
+	}
+	return recordList{out}
+}
+
+type topicInput struct {
+	Topic string `json:"topic"`
+}
+
+type newTopicInput struct {
+	encodingInput
+	Name       string            `json:"name"`
+	Partitions int32             `json:"partitions,omitzero" min:"1" max:"10000" doc:"Default: num.partitions, which is 1."`
+	Replicas   int16             `json:"replicas,omitzero" min:"1" doc:"Default: one on each node, but at most 3."`
+	Configs    map[string]string `json:"configs,omitzero" doc:"Topic configs with Kafka's names."`
+	Records    []jsonRecord      `json:"records,omitzero" doc:"The first records."`
+}
+
+func (in newTopicInput) toTopic() broker.Topic {
+	return broker.Topic{Name: in.Name, Partitions: cmp.Or(in.Partitions, -1), Replicas: in.Replicas, Configs: in.Configs}
+}
+
+func (c call) createTopic(in newTopicInput) (testcluster.TopicState, error) {
+	state, err := c.cluster.CreateTopic(c.ctx, in.toTopic())
+	if err != nil || len(in.Records) == 0 {
+		return state, err
+	}
+	return c.produceRecords(produceInput{topicInput{in.Name}, recordList{in.Records}, in.encodingInput})
+}
+
+func (c call) listTopics(empty) (nameList, error) {
+	names, err := c.cluster.ListTopics(c.ctx)
+	return nameList{names}, err
+}
+
+func (c call) describeTopic(in topicInput) (testcluster.TopicState, error) {
+	return c.cluster.DescribeTopic(c.ctx, in.Topic)
+}
+
+func (c call) deleteTopic(in topicInput) (empty, error) {
+	return empty{}, c.cluster.DeleteTopic(c.ctx, in.Topic)
+}
+
+type produceInput struct {
+	topicInput
+	recordList
+	encodingInput
+}
+
+func (c call) produceRecords(in produceInput) (testcluster.TopicState, error) {
+	records, err := in.decodeRecords(in.Records)
+	if err == nil {
+		err = c.cluster.Produce(c.ctx, in.Topic, records)
+	}
+	if err != nil {
+		return testcluster.TopicState{}, err
+	}
+	return c.describeTopic(in.topicInput)
+}
+
+type readInput struct {
+	topicInput
+	encodingInput
+	Partition  *int32 `json:"partition,omitzero" min:"0" doc:"Default: all partitions."`
+	FromOffset int64  `json:"fromOffset" default:"0" min:"0" doc:"The first offset in each partition."`
+	Isolation  string `json:"isolation" default:"read_uncommitted" enum:"read_uncommitted,read_committed" doc:"Like a consumer's isolation.level."`
+	Limit      int    `json:"limit" default:"100000" min:"1" max:"100000" doc:"The most records to return."`
+}
+
+func (in readInput) toQuery() testcluster.RecordQuery {
+	return testcluster.RecordQuery{
+		Topic: in.Topic, Partition: in.Partition, FromOffset: in.FromOffset, CommittedOnly: in.Isolation == "read_committed",
+		MaxRecords: in.Limit, MaxBytes: maxRecordsBytes,
+	}
+}
+
+func (c call) readRecords(in readInput) (recordList, error) {
+	records, err := c.cluster.ReadRecords(c.ctx, in.toQuery())
+	return in.encodeRecords(records), err
+}
