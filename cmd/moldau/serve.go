@@ -30,6 +30,7 @@ type serveFlags struct {
 	set             []string
 	portFile        string
 	logLevel        string
+	testAPI         testAPIFlags
 	logFormat       string
 	levelGiven      bool // The command line has --log-level.
 
@@ -82,10 +83,14 @@ func serveCommand() *cobra.Command {
 	flags.StringVar(&f.portFile, "port-file", "", "write the port number to this `file` when the broker is ready")
 	flags.StringVar(&f.logLevel, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&f.logFormat, "log-format", cmp.Or(os.Getenv("MOLDAU_LOG_FORMAT"), "kafka"), "text, json or kafka; MOLDAU_LOG_FORMAT sets the default")
+	flags.AddGoFlagSet(f.testAPI.defineFlags())
 	return cmd
 }
 
 func serve(ctx context.Context, f serveFlags) error {
+	if err := f.testAPI.validate(); err != nil {
+		return err
+	}
 	cfg, err := f.loadConfig()
 	if err != nil {
 		return err
@@ -102,6 +107,9 @@ func serve(ctx context.Context, f serveFlags) error {
 		}
 	}
 
+	if f.testAPI.enabled {
+		return serveWithTestAPI(ctx, f, cfg)
+	}
 	b, err := broker.New(cfg)
 	if err != nil {
 		return err
@@ -113,14 +121,19 @@ func serve(ctx context.Context, f serveFlags) error {
 		return err
 	case <-b.Ready():
 	}
+	f.announceReadiness(ctx, cfg.Logger, fmt.Sprint(b.Addr()))
+	return <-done
+}
+
+// announceReadiness writes the port file and notifies systemd.
+func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, addr string) {
 	if f.portFile != "" {
-		if err := writePortFile(f.portFile, b.Addr()); err != nil {
-			cfg.Logger.Error("the port file was not written", slog.String("path", f.portFile), slog.Any("err", err))
+		if err := writePortFile(f.portFile, addr); err != nil {
+			log.Error("the port file was not written", slog.String("path", f.portFile), slog.Any("err", err))
 		}
 	}
-	notifySystemd(cfg.Logger, "READY=1")
-	context.AfterFunc(ctx, func() { notifySystemd(cfg.Logger, "STOPPING=1") })
-	return <-done
+	notifySystemd(log, "READY=1")
+	context.AfterFunc(ctx, func() { notifySystemd(log, "STOPPING=1") })
 }
 
 // loadConfig reads the settings. Flags override environment variables, which override the
@@ -187,8 +200,8 @@ func writeSettings(path string, settings map[string]string) error {
 
 // writePortFile writes the port of addr as one line. The file appears complete or not at
 // all.
-func writePortFile(path string, addr net.Addr) error {
-	_, port, err := net.SplitHostPort(addr.String())
+func writePortFile(path, addr string) error {
+	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return err
 	}

@@ -54,6 +54,7 @@ func runKafkaTool(ctx context.Context, name string, args []string) int {
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
 		Serve: func(ctx context.Context, file string, overrides map[string]string) error {
 			f := serveFlags{configFile: file, logLevel: "info"}
+			f.testAPI.defineFlags() // Reads the environment variables.
 			for key, value := range overrides {
 				f.set = append(f.set, key+"="+value)
 			}

@@ -6,7 +6,7 @@
 FROM scratch AS bare
 COPY moldau /usr/bin/moldau
 COPY bare /
-ENV PATH=/usr/bin
+ENV PATH=/usr/bin MOLDAU_IN_CONTAINER=true
 USER 1000:0
 EXPOSE 9092
 VOLUME /var/lib/kafka/data
@@ -43,7 +43,7 @@ RUN mkdir /tmp/kraft-combined-logs /tmp/kafka-logs && \
 	chmod -R a+rwX /etc/kafka /etc/confluent /mnt/shared /opt/kafka /var/lib/kafka /bitnami /tmp/k* && \
 	chmod 1777 /tmp
 
-ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/kafka/bin
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/kafka/bin MOLDAU_IN_CONTAINER=true
 USER 1000:0
 WORKDIR /opt/kafka
 EXPOSE 9092

@@ -86,7 +86,7 @@ func Commands() []*cobra.Command {
 		flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
 		a.security.register(c)
 	}
-	return append(cmds, listKnownConfigsCommand(a), dumpLogCommand())
+	return append(cmds, listKnownConfigsCommand(a), dumpLogCommand(), testCommand())
 }
 
 // addFormatFlag adds the flag --format.

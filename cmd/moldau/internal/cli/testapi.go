@@ -1,0 +1,224 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/moldau-broker/moldau/broker/testapi"
+	"github.com/moldau-broker/moldau/broker/testapi/schema"
+)
+
+const testSummary = "Control a broker that runs with --test-api: faults, waits, resets"
+
+// testCommand returns `moldau test`. It builds its subcommands only when it runs, so that they cost a broker
+// neither time nor memory.
+func testCommand() *cobra.Command {
+	run := func(cmd *cobra.Command, args []string) error {
+		root := &cobra.Command{Use: cmd.Root().Use, SilenceUsage: true, SilenceErrors: true}
+		root.AddCommand(buildTestCommands())
+		root.SetFlagErrorFunc(cmd.FlagErrorFunc())
+		root.SetOut(cmd.OutOrStdout())
+		root.SetArgs(append([]string{"test"}, args...))
+		return root.ExecuteContext(cmd.Root().Context())
+	}
+	cmd := &cobra.Command{Use: "test", Short: testSummary, DisableFlagParsing: true, RunE: run}
+	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { _ = run(cmd, nil) }) // Printing help does not fail.
+	return cmd
+}
+
+// buildTestCommands returns a command for each operation of the test API.
+func buildTestCommands() *cobra.Command {
+	test := parentCommand("test", testSummary)
+	test.Long = testSummary + ".\n\nEach command prints the JSON response. See docs/test-api.md."
+	address := test.PersistentFlags().String("admin", cmp.Or(os.Getenv("MOLDAU_ADMIN"), "127.0.0.1:"+testapi.DefaultPort),
+		"`HOST:PORT` of the broker's admin listener; MOLDAU_ADMIN sets the default")
+	parents := map[string]*cobra.Command{"": test}
+	for name, summary := range map[string]string{
+		"topics": "Create, show and delete topics", "wait": "Wait for topics, records, groups, transactions or nodes",
+		"faults": "Disturb or observe requests of clients", "snapshots": "Save, restore and fork the data", "clusters": "Run further clusters",
+	} {
+		parents[name] = parentCommand(name, summary)
+		test.AddCommand(parents[name])
+	}
+	for _, op := range testapi.Operations() {
+		parent, name, nested := strings.Cut(op.Command, " ")
+		if !nested {
+			parent, name = "", parent
+		}
+		parents[parent].AddCommand(operationCommand(name, op, address))
+	}
+	return test
+}
+
+// operationCommand returns the command for an operation. The required fields are its arguments, and the others
+// are flags. A list as the last argument takes all remaining arguments.
+func operationCommand(name string, op *testapi.Operation, address *string) *cobra.Command {
+	input, required := map[string]any{}, op.Input.Required
+	cmd := &cobra.Command{Use: name, Short: op.Summary, Long: op.Summary + ".\n"}
+	takesList := false
+	for _, field := range required {
+		f := &inputField{input, field, op.Input.Properties[field]}
+		placeholder := strings.ToUpper(toFlagName(field))
+		cmd.Use, takesList = cmd.Use+" "+placeholder, f.schema.Is("array")
+		if help := f.describe(); help != "" {
+			cmd.Long += "\n" + placeholder + ": " + help
+		}
+	}
+	for field, property := range op.Input.Properties {
+		if f := (&inputField{input, field, property}); !slices.Contains(required, field) {
+			if defined := cmd.Flags().VarPF(f, toFlagName(field), "", f.describe()); property.Is("boolean") {
+				defined.NoOptDefVal = "true"
+			}
+		}
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) < len(required) || len(args) > len(required) && !takesList {
+			return usageErrorf("use %s; see %s --help", cmd.UseLine(), cmd.CommandPath())
+		}
+		for i, arg := range args {
+			field := required[min(i, len(required)-1)]
+			if err := (&inputField{input, field, op.Input.Properties[field]}).Set(arg); err != nil {
+				return &UsageError{err}
+			}
+		}
+		req, err := buildOperationRequest(cmd.Context(), *address, op, input)
+		if err != nil {
+			return usageErrorf("--admin %s: %w", *address, err)
+		}
+		return sendOperationRequest(req, cmd.OutOrStdout())
+	}
+	return cmd
+}
+
+// toFlagName converts timeoutMs to timeout-ms.
+func toFlagName(field string) string {
+	return strings.ToLower(regexp.MustCompile(`[A-Z]`).ReplaceAllString(field, "-$0"))
+}
+
+// inputField sets one field of an operation's input. It implements pflag.Value. The server validates the value.
+type inputField struct {
+	input  map[string]any
+	name   string
+	schema *schema.Schema
+}
+
+func (f *inputField) describe() string {
+	const maxListedValues = 10
+	help := f.schema.Description
+	switch s := f.schema; {
+	case s.Enum != nil && len(s.Enum) <= maxListedValues:
+		help += " One of " + strings.Join(s.Enum, ", ") + "."
+	case s.Is("object"):
+		help += " A JSON object, or NAME=VALUE (may be repeated)."
+	case s.Is("array") && s.Items.Is("object"):
+		help += " A JSON object (may be repeated)."
+		if s.Items.Properties != nil {
+			help += " Its fields: " + strings.Join(slices.Sorted(maps.Keys(s.Items.Properties)), ", ") + "."
+		}
+	case s.Is("array"):
+		help += " Separated by commas."
+	}
+	return strings.TrimSpace(help)
+}
+
+// Type implements pflag.Value.
+func (f *inputField) Type() string { return strings.Replace(f.schema.Types[0], "boolean", "bool", 1) }
+
+// String returns the default value.
+func (f *inputField) String() string { return fmt.Sprint(cmp.Or[any](f.schema.Default, "")) }
+
+// Set implements pflag.Value.
+func (f *inputField) Set(text string) error {
+	list, _ := f.input[f.name].([]any)
+	values, isMap := f.schema.Additional.(*schema.Schema)
+	switch {
+	case f.schema.Is("array") && f.schema.Items.Is("object"):
+		f.input[f.name] = append(list, f.schema.Items.ParseText(text))
+	case f.schema.Is("array"):
+		for item := range strings.SplitSeq(text, ",") {
+			list = append(list, f.schema.Items.ParseText(item))
+		}
+		f.input[f.name] = list
+	case isMap && !strings.HasPrefix(text, "{"):
+		key, value, ok := strings.Cut(text, "=")
+		if !ok {
+			return errors.New("write it as NAME=VALUE")
+		}
+		object, ok := f.input[f.name].(map[string]any)
+		if !ok {
+			object = map[string]any{}
+		}
+		object[key], f.input[f.name] = values.ParseText(value), object
+	default:
+		f.input[f.name] = f.schema.ParseText(text)
+	}
+	return nil
+}
+
+func buildOperationRequest(ctx context.Context, address string, op *testapi.Operation, input map[string]any) (*http.Request, error) {
+	path, query, fields := op.Path, url.Values{}, map[string]any{}
+	for name, value := range input {
+		switch op.LocationOf(name) {
+		case testapi.InPath:
+			path = strings.Replace(path, "{"+name+"}", url.PathEscape(fmt.Sprint(value)), 1)
+		case testapi.InQuery:
+			query.Set(name, fmt.Sprint(value))
+		default:
+			fields[name] = value
+		}
+	}
+	body, err := json.Marshal(fields)
+	if err != nil {
+		return nil, err
+	}
+	target := "http://" + strings.TrimPrefix(address, "http://") + testapi.BasePath + path + "?" + query.Encode()
+	return http.NewRequestWithContext(ctx, op.Method, target, bytes.NewReader(body))
+}
+
+// sendOperationRequest prints the response to a request. After a timeout, it prints what the wait has seen.
+func sendOperationRequest(req *http.Request, out io.Writer) error {
+	const hint = "start the broker with `moldau serve --test-api`, or name its admin listener by --admin"
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return fmt.Errorf("%w; %s", err, hint)
+	}
+	defer resp.Body.Close()
+	var result json.RawMessage
+	failure := testapi.ErrorResponse{Seen: &result}
+	var body any = &failure
+	if resp.StatusCode == http.StatusOK {
+		body = &result
+	}
+	if err := json.NewDecoder(resp.Body).Decode(body); err != nil {
+		return fmt.Errorf("%s has no test API (%s); %s", req.Host, resp.Status, hint)
+	}
+	if result != nil {
+		printer := json.NewEncoder(out)
+		printer.SetIndent("", "  ")
+		err = printer.Encode(result)
+	}
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return err
+	case http.StatusBadRequest:
+		return &UsageError{errors.New(failure.Message)}
+	case http.StatusNotFound:
+		return &NotFoundError{failure.Message}
+	}
+	return errors.New(failure.Message)
+}
