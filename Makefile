@@ -81,6 +81,14 @@ integration: ## the image in containers: Testcontainers, compose, kills, restart
 deployment: ## render the Helm chart, check it with Kubernetes' types, and run its pods in namespaces; needs Linux
 	cd integration/deployment && $(GO) test -count=1 -v -timeout 30m .
 
+.PHONY: openapi
+openapi: build ## schemathesis checks the test API against its OpenAPI document, with EXAMPLES (50) for each operation
+	integration/openapi/run bin/moldau
+
+.PHONY: bench-resets
+bench-resets: ## the time of 200 JUnit tests with resets in one container, and of one start of Apache Kafka
+	.ci/docker integration/containers/run -v -run TestResetsAreFaster -resets
+
 .PHONY: cross
 cross: ## compile for linux, darwin and windows on amd64 and arm64
 	.ci/cross

@@ -18,6 +18,14 @@ func TestPythonModule(t *testing.T) {
 // module.
 func pythonRoundtrip(t *testing.T, args []string, env ...string) {
 	t.Helper()
+	cmd := pythonProgram(t, append([]string{"python/roundtrip.py"}, args...)...)
+	cmd.Env = append(cmd.Env, env...)
+	wantOutput(t, cmd, "read 100\n")
+}
+
+// pythonProgram returns a Python command that has the packages of python/requirements.txt.
+func pythonProgram(t *testing.T, args ...string) *exec.Cmd {
+	t.Helper()
 	need(t, "python3")
 	dir, err := filepath.Abs("../../bin/testcontainers-python")
 	if err != nil {
@@ -28,9 +36,8 @@ func pythonRoundtrip(t *testing.T, args []string, env ...string) {
 	})
 	// -S keeps out what this machine's Python has of its own accord: a package that is
 	// not in the requirements is missing here as in a new virtual environment.
-	cmd := program(t, "python3", append([]string{"-S", "python/roundtrip.py"}, args...)...)
+	cmd := program(t, "python3", append([]string{"-S"}, args...)...)
 	// A published port is on loopback, even where the tests run in a container.
 	cmd.Env = append(cmd.Environ(), "PYTHONPATH="+dir, "TESTCONTAINERS_CONNECTION_MODE=docker_host")
-	cmd.Env = append(cmd.Env, env...)
-	wantOutput(t, cmd, "read 100\n")
+	return cmd
 }

@@ -14,40 +14,45 @@ import (
 func TestReplays(t *testing.T) {
 	for name, r := range allStartupSequences() {
 		t.Run(name, func(t *testing.T) {
-			opts := []testcontainers.ContainerCustomizer{
-				testcontainers.WithEnv(r.env), testcontainers.WithCmd(r.command...), testcontainers.WithExposedPorts(r.port),
-			}
-			if r.entrypoint != nil {
-				opts = append(opts, testcontainers.WithEntrypoint(r.entrypoint...))
-			}
-			c := run(t, opts...)
-			ctx, cancel := context.WithTimeout(t.Context(), readyIn)
-			defer cancel()
-			// The port is mapped before anything listens at it.
-			if err := wait.ForMappedPort(r.port).WaitUntilReady(ctx, c); err != nil {
-				t.Fatal(err)
-			}
-			inspect, err := c.Inspect(ctx)
-			if err != nil {
-				t.Fatal(err)
-			}
-			addr := mapped(t, c, r.port)
-			body := r.body(addr, inspect.Config.Hostname, inside(t, c))
-			if r.byUser {
-				if out, code := in(t, c, "sh", "-c", "echo '"+body+"' > "+r.script); code != 0 {
-					t.Fatalf("the user of the image cannot write %s: %s", r.script, out)
-				}
-			} else if err := c.CopyToContainer(ctx, []byte(body), r.script, r.mode); err != nil {
-				t.Fatal(err)
-			}
-			if err := wait.ForLog(r.waits).AsRegexp().WaitUntilReady(ctx, c); err != nil {
-				t.Fatalf("%v\n%s", err, logOf(t, c))
-			}
+			c, addr := replayStartup(t, r)
 			produce(t, addr, "numbers", 0, 100)
 			consume(t, addr, "numbers", 100)
 			toolsWorked(t, logOf(t, c), r.prints)
 		})
 	}
+}
+
+// replayStartup starts a container by the steps of a module. It also returns the address for clients.
+func replayStartup(t *testing.T, r startupSequence, opts ...testcontainers.ContainerCustomizer) (testcontainers.Container, string) {
+	t.Helper()
+	opts = append(opts, testcontainers.WithEnv(r.env), testcontainers.WithCmd(r.command...), testcontainers.WithExposedPorts(r.port))
+	if r.entrypoint != nil {
+		opts = append(opts, testcontainers.WithEntrypoint(r.entrypoint...))
+	}
+	c := run(t, opts...)
+	ctx, cancel := context.WithTimeout(t.Context(), readyIn)
+	defer cancel()
+	// The port is mapped before anything listens at it.
+	if err := wait.ForMappedPort(r.port).WaitUntilReady(ctx, c); err != nil {
+		t.Fatal(err)
+	}
+	inspect, err := c.Inspect(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr := mapped(t, c, r.port)
+	body := r.body(addr, inspect.Config.Hostname, inside(t, c))
+	if r.byUser {
+		if out, code := in(t, c, "sh", "-c", "echo '"+body+"' > "+r.script); code != 0 {
+			t.Fatalf("the user of the image cannot write %s: %s", r.script, out)
+		}
+	} else if err := c.CopyToContainer(ctx, []byte(body), r.script, r.mode); err != nil {
+		t.Fatal(err)
+	}
+	if err := wait.ForLog(r.waits).AsRegexp().WaitUntilReady(ctx, c); err != nil {
+		t.Fatalf("%v\n%s", err, logOf(t, c))
+	}
+	return c, addr
 }
 
 // toolsWorked holds the log of a container to what its scripts' tools print, and to

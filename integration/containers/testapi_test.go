@@ -1,0 +1,139 @@
+package containers
+
+import (
+	"flag"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/testcontainers/testcontainers-go"
+	"github.com/testcontainers/testcontainers-go/wait"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const examples = "../../examples/test-api/"
+
+var compareWithApache = flag.Bool("resets", false, "compare 200 tests and their resets with one start of Apache Kafka")
+
+// matchOutput runs a program that must succeed. It returns the submatches of a pattern in its output.
+func matchOutput(t *testing.T, cmd *exec.Cmd, pattern string) []string {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
+	match := regexp.MustCompile(pattern).FindStringSubmatch(string(out))
+	if err != nil || match == nil {
+		t.Fatalf("%s: %v; want %q in\n%s", cmd.Args[0], err, pattern, out)
+	}
+	return match
+}
+
+// junitProgram compiles the JUnit tests and returns the command that runs one class.
+func junitProgram(t *testing.T, class string) *exec.Cmd {
+	t.Helper()
+	need(t, "javac")
+	classes := t.TempDir()
+	path := filepath.Join(javaJars(t), "*") + string(os.PathListSeparator) + classes
+	matchOutput(t, program(t, "javac", "-J-XX:TieredStopAtLevel=1", "-cp", path, "-d", classes, examples+"OrdersTest.java", "java/ResetSuite.java"), "")
+	return program(t, "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", path,
+		"org.junit.platform.console.ConsoleLauncher", "execute", "--details=summary", "--select-class", class)
+}
+
+func TestExampleJUnit(t *testing.T) {
+	matchOutput(t, junitProgram(t, "OrdersTest"), " 2 tests successful")
+}
+
+func TestExamplePytest(t *testing.T) {
+	matchOutput(t, pythonProgram(t, "-m", "pytest", "-p", "no:cacheprovider", examples+"test_orders.py"), " 3 passed")
+}
+
+func TestExampleNode(t *testing.T) {
+	modules := filepath.Join(nodeModules(t), "node_modules")
+	cmd := program(t, "node", "--test", examples+"orders.test.js")
+	cmd.Env = append(cmd.Environ(), "NODE_PATH="+modules)
+	matchOutput(t, cmd, "pass 3")
+}
+
+// The example starts clusters on free ports, so the container uses this machine's network.
+func TestExampleRust(t *testing.T) {
+	need(t, "rustc")
+	binary := filepath.Join(t.TempDir(), "orders")
+	matchOutput(t, program(t, "rustc", "--edition", "2021", "--test", "-o", binary, examples+"orders.rs"), "")
+	url := regexp.MustCompile(`http://(\S+)/test/v1`)
+	c := run(t, testcontainers.WithWaitStrategy(wait.ForLog(url.String()).AsRegexp()),
+		testcontainers.WithCmd("moldau", "serve", "--test-api", "--listen", "127.0.0.1:0", "--set", "moldau.admin.listener=127.0.0.1:0"),
+		testcontainers.WithHostConfigModifier(func(host *container.HostConfig) { host.NetworkMode = "host" }))
+	cmd := program(t, binary)
+	cmd.Env = append(cmd.Environ(), "MOLDAU_ADMIN="+url.FindStringSubmatch(logOf(t, c))[1])
+	matchOutput(t, cmd, " 2 passed")
+}
+
+// The C# example is not compiled. This test starts the container as Testcontainers for .NET does, and replays
+// the calls that it finds in the example's source.
+func TestExampleXUnitReplay(t *testing.T) {
+	source, err := os.ReadFile(examples + "OrdersTests.cs")
+	if err != nil {
+		t.Fatal(err)
+	}
+	find := func(pattern string) [][]string {
+		matches := regexp.MustCompile(pattern).FindAllStringSubmatch(string(source), -1)
+		if matches == nil {
+			t.Fatalf("the example has no %s", pattern)
+		}
+		return matches
+	}
+	sequence := dotnetStartupSequences()[".NET apache/kafka"]
+	variable, port := find(`WithEnvironment\("(\w+)", "(\w+)"\)`)[0], find(`WithPortBinding\((\d+)`)[0][1]+"/tcp"
+	sequence.env[variable[1]] = variable[2]
+	c, bootstrap := replayStartup(t, sequence, testcontainers.WithExposedPorts(port))
+	for _, step := range find(`(?:Assert.Contains\("(\w+)", )?await (Post|Produce)\("(.+?)", "+(.+?)"+\)`) {
+		want, method, target, text := step[1], step[2], step[3], step[4]
+		if method == "Produce" {
+			producer := connect(t, bootstrap, kgo.MetadataMinAge(100*time.Millisecond))
+			if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: target, Value: []byte(text)}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+			continue
+		}
+		resp, err := http.Post("http://"+mapped(t, c, port)+"/test/v1/"+target, "text/plain; charset=utf-8", strings.NewReader(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), want) {
+			t.Fatalf("%s: %s %s %v", step[0], resp.Status, body, err)
+		}
+	}
+}
+
+// Apache's image formats a directory and starts a JVM. This test does the same with the same jars. Neither time
+// includes the start of a container.
+func TestResetsAreFasterThanOneStartOfApache(t *testing.T) {
+	if !*compareWithApache {
+		t.Skip("it needs a quiet machine: make bench-resets")
+	}
+	suite, err := time.ParseDuration(matchOutput(t, junitProgram(t, "ResetSuite"), `(?s)the tests took (\d+ms).* 200 tests successful`)[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	env := append(os.Environ(), "APACHE_DATA="+t.TempDir(), "APACHE_PORT="+freePort(t), "APACHE_CONTROLLER_PORT="+freePort(t))
+	timeControl := func(args ...string) time.Duration {
+		cmd, began := program(t, "../../compat/apache/control", args...), time.Now()
+		cmd.Env = env
+		matchOutput(t, cmd, "")
+		return time.Since(began)
+	}
+	timeControl("tools") // This may download the jars.
+	defer timeControl("stop", "kill")
+	apache := timeControl("start") - timeControl("tools") // A start also writes the scripts of the tools.
+	t.Logf("200 tests with resets: %v; one start of Apache Kafka: %v", suite, apache.Round(time.Millisecond))
+	if suite >= apache {
+		t.Error("the tests were not faster")
+	}
+}
