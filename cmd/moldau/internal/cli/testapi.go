@@ -44,8 +44,9 @@ func testCommand() *cobra.Command {
 func buildTestCommands() *cobra.Command {
 	test := parentCommand("test", testSummary)
 	test.Long = testSummary + ".\n\nEach command prints the JSON response. See docs/test-api.md."
-	address := test.PersistentFlags().String("admin", cmp.Or(os.Getenv("MOLDAU_ADMIN"), "127.0.0.1:"+testapi.DefaultPort),
+	address := test.PersistentFlags().String("admin", "127.0.0.1:"+testapi.DefaultPort,
 		"`HOST:PORT` of the broker's admin listener; MOLDAU_ADMIN sets the default")
+	*address = cmp.Or(os.Getenv("MOLDAU_ADMIN"), *address)
 	parents := map[string]*cobra.Command{"": test}
 	for name, summary := range map[string]string{
 		"topics": "Create, show and delete topics", "wait": "Wait for topics, records, groups, transactions or nodes",
