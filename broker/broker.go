@@ -203,7 +203,7 @@ type runningNode struct {
 	abort func()     // Cancels startup after a fatal error.
 
 	quorum struct {
-		stop context.CancelFunc
+		stop context.CancelCauseFunc
 		sync.WaitGroup
 	}
 	loops struct {
@@ -306,7 +306,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 	if err := r.openControllerListeners(); err != nil {
 		return err
 	}
-	qctx, stop := context.WithCancel(context.Background())
+	qctx, stop := context.WithCancelCause(context.Background())
 	r.quorum.stop = stop
 	r.quorum.Go(func() {
 		if err := r.control.node.Run(qctx); err != nil {

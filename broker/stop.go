@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/admin"
+	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
@@ -56,7 +57,11 @@ func (r *runningNode) close(failure error) error {
 	if r.control != nil {
 		r.control.close()
 		if r.quorum.stop != nil {
-			r.quorum.stop()
+			var cause error
+			if errors.Is(failure, ErrAbort) {
+				cause = quorum.ErrNoHandover
+			}
+			r.quorum.stop(cause)
 			r.quorum.Wait()
 		}
 		err = r.preferFatalError(nil)

@@ -73,6 +73,15 @@ func TestProducerIDsAreNotReusedAfterResetOrRestore(t *testing.T) {
 	})
 }
 
+func TestCrashDoesNotWaitForAnotherController(t *testing.T) {
+	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
+		began := time.Now()
+		if mb.Crash(); time.Since(began) > 0 {
+			t.Errorf("the crash took %v of the bubble's time", time.Since(began))
+		}
+	})
+}
+
 func TestAdvanceAgesOnlyEarlierRecords(t *testing.T) {
 	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
 		for range 2 {

@@ -216,6 +216,9 @@ func (n *Node) countOtherNodes() int {
 // stopTimeout is how long the leader waits during shutdown for another voter to take over.
 const stopTimeout = 2 * time.Second
 
+// ErrNoHandover can be the cause with which the context of Run is canceled. A leader then stops at once.
+var ErrNoHandover = errors.New("the node stops without handing over its leadership")
+
 // Run runs the node's event loop until ctx is done or the log fails. An error is fatal for the
 // process, because a node cannot serve without its metadata log. When ctx is done, a leader
 // first hands leadership over to another voter.
@@ -245,6 +248,9 @@ func (n *Node) Run(ctx context.Context) error {
 		}
 		select {
 		case <-stop:
+			if errors.Is(context.Cause(ctx), ErrNoHandover) {
+				return nil
+			}
 			stop, giveUp = nil, time.After(stopTimeout)
 			n.step(kraft.StopRequested{}, leaderResponsePayload{})
 		case <-giveUp:
