@@ -31,7 +31,7 @@ func (h Harness) coordinatorClock() func() time.Time {
 }
 
 // ApplySkippedTime does the work that has become due because Harness.SkippedSince has grown. It expires
-// members, offsets and transactions, and runs retention and compaction. The call must end before the
+// members, record locks, offsets and transactions, and runs retention and compaction. The call must end before the
 // context of Run is canceled.
 func (b *Broker) ApplySkippedTime(ctx context.Context) error {
 	b.mu.Lock()
@@ -40,6 +40,7 @@ func (b *Broker) ApplySkippedTime(ctx context.Context) error {
 	if r == nil {
 		return errors.New("the broker does not serve clients")
 	}
+	r.sharePartitions.ReleaseExpiredLocks()
 	err := errors.Join(r.groups.runtime.FireDueTimers(ctx), r.txns.runtime.FireDueTimers(ctx), r.store.ApplyRetention(time.Now()))
 	if r.settings.values.Bool("log.cleaner.enable") {
 		r.store.CompactNow(ctx, r.cleanerConfig())

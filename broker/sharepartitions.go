@@ -22,6 +22,7 @@ const deadLetterTimeout = 30 * time.Second
 func (r *runningNode) setUpSharePartitions() {
 	r.deadLetterClients = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
 	r.sharePartitions = share.NewManager(share.Config{
+		Now:         r.cfg.Harness.coordinatorClock(),
 		MaxSessions: int(r.settings.values.Int("group.share.max.share.sessions")),
 		Store:       r.shareState, Image: r.control.image.Load, Logger: r.log, Metrics: r.cfg.Metrics,
 		Layers: func(im *controller.Image) config.LayeredSettings {

@@ -180,3 +180,15 @@ func TestDeadLetterSurvivesOutageAndKill(t *testing.T) {
 		q.expect(q.deadLetters(), "1 bytes jobs 0 0 workers 1 Offset rejected by client.\n")
 	}, brokertest.Nodes(3))
 }
+
+func TestSkippedTimeExpiresLocks(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		q.produce(0, "x")
+		q.expect(q.newMember("a").fetch(1), "x#1")
+		q.Advance(time.Minute)
+		b := q.newMember("b")
+		q.expect(b.fetch(1), "x#2")
+		b.acknowledge(0, int8(kgo.AckAccept))
+		q.expect(q.WaitForGroupAtEnd(group, topic).Type, "share")
+	})
+}

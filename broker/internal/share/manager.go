@@ -14,6 +14,8 @@ package share
 import (
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,8 +39,10 @@ type StateStore interface {
 	Write(context.Context, *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse
 }
 
-// Config holds the dependencies of a Manager. All fields are required.
+// Config holds the dependencies of a Manager. All fields except Now are required.
 type Config struct {
+	// Now is the clock of record locks. Default time.Now. If it jumps forward, call ReleaseExpiredLocks.
+	Now func() time.Time
 	// MaxSessions is group.share.max.share.sessions.
 	MaxSessions int
 	Store       StateStore
@@ -75,7 +79,10 @@ type Manager struct {
 
 // NewManager returns a manager without sessions.
 func NewManager(cfg Config) *Manager {
-	m := &Manager{cfg: cfg, warnings: ratelog.New(cfg.Logger), started: time.Now(), deadLetterSlots: make(chan struct{}, maxDeadLetterWrites)}
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	m := &Manager{cfg: cfg, warnings: ratelog.New(cfg.Logger), started: cfg.Now(), deadLetterSlots: make(chan struct{}, maxDeadLetterWrites)}
 	m.metrics = sync.OnceValue(m.registerMetrics)
 	m.lifetime, m.cancel = context.WithCancel(context.Background())
 	m.mu.groups = map[string]*group{}
@@ -91,7 +98,22 @@ func (m *Manager) Close() {
 }
 
 // now returns the time for package inflight.
-func (m *Manager) now() time.Duration { return time.Since(m.started) }
+func (m *Manager) now() time.Duration { return m.cfg.Now().Sub(m.started) }
+
+// ReleaseExpiredLocks releases the expired locks of all groups without waiting for their timers.
+func (m *Manager) ReleaseExpiredLocks() {
+	m.mu.Lock()
+	groups := slices.Collect(maps.Values(m.mu.groups))
+	m.mu.Unlock()
+	for _, g := range groups {
+		g.mu.Lock()
+		partitions := slices.Collect(maps.Values(g.mu.partitions))
+		g.mu.Unlock()
+		for _, p := range partitions {
+			p.releaseExpiredLocks()
+		}
+	}
+}
 
 // PartitionID names a partition.
 type PartitionID struct {
