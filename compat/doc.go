@@ -5,7 +5,7 @@
 // plain connection, because they check exact versions, error codes and bytes. A Runner runs
 // the scenarios and returns a Report. Two reports can be compared.
 //
-// Apache Kafka is the reference: if Kafka 4.2 fails a scenario, the scenario is wrong. A
+// Apache Kafka is the reference: if Kafka 4.4 fails a scenario, the scenario is wrong. A
 // scenario may also accept behavior in which Moldau deliberately differs from Kafka
 // (docs/deviations.md). The report marks such a result as a deviation, or as a failure if
 // Runner.Strict is set.

@@ -12,6 +12,7 @@ var refusedScenarios = []scenario.Scenario{
 	{ID: "admin.unregister.unknown", Says: "UnregisterBroker returns BROKER_ID_NOT_REGISTERED for a broker that is not registered.", Refs: []string{"KIP-631"}, Run: testUnregisterUnknownBroker},
 	{ID: "admin.move-log-dir.errors", Says: "AlterReplicaLogDirs returns LOG_DIR_NOT_FOUND for a directory that is not a log directory.", Refs: []string{"KIP-113"}, Run: testMoveReplicaToUnknownLogDir},
 	{ID: "admin.acls.disabled", Says: "Without an authorizer CreateAcls and DeleteAcls return SECURITY_DISABLED for each ACL.", Run: testAlterACLsWithoutAuthorizer},
+	{ID: "admin.unregister.unknown-controller", Says: "UnregisterController returns CONTROLLER_ID_NOT_REGISTERED for a controller that is not registered.", Refs: []string{"KIP-1312"}, Since: "4.4", Run: testUnregisterUnknownController},
 }
 
 func testUnregisterUnknownBroker(t *scenario.T) {
@@ -62,5 +63,13 @@ func testAlterACLsWithoutAuthorizer(t *scenario.T) {
 		f.Operation, f.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 		req.Filters = append(req.Filters, f)
 		t.RequireErrorCode("delete", scenario.RequireSingle(t, "results", scenario.RoundTrip[*kmsg.DeleteACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
+	})
+}
+
+func testUnregisterUnknownController(t *scenario.T) {
+	t.ForEachAPIVersion(kmsg.UnregisterController, 0, 0, func(v int16) {
+		resp := scenario.RoundTrip[*kmsg.UnregisterControllerResponse](t, v, &kmsg.UnregisterControllerRequest{ControllerID: 4711})
+		t.RequireErrorCode("unregister", resp.ErrorCode, kerr.ControllerIDNotRegistered)
+		t.RequireStringEqual("message", resp.ErrorMessage, "Controller ID 4711 is not currently registered.")
 	})
 }

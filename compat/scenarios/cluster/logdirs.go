@@ -3,6 +3,7 @@ package cluster
 import (
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/compat/scenario"
@@ -13,6 +14,7 @@ var logdirsScenarios = []scenario.Scenario{
 	{ID: "cluster.log-dirs", Says: "DescribeLogDirs returns the directories, the sizes of the partitions, and from version 4 the size of the disk.", Refs: []string{"KIP-113", "KIP-827"}, Run: testDescribeLogDirs},
 	{ID: "cluster.log-dirs.some", Says: "DescribeLogDirs with named partitions returns only these, without those that do not exist.", Refs: []string{"KIP-113"}, Run: testDescribeLogDirsOfNamedPartitions},
 	{ID: "cluster.log-dirs.whole-answer", Says: "DescribeLogDirs returns every field of the requested partitions.", Refs: []string{"KIP-113", "KIP-827"}, Run: testDescribeLogDirsResponse},
+	{ID: "cluster.log-dirs.cordoned", Says: "A broker whose directories are cordoned gets no new replicas, and still serves its old ones.", Refs: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testCordonedLogDirs},
 }
 
 func testDescribeLogDirs(t *scenario.T) {
@@ -95,4 +97,34 @@ func testDescribeLogDirsResponse(t *scenario.T) {
 			})}
 		}))
 	})
+}
+
+func testCordonedLogDirs(t *scenario.T) {
+	if !t.HasAPIVersion(kmsg.DescribeLogDirs, 5) {
+		t.SkipNotApplicable("the broker has no DescribeLogDirs 5")
+	}
+	const setting = "cordoned.log.dirs"
+	topic := t.NewTopic(1)
+	create := kmsg.NewPtrCreateTopicsRequest()
+	create.ValidateOnly = true
+	create.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: t.UniqueName("t"), NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{t.NodeID()}}},
+	}}
+	t.ResetConfigsOnCleanup(1, kmsg.ConfigResourceTypeBroker, t.NodeIDString(), setting)
+	for _, step := range []struct {
+		value string
+		code  int16
+	}{{"*", kerr.InvalidReplicaAssignment.Code}, {"", 0}} {
+		t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), setting+"="+step.value)
+		t.WaitUntil("the effect on new topics", func() bool { return t.TryCreateTopic(7, create).ErrorCode == step.code })
+		dir := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, 5, kmsg.NewPtrDescribeLogDirsRequest()).Dirs[0]
+		scenario.RequireEqual(t, "cordoned", dir.IsCordoned, step.value != "")
+		move := &kmsg.AlterReplicaLogDirsRequest{Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{
+			Dir: dir.Dir, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: []int32{0}}},
+		}}}
+		moved := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.AlterReplicaLogDirsResponse](t, 2, move).Topics)
+		scenario.RequireEqual(t, "moving a replica there", scenario.RequireSingle(t, "partitions", moved.Partitions).ErrorCode, step.code)
+		t.MustProduce(topic, scenario.BatchOfSize(100))
+	}
 }

@@ -347,6 +347,8 @@ func testDescribeNonTopicResources(t *scenario.T) {
 	own.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
 		synonym(own.Name, "50000", 8), synonym("group."+own.Name, "45000", kmsg.ConfigSourceDefaultConfig),
 	}
+	inherited := plainSetting("consumer.heartbeat.interval.ms", "5000", kmsg.ConfigTypeInt)
+	inherited.ConfigSynonyms[0].Name = "group." + inherited.Name
 	unset := plainSetting("interval.ms", "300000", kmsg.ConfigTypeInt)
 	interval := unset
 	unset.ConfigSynonyms = nil
@@ -368,7 +370,7 @@ func testDescribeNonTopicResources(t *scenario.T) {
 			{kind: kmsg.ConfigResourceTypeBroker, name: t.NodeIDString(), want: readOnly},
 			{kind: kmsg.ConfigResourceTypeBroker, name: t.NodeIDString(), want: plainSetting("log.cleaner.threads", "1", kmsg.ConfigTypeInt)},
 			{kind: kmsg.ConfigResourceTypeGroupConfig, name: group, want: own},
-			{kind: kmsg.ConfigResourceTypeGroupConfig, name: group, want: plainSetting("consumer.heartbeat.interval.ms", "5000", kmsg.ConfigTypeInt)},
+			{kind: kmsg.ConfigResourceTypeGroupConfig, name: group, want: inherited},
 			{kind: kmsg.ConfigResourceTypeClientMetrics, name: "m", want: unset},
 			{kind: kmsg.ConfigResourceTypeClientMetrics, name: group, want: interval},
 			{kind: kmsg.ConfigResourceTypeGroupConfig, e: kerr.InvalidRequest, says: "Group name must not be empty"},

@@ -31,6 +31,8 @@ var consumerScenarios = []scenario.Scenario{
 	{ID: "groups.consumer.upgrade", Says: "A classic group becomes a consumer group when a member joins with the consumer protocol, and a classic group again when the last such member leaves.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testClassicToConsumerGroupUpgrade},
 	{ID: "groups.consumer.whole-answer", Says: "ConsumerGroupHeartbeat assigns partitions, and ConsumerGroupDescribe returns every field of the group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupResponses},
 	{ID: "groups.consumer.describe-empty-id", Says: "ConsumerGroupDescribe returns INVALID_GROUP_ID for an empty group id.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testDescribeEmptyGroupID}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "groups.consumer.commit-old-epoch", Says: "A member can commit with an old epoch, but only for partitions that it has owned since that epoch.", Refs: []string{"KIP-1251"}, Since: "4.4", Run: testCommitWithOldMemberEpoch},
+	{ID: "groups.consumer.assignment-interval", Says: "A consumer group computes no new assignment within consumer.assignment.interval.ms.", Refs: []string{"KIP-1263"}, Since: "4.4", Run: testAssignmentInterval},
 }
 
 // testFirstHeartbeatValidation checks the validation of a member's first heartbeat. It sends a valid request
@@ -510,4 +512,35 @@ func testDescribeEmptyGroupID(t *scenario.T) {
 		g := scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, v, req).Groups)
 		t.RequireErrorCode("describe", g.ErrorCode, kerr.InvalidGroupID)
 	})
+}
+
+func testCommitWithOldMemberEpoch(t *scenario.T) {
+	topic, group := t.NewTopic(2), t.NewGroupID()
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
+	firstEpoch := a.Epoch
+	commit := func(partition int32) int16 {
+		req := t.OffsetCommitRequest(9, group, topic, scenario.OffsetToCommit{Partition: partition, Offset: 1})
+		req.MemberID, req.Generation = a.ID, firstEpoch
+		return t.SendOffsetCommit(9, req)[0]
+	}
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
+	kept, lost := a.Has[0].Partitions[0], b.Has[0].Partitions[0]
+	t.RequireErrorCode("the partition of the other member", commit(lost), kerr.StaleMemberEpoch)
+	b.Leave(-1)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
+	t.RequireErrorCode("the partition that has returned", commit(lost), kerr.StaleMemberEpoch)
+	t.RequireNoErrorCode("the partition that has stayed", commit(kept))
+}
+
+func testAssignmentInterval(t *scenario.T) {
+	topic, group := t.NewTopic(2), t.NewGroupID()
+	t.SetConfigsAndWait(kmsg.ConfigResourceTypeGroupConfig, group, "consumer.assignment.interval.ms=15000")
+	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
+	b.Heartbeat()
+	scenario.RequireEqual(t, "epoch of the second member", b.Epoch, a.Epoch)
+	scenario.RequireEqual(t, "state", t.DescribeConsumerGroup(group).State, "Assigning")
+	t.SetConfigsAndWait(kmsg.ConfigResourceTypeGroupConfig, group, "consumer.assignment.interval.ms=0")
+	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 }

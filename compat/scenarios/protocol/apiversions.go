@@ -20,6 +20,7 @@ var apiversionsScenarios = []scenario.Scenario{
 	{ID: "protocol.api-versions.produce-0", Says: "The broker advertises Produce from version 0, because old librdkafka needs it, but closes the connection for versions below 3.", Refs: []string{"KAFKA-18659"}, Since: "4.0", Run: testAdvertisesProduceV0},
 	{ID: "protocol.api-versions.join-0", Says: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Refs: []string{"KAFKA-19444"}, Since: "4.0.1", Run: testAdvertisesJoinGroupV0},
 	{ID: "protocol.api-versions.whole-answer", Says: "For an invalid software name ApiVersions returns only INVALID_REQUEST.", Refs: []string{"KIP-511"}, Run: testAPIVersionsErrorResponse},
+	{ID: "protocol.api-versions.expected-node", Says: "ApiVersions 5 returns REBOOTSTRAP_REQUIRED if the client expects another cluster or node.", Refs: []string{"KIP-1242"}, Since: "4.4", Run: testAPIVersionsChecksExpectedNode},
 }
 
 func requestAPIVersions(t *scenario.T, c *scenario.Conn, version int16) *kmsg.ApiVersionsResponse {
@@ -148,5 +149,20 @@ func testAPIVersionsErrorResponse(t *scenario.T) {
 		scenario.RequireEqualFields(t, "ApiVersions", scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req), scenario.BuildMessagePtr(func(r *kmsg.ApiVersionsResponse) {
 			r.ErrorCode = kerr.InvalidRequest.Code
 		}))
+	})
+}
+
+func testAPIVersionsChecksExpectedNode(t *scenario.T) {
+	cluster := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, 0, kmsg.NewPtrDescribeClusterRequest()).ClusterID
+	t.ForEachAPIVersion(kmsg.ApiVersions, 5, 5, func(v int16) {
+		expect := func(cluster *string, node int32) int16 {
+			req := &kmsg.ApiVersionsRequest{ClientSoftwareName: "moldau-compat", ClientSoftwareVersion: "1", ClusterID: cluster, NodeID: node}
+			return scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req).ErrorCode
+		}
+		t.RequireNoErrorCode("this node", expect(&cluster, t.NodeID()))
+		t.RequireErrorCode("another node", expect(&cluster, t.NodeID()+1), kerr.RebootstrapRequired)
+		t.RequireErrorCode("another cluster", expect(new("other"), t.NodeID()), kerr.RebootstrapRequired)
+		t.RequireErrorCode("only the cluster", expect(&cluster, -1), kerr.InvalidRequest)
+		t.RequireErrorCode("only the node", expect(nil, t.NodeID()), kerr.InvalidRequest)
 	})
 }

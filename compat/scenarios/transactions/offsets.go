@@ -22,6 +22,7 @@ var offsetsScenarios = []scenario.Scenario{
 	// This scenario must not run in parallel with others, because Kafka answers all concurrent
 	// requests with the result of the first request.
 	{ID: "transactions.commit-offsets.not-added", Says: "TxnOffsetCommit returns INVALID_TXN_STATE for a group that the transaction does not have, and TRANSACTION_ABORTABLE in version 4.", Refs: []string{"KIP-890"}, Alone: true, Run: testCommitOffsetsWithoutAddingGroup},
+	{ID: "transactions.commit-offsets.topic-ids", Says: "TxnOffsetCommit 6 takes topic ids, and returns UNKNOWN_TOPIC_ID, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.", Refs: []string{"KIP-1319"}, Since: "4.4", Run: testTxnOffsetCommitByTopicID},
 }
 
 func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
@@ -246,5 +247,29 @@ func testCommitOffsetsWithoutAddingGroup(t *scenario.T) {
 		}
 		p := t.NewTxnV1Producer()
 		scenario.RequireEqualFields(t, "a group that is not in the transaction", sendTxnOffsetCommit(t, v, newTxnOffsetCommitRequest(p, group, topic, 0)), expectedTxnOffsetCommitResponse(topicErrorCodes{topic, map[int32]int16{0: want}}))
+	})
+}
+
+func testTxnOffsetCommitByTopicID(t *scenario.T) {
+	t.ForEachAPIVersion(kmsg.TxnOffsetCommit, 6, 6, func(v int16) {
+		topic, group, p := t.NewTopic(1), t.NewGroupID(), t.NewTxnV1Producer()
+		m := t.NewConsumerGroupMember(group, "a", topic)
+		commit := func(id [16]byte, epoch int32) int16 {
+			req := newTxnOffsetCommitRequest(p, group, "", 0)
+			req.Topics[0].TopicID, req.MemberID, req.Generation = id, m.ID, epoch
+			codes := func(r *kmsg.TxnOffsetCommitResponse) []int16 {
+				rt := scenario.RequireSingle(t, "topics", r.Topics)
+				scenario.RequireEqual(t, "topic id", rt.TopicID, id)
+				return []int16{scenario.RequireSingle(t, "partitions", rt.Partitions).ErrorCode}
+			}
+			return codes(scenario.RetryWhileCoordinatorBusy(t, v, req, codes))[0]
+		}
+		t.RequireErrorCode("an unknown topic", commit([16]byte{9}, 1), kerr.UnknownTopicID)
+		t.RequireErrorCode("an unknown group", commit(t.TopicID(topic), 1), kerr.GroupIDNotFound)
+		scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 1)
+		t.RequireErrorCode("a future epoch", commit(t.TopicID(topic), m.Epoch+1), kerr.StaleMemberEpoch)
+		t.RequireNoErrorCode("the member's epoch", commit(t.TopicID(topic), m.Epoch))
+		p.EndTransaction(true)
+		t.WaitUntil("the committed offset", func() bool { return t.CommittedOffset(8, group, topic, 0).Offset == 10 })
 	})
 }
