@@ -16,10 +16,8 @@
 //	count and sometimes its base timestamp change
 //	a consumer that reads everything sees the latest value of every key
 //
-// There are two differences from Kafka 4.2. First, keys are compared by 128 bits of a keyed
-// SHA-256 instead of MD5, so that nobody can create colliding keys. Second, an emptied batch
-// is kept if it ends at the high watermark, as in Kafka since KAFKA-20452; Kafka 4.2 instead
-// keeps the last batch of every round.
+// Unlike in Kafka, keys are compared by 128 bits of a keyed SHA-256 instead of MD5, so that nobody
+// can create colliding keys. An emptied batch is kept if it ends at the high watermark (KAFKA-20452).
 //
 // Begin with plan.go, then keymap.go, filter.go and txns.go. Package logstore reads and writes
 // the files and decides when rounds run.
