@@ -138,6 +138,32 @@ func TestReplaceVoter(t *testing.T) {
 	})
 }
 
+// A voter that returns with another address tells the leader, so that the others can reach it.
+func TestVoterChangesItsAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		n.useBootstrapServers()
+		n.launchThree("broker,controller")
+		leader := n.leader(1)
+		moved := leader%3 + 1
+		n.end(moved)
+		n.extra["listeners"] = "PLAINTEXT://moved:9092,CONTROLLER://moved:9093"
+		n.launch(moved, "broker,controller")
+		n.await(moved)
+		time.Sleep(10 * time.Second)
+		req := kmsg.NewPtrDescribeQuorumRequest()
+		req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+		resp, err := req.RequestWith(t.Context(), n.client(leader))
+		if err != nil || resp.Nodes[moved-1].Listeners[0].Host != "moved" {
+			t.Fatalf("the quorum is %+v, %v", resp, err)
+		}
+		n.end(leader)
+		if _, err := n.admin(moved%3+1).CreateTopic(t.Context(), 1, 2, nil, "t"); err != nil {
+			t.Errorf("without the old leader: %v", err)
+		}
+	})
+}
+
 // Only nodes 1 and 2 have a committed topic. If node 2 loses its disk, it must not elect node 3.
 func TestWipedControllerDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -101,7 +101,7 @@ func (d *damageTable) String() string {
 		harms[key] = append(harms[key], r.harm)
 	}
 	var b strings.Builder
-	b.WriteString("| file | harm | after | Moldau | Apache Kafka 4.2 |\n|---|---|---|---|---|\n")
+	b.WriteString("| file | harm | after | Moldau | Apache Kafka 4.4 |\n|---|---|---|---|---|\n")
 	for _, r := range order {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", r.file, strings.Join(harms[r], ", "), r.stop, r.ours, r.apache)
 	}

@@ -239,7 +239,7 @@ func TestUpdateFeatures(t *testing.T) {
 		"metadata one down":     {"metadata.version", 28, 2, refusal{0, "<null>"}},
 		"metadata far down":     {"metadata.version", 7, 2, refusal{95, failed + "Unsupported metadata.version downgrade from 29 to 7. Refusing to perform the requested downgrade because it might delete metadata information."}},
 		"metadata unsafely":     {"metadata.version", 7, 3, refusal{95, failed + "Unsupported metadata.version downgrade from 29 to 7. Unsafe metadata downgrade is not supported in this version."}},
-		"metadata too new":      {"metadata.version", 40, 1, refusal{95, failed + "Invalid update version 40 for feature metadata.version. Local controller 1 only supports versions 7-29"}},
+		"metadata too new":      {"metadata.version", 40, 1, refusal{95, failed + "Invalid update version 40 for feature metadata.version. Local controller 1 only supports versions 7-33"}},
 		"unknown kind":          {"group.version", 1, 7, refusal{95, failed + "Invalid update version 1 for feature group.version. The controller does not support the given upgrade type."}},
 		"same level, downgrade": {"transaction.version", 2, 2, refusal{0, "<null>"}},
 		"same level, upgrade":   {"transaction.version", 2, 1, refusal{0, "<null>"}},

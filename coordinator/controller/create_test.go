@@ -115,8 +115,8 @@ func TestCreateTopicsDefaults(t *testing.T) {
 			t.Errorf("partition %+v", p)
 		}
 	}
-	if len(rt.Configs) != 34 {
-		t.Errorf("%d settings are answered, Kafka 4.2 answers 34", len(rt.Configs))
+	if len(rt.Configs) != 37 {
+		t.Errorf("%d settings are answered, Kafka 4.4 answers 37", len(rt.Configs))
 	}
 	for _, c := range rt.Configs {
 		want := map[string]string{"retention.ms": "5 1", "min.insync.replicas": "1 3", "segment.bytes": "1073741824 5"}[c.Name]

@@ -32,6 +32,7 @@ func TestBootstrapLevels(t *testing.T) {
 		26: "metadata.version=26 eligible.leader.replicas.version=1 group.version=1 transaction.version=2",
 		28: "metadata.version=28 eligible.leader.replicas.version=1 group.version=1 share.version=1 transaction.version=2",
 		29: "metadata.version=29 eligible.leader.replicas.version=1 group.version=1 share.version=1 streams.version=1 transaction.version=2",
+		31: "metadata.version=31 eligible.leader.replicas.version=1 group.version=1 share.version=2 streams.version=1 transaction.version=2",
 	} {
 		var got string
 		for _, r := range BootstrapRecords(level) {

@@ -143,8 +143,8 @@ func (n *told) line(r metadata.Record) string {
 		r.BrokerEpoch = 0
 		return fmt.Sprintf("broker of epoch %d %+v", epoch, *r)
 	case *metadata.RegisterBrokerRecord:
-		return fmt.Sprintf("broker %d has epoch %d, fenced %v, shutting down %v, %d directory, features %v",
-			r.BrokerID, n.epoch(r.BrokerEpoch), r.Fenced, r.InControlledShutdown, len(r.LogDirs), featureRangesFromRecord(r.Features))
+		return fmt.Sprintf("broker %d has epoch %d, fenced %v, shutting down %v, %d directory, %d features",
+			r.BrokerID, n.epoch(r.BrokerEpoch), r.Fenced, r.InControlledShutdown, len(r.LogDirs), len(r.Features))
 	case *metadata.ProducerIDsRecord:
 		return fmt.Sprintf("producer ids up to %d, epoch %d", r.NextProducerID, n.epoch(r.BrokerEpoch))
 	case *metadata.ConfigRecord, *metadata.ClearELRRecord, *metadata.FeatureLevelRecord:

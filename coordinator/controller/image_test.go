@@ -163,7 +163,7 @@ func TestReplayRefuses(t *testing.T) {
 	id := [16]byte{1}
 	change := metadata.NewPartitionChange(id, 1)
 	for name, recs := range map[string][]metadata.Record{
-		"level from the future":        {&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 30}},
+		"level from the future":        {&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.NewestLevel) + 1}},
 		"unknown feature":              {&metadata.FeatureLevelRecord{Name: "nosuch.version", FeatureLevel: 1}},
 		"topic twice":                  {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.TopicRecord{Name: "a", TopicID: [16]byte{2}}},
 		"topic id twice":               {&metadata.TopicRecord{Name: "a", TopicID: id}, &metadata.TopicRecord{Name: "b", TopicID: id}},

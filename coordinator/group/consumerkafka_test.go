@@ -46,7 +46,14 @@ func keyAbout(k []byte) string {
 // TestKafkasConsumerRecords reads what Kafka wrote for three consumer groups: the
 // same bytes are written for it again, and the invariants hold all the way.
 func TestKafkasConsumerRecords(t *testing.T) {
-	raw, err := os.ReadFile("testdata/kafka-4.2/consumer-groups.txt")
+	for _, release := range []string{"kafka-4.2", "kafka-4.4"} {
+		t.Run(release, func(t *testing.T) { checkConsumerRecords(t, "testdata/"+release+"/consumer-groups.txt") })
+	}
+}
+
+func checkConsumerRecords(t *testing.T, path string) {
+	t.Helper()
+	raw, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -232,7 +232,7 @@ func TestRefusedCleaning(t *testing.T) {
 	}
 }
 
-// TestCommitVersions: what each version stores, as Kafka 4.2.2 does.
+// TestCommitVersions: what each version stores, as Kafka 4.4 does.
 func TestCommitVersions(t *testing.T) {
 	id := [16]byte{7}
 	for version := int16(2); version <= 10; version++ {
@@ -256,7 +256,7 @@ func TestCommitVersions(t *testing.T) {
 		if version >= 6 {
 			want.leaderEpoch = 3
 		}
-		if version == 10 {
+		if version >= 5 { // The record with an expiry time has no topic id.
 			want.topicID = id
 		}
 		if got != want {

@@ -6,12 +6,15 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/coordinator/controller"
+	"github.com/moldau-broker/moldau/protocol/config"
 	record "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
 // TestGroupCluster: what the group coordinator sees of the cluster.
 func TestGroupCluster(t *testing.T) {
 	n := newNode(t, 1)
+	n.Layers = func(*controller.Image) config.LayeredSettings { return config.LayeredSettings{} }
 	n.commit(&record.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 22, LogDirs: [][16]byte{{2}}, Rack: kmsg.StringPtr("east")})
 	id := n.topic("t", 1, 2, 1, 2)
 	n.topic("u", 2, 1)
@@ -51,7 +54,7 @@ func TestGroupCluster(t *testing.T) {
 		}
 		break
 	}
-	if got := c.GroupConfig("g"); len(got) != 1 || got["consumer.session.timeout.ms"] != "9" {
+	if got := c.GroupConfig("g"); len(got) != 1 || got["consumer.session.timeout.ms"] != "45000" { // The lower bound of the broker.
 		t.Errorf("settings of g: %v", got)
 	}
 	if got := c.GroupConfig("h"); len(got) != 0 {

@@ -52,7 +52,7 @@ func hasNoPointers(t reflect.Type) bool {
 }
 
 // maxElements limits the total number of array elements in a request, because each of them
-// produces at least one larger element in the response. Kafka has no such limit, but Kafka
+// produces at least one larger element in the response. Kafka's limit is higher, but Kafka
 // clients stay far below it.
 const maxElements = 250_000
 

@@ -78,6 +78,8 @@ func TestSettingsErrors(t *testing.T) {
 		"a broken URL":                     {bearer + "https://a:hunter2@%|moldau.oauthbearer.unsafe=true", "jwks.endpoint.url"},
 		"no audience":                      {bearer + "https://a|sasl.oauthbearer.expected.issuer=a", "expected.audience"},
 		"no issuer":                        {bearer + "https://a|sasl.oauthbearer.expected.audience=a", "expected.issuer"},
+		"any issuer":                       {bearer + "https://a|sasl.oauthbearer.allow.unverified.issuer=true", "expected.audience"},
+		"any audience":                     {bearer + "https://a|sasl.oauthbearer.allow.unverified.audience=true", "expected.issuer"},
 		"GSSAPI between nodes":             {"sasl.mechanism.inter.broker.protocol=GSSAPI", "cannot use with each other"},
 		"the nodes' mechanism is off":      {"sasl.enabled.mechanisms=PLAIN", "sasl.mechanism.inter.broker.protocol"},
 		"no user for other nodes":          {"moldau.users=", "listener.name.in.scram-sha-512.sasl.jaas.config"},
