@@ -4,19 +4,35 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // DescribeShareGroupMembers describes a share group (KIP-932). Several members may have the same partition.
 func (cl *Client) DescribeShareGroupMembers(ctx context.Context, name string) (Group, error) {
-	found, err := cl.DescribeShareGroups(ctx, name)
-	g := found[name]
-	group := Group{Name: name, State: g.GroupState, Assignor: g.Assignor, Coordinator: g.Coordinator}
-	for _, m := range g.Members {
-		group.Members = append(group.Members, Member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Assigned: partitionList(m.Assignment)})
+	coordinator := cl.FindGroupCoordinators(ctx, name)[name]
+	if coordinator.Err != nil {
+		return Group{}, coordinator.Err
 	}
-	return group, cmp.Or(err, g.Err)
+	resp, err := SendRequest[*kmsg.ShareGroupDescribeResponse](ctx, cl, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{name}})
+	if err != nil || len(resp.Groups) != 1 {
+		return Group{}, cmp.Or(err, errors.New("the coordinator did not describe the share group"))
+	}
+	g := resp.Groups[0]
+	group := Group{Name: name, State: g.GroupState, Assignor: g.Assignor, Epoch: &g.GroupEpoch, TargetEpoch: &g.AssignmentEpoch}
+	group.Coordinator.NodeID, group.Coordinator.Host, group.Coordinator.Port = coordinator.NodeID, coordinator.Host, coordinator.Port
+	for _, m := range g.Members {
+		member := Member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
+		for _, t := range m.Assignment.TopicPartitions {
+			for _, p := range t.Partitions {
+				member.Assigned = append(member.Assigned, Partition{t.Topic, p})
+			}
+		}
+		slices.SortFunc(member.Assigned, Partition.Compare)
+		group.Members = append(group.Members, member)
+	}
+	return group, ErrorFromCode(g.ErrorCode, g.ErrorMessage)
 }
 
 // DescribeStreamsGroupMembers describes a streams group (KIP-1071). The partitions of a member are the inputs

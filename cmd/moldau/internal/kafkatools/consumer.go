@@ -43,15 +43,13 @@ var consumerOptions = []optionSpec{
 	{name: "group", arity: argument, help: "The consumer group to be a member of."},
 }
 
-const consumerLogger = "org.apache.kafka.tools.consumer.ConsoleConsumer"
-
 // consoleConsumerMain implements kafka-console-consumer.
 func consoleConsumerMain(ctx context.Context, e *Env, args []string) error {
 	o, err := parseConsumerArgs(e, args)
 	if err != nil {
 		return e.exitWithUncaughtException(err)
 	}
-	c := &consoleConsumerTool{e: e, o: o, out: bufio.NewWriterSize(e.Out, 64<<10)}
+	c := &consoleConsumerTool{e: e, o: o, out: bufio.NewWriterSize(e.Out, 64<<10), logger: "org.apache.kafka.tools.consumer.ConsoleConsumer"}
 	if err := c.configure(); err != nil {
 		return e.exitWithUncaughtException(err)
 	}
@@ -59,10 +57,16 @@ func consoleConsumerMain(ctx context.Context, e *Env, args []string) error {
 	if err == nil {
 		err = c.run(ctx, opts)
 	}
+	return c.reportFailure(err)
+}
+
+// reportFailure prints the error that has ended the consumer, and returns the tool's result.
+func (c *consoleConsumerTool) reportFailure(err error) error {
+	e := c.e
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	e.log("ERROR", consumerLogger, "Unknown error when running consumer: ")
+	e.log("ERROR", c.logger, "Unknown error when running consumer: ")
 	fmt.Fprintln(e.Err, toJavaException(err).String())
 	return &exitError{1}
 }
@@ -101,26 +105,31 @@ func parseConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 	case !o.has("partition") && o.has("offset"):
 		return nil, e.exitWithUsage(consumerOptions, "The partition is required when offset is specified.")
 	}
+	return o, e.checkCommonConsumerOptions(o, "consumer.config")
+}
+
+// checkCommonConsumerOptions checks the options that both console consumers have.
+func (e *Env) checkCommonConsumerOptions(o *parsedOptions, oldConfigOption string) error {
 	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
-		return nil, err
+		return err
 	}
 	names := []deprecatedOptionAlias{
 		{"consumer-property", "command-property", "Option --consumer-property is deprecated and will be removed in a future version. Use --command-property instead."},
-		{"consumer.config", "command-config", "Option --consumer.config is deprecated and will be removed in a future version. Use --command-config instead."},
+		{oldConfigOption, "command-config", "Option --" + oldConfigOption + " is deprecated and will be removed in a future version. Use --command-config instead."},
 	}
 	for _, r := range names {
 		if o.has(r.old) && o.has(r.now) {
-			return nil, e.exitWithUsage(consumerOptions, "Options --%s and --%s cannot be specified together.", r.old, r.now)
+			return e.exitWithUsage(o.known, "Options --%s and --%s cannot be specified together.", r.old, r.now)
 		}
 	}
 	for _, r := range names {
 		o.applyDeprecatedAlias(e, r)
 	}
-	return o, o.validateValues("command-config", "bootstrap-server", "group", "offset", "timeout-ms", "max-messages", "formatter", "isolation-level",
+	return o.validateValues("command-config", "bootstrap-server", "group", "offset", "timeout-ms", "max-messages", "formatter", "isolation-level",
 		"topic", "include", "key-deserializer", "value-deserializer", "formatter-config")
 }
 
-// consoleConsumerTool holds the state of one run of kafka-console-consumer.
+// consoleConsumerTool holds the state of one run of kafka-console-consumer or kafka-console-share-consumer.
 type consoleConsumerTool struct {
 	e        *Env
 	o        *parsedOptions
@@ -132,6 +141,9 @@ type consoleConsumerTool struct {
 	max      int64 // -1 for no limit.
 	format   messageFormatter
 	count    int64
+	logger   string // The Java class that log lines name.
+	// acknowledgement is what a share consumer does with printed records. It is 0 for other consumers.
+	acknowledgement kgo.AckStatus
 }
 
 // configure reads the console consumer's settings from the command-line options and properties
@@ -295,7 +307,9 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 		return err
 	}
 	err = c.pollAndPrintRecords(ctx, cl)
-	if c.group != "" && !strings.EqualFold(c.settings["enable.auto.commit"], "false") {
+	if c.acknowledgement != 0 {
+		cl.MarkAcks(kgo.AckRelease) // The records that were not printed.
+	} else if c.group != "" && !strings.EqualFold(c.settings["enable.auto.commit"], "false") {
 		_ = cl.CommitMarkedOffsets(context.WithoutCancel(ctx)) // If the group has removed this member, another one commits.
 	}
 	cl.Close()
@@ -326,14 +340,19 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 				break
 			}
 			c.count++
-			if err := c.format.write(c.out, r); err != nil {
-				if !c.o.has("skip-message-on-error") {
+			err := c.format.write(c.out, r)
+			if err != nil {
+				if c.o.countPresent("skip-message-on-error", "reject-message-on-error") == 0 {
 					return errors.Join(err, c.out.Flush())
 				}
-				c.e.log("ERROR", consumerLogger, "Error processing message, skipping this message: ")
+				c.e.log("ERROR", c.logger, "Error processing message, skipping this message: ")
 				fmt.Fprintln(c.e.Err, toJavaException(err).String())
 			}
-			cl.MarkCommitRecords(r)
+			if c.acknowledgement != 0 {
+				c.acknowledgeRecord(r, err == nil)
+			} else {
+				cl.MarkCommitRecords(r)
+			}
 			last = time.Now()
 		}
 		if err := c.out.Flush(); err != nil {
@@ -345,7 +364,7 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 			ending = &javaException{class: errorsPackage + "TimeoutException"}
 		}
 		if ending != nil {
-			c.e.log("ERROR", consumerLogger, "Error processing message, terminating consumer process: ")
+			c.e.log("ERROR", c.logger, "Error processing message, terminating consumer process: ")
 			fmt.Fprintln(c.e.Err, ending.String())
 			return nil // Kafka's tool exits with 0, too.
 		}

@@ -35,10 +35,10 @@ func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
 		ours = false
 	}
 	if !ours {
-		return nil, e.exitWithUsage(consumerOptions, "%s", class) // The text of Java's ClassNotFoundException.
+		return nil, e.exitWithUsage(o.known, "%s", class) // The text of Java's ClassNotFoundException.
 	}
 	if o.has("property") && o.has("formatter-property") {
-		return nil, e.exitWithUsage(consumerOptions, "Options --property and --formatter-property cannot be specified together.")
+		return nil, e.exitWithUsage(o.known, "Options --property and --formatter-property cannot be specified together.")
 	}
 	o.applyDeprecatedAlias(e, deprecatedOptionAlias{
 		"property", "formatter-property",
@@ -46,7 +46,7 @@ func newMessageFormatter(e *Env, o *parsedOptions) (messageFormatter, error) {
 	})
 	file, err := loadProperties(o.stringValue("formatter-config"))
 	if err != nil {
-		return nil, e.exitWithUsage(consumerOptions, "%s", toJavaException(err).message)
+		return nil, e.exitWithUsage(o.known, "%s", toJavaException(err).message)
 	}
 	for option, name := range map[string]string{"key-deserializer": "key.deserializer", "value-deserializer": "value.deserializer"} {
 		if v := o.stringValue(option); v != "" {
@@ -162,6 +162,9 @@ func (f *defaultMessageFormatter) appendRecordField(line []byte, name string, r 
 	case "offset":
 		return fmt.Appendf(line, "Offset:%d", r.Offset), nil
 	case "delivery":
+		if count := r.DeliveryCount(); count > 0 {
+			return fmt.Appendf(line, "Delivery:%d", count), nil
+		}
 		return append(line, "Delivery:NOT_PRESENT"...), nil
 	case "epoch":
 		return append(line, "Epoch:NOT_PRESENT"...), nil // Kafka's tool loses the epoch and always prints this.

@@ -76,19 +76,24 @@ func consumerGroupsMain(ctx context.Context, e *Env, args []string) error {
 		t.validateRegex()
 		return nil
 	}
-	err = t.run(ctx)
+	return t.reportFailure("consumer", t.run(ctx))
+}
+
+// reportFailure prints the error of a command for groups of a type, and returns the tool's result.
+func (t *groupTool) reportFailure(groupType string, err error) error {
+	e := t.e
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
 	f := toJavaException(err)
 	if f.class == "java.lang.IllegalArgumentException" {
-		return e.exitWithUsage(groupOptions, "%s", f.message)
+		return e.exitWithUsage(t.o.known, "%s", f.message)
 	}
 	message, trace := f.message, f.String()
 	if _, ok := errors.AsType[*brokerError](err); ok {
 		message, trace = f.String(), "java.util.concurrent.ExecutionException: "+f.String()
 	}
-	fmt.Fprintf(e.Out, "\nError: Executing consumer group command failed due to %s\n", message)
+	fmt.Fprintf(e.Out, "\nError: Executing %s group command failed due to %s\n", groupType, message)
 	fmt.Fprintln(e.Err, trace)
 	return nil
 }
@@ -185,27 +190,36 @@ func (t *groupTool) validateResetOptions() error {
 	return nil
 }
 
-func (t *groupTool) run(ctx context.Context) error {
+func (t *groupTool) readConnectionOptions(ctx context.Context) (connectionConfig, error) {
 	o := t.o
 	if err := o.validateValues("bootstrap-server", "command-config", "timeout", "to-offset", "shift-by", "to-datetime", "by-duration", "from-file", "state", "type"); err != nil {
-		return err
+		return connectionConfig{}, err
 	}
 	settings, err := loadProperties(o.stringValue("command-config"))
 	if err != nil {
-		return err
+		return connectionConfig{}, err
 	}
 	if o.has("timeout") || settings["default.api.timeout.ms"] == "" {
 		settings["default.api.timeout.ms"] = strconv.FormatInt(o.intValue("timeout", 30000), 10)
 	}
 	seeds, err := t.e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientCreationError(noAdminClient)
+		return connectionConfig{}, clientCreationError(noAdminClient)
+	}
+	return connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"}, nil
+}
+
+func (t *groupTool) run(ctx context.Context) error {
+	o := t.o
+	connection, err := t.readConnectionOptions(ctx)
+	if err != nil {
+		return err
 	}
 	types, states, err := t.parseListFilters()
 	if err != nil {
 		return err
 	}
-	t.cl, err = t.e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"})
+	t.cl, err = t.e.connect(ctx, connection)
 	if err != nil {
 		if o.has("list") || o.has("all-groups") {
 			return kafkaException("java.util.concurrent.ExecutionException: org.apache.kafka.common.KafkaException: Failed to find brokers to send ListGroups")
@@ -336,6 +350,11 @@ func (t *groupTool) delete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return t.deleteAndReport(ctx, "consumer", names, map[string]error{})
+}
+
+// deleteAndReport deletes groups and prints the results, together with earlier failures.
+func (t *groupTool) deleteAndReport(ctx context.Context, groupType string, names []string, failed map[string]error) error {
 	var resps kadm.DeleteGroupResponses
 	if err := t.cl.RetryUntilCoordinatorReady(ctx, func() (err error) {
 		if resps, err = t.cl.DeleteGroups(ctx, names...); err == nil && len(names) == 1 {
@@ -346,7 +365,6 @@ func (t *groupTool) delete(ctx context.Context) error {
 		return err
 	}
 	var done []string
-	failed := map[string]error{}
 	for _, name := range names {
 		if r := resps[name]; r.Err != nil {
 			failed[name] = r.Err
@@ -355,15 +373,15 @@ func (t *groupTool) delete(ctx context.Context) error {
 		}
 	}
 	if len(failed) == 0 {
-		fmt.Fprintf(t.e.Out, "Deletion of requested consumer groups (%s) was successful.\n", strings.Join(done, ", "))
+		fmt.Fprintf(t.e.Out, "Deletion of requested %s groups (%s) was successful.\n", groupType, strings.Join(done, ", "))
 		return nil
 	}
-	t.printError("Deletion of some consumer groups failed:")
+	t.printError("Deletion of some %s groups failed:", groupType)
 	for _, name := range slices.Sorted(maps.Keys(failed)) {
 		fmt.Fprintf(t.e.Out, "* Group '%s' could not be deleted due to: %s\n", name, toJavaException(failed[name]).String())
 	}
 	if len(done) > 0 {
-		fmt.Fprintf(t.e.Out, "\nThese consumer groups were deleted successfully: %s\n", strings.Join(done, ", "))
+		fmt.Fprintf(t.e.Out, "\nThese %s groups were deleted successfully: %s\n", groupType, strings.Join(done, ", "))
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func (t *groupTool) resetOffsets(ctx context.Context) error {
 		case state != "Empty" && state != "Dead":
 			t.printError("Assignments can only be reset if the group '%s' is inactive, but the current state is %s.", name, state)
 		default:
-			if m.to, err = t.computeResetOffsets(ctx, name); err != nil {
+			if m.to, err = t.computeResetOffsets(ctx, name, t.cl.FetchOffsets); err != nil {
 				return err
 			}
 			if t.o.has("execute") && !t.o.has("dry-run") {
@@ -169,12 +169,14 @@ func (t *groupTool) exportOffsetsAsCSV(moves []groupOffsets) error {
 }
 
 // computeResetOffsets returns the offsets that a group should be reset to.
-func (t *groupTool) computeResetOffsets(ctx context.Context, group string) (map[cluster.Partition]int64, error) {
+func (t *groupTool) computeResetOffsets(ctx context.Context, group string,
+	fetchCurrent func(ctx context.Context, group string) (kadm.OffsetResponses, error),
+) (map[cluster.Partition]int64, error) {
 	o := t.o
 	committed := kadm.OffsetResponses{}
 	var err error
 	if o.has("all-topics") || o.has("shift-by") || o.has("to-current") {
-		if committed, err = t.cl.FetchOffsets(ctx, group); err != nil {
+		if committed, err = fetchCurrent(ctx, group); err != nil {
 			return nil, err
 		}
 	}
@@ -232,10 +234,8 @@ func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.Offse
 	case t.o.has("all-topics"):
 		var out []cluster.Partition
 		for topic, partitions := range committed {
-			for p, c := range partitions {
-				if c.At >= 0 {
-					out = append(out, cluster.Partition{Topic: topic, Partition: p})
-				}
+			for p := range partitions {
+				out = append(out, cluster.Partition{Topic: topic, Partition: p})
 			}
 		}
 		return out, nil

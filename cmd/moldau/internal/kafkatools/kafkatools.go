@@ -62,6 +62,10 @@ var tools = map[string]toolMainFunc{
 	"ub":                        confluentUbToolMain,
 	"zookeeper-server-start":    zooKeeperStartMain,
 	"zookeeper-server-stop":     zooKeeperStopMain,
+
+	"kafka-console-share-consumer": consoleShareConsumerMain,
+	"kafka-groups":                 allGroupsMain,
+	"kafka-share-groups":           shareGroupsMain,
 }
 
 // ToolNames returns the names of all tools, sorted.

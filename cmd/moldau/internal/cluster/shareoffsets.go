@@ -1,0 +1,83 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// ShareOffset is the progress of a share group in one partition. Start and Lag are -1 until the group
+// has fetched from the partition.
+type ShareOffset struct {
+	Partition   Partition
+	Start, Lag  int64
+	LeaderEpoch int32
+}
+
+// FetchShareOffsets returns the progress of a share group in all its partitions, sorted by partition.
+func (cl *Client) FetchShareOffsets(ctx context.Context, group string) (offsets []ShareOffset, err error) {
+	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}}
+	resp, err := SendRequest[*kmsg.DescribeShareGroupOffsetsResponse](ctx, cl, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range resp.Groups {
+		err = cmp.Or(err, ErrorFromCode(g.ErrorCode, g.ErrorMessage))
+		for _, t := range g.Topics {
+			for _, p := range t.Partitions {
+				err = cmp.Or(err, ErrorFromCode(p.ErrorCode, p.ErrorMessage))
+				offsets = append(offsets, ShareOffset{Partition{t.Topic, p.Partition}, p.StartOffset, p.Lag, p.LeaderEpoch})
+			}
+		}
+	}
+	slices.SortFunc(offsets, func(a, b ShareOffset) int { return a.Partition.Compare(b.Partition) })
+	return offsets, err
+}
+
+// AlterShareOffsets sets start offsets of a share group without members. It returns the first error.
+func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets map[Partition]int64) error {
+	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group}
+	for _, p := range slices.SortedFunc(maps.Keys(offsets), Partition.Compare) {
+		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != p.Topic {
+			req.Topics = append(req.Topics, kmsg.AlterShareGroupOffsetsRequestTopic{Topic: p.Topic})
+		}
+		t := &req.Topics[len(req.Topics)-1]
+		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p.Partition, StartOffset: offsets[p]})
+	}
+	return cl.RetryUntilCoordinatorReady(ctx, func() error {
+		resp, err := SendRequest[*kmsg.AlterShareGroupOffsetsResponse](ctx, cl, req)
+		if err != nil {
+			return err
+		}
+		err = ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				err = cmp.Or(err, ErrorFromCode(p.ErrorCode, p.ErrorMessage))
+			}
+		}
+		return err
+	})
+}
+
+// DeleteShareOffsets deletes the progress of a share group in topics. It returns the result for each
+// topic, or an error for the whole group.
+func (cl *Client) DeleteShareOffsets(ctx context.Context, group string, topics []string) (map[string]error, error) {
+	req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: group}
+	for _, topic := range topics {
+		req.Topics = append(req.Topics, kmsg.DeleteShareGroupOffsetsRequestTopic{Topic: topic})
+	}
+	results := map[string]error{}
+	return results, cl.RetryUntilCoordinatorReady(ctx, func() error {
+		resp, err := SendRequest[*kmsg.DeleteShareGroupOffsetsResponse](ctx, cl, req)
+		if err != nil {
+			return err
+		}
+		for _, t := range resp.Topics {
+			results[t.Topic] = ErrorFromCode(t.ErrorCode, t.ErrorMessage)
+		}
+		return ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+	})
+}

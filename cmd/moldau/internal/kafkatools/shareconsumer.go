@@ -1,0 +1,69 @@
+package kafkatools
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// consoleShareConsumerMain implements kafka-console-share-consumer.
+func consoleShareConsumerMain(ctx context.Context, e *Env, args []string) error {
+	const defaultName = "console-share-consumer"
+	o, err := parseShareConsumerArgs(e, args)
+	if err != nil {
+		return e.exitWithUncaughtException(err)
+	}
+	c := &consoleConsumerTool{
+		e: e, o: o, out: bufio.NewWriter(e.Out), logger: "org.apache.kafka.tools.consumer.ConsoleShareConsumer", acknowledgement: kgo.AckAccept,
+	}
+	if o.has("reject") {
+		c.acknowledgement = kgo.AckReject
+	} else if o.has("release") {
+		c.acknowledgement = kgo.AckRelease
+	}
+	if err := c.configure(); err != nil {
+		return e.exitWithUncaughtException(err)
+	}
+	return c.reportFailure(c.run(ctx, []kgo.Opt{
+		kgo.ClientID(cmp.Or(c.settings["client.id"], defaultName)), kgo.ShareGroup(cmp.Or(c.group, defaultName)),
+		kgo.ConsumeTopics(o.stringValue("topic")), kgo.AllowAutoTopicCreation(), kgo.FetchMaxWait(500 * time.Millisecond),
+	}))
+}
+
+func parseShareConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
+	known := append(
+		optionsExcept(consumerOptions, "include", "partition", "offset", "consumer.config", "from-beginning", "skip-message-on-error", "isolation-level", "group"),
+		optionSpec{name: "group", arity: argument, help: "The share group. The default is console-share-consumer."},
+		optionSpec{name: "consumer-config", arity: argument, help: "An older name of --command-config."},
+		optionSpec{name: "reject", help: "Reject the printed records instead of accepting them."},
+		optionSpec{name: "release", help: "Release the printed records, so that they are delivered again."},
+		optionSpec{name: "reject-message-on-error", help: "Reject a record that cannot be printed, and continue."},
+	)
+	o, err := parseOptions(known, args)
+	if err != nil {
+		return nil, e.exitWithUsage(known, "%s", err)
+	}
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to read data from Kafka topics using share groups and outputs it to standard output."); err != nil {
+		return nil, err
+	}
+	switch {
+	case !o.has("topic"):
+		return nil, e.exitWithUsage(known, "--topic is a required argument")
+	case o.has("reject") && o.has("release"):
+		return nil, e.exitWithUsage(known, "At most one of --reject and --release may be specified.")
+	}
+	return o, e.checkCommonConsumerOptions(o, "consumer-config")
+}
+
+// acknowledgeRecord acknowledges a record of a share group, but only if its text has left the process.
+func (c *consoleConsumerTool) acknowledgeRecord(r *kgo.Record, formatted bool) {
+	switch {
+	case !formatted:
+		r.Ack(kgo.AckReject)
+	case c.out.Flush() == nil: // The caller's Flush returns the error again.
+		r.Ack(c.acknowledgement)
+	}
+}

@@ -1,0 +1,302 @@
+package kafkatools
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
+)
+
+// shareGroupTool holds the state of one run of kafka-share-groups.
+type shareGroupTool struct{ groupTool }
+
+// optionsExcept returns the options without the named ones.
+func optionsExcept(options []optionSpec, names ...string) []optionSpec {
+	return slices.DeleteFunc(slices.Clone(options), func(o optionSpec) bool { return slices.Contains(names, o.name) })
+}
+
+// shareGroupsMain implements kafka-share-groups. Like Kafka's tool, it exits with code 0 even if a
+// request fails.
+func shareGroupsMain(ctx context.Context, e *Env, args []string) error {
+	o, err := parseOptions(optionsExcept(groupOptions, "by-duration", "shift-by", "type", "validate-regex"), args)
+	t := &shareGroupTool{groupTool{e: e, o: o}}
+	if err == nil {
+		err = t.validateOptions(args)
+	}
+	if err != nil {
+		return e.exitWithUncaughtException(err)
+	}
+	return t.reportFailure("share", t.run(ctx))
+}
+
+func (t *shareGroupTool) validateOptions(args []string) error {
+	e, o := t.e, t.o
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to list, describe, delete and manage the offsets of share groups."); err != nil {
+		return err
+	}
+	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
+		return err
+	}
+	groups, scopes := o.countPresent("group", "all-groups"), o.countPresent("topic", "all-topics", "from-file")
+	for _, rule := range []struct {
+		action  string
+		broken  bool
+		message string
+	}{
+		{"describe", groups == 0, "takes one of these options: [all-groups], [group]"},
+		{"describe", o.countPresent("members", "offsets", "state") > 1, "takes at most one of these options: [members], [offsets], [state]"},
+		{"describe", o.stringValue("state") != "", "does not take a value for [state]"},
+		{"delete", groups == 0, "takes the options [group] or [all-groups]."},
+		{"delete", groups == 2, "takes either [group] or [all-groups], not both."},
+		{"delete", scopes > 0, "does not take the options [topic] or [all-topics]."},
+		{"delete-offsets", o.countPresent("group", "topic") < 2, "takes the following options: [group], [topic]"},
+		{"reset-offsets", o.countPresent("dry-run", "execute") == 2, "only accepts one of [execute] and [dry-run]"},
+		{"reset-offsets", o.countPresent("dry-run", "execute") == 0, "takes the option: [execute] or [dry-run]"},
+		{"reset-offsets", !o.has("group"), "takes the option: [group]"},
+		{"reset-offsets", scopes != 1, "takes one of these options: [all-topics], [from-file], [topic]"},
+		{
+			"reset-offsets", o.countPresent(resetScenarios...) != 1,
+			"takes one of these options: [from-file], [to-current], [to-datetime], [to-earliest], [to-latest], [to-offset]",
+		},
+	} {
+		if o.has(rule.action) && rule.broken {
+			return e.exitWithUsage(o.known, "Option [%s] %s", rule.action, rule.message)
+		}
+	}
+	if o.countPresent(groupActions...) != 1 {
+		return e.exitWithUsage(o.known, "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.")
+	}
+	return t.validateResetOptions()
+}
+
+func (t *shareGroupTool) run(ctx context.Context) error {
+	connection, err := t.readConnectionOptions(ctx)
+	if err != nil {
+		return err
+	}
+	if t.cl, err = t.e.connect(ctx, connection); err != nil {
+		return err
+	}
+	defer t.cl.Close()
+	switch {
+	case t.o.has("list"):
+		return t.list(ctx)
+	case t.o.has("describe"):
+		return t.describe(ctx)
+	case t.o.has("delete"):
+		return t.delete(ctx)
+	}
+	if err := t.o.validateValues("group"); err != nil {
+		return err
+	}
+	if t.o.has("delete-offsets") {
+		return t.deleteOffsets(ctx, t.o.stringValue("group"))
+	}
+	return t.resetOffsets(ctx, t.o.stringValue("group"))
+}
+
+func (t *shareGroupTool) list(ctx context.Context) error {
+	states := strings.Fields(strings.ToLower(strings.ReplaceAll(t.o.stringValue("state"), ",", " ")))
+	if slices.ContainsFunc(states, func(s string) bool { return s != "stable" && s != "dead" && s != "empty" }) {
+		return illegalArgumentException("Invalid state list '" + t.o.stringValue("state") + "'. Valid states are: Stable, Dead, Empty")
+	}
+	groups, err := t.cl.ListGroupsByType(ctx, []string{"share"}, states...)
+	if err != nil {
+		return err
+	}
+	var rows [][]any
+	for _, g := range groups.Sorted() {
+		if rows = append(rows, []any{g.Group, g.State}); !t.o.has("state") {
+			fmt.Fprintln(t.e.Out, g.Group)
+		}
+	}
+	if t.o.has("state") {
+		fmt.Fprint(t.e.Out, t.formatTable(rows, "GROUP", "STATE"))
+	}
+	return nil
+}
+
+// shareColumnLayout returns the minimum width of a column, and whether only --verbose shows it.
+func shareColumnLayout(title string) (width int, verbose bool) {
+	switch title {
+	case "PARTITION", "START-OFFSET", "#PARTITIONS":
+		return len(title) + 1, false
+	case "LEADER-EPOCH", "GROUP-EPOCH", "ASSIGNMENT-EPOCH", "MEMBER-EPOCH":
+		return len(title) + 1, true
+	case "COORDINATOR (ID)":
+		return 25, false
+	}
+	return 15, false
+}
+
+// formatTable pads all columns but the last.
+func (t *shareGroupTool) formatTable(rows [][]any, titles ...string) string {
+	lines := make([]string, 1+len(rows))
+	for column, title := range titles {
+		width, verbose := shareColumnLayout(title)
+		if verbose && !t.o.has("verbose") {
+			continue
+		}
+		cells := []string{title}
+		for _, row := range rows {
+			cell := fmt.Sprint(row[column])
+			cells, width = append(cells, cell), max(width, len(cell))
+		}
+		for i, cell := range cells {
+			if column < len(titles)-1 {
+				cell = fmt.Sprintf("%-*s ", width, cell)
+			}
+			lines[i] += cell
+		}
+	}
+	return strings.Join(lines, "\n") + "\n"
+}
+
+func (t *shareGroupTool) printTable(rows [][]any, titles ...string) {
+	fmt.Fprint(t.e.Out, "\n", t.formatTable(rows, titles...))
+}
+
+// selectedGroups returns the groups that the options name, and all share groups.
+func (t *shareGroupTool) selectedGroups(ctx context.Context) (names []string, all kadm.ListedGroups, err error) {
+	if all, err = t.cl.ListGroupsByType(ctx, []string{"share"}); t.o.has("all-groups") {
+		return all.Groups(), all, err
+	}
+	return slices.Compact(slices.Sorted(slices.Values(t.o.allValues("group")))), all, err
+}
+
+func (t *shareGroupTool) describe(ctx context.Context) error {
+	names, _, err := t.selectedGroups(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		g, err := t.cl.DescribeShareGroupMembers(ctx, name)
+		if err != nil {
+			return wrapBrokerError(err)
+		}
+		if t.o.countPresent("members", "state") > 0 {
+			t.printStateOrMembers(g)
+		} else if err := t.printOffsets(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *shareGroupTool) printStateOrMembers(g cluster.Group) {
+	if len(g.Members) == 0 {
+		fmt.Fprintf(t.e.Err, "\nShare group '%s' has no active members.\n", g.Name)
+	}
+	if t.o.has("state") {
+		coordinator := fmt.Sprintf("%s:%d  (%d)", g.Coordinator.Host, g.Coordinator.Port, g.Coordinator.NodeID)
+		t.printTable([][]any{{g.Name, coordinator, g.State, *g.Epoch, *g.TargetEpoch, len(g.Members)}},
+			"GROUP", "COORDINATOR (ID)", "STATE", "GROUP-EPOCH", "ASSIGNMENT-EPOCH", "#MEMBERS")
+		return
+	}
+	var rows [][]any
+	slices.SortFunc(g.Members, func(a, b cluster.Member) int { return cmp.Compare(a.ID, b.ID) })
+	for _, m := range g.Members {
+		rows = append(rows, []any{g.Name, m.ID, m.Host, m.Client, len(m.Assigned), *m.Epoch, formatAssignment(m.Assigned)})
+	}
+	if len(rows) > 0 {
+		t.printTable(rows, "GROUP", "CONSUMER-ID", "HOST", "CLIENT-ID", "#PARTITIONS", "MEMBER-EPOCH", "ASSIGNMENT")
+	}
+}
+
+func (t *shareGroupTool) printOffsets(ctx context.Context, group string) error {
+	offsets, err := t.cl.FetchShareOffsets(ctx, group)
+	if err != nil {
+		return err
+	}
+	if len(offsets) == 0 {
+		fmt.Fprintf(t.e.Out, "\nShare group '%s' has no offset information.\n", group)
+		return nil
+	}
+	var rows [][]any
+	for _, o := range offsets {
+		orDash := func(n int64) any {
+			if n < 0 || o.Start < 0 {
+				return "-"
+			}
+			return n
+		}
+		rows = append(rows, []any{group, o.Partition.Topic, o.Partition.Partition, orDash(int64(o.LeaderEpoch)), orDash(o.Start), orDash(o.Lag)})
+	}
+	t.printTable(rows, "GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "START-OFFSET", "LAG")
+	return nil
+}
+
+// delete checks the type of each group first, because DeleteGroups deletes groups of any type.
+func (t *shareGroupTool) delete(ctx context.Context) error {
+	names, all, err := t.selectedGroups(ctx)
+	if err != nil {
+		return err
+	}
+	failed := map[string]error{}
+	for _, name := range names {
+		if g, ok := all[name]; !ok {
+			failed[name] = exceptionForErrorCode(kerr.GroupIDNotFound, "Group '"+name+"' is not a share group.")
+		} else if g.State != "Empty" {
+			failed[name] = exceptionForErrorCode(kerr.NonEmptyGroup, "Share group '"+name+"' is not EMPTY.")
+		}
+	}
+	return t.deleteAndReport(ctx, "share", slices.DeleteFunc(names, func(name string) bool { return failed[name] != nil }), failed)
+}
+
+func (t *shareGroupTool) deleteOffsets(ctx context.Context, group string) error {
+	topics := slices.Compact(slices.Sorted(slices.Values(t.o.allValues("topic"))))
+	failed, err := t.cl.DeleteShareOffsets(ctx, group, topics)
+	if _, ok := errors.AsType[*cluster.BrokerError](err); ok {
+		t.printError("%s", toJavaException(err).message)
+	} else if err != nil {
+		return err
+	}
+	var rows [][]any
+	for _, topic := range topics {
+		status := "Successful"
+		if err := cmp.Or(err, failed[topic]); err != nil {
+			status = "Error: " + toJavaException(err).message
+		}
+		rows = append(rows, []any{topic, status})
+	}
+	t.printTable(rows, "TOPIC", "STATUS")
+	return nil
+}
+
+func (t *shareGroupTool) resetOffsets(ctx context.Context, group string) error {
+	switch g, err := t.cl.DescribeShareGroupMembers(ctx, group); {
+	case err != nil && !errors.Is(err, kerr.GroupIDNotFound):
+		return exitWithMessage(t.e, "%s", toJavaException(err).message)
+	case len(g.Members) > 0:
+		return exitWithMessage(t.e, "Share group '%s' is not empty.", group)
+	}
+	offsets, err := t.computeResetOffsets(ctx, group, t.fetchStartOffsets)
+	if err == nil && t.o.has("execute") {
+		err = t.cl.AlterShareOffsets(ctx, group, offsets)
+	}
+	switch {
+	case err != nil:
+		return err
+	case t.o.has("export") || len(offsets) == 0: // Without offsets, both forms are an empty line.
+		return t.exportOffsetsAsCSV([]groupOffsets{{group, offsets}})
+	}
+	t.printNewOffsets([]groupOffsets{{group, offsets}})
+	return nil
+}
+
+// fetchStartOffsets returns a share group's start offsets in the form of committed offsets.
+func (t *shareGroupTool) fetchStartOffsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
+	offsets, err := t.cl.FetchShareOffsets(ctx, group)
+	committed := kadm.OffsetResponses{}
+	for _, o := range offsets {
+		committed.Add(kadm.OffsetResponse{Offset: kadm.Offset{Topic: o.Partition.Topic, Partition: o.Partition.Partition, At: o.Start}})
+	}
+	return committed, err
+}
