@@ -104,7 +104,7 @@ func requestVariants(c *comparison) map[kmsg.Key]map[string]fields {
 		kmsg.UpdateFeatures:  {"": {"Feature": "unknown.version", "MaxVersionLevel": 1, "UpgradeType": 1}},
 		kmsg.AddRaftVoter:    {"": voter}, kmsg.RemoveRaftVoter: {"": voter},
 
-		kmsg.FindCoordinator:        {"group": nil, "transaction": {"CoordinatorType": 1}},
+		kmsg.FindCoordinator:        {"group": nil, "transaction": {"CoordinatorType": 1}, "share": {"CoordinatorType": 2}},
 		kmsg.JoinGroup:              {"": {"SessionTimeoutMillis": 1, "ProtocolType": "consumer", "Name": "range"}},
 		kmsg.SyncGroup:              {"": {"ProtocolType": "consumer", "Protocol": "range"}},
 		kmsg.OffsetFetch:            {"": {"MemberID": nil}, "all": {"MemberID": nil, "Topics": nil}},
@@ -116,7 +116,10 @@ func requestVariants(c *comparison) map[kmsg.Key]map[string]fields {
 			"idempotent": {"ProducerID": -1, "TransactionalID": nil}, "transactional": {"ProducerID": -1, "TransactionTimeoutMillis": -1},
 		},
 
-		kmsg.ShareFetch: {"": {"AcknowledgementBatches": nil, "ForgottenTopicsData": nil}},
+		kmsg.ShareGroupHeartbeat:       {"": {"MemberEpoch": 1}},
+		kmsg.InitializeShareGroupState: {"": {"StateEpoch": -1}},
+		kmsg.DescribeShareGroupOffsets: namedOrAll,
+		kmsg.ShareFetch:                {"": {"AcknowledgementBatches": nil, "ForgottenTopicsData": nil}},
 
 		kmsg.DescribeACLs:                 {"": parseACL(c.T, "consumer", "any any any res-")},
 		kmsg.CreateACLs:                   {"": parseACL(c.T, "consumer", "allow read topic res-")},
@@ -153,6 +156,7 @@ func target(topic string, topicID any, other string) fields {
 	return fields{
 		"Topic": topic, "TopicID": topicID, "SubscribedTopicNames": topic, "ResourceName": topic,
 		"Group": other, "Groups": other, "TransactionalID": other, "TransactionalIDs": other, "CoordinatorKey": other, "CoordinatorKeys": other,
+		"GroupID": other, "GroupIDs": other,
 	}
 }
 
@@ -166,6 +170,7 @@ func createTargets(admin *pairClient) map[string]fields {
 	admin.require(kmsg.Produce, all.with(fields{"Acks": -1, "Records": encodeBatch(false)}))
 	admin.require(kmsg.FindCoordinator, all)
 	admin.require(kmsg.FindCoordinator, all.with(fields{"CoordinatorType": 1}))
+	admin.require(kmsg.DescribeShareGroupOffsets, all.with(fields{"Partitions": 0})) // It creates __share_group_state.
 	bothTopics := []fields{{"Topic": existing}, {"Topic": hidden}}
 	for _, name := range []string{existing, hidden, "res-classic"} {
 		admin.require(kmsg.OffsetCommit, fields{"Version": 8, "Group": name, "Generation": -1, "Topics": bothTopics})

@@ -68,6 +68,7 @@ ssl.client.auth=required
 ssl.principal.mapping.rules=RULE:^CN=(.*?),OU=mapped$/$1/L,DEFAULT
 offsets.topic.num.partitions=1
 transaction.state.log.num.partitions=1
+share.coordinator.state.topic.num.partitions=1
 group.consumer.session.timeout.ms=3600000
 group.consumer.max.session.timeout.ms=3600000
 `
