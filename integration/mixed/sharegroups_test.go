@@ -26,7 +26,7 @@ group.share.delivery.count.limit=10
 	c.formatAndStart()
 	c.create("jobs", 1, 2)
 	producer := c.client(kgo.DefaultProduceTopic("jobs"))
-	c.setShareStartOffset(producer, 0)
+	c.setShareStartOffset(0)
 	for round := range int64(rounds) {
 		placement := round % 8
 		placement ^= placement >> 1 // In this order, each round moves one role.
@@ -52,7 +52,7 @@ group.share.delivery.count.limit=10
 	for coordinator := range int32(2) { // Each product initializes and deletes states at the other.
 		c.lead("__consumer_offsets", 1+coordinator)
 		c.lead("__share_group_state", 2-coordinator)
-		c.setShareStartOffset(producer, 1)
+		c.setShareStartOffset(1)
 		c.awaitShareLag(producer, rounds*perRound-1)
 		_, err := c.admin.DeleteGroup(c.limited(), "workers")
 		must(t, err)
@@ -110,11 +110,13 @@ func (c *cluster) consumeQueue(deliveries map[int64]int32) {
 	must(c.T, err)
 }
 
-func (c *cluster) setShareStartOffset(cl *kgo.Client, offset int64) {
+func (c *cluster) setShareStartOffset(offset int64) {
 	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
 		Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: offset}},
 	}}}
 	eventually(c.T, func() error {
+		cl := c.client() // For this request, franz-go never forgets a coordinator that has moved.
+		defer cl.Close()
 		if resp, err := req.RequestWith(c.limited(), cl); err != nil || resp.ErrorCode != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 			return fmt.Errorf("the offset was not altered: %+v, %w", resp, err)
 		}

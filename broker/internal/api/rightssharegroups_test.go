@@ -29,7 +29,7 @@ func answerShareGroupInput(in any) any {
 	case sharegroup.GroupDeletionRequest:
 		return sharegroup.Deletion{}
 	case sharegroup.InitializedPartitionsRequest:
-		return assign.PartitionSet{{1}: {0}}
+		return assign.PartitionSet{{1, 0xee}: {0}}
 	case *kmsg.ShareGroupHeartbeatRequest:
 		return in.ResponseKind()
 	case *kmsg.ShareGroupDescribeRequest:
