@@ -17,10 +17,10 @@ var rightsOfShareSessions = []rightsRow{
 		req: func() kmsg.Request {
 			return &kmsg.ShareFetchRequest{
 				Version: 2, GroupID: new("g"), MemberID: new("m"), MaxWaitMillis: 600_000, MinBytes: 1, MaxBytes: 1000, MaxRecords: 1,
-				Topics: []kmsg.ShareFetchRequestTopic{{TopicID: [16]byte{1}, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
+				Topics: []kmsg.ShareFetchRequestTopic{{TopicID: [16]byte{1, 0xee}, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
 			}
 		},
-		served: `{AcquisitionLockTimeoutMillis:30000 Topics:[{TopicID:id1 Partitions:[{Records:69 bytes AcquiredRecords:[{DeliveryCount:1}]}]}]}`,
+		served: `{AcquisitionLockTimeoutMillis:30000 Topics:[{TopicID:id1 Partitions:[{Records:70 bytes AcquiredRecords:[{DeliveryCount:1}]}]}]}`,
 		without: []lacking{
 			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`},
 			{"READ TOPIC t", `{AcquisitionLockTimeoutMillis:30000 Topics:[{TopicID:id1 Partitions:[{TOPIC_AUTHORIZATION_FAILED Records:0 bytes}]}]}`},
@@ -31,7 +31,7 @@ var rightsOfShareSessions = []rightsRow{
 		req: func() kmsg.Request {
 			return &kmsg.ShareAcknowledgeRequest{
 				Version: 1, GroupID: new("g"), MemberID: new("m"), ShareSessionEpoch: 1,
-				Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: [16]byte{1}, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{}}}},
+				Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: [16]byte{1, 0xee}, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{}}}},
 			}
 		},
 		served: `{}`,
