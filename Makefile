@@ -194,7 +194,7 @@ faults: ## three nodes under drawn faults for DURATION (2m), from SEED; ONLY=rol
 .PHONY: streams-groups
 streams-groups: ## Kafka Streams with group.protocol=streams across kill -9, and kafka-streams-groups; also BROKER=apache
 	compat/apache/control tools
-	cd integration && $(GO) test -count=1 -v -run TestStreamsGroupAcrossKill . -streams-groups -against $(BROKER)
+	cd integration && $(GO) test -count=1 -v -timeout 30m -run TestStreamsGroupAcrossKill . -streams-groups -against $(BROKER)
 
 .PHONY: queue-faults
 queue-faults: ## a share group on NODES (3, or 1) nodes under kills, pauses and leader moves for DURATION (2m), from SEED

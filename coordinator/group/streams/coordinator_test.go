@@ -176,3 +176,14 @@ func TestDescriptionIsRequestedUntilItIsStored(t *testing.T) {
 	s.Failover()
 	expectRequests(true)
 }
+
+func TestTasksOfLostResponseAreSentAgain(t *testing.T) {
+	s, c := newTestShard(), newTestClient("a", "a")
+	s.exchangeHeartbeat(c)
+	s.cluster.partitions++
+	s.sendHeartbeat(c)
+	s.exchangeHeartbeat(c)
+	if got := len(c.listOwnedTasks()); got != int(s.cluster.partitions) {
+		t.Errorf("the member runs %d of %d tasks", got, s.cluster.partitions)
+	}
+}
