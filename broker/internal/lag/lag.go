@@ -2,7 +2,7 @@
 //
 // The coordinator of a group measures it, so that exactly one node reports each group. It takes the
 // committed offsets first, and then asks the leader of each partition for the high watermark and for the
-// timestamp of the next record (remote.go). Nothing is cached or estimated. A value that cannot be
+// timestamp of the next record (remote.go). Nothing is cached. A value that cannot be
 // measured in time is NaN, never 0.
 package lag
 
@@ -25,11 +25,22 @@ import (
 type Position struct {
 	Topic     *controller.Topic
 	Partition int32
-	Offset    int64 // The committed offset.
-	// Records is the high watermark minus Offset, and at least 0.
+	// Completed counts the records after Offset that a share group has finished.
+	Completed int32
+	// Offset is the committed offset, the start offset of a share group, or UnknownOffset.
+	Offset int64
+	// Records is the high watermark minus Offset and Completed, and at least 0.
 	Records float64
 	// Seconds is the age of the first record that the group has not consumed, or 0 if there is none.
 	Seconds float64
+}
+
+// UnknownOffset marks a position whose offset could not be read. Its lag stays unknown.
+const UnknownOffset = -1
+
+// NewPosition returns a position that is not measured yet. The partition must exist in the topic.
+func NewPosition(topic *controller.Topic, partition int32, offset int64) Position {
+	return Position{Topic: topic, Partition: partition, Offset: offset, Records: math.NaN(), Seconds: math.NaN()}
 }
 
 // Replicas finds the replicas of this broker.
@@ -55,7 +66,7 @@ func NewPositions(im *controller.Image, offsets []group.PartitionOffset) []Posit
 			continue
 		}
 		if _, ok := t.Partition(o.Partition); ok {
-			positions = append(positions, Position{Topic: t, Partition: o.Partition, Offset: o.Offset, Records: math.NaN(), Seconds: math.NaN()})
+			positions = append(positions, NewPosition(t, o.Partition, o.Offset))
 		}
 	}
 	slices.SortFunc(positions, func(a, b Position) int {
@@ -69,13 +80,14 @@ func NewPositions(im *controller.Image, offsets []group.PartitionOffset) []Posit
 func (m Meter) Measure(ctx context.Context, positions []*Position) {
 	byLeader := map[int32][]*Position{}
 	for _, p := range positions {
-		leader := p.Topic.Partitions[p.Partition].Leader
-		byLeader[leader] = append(byLeader[leader], p)
+		if leader := p.Topic.Partitions[p.Partition].Leader; leader >= 0 && p.Offset != UnknownOffset {
+			byLeader[leader] = append(byLeader[leader], p)
+		}
 	}
 	var remote sync.WaitGroup
 	defer remote.Wait()
 	for leader, led := range byLeader {
-		if leader >= 0 && leader != m.NodeID {
+		if leader != m.NodeID {
 			remote.Go(func() { m.measureAtLeader(ctx, leader, led) })
 		}
 	}
@@ -83,7 +95,7 @@ func (m Meter) Measure(ctx context.Context, positions []*Position) {
 	for _, p := range byLeader[m.NodeID] {
 		r := FindReplica(m.Replicas, p.Topic, p.Partition)
 		if end, ok := ReadHighWatermark(r); ok {
-			p.setLag(now, end, readNextRecordTimeMs(ctx, r, p.Offset))
+			p.setLag(now, end, readNextRecordTimeMs(ctx, r, p.nextOffset()))
 		}
 	}
 }
@@ -114,8 +126,12 @@ func readNextRecordTimeMs(ctx context.Context, r *replica.Partition, offset int6
 	return r.NextRecordTimeMs(offset)
 }
 
+// nextOffset returns the first offset that the group has not consumed, if it finishes records in order.
+// The stored start offset of a share group would be too low, because only a later write advances it.
+func (p *Position) nextOffset() int64 { return p.Offset + int64(p.Completed) }
+
 func (p *Position) setLag(now time.Time, highWatermark, nextRecordMs int64) {
-	p.Records = float64(max(highWatermark-p.Offset, 0))
+	p.Records = float64(max(highWatermark-p.nextOffset(), 0))
 	switch {
 	case p.Records == 0 || nextRecordMs == replica.NoNextRecord:
 		p.Seconds = 0

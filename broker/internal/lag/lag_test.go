@@ -17,7 +17,7 @@ func TestKafkaLeaderGivesLagOnlyInRecords(t *testing.T) {
 	topic := &controller.Topic{Name: "orders", Partitions: []*controller.Partition{{Leader: 2}}}
 	var positions []*Position
 	for offset := range int64(highWatermark) {
-		positions = append(positions, &Position{Topic: topic, Offset: offset, Records: math.NaN(), Seconds: math.NaN()})
+		positions = append(positions, new(NewPosition(topic, 0, offset)))
 	}
 	send := func(_ context.Context, _ int32, r kmsg.Request) (kmsg.Response, error) {
 		if req := r.(*kmsg.ListOffsetsRequest); !AsksForRecordTimes(req) || len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 {

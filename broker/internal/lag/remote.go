@@ -51,7 +51,7 @@ func newListOffsetsRequest(positions []*Position) *kmsg.ListOffsetsRequest {
 	for _, p := range positions {
 		queries = append(queries, p.Topic.ID[:]...)
 		queries = binary.BigEndian.AppendUint32(queries, uint32(p.Partition))
-		queries = binary.BigEndian.AppendUint64(queries, uint64(p.Offset))
+		queries = binary.BigEndian.AppendUint64(queries, uint64(p.nextOffset()))
 		key := topicPartition{p.Topic.Name, p.Partition}
 		if listed[key] {
 			continue // ListOffsets rejects a partition that is listed twice.

@@ -7,9 +7,15 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-func committedOffset(p *lag.Position) float64 { return float64(p.Offset) }
-func lagRecords(p *lag.Position) float64      { return p.Records }
-func lagSeconds(p *lag.Position) float64      { return p.Seconds }
+func committedOffset(p *lag.Position) float64 {
+	if p.Offset == lag.UnknownOffset {
+		return math.NaN()
+	}
+	return float64(p.Offset)
+}
+
+func lagRecords(p *lag.Position) float64 { return p.Records }
+func lagSeconds(p *lag.Position) float64 { return p.Seconds }
 
 func perPosition(value func(*lag.Position) float64) source {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
@@ -94,7 +100,7 @@ func classicGroups(state string) source {
 }
 
 func readGroupsByType(s *scrape, emit emitFunc) {
-	for _, groupType := range []string{"classic", "consumer", "share", "streams"} {
+	for _, groupType := range []string{"classic", "consumer", shareGroupType, "streams"} {
 		emit(float64(s.countGroups(groupType, "")), labels{groupType})
 	}
 }

@@ -150,6 +150,40 @@ func TestLagAtTheEdgesOfALog(t *testing.T) {
 	})
 }
 
+func TestShareGroupLagLeavesOutFinishedRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions, recordsEach = 3, 4
+		c := startCluster(t, combined, combined, combined)
+		c.createTopic("jobs", partitions, 1, nil)
+		reset := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+			Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 0}, {Partition: 1}, {Partition: 2}},
+		}}}
+		_, err := reset.RequestWith(t.Context(), c.client)
+		c.check(err)
+		for range recordsEach {
+			c.produce(c.client, "jobs", partitions)
+			time.Sleep(time.Second)
+		}
+		c.expectSums(ownPage, map[string]float64{`moldau_group_lag_records{group="workers"}`: partitions * recordsEach})
+
+		worker := c.newClient(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
+		time.Sleep(15 * time.Second) // The worker joins and fetches from all brokers.
+		var unfinished time.Time
+		for _, r := range worker.PollFetches(t.Context()).Records() {
+			if r.Partition != 0 || r.Offset < 2 {
+				r.Ack(kgo.AckAccept)
+			} else if r.Offset == 2 {
+				unfinished = r.Timestamp
+			}
+		}
+		c.check(worker.FlushAcks(t.Context()))
+		c.expectSums(ownPage, map[string]float64{
+			`moldau_group_groups{type="share"}`: 1, "moldau_group_members": 1, "moldau_group_lag_records": 2,
+			"moldau_group_lag_seconds": float64(time.Now().UnixMilli()-unfinished.UnixMilli()) / 1000,
+		})
+	})
+}
+
 func TestHostileGroupNamesKeepPagesValid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, combined)

@@ -27,6 +27,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replication"
 	"github.com/moldau-broker/moldau/broker/internal/server"
 	"github.com/moldau-broker/moldau/broker/internal/session"
+	"github.com/moldau-broker/moldau/broker/internal/sharestate"
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
@@ -52,6 +53,7 @@ type Broker struct {
 	FetchSessions        func() session.CacheStats
 	Groups, Transactions *coordinator.Runtime
 	TransactionLoadTime  *instrument.Durations
+	ShareState           *sharestate.Client
 	Lag                  lag.Meter
 }
 

@@ -116,7 +116,12 @@ type partition struct {
 	reported bool               // No other node reports the state of the partition.
 }
 
-func (s *scrape) listPartitions() (all []partition) {
+func (s *scrape) listPartitions() []partition {
+	count := 0
+	for t := range s.image.Topics() {
+		count += len(t.Partitions)
+	}
+	all := make([]partition, 0, count)
 	for t := range s.image.Topics() {
 		for _, state := range t.Partitions {
 			p := partition{Partition: state, topic: t.Name, reported: state.Leader == s.ID || state.Leader < 0 && s.reportsCluster}
@@ -158,23 +163,46 @@ type groupLags struct {
 	omitted int // The number of groups beyond maxGroups or maxPositions.
 }
 
+const shareGroupType = "share"
+
 func (s *scrape) measureLags(ctx context.Context) groupLags {
-	summaries := slices.Concat(s.groups().replies...)
-	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
-	defer cancel()
-	var lags groupLags
-	summaries, lags.omitted = selectGroups(summaries)
-	lags.groups = make([]groupLag, len(summaries))
+	summaries, omitted := selectGroups(slices.Concat(s.groups().replies...))
+	sharePositions := s.readSharePositions(ctx, summaries)
+	lags := groupLags{make([]groupLag, 0, len(summaries)), omitted}
 	var all []*lag.Position
-	for i, g := range summaries {
-		positions := lag.NewPositions(s.image, g.Offsets)
-		lags.groups[i] = groupLag{instrument.LabelValue(g.ID), g.Members, positions}
-		for j := range positions {
-			all = append(all, &positions[j])
+	for _, g := range summaries {
+		positions, ok := sharePositions[g.ID]
+		if g.Type != shareGroupType {
+			positions = lag.NewPositions(s.image, g.Offsets)
+		} else if !ok {
+			lags.omitted++
+			continue
+		}
+		lags.groups = append(lags.groups, groupLag{instrument.LabelValue(g.ID), g.Members, positions})
+		for i := range positions {
+			all = append(all, &positions[i])
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
 	s.Broker.Lag.Measure(ctx, all)
 	return lags
+}
+
+// readSharePositions asks the share coordinators, because the group coordinator does not store the offsets
+// of share groups.
+func (s *scrape) readSharePositions(ctx context.Context, groups []group.Summary) map[string][]lag.Position {
+	var ids []string
+	positionsLeft := maxPositions
+	for _, g := range groups {
+		if g.Type == shareGroupType {
+			ids = append(ids, g.ID)
+		}
+		positionsLeft -= len(g.Offsets)
+	}
+	ctx, cancel := context.WithTimeout(ctx, shardTimeout)
+	defer cancel()
+	return s.Broker.ShareState.ReadPositions(ctx, ids, positionsLeft)
 }
 
 // selectGroups applies maxGroups and maxPositions. It prefers groups with members, because a surplus

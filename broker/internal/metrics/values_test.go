@@ -119,7 +119,7 @@ func TestScrapeMemory(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			size := c.download(io.Discard, 1, page)
 			runtime.ReadMemStats(&after)
-			allocated := after.TotalAlloc - before.TotalAlloc
+			allocated := int64(after.TotalAlloc-before.TotalAlloc) - size // The network in memory copies the page.
 			t.Logf("%s has %d bytes and allocates %d", page, size, allocated)
 			if allocated > budget || size > budget {
 				t.Errorf("%s exceeds the budget of %d bytes", page, budget)
@@ -128,6 +128,7 @@ func TestScrapeMemory(t *testing.T) {
 	})
 }
 
+// BenchmarkScrape includes in B/op a copy of the page that the network in memory makes.
 func BenchmarkScrape(b *testing.B) {
 	c := startLargeNode(b, 10_000)
 	for _, page := range allPages {
