@@ -160,6 +160,7 @@ func (f *fetchCall) readUntilMinBytesOrTimeout(ctx context.Context) error {
 		}
 	}
 	deadline := f.call.Conn.limitToLoginSession(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond))
+	defer func(began time.Time) { f.waited = time.Since(began) }(time.Now())
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	changed, passed := f.poll.listener.waiter.WakeupChan(), f.poll.listener.passed
