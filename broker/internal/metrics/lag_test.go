@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -158,8 +159,11 @@ func TestShareGroupLagLeavesOutFinishedRecords(t *testing.T) {
 		reset := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
 			Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 0}, {Partition: 1}, {Partition: 2}},
 		}}}
-		_, err := reset.RequestWith(t.Context(), c.client)
+		c.admin.FindGroupCoordinators(t.Context(), "workers")
+		time.Sleep(time.Second) // The coordinator loads its new topic. The client would not retry the reset.
+		resp, err := reset.RequestWith(t.Context(), c.client)
 		c.check(err)
+		c.check(kerr.ErrorForCode(resp.ErrorCode))
 		for range recordsEach {
 			c.produce(c.client, "jobs", partitions)
 			time.Sleep(time.Second)
@@ -169,7 +173,7 @@ func TestShareGroupLagLeavesOutFinishedRecords(t *testing.T) {
 		worker := c.newClient(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
 		time.Sleep(15 * time.Second) // The worker joins and fetches from all brokers.
 		var unfinished time.Time
-		for _, r := range worker.PollFetches(t.Context()).Records() {
+		for _, r := range pollBriefly(worker, 0) {
 			if r.Partition != 0 || r.Offset < 2 {
 				r.Ack(kgo.AckAccept)
 			} else if r.Offset == 2 {
