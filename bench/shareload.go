@@ -76,7 +76,7 @@ func createShareGroup(ctx context.Context, t TargetBroker, group string) (topicI
 	}
 	heartbeat := &kmsg.ShareGroupHeartbeatRequest{GroupID: group, MemberID: rand.Text(), SubscribedTopicNames: []string{t.Topic}}
 	code := altered.Resources[0].ErrorCode
-	for code == 0 {
+	for code == 0 || kerr.IsRetriable(kerr.ErrorForCode(code)) {
 		<-time.After(100 * time.Millisecond)
 		resp, err := heartbeat.RequestWith(ctx, cl)
 		if err != nil {
