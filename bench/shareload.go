@@ -79,6 +79,9 @@ func createShareGroup(ctx context.Context, t TargetBroker, group string) (topicI
 	for code == 0 || kerr.IsRetriable(kerr.ErrorForCode(code)) {
 		<-time.After(100 * time.Millisecond)
 		resp, err := heartbeat.RequestWith(ctx, cl)
+		if kerr.IsRetriable(err) {
+			continue // The client has not found the coordinator yet.
+		}
 		if err != nil {
 			return topicID, err
 		}
