@@ -74,6 +74,10 @@ func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is 
 		size := int64(h.Size())
 		if may(h) {
 			epoch := h.LeaderEpoch()
+			// The header describes a single record completely, and reading a large record is expensive.
+			if h.RecordCount() == 1 && h.LastOffsetDelta() == 0 && is(h.BaseOffset(), h.MaxTimestamp()) {
+				return TimestampMatch{h.BaseOffset(), h.MaxTimestamp(), epoch}, true, nil
+			}
 			b := make(batch.Batch, size)
 			if _, err := w.f.ReadAt(b, pos); err != nil {
 				return TimestampMatch{}, false, err
