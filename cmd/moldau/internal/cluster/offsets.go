@@ -32,8 +32,9 @@ const (
 
 // OffsetResult is the result of an offset lookup in one partition: an offset or an error.
 type OffsetResult struct {
-	At  int64 // -1 if no record is at or after the timestamp.
-	Err error
+	At          int64 // -1 if no record is at or after the timestamp.
+	TimestampMs int64 // Of the record at that offset, after a lookup by time.
+	Err         error
 }
 
 // OffsetsForTimestamp returns, for each partition, the offset of the first record at or after timestamp
@@ -69,7 +70,7 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []Partitio
 					if cl.isFailoverError(err) {
 						return err
 					}
-					found[Partition{rt.Topic, rp.Partition}] = OffsetResult{rp.Offset, err}
+					found[Partition{rt.Topic, rp.Partition}] = OffsetResult{rp.Offset, rp.Timestamp, err}
 				}
 			}
 		}

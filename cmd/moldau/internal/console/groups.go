@@ -67,9 +67,9 @@ func groupsTable(groups []*group, topic, emptyText string) g.Node {
 			largest = max(largest, *lag)
 		}
 	}
-	table := ui.NewTable("Groups", emptyText, "Group", "State", "Type", "Topics", "Lag")
+	table := ui.NewTable("Groups", emptyText, "Group", "State", "Lag", "Type", "Topics")
 	for _, gr := range groups {
-		table.AddRow(ui.Link(gr.label(), groupURL(gr.id)), stateBadge(gr.state), gr.kind, joinFirstNames(gr.offsets.topicNames()), lagBar(gr.totalLag(topic), largest))
+		table.AddRow(ui.Link(gr.label(), groupURL(gr.id)), stateBadge(gr.state), lagBar(gr.totalLag(topic), largest), gr.kind, joinFirstNames(gr.offsets.topicNames()))
 	}
 	return table
 }

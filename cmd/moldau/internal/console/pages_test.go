@@ -46,6 +46,7 @@ func TestBrowseRecords(t *testing.T) {
 		b := openConsole(t, c)
 		b.get("topics/orders?from=10.5s+ago").shows("order-110", "!order-109")
 		b.get("topics").shows("orders in sync 2 1 120 ", "KiB 0.4/s")
+		b.get("topics/orders/partitions").shows("Records in 1/s", "peak 1/s")
 		newest := b.get("topics/orders").shows("order-119", "order-070", "!order-069", "70 older offsets")
 		newest.click("Older").shows("order-069", "!order-070").click("Older").shows("order-000", "!Older")
 		newest.click("59").shows(`"id" : "order-119"`, "trace t119").click("Download value").shows(`{"id":"order-119"}`)
@@ -118,7 +119,7 @@ func TestResetAppliesThePreview(t *testing.T) {
 			b.get("groups/reset?id=g&to=" + target).shows("orders 0 10 " + want)
 		}
 		preview := b.get("groups/reset?id=g&to=end&partition=1")
-		b.get("topics/orders/consumers").shows("g Empty classic orders 100")
+		b.get("topics/orders/consumers").shows("g Empty 100 classic orders")
 		produceOrders(c)
 		preview.applyReset().expect(http.StatusSeeOther)
 		b.get("groups").click("g").shows("orders 0 – 10 120 110", "orders 1 – 60 120 60")
@@ -181,4 +182,36 @@ func TestDeepJSONStaysSmall(t *testing.T) {
 	if size := len(fmt.Sprint(ui.JSON(strings.Repeat("[", 5000)))); size > 40*5000 {
 		t.Errorf("5,000 brackets became %d bytes", size)
 	}
+}
+
+func TestShareGroup(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		produceOrders(c)
+		var offsets kadm.Offsets
+		offsets.AddOffset("orders", 0, 20, -1)
+		cl := newKafkaClient(t, c)
+		_, err := kadm.NewClient(cl).AlterShareGroupOffsets(t.Context(), "queue", offsets)
+		must(t, err)
+		b := openConsole(t, c, readWrite)
+		b.get("groups").shows("queue Empty 40 share orders")
+		b.get("groups/reset?id=queue&to=-5").shows("orders 0 20 15").applyReset().expect(http.StatusSeeOther)
+		_, err = cl.Request(t.Context(), &kmsg.ShareGroupHeartbeatRequest{GroupID: "queue", MemberID: "worker", SubscribedTopicNames: []string{"orders"}})
+		must(t, err)
+		b.get("groups/details?id=queue").shows("Start offset", "15 60 45", "worker")
+	}, ordersTopic)
+}
+
+func TestStreamsGroup(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		commitOffsets(t, c, "other", 0) // This makes the coordinator ready.
+		join := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+		join.Group, join.MemberID, join.ProcessID, join.RebalanceTimeoutMillis = "app", "worker", new("process"), 1000
+		join.ActiveTasks, join.StandbyTasks, join.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+		join.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"orders"}}},
+		}
+		_, err := newKafkaClient(t, c, kgo.ClientID("counter")).SeedBrokers()[0].Request(t.Context(), join)
+		must(t, err)
+		openConsole(t, c).get("groups").click("app").shows("app streams", "orders 1 counter", "worker – 2")
+	}, ordersTopic, brokertest.Config("group.streams.initial.rebalance.delay.ms=0"))
 }

@@ -51,7 +51,7 @@ func resetPage(v *visit) (ui.Page, error) {
 	if err != nil {
 		return page, err
 	}
-	table := ui.NewTable("Preview", "No partition is selected.", "Topic", "Partition", "Current offset", "New offset", "Effect")
+	table := ui.NewTable("Preview", "No partition is selected.", "Topic", "Partition", "From", "To", "Effect")
 	var planned strings.Builder
 	for _, change := range plan {
 		p := change.Partition

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -152,21 +153,40 @@ func (v *visit) loadSizes(topics ...topic) partitionValues {
 }
 
 // maxTimeLookups limits the offset lookups by time for the rates on one page. Each lookup reads a batch.
-const maxTimeLookups = 1000
+const maxTimeLookups = 500
 
 // loadRateHistory returns a topic's records per second during the given time before now, oldest first. It
 // looks up offsets by time, so it needs no stored samples, but relies on the timestamps of the records.
 func (v *visit) loadRateHistory(t topic, ends partitionValues, window time.Duration) []float64 {
 	const maxPeriods = 30
-	rates := make([]float64, min(maxPeriods, maxTimeLookups/2/len(t.partitions)))
-	now, later := time.Now(), int64(0)
+	rates := make([]float64, min(maxPeriods, maxTimeLookups/len(t.partitions)))
+	if len(rates) < 2 || ends.sum(t) == nil {
+		return nil
+	}
+	start, period := time.Now().Add(-window), window/time.Duration(len(rates))
+	found := map[cluster.Partition]cluster.OffsetResult{}
+	recordsSince := make([]int64, len(rates)+1)
 	for i := range rates {
-		period := window / time.Duration(len(rates))
-		since := v.loadOffsets(onlinePartitions(t), now.Add(-time.Duration(i+1)*period).UnixMilli()).countUpTo(ends).sum(t)
-		if since == nil {
-			return nil
+		atMs := start.Add(time.Duration(i) * period).UnixMilli()
+		// The previous result is still right if it found no record, or a record that is new enough.
+		outdated := slices.DeleteFunc(onlinePartitions(t), func(p cluster.Partition) bool { return found[p].At < 0 || found[p].TimestampMs >= atMs })
+		if len(outdated) > 0 {
+			fresh, err := v.kafka.OffsetsForTimestamp(v.ctx, outdated, atMs)
+			if v.warnIfFailed("The rate", err); err != nil {
+				return nil
+			}
+			maps.Copy(found, fresh)
 		}
-		rates[len(rates)-1-i], later = float64(max(*since-later, 0))/period.Seconds(), *since
+		for p, result := range found {
+			if v.warnIfFailed("The rate", result.Err); result.Err != nil {
+				return nil
+			} else if result.At >= 0 {
+				recordsSince[i] += max(ends[p]-result.At, 0)
+			}
+		}
+	}
+	for i := range rates {
+		rates[i] = float64(recordsSince[i]-recordsSince[i+1]) / period.Seconds()
 	}
 	return rates
 }

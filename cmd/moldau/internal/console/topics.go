@@ -134,7 +134,7 @@ func partitionsPage(v *visit) (ui.Page, error) {
 			starts.find(id), ends.find(id), counts.find(id), optionalBytes(sizes.find(id)))
 	}
 	var chart g.Node
-	if rates := v.loadRateHistory(t, ends, time.Hour); len(rates) > 1 {
+	if rates := v.loadRateHistory(t, ends, time.Hour); rates != nil {
 		chart = ui.Stats(ui.Stat("Records in", ui.Rate(rates[len(rates)-1]), ui.Sparkline(rates, "last hour, by record timestamps", ui.Rate)))
 	}
 	add := v.dialog(ui.Neutral, "Add partitions", actionURL("add-partitions", "topic", t.name),
