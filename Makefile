@@ -89,6 +89,10 @@ openapi: build ## schemathesis checks the test API against its OpenAPI document,
 bench-resets: ## the time of 200 JUnit tests with resets in one container, and of one start of Apache Kafka
 	.ci/docker integration/containers/run -v -run TestResetsAreFaster -resets
 
+.PHONY: console
+console: build ## the web console in headless Chromium: pages, actions, accessibility, CPU; screenshots in bin/console
+	integration/console/run
+
 .PHONY: cross
 cross: ## compile for linux, darwin and windows on amd64 and arm64
 	.ci/cross

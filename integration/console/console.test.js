@@ -1,0 +1,207 @@
+// Tests the web console in headless Chromium. "make console" runs it. Screenshots go to bin/console.
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import test from "node:test";
+import axe from "axe-core";
+import { chromium } from "playwright-core";
+import { binDirectory, fillShop, makeOrders, startBroker } from "./broker.js";
+
+const maxPageCPUMs = 100;
+const maxPageBytes = 150_000; // Before compression.
+const wideScreen = { width: 1280, height: 800 };
+const appearances = [["narrow", "light", { width: 375, height: 800 }], ["dark", "dark", wideScreen], ["light", "light", wideScreen]];
+
+// openBrowser returns the login page. The test fails on script errors and violations of the content security policy.
+async function openBrowser(t, broker, options) {
+  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
+  const page = await browser.newPage({ baseURL: broker.url, viewport: wideScreen, ...options });
+  const problems = [];
+  page.setDefaultTimeout(120_000);
+  page.on("pageerror", (error) => problems.push(error.message));
+  page.on("console", (message) => message.text().includes("Content Security Policy") && problems.push(message.text()));
+  page.on("request", (request) => request.url().startsWith(broker.url) || problems.push(request.url()));
+  t.after(async () => {
+    await browser.close();
+    assert.deepEqual(problems, []);
+  });
+  await page.goto("");
+  return page;
+}
+
+const waitForText = (page, text) => page.getByText(text).filter({ visible: true }).first().waitFor();
+const click = (within, role, name) => within.getByRole(role, { name, exact: true }).last().click();
+
+async function submit(within, button, fields = {}) {
+  for (const [name, value] of Object.entries(fields)) await within.locator(`[name=${name}]:visible`).fill(value);
+  await click(within, "button", button);
+}
+
+async function submitDialog(page, label, fields, expectedText) {
+  await click(page, "button", label);
+  await submit(page.getByRole("dialog"), label, fields);
+  await waitForText(page, expectedText);
+}
+
+async function logIn(page) {
+  await submit(page, "Log in", { user: "admin", password: "secret" });
+  await waitForText(page, "Log out");
+}
+
+// inspect takes screenshots, and checks the layout and accessibility in each appearance.
+async function inspect(page, name) {
+  const problems = [];
+  await page.evaluate(axe.source);
+  // Do not let the page refresh itself while axe-core reads it.
+  await page.evaluate(() => Object.defineProperty(document, "hidden", { value: true }) && null);
+  for (const [appearance, colorScheme, size] of appearances) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize(size);
+    await page.screenshot({ path: `${binDirectory}console/${name}-${appearance}.png`, caret: "initial" });
+    if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) problems.push(`${appearance}: wider than the screen`);
+    const violations = await page.evaluate(async () => (await axe.run({ resultTypes: ["violations"], preload: false })).violations);
+    problems.push(...violations.map((v) => `${appearance}: ${v.id}: ${v.nodes[0].html}`));
+  }
+  assert.deepEqual(problems, []);
+}
+
+test("pages", async (t) => {
+  const broker = await startBroker(t);
+  const producer = await fillShop(broker);
+  const page = await openBrowser(t, broker);
+  await t.test("login", () => inspect(page, "login"));
+  await logIn(page);
+  await page.goto("acls");
+  await submitDialog(page, "Create ACL", { principal: "User:billing", name: "orders" }, "was created");
+  for (const [name, path, text] of [
+    ["topics", "topics", "6,000"],
+    ["records", "topics/orders?value=7599", '"order":75999'],
+    ["record", "topics/orders/record?partition=0&offset=0&key-as=hex", '"status"'],
+    ["hostile-record", "topics/payments?value=script", "<script>alert(1)</script>"],
+    ["partitions", "topics/orders/partitions", "last hour"],
+    ["consumers", "topics/orders/consumers", "billing"],
+    ["configuration", "topics/orders/configuration?search=.bytes", "retention.bytes"],
+    ["groups", "groups", "analytics"],
+    ["group", "groups/details?id=billing", "1,050"],
+    ["reset", "groups/reset?id=analytics&to=550", "skips 150 records"],
+    ["transactions", "transactions", "checkout"],
+    ["acls", "acls", "User:billing"],
+    ["users", "users", "SCRAM-SHA-512"],
+    ["node", "nodes/1?search=moldau", "hidden"],
+    ["error", "topics/none", "does not exist"],
+    ["overview", "", "all replicas are in sync"],
+  ]) {
+    await t.test(name, async () => {
+      await producer.send({ topic: "shipments", messages: makeOrders(1000) }); // For the charts of the overview.
+      await page.goto(path);
+      await waitForText(page, text);
+      await inspect(page, name);
+    });
+  }
+  await t.test("dialog", async () => {
+    await page.goto("topics");
+    await click(page, "button", "Create topic");
+    await inspect(page, "dialog");
+  });
+  await t.test("keyboard", async () => {
+    await page.goto("topics");
+    await page.keyboard.type("/pay\n");
+    await page.waitForURL(/search=pay/);
+    for (const key of ["Tab", "Enter", "Tab", "Enter", "Tab"]) await page.keyboard.press(key); // Skip the sidebar, and open the dialog.
+    await page.keyboard.type("typed\n");
+    await waitForText(page, "The topic was created");
+  });
+  await t.test("live tail and refresh", async () => {
+    await page.goto("topics/orders?value=live");
+    await click(page, "button", "Live tail");
+    for (const value of ["live one", "live two"]) {
+      await producer.send({ topic: "orders", messages: [{ value }, { value: "other" }] });
+      await waitForText(page, value);
+    }
+    assert.deepEqual(await page.locator("#records code").allTextContents(), ["live two", "live one"]);
+    await page.goto("groups");
+    await producer.send({ topic: "orders", messages: [{ value: "more lag" }] });
+    await waitForText(page, "1,055");
+    await page.context().setOffline(true);
+    await waitForText(page, "out of date");
+    await page.context().setOffline(false);
+  });
+  await t.test("theme", async () => {
+    await page.click("#theme");
+    await page.reload();
+    assert.equal(await page.evaluate(() => getComputedStyle(document.body).colorScheme), "dark");
+  });
+});
+
+test("actions without a script", async (t) => {
+  const broker = await startBroker(t);
+  await fillShop(broker);
+  const page = await openBrowser(t, broker, { javaScriptEnabled: false });
+  await logIn(page);
+  await click(page, "link", "Topics");
+  await submitDialog(page, "Create topic", { topic: "returns" }, "was created");
+  await click(page, "link", "returns");
+  await submitDialog(page, "Produce", { value: "two\nlines", headers: "a=b" }, "a: b");
+  const [download] = await Promise.all([page.waitForEvent("download"), click(page, "link", "Export JSON")]);
+  assert.equal(JSON.parse(fs.readFileSync(await download.path())).value, "two\nlines");
+  await click(page, "link", "Partitions");
+  await submitDialog(page, "Add partitions", { partitions: "4" }, "were added");
+  await page.goto("topics/returns/configuration?search=cleanup.policy");
+  await submitDialog(page, "Change", { value: "compact,delete" }, "compact,delete");
+  await submitDialog(page, "Delete topic", { confirmation: "returns" }, "was deleted");
+  for (const link of ["Groups", "analytics", "Reset offsets"]) await click(page, "link", link);
+  await submit(page, "Preview", { to: "beginning" });
+  await submit(page, "Apply these offsets");
+  await waitForText(page, "6,000");
+  await submitDialog(page, "Delete group", {}, "was deleted");
+  await click(page, "link", "ACLs");
+  await submitDialog(page, "Create ACL", { principal: "User:bob", name: "orders" }, "User:bob");
+  await submitDialog(page, "Delete", {}, "No ACLs found");
+  await click(page, "link", "Users");
+  await submitDialog(page, "Set user", { user: "bob", password: "b" }, "was set");
+  await submitDialog(page, "Delete", {}, "was deleted");
+  await submit(page, "Log out");
+  await waitForText(page, "Log in");
+});
+
+test("10,000 topics and records of 50 MB", { skip: process.platform !== "linux" && "reads the CPU time from /proc" }, async (t) => {
+  const broker = await startBroker(t);
+  const producer = await fillShop(broker);
+  const admin = await broker.connect("admin");
+  for (const [topic, compression] of [["large", 0], ["large-gzip", 1]]) {
+    await producer.send({ topic, compression, messages: [{ value: Buffer.alloc(50_000_000, "a large record ") }] });
+  }
+  for (let i = 0; i < 150; i++) await producer.send({ topic: "long", messages: makeOrders(1000) });
+  for (let first = 0; first < 10_000; first += 1000) {
+    await admin.createTopics({ timeout: 300_000, waitForLeaders: false, topics: Array.from({ length: 1000 }, (_, i) => ({ topic: `tenant-${first + i}` })) });
+  }
+  const page = await openBrowser(t, broker);
+  await logIn(page);
+  const largeRecord = "topics/large/record?partition=0&offset=0";
+  for (const [name, path, text] of [["many-topics", "topics?search=tenant", "1–50 of 10,000"], ["large-record", largeRecord, "of 47.7 MiB"]]) {
+    await page.goto(path);
+    await waitForText(page, text);
+    await t.test(name, () => inspect(page, name));
+  }
+  assert.equal((await (await page.request.get(largeRecord.replace("record", "download"))).body()).length, 50_000_000);
+  for (const path of [
+    "", "nodes/1", "topics", "topics?page=100", "topics?sort=size", "topics/orders", "topics/long?value=absent", "topics/long/partitions",
+    "topics/orders/consumers", "topics/orders/configuration", "topics/large", largeRecord, "topics/large/partitions", "topics/large-gzip",
+    "topics/large-gzip/partitions", "groups", "groups/details?id=billing", "groups/reset?id=billing&to=end", "transactions", "acls", "users",
+  ]) {
+    await t.test(`CPU of /console/${path}`, async (t) => {
+      // Take the best of three rounds, because the broker's background work counts too.
+      const loadsPerRound = 4;
+      let cpuMs = Infinity;
+      for (let round = 0; round < 3; round++) {
+        const before = broker.readCPUMs();
+        for (let i = 0; i < loadsPerRound; i++) {
+          const response = await page.request.get(path, { failOnStatusCode: true });
+          assert.ok((await response.body()).length < maxPageBytes);
+        }
+        cpuMs = Math.min(cpuMs, (broker.readCPUMs() - before) / loadsPerRound);
+      }
+      t.diagnostic(`${cpuMs} ms`);
+      assert.ok(cpuMs < maxPageCPUMs, `${cpuMs} ms`);
+    });
+  }
+});
