@@ -118,7 +118,7 @@ func TestUsersHaveOnlyTheirOwnRights(t *testing.T) {
 		admin.act("delete-acl", acl+"read").shows("!allow read", "allow describe")
 
 		admin.act("delete-user", "user=bob").shows("!bob")
-		time.Sleep(clientLifetime + time.Second)
+		expireIdleClients()
 		bob.get("topics").expect(http.StatusUnauthorized)
 	}, ordersTopic, brokertest.Users(map[string]string{"admin": "a"}), brokertest.ACLs("admin"))
 }

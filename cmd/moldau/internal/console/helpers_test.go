@@ -73,8 +73,14 @@ func startBroker(t *testing.T, settings ...string) (console http.Handler) {
 func inBubble(t *testing.T, test func(*testing.T, *brokertest.Cluster), opts ...brokertest.Option) {
 	synctest.Test(t, func(t *testing.T) {
 		test(t, brokertest.Start(t, append(opts, brokertest.MemoryNetwork())...))
-		time.Sleep(clientLifetime) // Sessions close their idle clients.
+		expireIdleClients()
 	})
+}
+
+// expireIdleClients advances the bubble's clock until all sessions have closed their Kafka clients.
+func expireIdleClients() {
+	time.Sleep(clientLifetime)
+	synctest.Wait()
 }
 
 func newKafkaClient(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {
