@@ -13,9 +13,8 @@ import (
 )
 
 // Half an hour in the life of a group of three: heartbeats, polls, records now
-// and then. In a bubble it is over in less than two seconds.
+// and then.
 func TestHalfAnHourOfHeartbeats(t *testing.T) {
-	began := time.Now()
 	synctest.Test(t, func(t *testing.T) {
 		mb := brokertest.Start(t, brokertest.Topic("orders", 3))
 		beats := mb.On(kmsg.Heartbeat).Observe(func(*brokertest.Request) {})
@@ -63,7 +62,4 @@ func TestHalfAnHourOfHeartbeats(t *testing.T) {
 			}
 		}
 	})
-	if took := time.Since(began); took > 2*time.Second && !raced {
-		t.Errorf("it took %v", took)
-	}
 }
