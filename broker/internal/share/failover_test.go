@@ -189,6 +189,6 @@ func TestSkippedTimeExpiresLocks(t *testing.T) {
 		b := q.newMember("b")
 		q.expect(b.fetch(1), "x#2")
 		b.acknowledge(0, int8(kgo.AckAccept))
-		q.expect(q.WaitForGroupAtEnd(group, topic).Type, "share")
+		q.expect(q.Within(time.Second).WaitForGroupAtEnd(group, topic).Type, "share")
 	})
 }

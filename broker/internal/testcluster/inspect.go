@@ -48,9 +48,10 @@ type GroupState struct {
 
 // GroupOffset is a committed offset, or the start offset of a share group.
 type GroupOffset struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Offset    int64  `json:"offset"`
+	Topic        string `json:"topic"`
+	Partition    int32  `json:"partition"`
+	Offset       int64  `json:"offset"`
+	Acknowledged bool   `json:"acknowledged,omitzero" doc:"A share group has finished all records. Its stored offset can still be lower than the end."`
 }
 
 // Offset returns the group's offset in a partition, or -1 if it has none.
@@ -196,7 +197,7 @@ func (c *Cluster) readGroupOffsets(ctx context.Context, node int, g *GroupState)
 	}
 	for _, t := range resp.Groups[0].Topics {
 		for _, p := range t.Partitions {
-			g.Offsets = append(g.Offsets, GroupOffset{cmp.Or(t.Topic, names[t.TopicID]), p.Partition, p.Offset})
+			g.Offsets = append(g.Offsets, GroupOffset{cmp.Or(t.Topic, names[t.TopicID]), p.Partition, p.Offset, false})
 		}
 	}
 	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
@@ -210,7 +211,7 @@ func (c *Cluster) readShareGroupOffsets(ctx context.Context, node int, g *GroupS
 	}
 	for _, t := range resp.Groups[0].Topics {
 		for _, p := range t.Partitions {
-			g.Offsets = append(g.Offsets, GroupOffset{t.Topic, p.Partition, p.StartOffset})
+			g.Offsets = append(g.Offsets, GroupOffset{t.Topic, p.Partition, p.StartOffset, p.ErrorCode == 0 && p.Lag == 0})
 		}
 	}
 	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)

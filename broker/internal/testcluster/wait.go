@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -123,6 +124,9 @@ func (c *Cluster) WaitForGroupAtEnd(ctx context.Context, timeout time.Duration, 
 		}
 		for _, p := range t.Partitions {
 			at := g.Offset(topic, p.Partition)
+			if slices.Contains(g.Offsets, GroupOffset{Topic: topic, Partition: p.Partition, Offset: at, Acknowledged: true}) {
+				continue
+			}
 			unread, err := c.ReadRecords(ctx, RecordQuery{Topic: topic, Partition: &p.Partition, FromOffset: at, CommittedOnly: true, MaxRecords: 1})
 			if err != nil {
 				return err
