@@ -82,7 +82,7 @@ deployment: ## render the Helm chart, check it with Kubernetes' types, and run i
 	cd integration/deployment && $(GO) test -count=1 -v -timeout 30m .
 
 .PHONY: openapi
-openapi: build ## schemathesis checks the test API against its OpenAPI document, with EXAMPLES (50) for each operation
+openapi: build ## schemathesis checks the test API against its OpenAPI document, with EXAMPLES (20) for each operation
 	integration/openapi/run bin/moldau
 
 .PHONY: bench-resets

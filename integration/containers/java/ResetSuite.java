@@ -35,7 +35,9 @@ class ResetSuite {
         OrdersTest.post("topics", "{'name': 'orders'}"); // This would fail if the topic had survived.
         String value = "order " + test.getCurrentRepetition();
         // With the default backoff, a new producer often sleeps for 100 ms before it asks for its producer id.
-        Map<String, Object> config = Map.of("bootstrap.servers", OrdersTest.kafka.getBootstrapServers(), "linger.ms", 0, "retry.backoff.ms", 1);
+        // Metrics are off, because registering them is costly for a producer that sends one record.
+        Map<String, Object> config = Map.of("bootstrap.servers", OrdersTest.kafka.getBootstrapServers(),
+                "linger.ms", 0, "retry.backoff.ms", 1, "metric.reporters", "", "enable.metrics.push", false);
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             assertEquals(0, producer.send(new ProducerRecord<>("orders", value)).get().offset());
         }
