@@ -31,7 +31,7 @@ var rightsOfStreamsGroups = []rightsRow{
 		name: "StreamsGroupHeartbeat",
 		suffice: []string{
 			"READ GROUP g; DESCRIBE TOPIC t; DESCRIBE TOPIC u; CREATE TOPIC u",
-			"READ GROUP g; DESCRIBE TOPIC t; DESCRIBE TOPIC u; CREATE CLUSTER",
+			"READ GROUP g; DESCRIBE TOPIC t; DESCRIBE TOPIC u; CREATE CLUSTER kafka-cluster",
 		},
 		req: func() kmsg.Request {
 			return &kmsg.StreamsGroupHeartbeatRequest{Version: 1, Group: "g", Topology: &topology.Topology{
@@ -40,10 +40,10 @@ var rightsOfStreamsGroups = []rightsRow{
 		},
 		served: `{Status:[{StatusCode:3 StatusDetail:"missing"}]}`,
 		without: []lacking{
-			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED}`},
-			{"DESCRIBE TOPIC t", `{TOPIC_AUTHORIZATION_FAILED}`},
-			{"DESCRIBE TOPIC u", `{TOPIC_AUTHORIZATION_FAILED}`},
-			{"CREATE CLUSTER; CREATE TOPIC u", `{Status:[{StatusCode:3 StatusDetail:"missing; Unauthorized to CREATE on topics u."}]}`},
+			{"READ GROUP g", `{GROUP_AUTHORIZATION_FAILED Status:[]}`},
+			{"DESCRIBE TOPIC t", `{TOPIC_AUTHORIZATION_FAILED Status:[]}`},
+			{"DESCRIBE TOPIC u", `{TOPIC_AUTHORIZATION_FAILED Status:[]}`},
+			{"CREATE CLUSTER kafka-cluster; CREATE TOPIC u", `{Status:[{StatusCode:3 StatusDetail:"missing; Unauthorized to CREATE on topics u."}]}`},
 		},
 	},
 	{

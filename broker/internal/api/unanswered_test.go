@@ -58,7 +58,7 @@ var unanswered = map[string]string{
 	"DeleteGroups":                              `{Groups:[{Group:"h" CODE} {Group:"g" CODE}]}`,
 	"ConsumerGroupHeartbeat":                    `{CODE}`,
 	"ConsumerGroupDescribe":                     `{Groups:[{CODE Group:"h"} {CODE Group:"g"}]}`,
-	"StreamsGroupHeartbeat":                     `{CODE}`,
+	"StreamsGroupHeartbeat":                     `{CODE Status:[]}`,
 	"StreamsGroupDescribe":                      `{Groups:[{CODE Group:"g"}]}`,
 	"OffsetCommit":                              `{Topics:[{Topic:"t" Partitions:[{Partition:1 UNKNOWN_TOPIC_OR_PARTITION} {CODE}]} {Topic:"u" Partitions:[{Partition:1 UNKNOWN_TOPIC_OR_PARTITION} {CODE}]} {Topic:"none" Partitions:[{UNKNOWN_TOPIC_OR_PARTITION} {Partition:1 UNKNOWN_TOPIC_OR_PARTITION}]} {Partitions:[{UNKNOWN_TOPIC_OR_PARTITION} {Partition:1 UNKNOWN_TOPIC_OR_PARTITION}]}]}`,
 	"OffsetCommit by id":                        `{Topics:[{TopicID:id1 Partitions:[{Partition:1 UNKNOWN_TOPIC_OR_PARTITION} {CODE}]} {TopicID:id2 Partitions:[{Partition:1 UNKNOWN_TOPIC_OR_PARTITION} {CODE}]} {TopicID:id77 Partitions:[{UNKNOWN_TOPIC_ID} {Partition:1 UNKNOWN_TOPIC_ID}]}]}`,
