@@ -96,7 +96,7 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 // runStreamsGroupsTool runs kafka-streams-groups for the group. Its output must match the pattern.
 func runStreamsGroupsTool(t *testing.T, b Broker, args, pattern string) string {
 	t.Helper()
-	all := append(strings.Fields(args), "--bootstrap-server", b.Addr(), "--group", streamsGroupID)
+	all := append(strings.Fields(args), "--bootstrap-server", b.Addr(), "--group", streamsGroupID, "--timeout", "120000")
 	out, err := exec.CommandContext(t.Context(), apacheToolPath(t, "kafka-streams-groups"), all...).CombinedOutput()
 	t.Logf("kafka-streams-groups %s:\n%s", args, out)
 	if err != nil || !regexp.MustCompile(pattern).Match(out) {
