@@ -21,7 +21,8 @@ func address(t *testing.T) string {
 	if addr := os.Getenv("MOLDAU_COMPAT"); addr != "" {
 		return addr
 	}
-	return brokertest.Start(t, brokertest.Config("offsets.topic.num.partitions=4")).Addr()
+	// The admin listener enables client telemetry.
+	return brokertest.Start(t, brokertest.Config("offsets.topic.num.partitions=4", "moldau.admin.listener=127.0.0.1:0")).Addr()
 }
 
 // TestScenarios plays every scenario that is not slow over sockets, as they are
