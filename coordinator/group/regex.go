@@ -141,6 +141,9 @@ func (ch *consumerGroupUpdate) refreshRegexes(rq Request) {
 	if !soft.since.IsZero() && ch.s.now.Sub(soft.since) <= regexPause {
 		return
 	}
+	if ch.g.consumers == nil || len(ch.g.consumers.regexes) == 0 {
+		soft.atMs = 0 // As in Kafka, a group without any result does not wait, even after a recent lookup.
+	}
 	version, atMs, missing := soft.version, soft.atMs, false
 	for regex := range used {
 		r, ok := ch.now.regexes[regex]
