@@ -364,6 +364,8 @@ func (j *javaTools) run(t *testing.T, c call) (stdout, stderr string, code int) 
 
 var (
 	toolTime = regexp.MustCompile(`\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3}\]`)
+	// Apache's console consumer recommends a protocol that ours does not have.
+	toolAdvice = regexp.MustCompile(`The consumer rebalance protocol \(KIP-848\) is production-ready.*\n`)
 	// How long the metadata log is, and when who has read it.
 	toolQuorum     = regexp.MustCompile(`((?:HighWatermark|LeaderEpoch|  Epoch): +|(?m:^1) +\t\S+\t)\d+ *`)
 	toolAgo        = regexp.MustCompile(`\b(\d{13}|\d+ ms ago) +|Last(Fetch|CaughtUp)Timestamp *|LogEndOffset *`)
@@ -378,6 +380,7 @@ var (
 
 // normalizeTool replaces what differs from run to run.
 func normalizeTool(s, addr, dir string) string {
+	s = toolAdvice.ReplaceAllString(s, "")
 	s = toolQuorum.ReplaceAllString(s, "${1}N")
 	s = toolController.ReplaceAllString(s, "CONTROLLER://HOST:PORT")
 	s = toolAgo.ReplaceAllString(s, "T")

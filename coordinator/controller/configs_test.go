@@ -65,7 +65,7 @@ func TestIncrementalAlterConfigsErrors(t *testing.T) {
 		"value too long":             {KindTopic, topic, []edit{{"retention.ms", 0, strings.Repeat("1", 32768)}}, refusal{40, "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes."}},
 		"a broker's ISR bound":       {KindBroker, "1", []edit{{"min.insync.replicas", 0, "1"}}, refusal{40, "Broker-level min.insync.replicas cannot be altered while ELR is enabled."}},
 		"no ISR bound":               {KindBroker, "", []edit{{"min.insync.replicas", 1, "<null>"}}, refusal{40, "Cluster-level min.insync.replicas cannot be removed while ELR is enabled."}},
-		"setting that cannot change": {KindBroker, "", []edit{{"node.id", 0, "4"}}, refusal{42, "Cannot update these configs dynamically: Set(node.id)"}},
+		"setting that cannot change": {KindBroker, "", []edit{{"node.id", 0, "4"}}, refusal{42, "Cannot update these configs dynamically: [node.id]"}},
 		"unknown broker setting":     {KindBroker, "", []edit{{"nosuch.config", 0, "4"}}, refusal{0, "<null>"}},
 		"unknown broker":             {KindBroker, "7", []edit{{"log.cleaner.threads", 0, "1"}}, refusal{102, "No node with id 7 found."}},
 		"interval too short":         {KindClientMetrics, "sub1", []edit{{"interval.ms", 0, "1"}}, refusal{42, "Invalid value 1 for interval.ms, interval must be between 100 and 3600000 (1 hour)"}},

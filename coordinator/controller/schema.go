@@ -62,10 +62,10 @@ func checkBrokerConfigs(one bool, before, after map[string]string) error {
 		}
 	}
 	if fixed != nil {
-		return newAPIError(kerr.InvalidRequest, "Cannot update these configs dynamically: Set(%s)", strings.Join(fixed, ", "))
+		return newAPIError(kerr.InvalidRequest, "Cannot update these configs dynamically: [%s]", strings.Join(fixed, ", "))
 	}
 	if perBroker != nil {
-		return newAPIError(kerr.InvalidRequest, "Cannot update these configs at default cluster level, broker id must be specified: Set(%s)",
+		return newAPIError(kerr.InvalidRequest, "Cannot update these configs at default cluster level, broker id must be specified: [%s]",
 			strings.Join(perBroker, ", "))
 	}
 	return nil

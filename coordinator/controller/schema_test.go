@@ -25,7 +25,7 @@ func TestSchemaChecks(t *testing.T) {
 		"group, below the bound":    {ConfigResource{KindGroup, "g"}, nil, map[string]string{"share.heartbeat.interval.ms": "4999"}, 40, "share.heartbeat.interval.ms must be in the range 5000 to 15000 inclusive."},
 		"group, standby replicas":   {ConfigResource{KindGroup, "g"}, nil, map[string]string{"streams.num.standby.replicas": "3"}, 40, "streams.num.standby.replicas must be less than or equal to 2"},
 		"group, no number":          {ConfigResource{KindGroup, "g"}, nil, map[string]string{"consumer.session.timeout.ms": "x"}, 40, "Invalid value x for configuration consumer.session.timeout.ms: Not a number of type INT"},
-		"one broker's, for all":     {ConfigResource{KindBroker, ""}, nil, map[string]string{"listeners": "PLAINTEXT://a:1"}, 42, "Cannot update these configs at default cluster level, broker id must be specified: Set(listeners)"},
+		"one broker's, for all":     {ConfigResource{KindBroker, ""}, nil, map[string]string{"listeners": "PLAINTEXT://a:1"}, 42, "Cannot update these configs at default cluster level, broker id must be specified: [listeners]"},
 		"one broker's":              {ConfigResource{KindBroker, "1"}, nil, map[string]string{"listeners": "PLAINTEXT://a:1"}, 0, ""},
 		"broker, no number":         {ConfigResource{KindBroker, ""}, nil, map[string]string{"log.cleaner.threads": "x"}, 42, "Invalid value x for configuration log.cleaner.threads: Not a number of type INT"},
 		"read-only, but there":      {ConfigResource{KindBroker, ""}, map[string]string{"node.id": "4"}, map[string]string{"node.id": "4", "log.cleaner.threads": "2"}, 0, ""},

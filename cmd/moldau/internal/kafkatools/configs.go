@@ -68,7 +68,7 @@ var typesWithDefault = []string{"clients", "users", "brokers", "ips"}
 
 // entityTypes lists the valid values of --entity-type. The order matches the error message that
 // Kafka's tool prints for an invalid value.
-var entityTypes = []string{"topics", "clients", "users", "brokers", "ips", "client-metrics", "groups", "broker-loggers"}
+var entityTypes = []string{"broker-loggers", "topics", "clients", "users", "brokers", "ips", "client-metrics", "groups"}
 
 // configTool holds the state of one run of kafka-configs.
 type configTool struct {
@@ -312,7 +312,7 @@ func (t *configTool) parseAddedConfigs() (properties, error) {
 		for _, pair := range splitOutsideBrackets(t.o.stringValue("add-config"), ',') {
 			parts := splitOutsideBrackets(pair, '=')
 			if len(parts) != 2 {
-				return nil, illegalArgumentException(`requirement failed: Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" ` +
+				return nil, illegalArgumentException(`Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" ` +
 					`to group values which contain commas.`)
 			}
 			set[strings.TrimSpace(parts[0])] = strings.TrimSpace(strings.NewReplacer("[", "", "]", "").Replace(parts[1]))

@@ -57,10 +57,10 @@ func (t *configTool) checkQuotaEntitySettings(added, removed []string) error {
 	}
 	isKnown := func(name string) bool { return isClientQuota(name) || kind == "users" && isSCRAMMechanism(name) }
 	if unknown := slices.DeleteFunc(slices.Clone(added), isKnown); len(unknown) > 0 {
-		return illegalArgumentException(fmt.Sprintf(message, allowed, "added", kind, "Set("+strings.Join(unknown, ", ")+")"))
+		return illegalArgumentException(fmt.Sprintf(message, allowed, "added", kind, strings.Join(unknown, ",")))
 	}
 	if unknown := slices.DeleteFunc(slices.Clone(removed), isKnown); len(unknown) > 0 {
-		return illegalArgumentException(fmt.Sprintf(message, allowed, "deleted", kind, "ArrayBuffer("+strings.Join(unknown, ", ")+")"))
+		return illegalArgumentException(fmt.Sprintf(message, allowed, "deleted", kind, strings.Join(unknown, ",")))
 	}
 	return nil
 }

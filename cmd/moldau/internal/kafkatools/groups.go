@@ -130,7 +130,7 @@ func (t *groupTool) validateOptions(args []string) error {
 		return optionError("UnavailableOptionException", "Option(s) [%s] are unavailable given other options on the command line",
 			strings.Join(unavailable, ", "))
 	}
-	if err := e.handleHelpOrVersion(o, args, "This tool helps to list all consumer groups, describe a consumer group, delete consumer group info, or reset consumer group offsets."); err != nil {
+	if err := e.handleHelpOrVersion(o, args, "This tool helps to list, describe, delete and manage the offsets of consumer groups."); err != nil {
 		return err
 	}
 	if !o.has("validate-regex") {
