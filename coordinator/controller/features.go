@@ -16,20 +16,17 @@ import (
 // featureDefinition describes one feature other than metadata.version.
 type featureDefinition struct {
 	max int16
-	// bootstrap[i] is the lowest metadata.version at which a new cluster starts with level i+1
-	// of this feature.
-	bootstrap []metadata.VersionLevel
 	// needs is the minimum metadata.version that level 1 of this feature requires.
 	needs metadata.VersionLevel
 }
 
 // knownFeatures holds Kafka 4.4's features, with the levels that it supports.
 var knownFeatures = map[string]featureDefinition{
-	metadata.FeatureTransaction: {2, []metadata.VersionLevel{24, 24}, 0},
-	metadata.FeatureGroup:       {1, []metadata.VersionLevel{22}, 0},
-	metadata.FeatureELR:         {1, []metadata.VersionLevel{26}, metadata.Level40IV1},
-	metadata.FeatureShare:       {2, []metadata.VersionLevel{28, 31}, 0},
-	metadata.FeatureStreams:     {1, []metadata.VersionLevel{29}, 0},
+	metadata.FeatureTransaction: {2, 0},
+	metadata.FeatureGroup:       {1, 0},
+	metadata.FeatureELR:         {1, metadata.Level40IV1},
+	metadata.FeatureShare:       {2, 0},
+	metadata.FeatureStreams:     {1, 0},
 }
 
 // SupportedFeatures returns the feature levels that Kafka 4.4 supports.
@@ -68,7 +65,7 @@ func BootstrapRecordsWithLevels(levels map[string]int16) ([]metadata.Record, err
 }
 
 func buildFeatureRecords(level metadata.VersionLevel, overrides map[string]int16) []metadata.Record {
-	levels := DefaultFeatureLevels(level)
+	levels := level.DefaultFeatureLevels()
 	maps.Copy(levels, overrides)
 	out := []metadata.Record{&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(level)}}
 	for _, name := range slices.Sorted(maps.Keys(knownFeatures)) {
@@ -77,17 +74,6 @@ func buildFeatureRecords(level metadata.VersionLevel, overrides map[string]int16
 		}
 	}
 	return out
-}
-
-// DefaultFeatureLevels returns the levels that belong to a metadata.version, for all other features
-// except kraft.version.
-func DefaultFeatureLevels(level metadata.VersionLevel) map[string]int16 {
-	levels := map[string]int16{}
-	for name, feature := range knownFeatures {
-		reached, _ := slices.BinarySearch(feature.bootstrap, level+1)
-		levels[name] = int16(reached)
-	}
-	return levels
 }
 
 // activationRecords returns the records that a new controller writes before it handles

@@ -178,3 +178,17 @@ func (r *BrokerRegistrationChangeRecord) lowestVersion() int16 {
 	}
 	return 0
 }
+
+// DefaultFeatureLevels returns the levels with which Kafka starts a new cluster of this
+// metadata.version, for all other features except kraft.version.
+func (l VersionLevel) DefaultFeatureLevels() map[string]int16 {
+	defaults := map[string]int16{}
+	// Item i is the first metadata.version at which the feature has level i+1.
+	for name, firstVersions := range map[string][]VersionLevel{
+		FeatureTransaction: {24, 24}, FeatureGroup: {22}, FeatureELR: {26}, FeatureShare: {28, 31}, FeatureStreams: {29},
+	} {
+		reached, _ := slices.BinarySearch(firstVersions, l+1)
+		defaults[name] = int16(reached)
+	}
+	return defaults
+}

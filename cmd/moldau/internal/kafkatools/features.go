@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
-	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
@@ -106,7 +105,7 @@ func requestedFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 	case p.has("--feature"):
 		return nil, errors.New("Can not specify `release-version` with other feature flags.") //nolint:staticcheck,revive // Kafka's words.
 	}
-	for name, level := range controller.DefaultFeatureLevels(metadata.VersionLevel(levels[metadata.FeatureMetadataVersion])) {
+	for name, level := range metadata.VersionLevel(levels[metadata.FeatureMetadataVersion]).DefaultFeatureLevels() {
 		if level > 0 || p.command == "downgrade" {
 			levels[name] = level
 		}
