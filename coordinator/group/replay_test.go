@@ -189,7 +189,7 @@ func TestConsumersOutliveTheirOffsets(t *testing.T) {
 			b.SubmitInput(coordinator.TxnMarker{ProducerID: 7, Epoch: 1})
 		},
 		"an offset that was deleted": func(b *bench) {
-			b.want("save g member:=m gen:=1 u/0=1", "saved u/0:")
+			b.want("save g member:=m gen:=2 u/0=1", "saved u/0:")
 			b.want("forget g u/0", "forgot  u/0:")
 		},
 	} {
@@ -200,7 +200,7 @@ func TestConsumersOutliveTheirOffsets(t *testing.T) {
 			b.run("hb g member:=m topics:=t")
 			offset(b)
 			b.Failover()
-			b.want("hb g member:=m epoch:=1", "member=m epoch=1")
+			b.want("hb g member:=m epoch:=2", "member=m epoch=2")
 		})
 	}
 }

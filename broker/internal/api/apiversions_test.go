@@ -44,15 +44,15 @@ func TestApiVersionsTellsTheTable(t *testing.T) {
 // TestApiVersionsFromTheFuture is case O01: the answer has the body of version
 // 0, error 35 and the range of key 18, whatever the request holds.
 func TestApiVersionsFromTheFuture(t *testing.T) {
-	for _, version := range []int16{5, 99, 32767} {
+	for _, version := range []int16{6, 99, 32767} {
 		call := callOf(kmsg.NewPtrApiVersionsRequest())
 		call.Version, call.Body = version, []byte{0xff, 0xff, 0xff}
 		answer, err := new(Env).Serve(t.Context(), call)
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Size, correlation 9, error 35, one key: 18 from 0 to 4.
-		const want = "00000010 00000009 0023 00000001 0012 0000 0004"
+		// Size, correlation 9, error 35, one key: 18 from 0 to 5.
+		const want = "00000010 00000009 0023 00000001 0012 0000 0005"
 		if got := hex.EncodeToString(flatten(t, answer)); got != strings.ReplaceAll(want, " ", "") {
 			t.Errorf("version %d: %s, want %s", version, got, want)
 		}

@@ -48,12 +48,11 @@ func kafkasAPIs(t *testing.T) []advertised {
 // compatPage returns the text of docs/compat.md: the route table beside the versions that
 // Kafka advertises.
 func compatPage(kafka []advertised) []byte {
-	var served, left bytes.Buffer
+	var served bytes.Buffer
 	serves := 0
 	for _, k := range kafka {
 		r, ok := routes[k.key]
 		if !ok {
-			fmt.Fprintf(&left, "| %d | %s | %d to %d | %s |\n", k.key, k.name, k.min, k.max, subject(k.name))
 			continue
 		}
 		serves++
@@ -74,12 +73,7 @@ out of date; this command writes it:
 
 | key | API | Kafka 4.4 | Moldau | remark |
 |--:|---|---|---|---|
-%s
-## Left out
-
-| key | API | Kafka 4.4 | belongs to |
-|--:|---|---|---|
-%s`, serves, len(kafka), served.Bytes(), left.Bytes())
+%s`, serves, len(kafka), served.Bytes())
 	return page.Bytes()
 }
 
@@ -100,29 +94,6 @@ func remark(k advertised, r route) string {
 	return strings.Join(all, "; ")
 }
 
-// subjects say what an API belongs to, by a piece of its name; the first that
-// fits counts.
-var subjects = []struct{ piece, subject string }{
-	{"ShareGroup", "share groups (KIP-932)"},
-	{"Share", "share groups (KIP-932)"},
-	{"StreamsGroup", "streams groups (KIP-1071)"},
-	{"ConsumerGroup", "consumer groups (KIP-848)"},
-	{"Txn", "transactions"},
-	{"Transaction", "transactions"},
-	{"ReplicaLogDirs", "several log directories"},
-	{"RaftVoter", "quorums that change"},
-	{"UnregisterBroker", "clusters of several brokers"},
-}
-
-func subject(name string) string {
-	for _, s := range subjects {
-		if strings.Contains(name, s.piece) {
-			return s.subject
-		}
-	}
-	return ""
-}
-
 // TestCompatPage fails if docs/compat.md does not show the route table.
 func TestCompatPage(t *testing.T) {
 	kafka := kafkasAPIs(t)
@@ -141,8 +112,8 @@ func TestCompatPage(t *testing.T) {
 		t.Errorf("docs/compat.md is out of date; write it with: go test ./broker/internal/api -run TestCompatPage -write-page")
 	}
 	for _, k := range kafka {
-		if _, ok := routes[k.key]; !ok && subject(k.name) == "" {
-			t.Errorf("%s is left out, and compatpage_test.go does not say what it belongs to", k.name)
+		if _, ok := routes[k.key]; !ok {
+			t.Errorf("%s is not served", k.name)
 		}
 		if kmsg.NameForKey(k.key) != k.name {
 			t.Errorf("key %d is %s here, %s in kmsg", k.key, k.name, kmsg.NameForKey(k.key))

@@ -133,7 +133,7 @@ func TestNodesAreToldWhoIsNoController(t *testing.T) {
 		req.SetVersion(r.max)
 		switch req.(type) {
 		case *kmsg.EnvelopeRequest, *kmsg.FetchRequest, *kmsg.FetchSnapshotRequest,
-			*kmsg.VoteRequest, *kmsg.BeginQuorumEpochRequest, *kmsg.EndQuorumEpochRequest:
+			*kmsg.VoteRequest, *kmsg.BeginQuorumEpochRequest, *kmsg.EndQuorumEpochRequest, *kmsg.UpdateRaftVoterRequest:
 			continue // The quorum answers these.
 		}
 		resp := between(t, env, req)
