@@ -60,10 +60,14 @@ func (s *testShard) send(req kmsg.Request) any {
 // testClient is a member. Its fields are those of its next heartbeat.
 type testClient struct {
 	kmsg.StreamsGroupHeartbeatRequest
+
+	omitsTasks bool // The next heartbeat has null instead of the lists of tasks.
 }
 
 func newTestClient(id, process string) *testClient {
-	c := &testClient{kmsg.StreamsGroupHeartbeatRequest{Version: 1, Group: "g", MemberID: id, ProcessID: &process, RebalanceTimeoutMillis: 20_000}}
+	c := &testClient{StreamsGroupHeartbeatRequest: kmsg.StreamsGroupHeartbeatRequest{
+		Version: 1, Group: "g", MemberID: id, ProcessID: &process, RebalanceTimeoutMillis: 20_000,
+	}}
 	c.dropTasks(epochJoin)
 	return c
 }
@@ -83,6 +87,8 @@ func (s *testShard) sendHeartbeat(c *testClient) *HeartbeatReply {
 		req.Topology = &topology.Topology{Subtopologies: []topology.Subtopology{
 			{SubtopologyID: "0", SourceTopics: []string{"in"}, StateChangelogTopics: []kmsg.TopicInfo{{Topic: "changelog"}}},
 		}}
+	} else if c.omitsTasks {
+		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = nil, nil, nil
 	}
 	return s.send(&req).(*HeartbeatReply)
 }
@@ -185,5 +191,35 @@ func TestTasksOfLostResponseAreSentAgain(t *testing.T) {
 	s.exchangeHeartbeat(c)
 	if got := len(c.listOwnedTasks()); got != int(s.cluster.partitions) {
 		t.Errorf("the member runs %d of %d tasks", got, s.cluster.partitions)
+	}
+}
+
+func (s *testShard) describeGroup() kmsg.StreamsGroupDescribeResponseGroup {
+	req := &kmsg.StreamsGroupDescribeRequest{Version: 1, Groups: []string{"g"}, IncludeTopologyDescription: true}
+	return s.send(req).(*kmsg.StreamsGroupDescribeResponse).Groups[0]
+}
+
+func TestOnlyOffsetsOfExistingTasksAreStored(t *testing.T) {
+	s, c := newTestShard(), newTestClient("a", "a")
+	last := s.cluster.partitions - 1
+	for _, n := range []int32{-1, last, last + 1} {
+		c.TaskOffsets = append(c.TaskOffsets, kmsg.TaskOffset{SubtopologyID: "0", Partition: n})
+	}
+	s.exchangeHeartbeat(c)
+	if got := s.describeGroup().Members[0].TaskOffsets; len(got) != 1 || got[0].Partition != last {
+		t.Errorf("got %v, want only the offset of task %d", got, last)
+	}
+}
+
+func TestDescriptionSharesNoMemoryWithRequest(t *testing.T) {
+	s := newTestShard()
+	s.cluster.settings["streams.topology.description.plugin.class"] = "any"
+	s.exchangeHeartbeat(newTestClient("a", "a"))
+	req := &kmsg.StreamsGroupTopologyDescriptionUpdateRequest{Group: "g", MemberID: "a"}
+	req.TopologyDescription.Subtopologies = []kmsg.TopologyDescriptionSubtopology{{SubtopologyID: "0"}}
+	s.send(req)
+	clear(req.TopologyDescription.Subtopologies)
+	if got := s.describeGroup().TopologyDescription; got == nil || got.Subtopologies[0].SubtopologyID != "0" {
+		t.Errorf("got %+v, want the uploaded description", got)
 	}
 }

@@ -53,7 +53,7 @@ func (g *streamsGroup) describeInto(out *kmsg.StreamsGroupDescribeResponseGroup,
 	}
 	if includeDescription {
 		out.TopologyDescriptionStatus = descriptionNotStored
-		if out.TopologyDescription = g.description.stored; out.TopologyDescription != nil {
+		if out.TopologyDescription = g.description.decodeUpload(); out.TopologyDescription != nil {
 			out.TopologyDescriptionStatus = descriptionAvailable
 		}
 	}

@@ -26,7 +26,9 @@ const (
 // descriptionState holds the graph of an application's processors, which tools show (KIP-1331).
 // Kafka has no record for it, so a new coordinator asks a member to upload it again.
 type descriptionState struct {
-	stored      *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription
+	// upload is the encoded request with the description, or nil. The decoded form can be much larger,
+	// because one unknown tagged field keeps all received bytes in memory.
+	upload      []byte
 	nextRequest time.Time
 	pause       time.Duration
 }
@@ -34,12 +36,21 @@ type descriptionState struct {
 // tryRequestUpload reports whether to ask a member for the description now. If so, it begins a
 // pause, so that the other members do not upload the same description.
 func (d *descriptionState) tryRequestUpload(now time.Time) bool {
-	if d.stored != nil || now.Before(d.nextRequest) {
+	if d.upload != nil || now.Before(d.nextRequest) {
 		return false
 	}
 	d.pause = min(max(2*d.pause, minUploadPause), maxUploadPause)
 	d.nextRequest = now.Add(d.pause)
 	return true
+}
+
+// decodeUpload returns the description, or nil if no member has uploaded it.
+func (d *descriptionState) decodeUpload() *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription {
+	var req kmsg.StreamsGroupTopologyDescriptionUpdateRequest
+	if d.upload == nil || req.ReadFrom(d.upload) != nil {
+		return nil
+	}
+	return (*kmsg.StreamsGroupDescribeResponseGroupTopologyDescription)(&req.TopologyDescription)
 }
 
 // storeDescription handles StreamsGroupTopologyDescriptionUpdate (93), version 0.
@@ -63,10 +74,11 @@ func (c *Coordinator) storeDescription(call group.Call, req *kmsg.StreamsGroupTo
 	if err := validateNodeTypes(req.TopologyDescription); err != nil {
 		return err
 	}
-	if size := len(req.AppendTo(nil)); size > maxDescriptionBytes {
+	upload := req.AppendTo(nil)
+	if size := len(upload); size > maxDescriptionBytes {
 		return group.NewAPIError(kerr.StreamsTopologyDescriptionUpdateFailed, "The description has %d bytes, but the broker stores at most %d.", size, maxDescriptionBytes)
 	}
-	g.description.stored = (*kmsg.StreamsGroupDescribeResponseGroupTopologyDescription)(&req.TopologyDescription)
+	g.description.upload = upload
 	return nil
 }
 

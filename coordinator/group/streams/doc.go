@@ -17,6 +17,8 @@
 //
 //   - A task is active on at most one member. A member owns a task until it confirms the revocation.
 //   - No member gets a task while another member of its process owns that task in any role.
+//     As in Kafka, a static member that returns with another process id is an exception: it keeps
+//     its tasks, and the next target assignment resolves any conflict.
 //   - A member with an old epoch can commit offsets only for tasks that it has owned since that epoch.
 //
 // Like Kafka 4.4, the package assigns no warm-up tasks, and rejects changes of a group's topology

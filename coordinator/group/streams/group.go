@@ -63,7 +63,7 @@ type transientState struct {
 
 	inInitialDelay    bool
 	shutdownRequester string // A member id. The request lasts until the group is empty.
-	endpointsEpoch    int32  // Changes whenever the partitions of any endpoint change.
+	endpointsEpoch    int32  // Changes whenever an endpoint or the tasks of its member change.
 	reportedOffsets   map[string]taskOffsets
 	description       descriptionState
 }
@@ -123,8 +123,8 @@ func newStreamsGroup(id string) *streamsGroup {
 	}
 }
 
-// getOrNewMember returns the member with an id, or a new member that is not yet in the group.
-func (g *streamsGroup) getOrNewMember(id string) member {
+// getMemberOrDefault returns the member with an id, or a new member that is not yet in the group.
+func (g *streamsGroup) getMemberOrDefault(id string) member {
 	if m, ok := g.members[id]; ok {
 		return m
 	}

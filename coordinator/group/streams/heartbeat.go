@@ -107,9 +107,9 @@ func (g *streamsGroup) findMember(id string, instanceID *string) (member, *group
 	return m, nil
 }
 
-// findOrNewGroup returns the group for a heartbeat. A joining member may create the group, also in
+// findOrCreateGroup returns the group for a heartbeat. A joining member may create the group, also in
 // place of a classic group without members.
-func (c *Coordinator) findOrNewGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *group.APIError) {
+func (c *Coordinator) findOrCreateGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *group.APIError) {
 	switch exists := call.HasGroup(req.Group); {
 	case req.MemberEpoch == epochJoin && (!exists || call.IsEmptyClassicGroup(req.Group)):
 		return newStreamsGroup(req.Group), nil
@@ -120,7 +120,7 @@ func (c *Coordinator) findOrNewGroup(call group.Call, req *kmsg.StreamsGroupHear
 }
 
 func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest, reply *HeartbeatReply) *group.APIError {
-	g, err := c.findOrNewGroup(call, req)
+	g, err := c.findOrCreateGroup(call, req)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req 
 }
 
 // admitMember returns the sender of a heartbeat in the state that it had before the heartbeat.
-func (u *update) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskSet) (member, *group.APIError) {
+func (u *groupUpdate) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskSet) (member, *group.APIError) {
 	if req.MemberEpoch != epochJoin {
 		m, err := u.findMember(req.MemberID, req.InstanceID)
 		if err != nil {
@@ -182,11 +182,11 @@ func (u *update) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskS
 	case !isKnownMember && int64(len(u.members)) >= limit:
 		return member{}, group.NewAPIError(kerr.GroupMaxSizeReached, "The streams group has reached its maximum capacity of %d members.", limit)
 	}
-	return u.getOrNewMember(req.MemberID), nil
+	return u.getMemberOrDefault(req.MemberID), nil
 }
 
 // updateMemberMetadata returns the member with the metadata of a heartbeat. Omitted fields keep their values.
-func (u *update) updateMemberMetadata(before member, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest) member {
+func (u *groupUpdate) updateMemberMetadata(before member, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest) member {
 	m := before
 	m.clientID, m.clientHost = rq.ClientID, rq.ClientHost
 	m.instanceID, m.rackID = cmp.Or(req.InstanceID, m.instanceID), cmp.Or(req.RackID, m.rackID)
@@ -219,7 +219,7 @@ func (u *update) updateMemberMetadata(before member, rq group.Request, req *kmsg
 
 // acceptTopology stores the topology of a group's first member. Later members must send the same
 // topology, or one with an older epoch. t is nil unless the member joins.
-func (u *update) acceptTopology(t *topology.Topology) *group.APIError {
+func (u *groupUpdate) acceptTopology(t *topology.Topology) *group.APIError {
 	isSame := func(a, b topology.Subtopology) bool {
 		return bytes.Equal(appendSubtopology(nil, a), appendSubtopology(nil, b))
 	}
@@ -235,7 +235,7 @@ func (u *update) acceptTopology(t *topology.Topology) *group.APIError {
 }
 
 // storeTaskOffsets remembers the changelog offsets in a heartbeat.
-func (u *update) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *group.APIError) {
+func (u *groupUpdate) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *group.APIError) {
 	if req.TaskOffsets == nil && req.TaskEndOffsets == nil {
 		return nil
 	}
@@ -251,16 +251,22 @@ func (u *update) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (err *
 	return nil
 }
 
-// parseTaskOffsets returns the previous offsets if the list is null. It ignores unknown subtopologies,
+// parseTaskOffsets returns the previous offsets if the list is null. It ignores tasks that do not exist,
 // whose state an older version of the application may have left on the member's disk.
 func (g *streamsGroup) parseTaskOffsets(list []kmsg.TaskOffset, previous map[topology.Task]int64) (map[topology.Task]int64, *group.APIError) {
 	if list == nil {
 		return previous, nil
 	}
-	offsets := make(map[topology.Task]int64)
+	offsets, taskCounts := make(map[topology.Task]int64), make(map[string]int32)
 	for _, o := range list {
 		s, ok := g.topology.byID[o.SubtopologyID]
 		if !ok {
+			continue
+		}
+		if _, counted := taskCounts[s.SubtopologyID]; !counted {
+			taskCounts[s.SubtopologyID] = g.plan.CountInputPartitions(s)
+		}
+		if o.Partition < 0 || o.Partition >= taskCounts[s.SubtopologyID] {
 			continue
 		}
 		task := topology.Task{Subtopology: s.SubtopologyID, Partition: o.Partition}
@@ -272,7 +278,7 @@ func (g *streamsGroup) parseTaskOffsets(list []kmsg.TaskOffset, previous map[top
 	return offsets, nil
 }
 
-func (u *update) fillHeartbeatReply(reply *HeartbeatReply, req *kmsg.StreamsGroupHeartbeatRequest, before, m member, owned taskSet) {
+func (u *groupUpdate) fillHeartbeatReply(reply *HeartbeatReply, req *kmsg.StreamsGroupHeartbeatRequest, before, m member, owned taskSet) {
 	reply.MemberEpoch, reply.MissingTopics = m.epoch, u.plan.MissingTopics
 	reply.HeartbeatIntervalMillis = int32(u.settings.getInt("heartbeat.interval.ms"))
 	reply.TaskOffsetIntervalMillis = int32(u.settings.getInt("task.offset.interval.ms"))

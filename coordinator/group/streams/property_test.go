@@ -82,6 +82,10 @@ func (s *simulation) runRandomStep(step int) {
 		s.cluster.settings["streams.num.standby.replicas"] = strconv.Itoa(s.rand.IntN(3))
 		s.cluster.settings["streams.assignment.interval.ms"] = strconv.Itoa(s.rand.IntN(2) * 1000)
 		s.cluster.settings["streams.initial.rebalance.delay.ms"] = strconv.Itoa(s.rand.IntN(2) * 3000)
+	case 10, 11, 12, 13: // Most heartbeats of the Java client do not report its tasks.
+		c.omitsTasks = true
+		s.exchangeHeartbeat(c)
+		c.omitsTasks = false
 	default:
 		s.exchangeHeartbeat(c)
 	}

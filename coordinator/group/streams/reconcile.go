@@ -6,9 +6,9 @@ import "maps"
 type memberState int8
 
 const (
-	stable     memberState = 1 // The member has all tasks of its epoch.
-	unrevoked  memberState = 2 // The member must confirm that it has given up tasks.
-	unreleased memberState = 3 // Other members still own tasks of this member's target.
+	stable             memberState = 1 // The member has all tasks of its epoch.
+	awaitingRevocation memberState = 2 // The member must confirm that it has given up tasks.
+	awaitingRelease    memberState = 3 // Other members still own tasks of this member's target.
 )
 
 // currentAssignment is a member's progress towards its target assignment.
@@ -36,10 +36,10 @@ func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAss
 		return m.currentAssignment
 	}
 	target, blocked := g.targets[m.id], g.findBlockedTasks(m)
-	next := currentAssignment{epoch: m.epoch, previousEpoch: m.epoch, state: unrevoked}
+	next := currentAssignment{epoch: m.epoch, previousEpoch: m.epoch, state: awaitingRevocation}
 	next.assigned, next.revoking = splitKeptAndRevokedTasks(m.assigned, target, blocked)
 	if mayStillOwn(next.revoking) {
-		if m.state == unrevoked { // The member has completed one revocation and begins the next.
+		if m.state == awaitingRevocation { // The member has completed one revocation and begins the next.
 			next.epoch++
 		}
 		return next
@@ -49,7 +49,7 @@ func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAss
 		switch {
 		case next.assigned.contains(wanted):
 		case blocked.contains(wanted):
-			next.state = unreleased
+			next.state = awaitingRelease
 		case wanted.role == active:
 			delete(next.assigned, taskCopy{wanted.Task, standby})
 			delete(next.assigned, taskCopy{wanted.Task, warmup})

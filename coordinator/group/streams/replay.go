@@ -44,7 +44,7 @@ func (g *streamsGroup) replayValue(recordType int16, memberID string, r *flex.Re
 	case keyGroup:
 		g.readGroupRecord(r)
 	case keyMember:
-		m := g.getOrNewMember(memberID)
+		m := g.getMemberOrDefault(memberID)
 		m.memberMetadata = readStruct(r, readMemberMetadata)
 		g.members[memberID] = m
 	case keyTargetEpoch:
@@ -53,7 +53,7 @@ func (g *streamsGroup) replayValue(recordType int16, memberID string, r *flex.Re
 		g.targets[memberID] = readTasks(r, 0)
 		r.ReadTaggedFields(nil)
 	case keyCurrentAssignment:
-		m := g.getOrNewMember(memberID)
+		m := g.getMemberOrDefault(memberID)
 		m.currentAssignment = readStruct(r, readCurrentAssignment)
 		g.members[memberID] = m
 	case keyTopology:

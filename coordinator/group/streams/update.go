@@ -15,26 +15,26 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// update is a draft of a group's next state, and the records that lead to it. If a request fails,
+// groupUpdate is a draft of a group's next state, and the records that lead to it. If a request fails,
 // its update is dropped. Methods that set timers may therefore run only after all checks.
-type update struct {
+type groupUpdate struct {
 	streamsGroup
 
-	coordinator *Coordinator
-	call        group.Call
-	settings    settings
-	records     []coordinator.Record
-	ownsMaps    bool // The maps members and targets are copies, which the update may modify.
+	coordinator   *Coordinator
+	call          group.Call
+	settings      settings
+	records       []coordinator.Record
+	hasCopiedMaps bool // The maps members and targets are copies, which the update may modify.
 	// needsNewEpoch is set if anything has changed on which the assignment depends.
 	needsNewEpoch bool
 }
 
-func (c *Coordinator) beginUpdate(call group.Call, g *streamsGroup) *update {
-	return &update{streamsGroup: *g, coordinator: c, call: call, settings: c.getSettings(call, g.id)}
+func (c *Coordinator) beginUpdate(call group.Call, g *streamsGroup) *groupUpdate {
+	return &groupUpdate{streamsGroup: *g, coordinator: c, call: call, settings: c.getSettings(call, g.id)}
 }
 
 // apply queues the records and stores the transient state.
-func (u *update) apply() {
+func (u *groupUpdate) apply() {
 	groups := u.coordinator.groups
 	g := groups[u.id]
 	if g == nil {
@@ -53,46 +53,46 @@ func (u *update) apply() {
 
 // addRecords must be called before the draft's members or targets change, because it copies these maps.
 // Most heartbeats write no record and copy nothing.
-func (u *update) addRecords(records ...coordinator.Record) {
-	if !u.ownsMaps {
-		u.members, u.targets, u.ownsMaps = maps.Clone(u.members), maps.Clone(u.targets), true
+func (u *groupUpdate) addRecords(records ...coordinator.Record) {
+	if !u.hasCopiedMaps {
+		u.members, u.targets, u.hasCopiedMaps = maps.Clone(u.members), maps.Clone(u.targets), true
 	}
 	u.records = append(u.records, records...)
 }
 
-func (u *update) writeMemberMetadata(m member) {
+func (u *groupUpdate) writeMemberMetadata(m member) {
 	u.addRecords(encodeMemberRecord(u.id, m))
 	u.members[m.id] = m
 }
 
-func (u *update) writeCurrentAssignment(m member) {
+func (u *groupUpdate) writeCurrentAssignment(m member) {
 	u.addRecords(encodeCurrentAssignmentRecord(u.id, m))
 	u.members[m.id] = m
 }
 
-func (u *update) writeTarget(memberID string, tasks taskSet) {
+func (u *groupUpdate) writeTarget(memberID string, tasks taskSet) {
 	u.addRecords(encodeTargetRecord(u.id, memberID, tasks))
 	u.targets[memberID] = tasks
 }
 
-func (u *update) writeTargetEpoch(timeMs int64) {
+func (u *groupUpdate) writeTargetEpoch(timeMs int64) {
 	u.targetEpoch, u.targetTimeMs = u.epoch, timeMs
 	u.addRecords(u.encodeTargetEpochRecord())
 }
 
-func (u *update) writeNextGroupEpoch() {
+func (u *groupUpdate) writeNextGroupEpoch() {
 	u.epoch++
 	u.addRecords(u.encodeGroupRecord())
 }
 
-func (u *update) writeMemberTombstones(id string) {
+func (u *groupUpdate) writeMemberTombstones(id string) {
 	u.addRecords(flex.Tombstone(keyCurrentAssignment, u.id, id), flex.Tombstone(keyTarget, u.id, id), flex.Tombstone(keyMember, u.id, id))
 	delete(u.members, id)
 	delete(u.targets, id)
 }
 
 // removeMember releases a member's tasks. The next heartbeat of another member assigns them.
-func (u *update) removeMember(m member, reason string) {
+func (u *groupUpdate) removeMember(m member, reason string) {
 	u.call.Logger().Info("member was removed", slog.String("group", u.id), slog.String("member", m.id), slog.String("reason", reason))
 	u.writeMemberTombstones(m.id)
 	u.writeNextGroupEpoch()
@@ -109,7 +109,7 @@ func (u *update) removeMember(m member, reason string) {
 
 // suspendStaticMember keeps a member's tasks for the next member with its instance id. That member
 // begins with epoch 0, so the epochs of the tasks are reset.
-func (u *update) suspendStaticMember(m member) {
+func (u *groupUpdate) suspendStaticMember(m member) {
 	m.epoch, m.revoking, m.assigned = epochTemporaryLeave, nil, maps.Clone(m.assigned)
 	for task := range m.assigned {
 		m.assigned[task] = 0
@@ -119,7 +119,7 @@ func (u *update) suspendStaticMember(m member) {
 }
 
 // replaceStaticMember gives a suspended member the id with which it has joined again.
-func (u *update) replaceStaticMember(m member, newID string) member {
+func (u *groupUpdate) replaceStaticMember(m member, newID string) member {
 	target := u.targets[m.id]
 	u.writeMemberTombstones(m.id)
 	if _, taken := u.members[newID]; taken { // The tasks of the overwritten member need a new owner.
@@ -133,7 +133,7 @@ func (u *update) replaceStaticMember(m member, newID string) member {
 }
 
 // refreshPlan compares the topology with the cluster's topics, if these have changed.
-func (u *update) refreshPlan() *group.APIError {
+func (u *groupUpdate) refreshPlan() *group.APIError {
 	cluster := u.call.Cluster()
 	if u.plan != nil && u.planVersion == cluster.Version() {
 		return nil
@@ -161,7 +161,7 @@ func (u *update) refreshPlan() *group.APIError {
 
 // updateTargets computes a target assignment if the group has a new epoch. If that must wait, it
 // returns the reason.
-func (u *update) updateTargets() *topology.Status {
+func (u *groupUpdate) updateTargets() *topology.Status {
 	nowMs := u.call.Now().UnixMilli()
 	switch ageMs := nowMs - u.targetTimeMs; { // The age is negative if the clock was set back.
 	case u.inInitialDelay:
@@ -190,7 +190,7 @@ func (u *update) updateTargets() *topology.Status {
 	return nil
 }
 
-func (u *update) runAssignor(memberIDs []string) []sticky.Assignment {
+func (u *groupUpdate) runAssignor(memberIDs []string) []sticky.Assignment {
 	var members []sticky.Member
 	for _, id := range memberIDs {
 		m := u.members[id]
@@ -206,14 +206,14 @@ func (u *update) runAssignor(memberIDs []string) []sticky.Assignment {
 }
 
 // reconcileMember moves a member one step towards its target and returns the changed member.
-func (u *update) reconcileMember(m member, owned taskSet) member {
+func (u *groupUpdate) reconcileMember(m member, owned taskSet) member {
 	next := u.computeNextAssignment(m, owned)
 	if next.equals(m.currentAssignment) {
 		return m
 	}
 	m.currentAssignment = next
 	u.writeCurrentAssignment(m)
-	if timer := (timerKey{revocationTimer, u.id, m.id}); m.state == unrevoked {
+	if timer := (timerKey{revocationTimer, u.id, m.id}); m.state == awaitingRevocation {
 		u.call.SetTimer(timer, time.Duration(m.rebalanceTimeoutMs)*time.Millisecond)
 	} else {
 		u.call.CancelTimer(timer)

@@ -90,7 +90,7 @@ func (a currentAssignment) validateEpoch(epoch int32, owned taskSet) *group.APIE
 		return group.NewAPIError(kerr.FencedMemberEpoch, format, "greater", epoch, a.epoch)
 	case epoch < a.epoch && (epoch != a.previousEpoch || owned == nil || !owned.isSubsetOf(a.assigned)):
 		return group.NewAPIError(kerr.FencedMemberEpoch, format, "smaller", epoch, a.epoch)
-	case a.state < stable || a.state > unreleased:
+	case a.state < stable || a.state > awaitingRelease:
 		return group.NewAPIError(kerr.FencedMemberEpoch, "A newer release has written the state of the member. The member must abandon all its tasks and rejoin.")
 	}
 	return nil

@@ -41,6 +41,15 @@ type Plan struct {
 	MissingTopics []kmsg.TopicInfo
 }
 
+// CountInputPartitions returns the size of the largest existing input topic of a subtopology.
+// Unlike TaskCounts, it is also known if the plan has a problem.
+func (p *Plan) CountInputPartitions(s Subtopology) (n int32) {
+	for _, topic := range InputTopics(s) {
+		n = max(n, p.Partitions[topic])
+	}
+	return n
+}
+
 // resolver derives the numbers of partitions of internal topics.
 type resolver struct {
 	subtopologies []Subtopology
@@ -219,7 +228,7 @@ func (r *resolver) checkInternalTopics() ([]kmsg.TopicInfo, *Status) {
 		for _, t := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
 			t.NumPartitions = r.wanted[t.Topic]
 			if found := r.existing[t.Topic]; found == 0 {
-				byName[t.Topic] = t
+				byName[t.Topic] = copyWithoutUnknownTags(t)
 			} else if found != t.NumPartitions {
 				return nil, NewStatus(StatusIncorrectlyPartitioned,
 					"Existing topic %s has different number of partitions: expected %d, found %d", t.Topic, t.NumPartitions, found)
@@ -231,6 +240,16 @@ func (r *resolver) checkInternalTopics() ([]kmsg.TopicInfo, *Status) {
 	}
 	missing := slices.SortedFunc(maps.Values(byName), func(a, b kmsg.TopicInfo) int { return cmp.Compare(a.Topic, b.Topic) })
 	return missing, NewStatus(StatusMissingInternalTopics, "Internal topics are missing: %s", AbbreviateList(TopicNames(missing), "additional topics"))
+}
+
+// copyWithoutUnknownTags returns a copy that a plan may keep. An unknown tagged field would keep
+// all bytes of the client's request in memory.
+func copyWithoutUnknownTags(t kmsg.TopicInfo) kmsg.TopicInfo {
+	t.UnknownTags, t.Configs = kmsg.Tags{}, slices.Clone(t.Configs)
+	for i := range t.Configs {
+		t.Configs[i].UnknownTags = kmsg.Tags{}
+	}
+	return t
 }
 
 // AbbreviateList formats a list for a status. It shows three items, and counts the rest with the given noun.

@@ -47,3 +47,18 @@ func TestResolve(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanKeepsNoUnknownTags(t *testing.T) {
+	var tags kmsg.Tags
+	tags.Set(9, []byte("a part of the request"))
+	s := Subtopology{SourceTopics: []string{"in"}, StateChangelogTopics: []kmsg.TopicInfo{
+		{Topic: "changelog", UnknownTags: tags, Configs: []kmsg.TopicInfoConfig{{Key: "k", UnknownTags: tags}}},
+	}}
+	plan, err := Resolve(&Topology{Subtopologies: []Subtopology{s}}, func(topic string) int32 { return map[string]int32{"in": 2}[topic] })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := plan.MissingTopics[0]; got.UnknownTags.Len()+got.Configs[0].UnknownTags.Len() != 0 || got.Configs[0].Key != "k" {
+		t.Errorf("got %+v, want the config and no tags", got)
+	}
+}
