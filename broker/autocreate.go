@@ -20,7 +20,7 @@ import (
 const recreateDelay = 200 * time.Millisecond
 
 // autoCreateTopic creates a topic for a Metadata request, using the broker's defaults. As in Kafka,
-// the controller's defaults apply only to CreateTopics.
+// the controller's defaults apply only to CreateTopics, and an internal topic gets its own settings.
 func (r *runningNode) autoCreateTopic(ctx context.Context, topic string, send api.ControllerSender) error {
 	if r.control.deletions.contains(topic, time.Now()) {
 		return kerr.UnknownTopicOrPartition
@@ -29,6 +29,11 @@ func (r *runningNode) autoCreateTopic(ctx context.Context, topic string, send ap
 	t.Topic = topic
 	t.NumPartitions = int32(r.settings.values.Int("num.partitions"))
 	t.ReplicationFactor = int16(r.settings.values.Int("default.replication.factor"))
+	for _, c := range []*shardedCoordinator{r.groups.shardedCoordinator, r.txns.shardedCoordinator, r.shareCoordinator.shardedCoordinator} {
+		if c.topic.Topic == topic {
+			t = c.topicToCreate()
+		}
+	}
 	return createTopicWithSender(ctx, r.control, t, send)
 }
 

@@ -36,6 +36,22 @@ func TestAutoCreateUsesSettingsOfBroker(t *testing.T) {
 	})
 }
 
+// With the default settings, retention would delete the records of the coordinators.
+func TestAutoCreateUsesSettingsOfInternalTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		for _, prefix := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
+			n.extra[prefix+".num.partitions"], n.extra[prefix+".replication.factor"] = "5", "2"
+		}
+		n.launch(1, "broker,controller")
+		n.launch(2, "broker,controller")
+		n.await(1, 2)
+		for _, topic := range []string{offsetsTopic, transactionsTopic, shareStateTopic} {
+			n.wantShape(1, topic, 5, 2)
+		}
+	})
+}
+
 func TestFirstTopicsWaitForBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)

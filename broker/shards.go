@@ -17,7 +17,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// shardedCoordinator is the common part of the group coordinator and the transaction coordinator. It
+// shardedCoordinator is the common part of the group, transaction and share coordinators. It
 // manages an internal topic and runs one shard (a coordinator state machine) for each
 // partition of the topic that this broker leads. Its methods may be called concurrently.
 type shardedCoordinator struct {
@@ -101,15 +101,20 @@ func (p *shardedCoordinator) FindCoordinator(ctx context.Context, key string) (i
 	return at.Leader, nil
 }
 
-// createInternalTopic creates the coordinator's internal topic and waits until the coordinator
-// shards have loaded it. Kafka does not wait: it answers COORDINATOR_NOT_AVAILABLE, and clients
-// retry.
-func (p *shardedCoordinator) createInternalTopic(ctx context.Context) error {
+// topicToCreate returns the internal topic as it should be created with the brokers that run now.
+func (p *shardedCoordinator) topicToCreate() kmsg.CreateTopicsRequestTopic {
 	t := p.topic
 	if p.fewerReplicas {
 		t.ReplicationFactor = min(t.ReplicationFactor, max(p.control.countLiveBrokers(), 1))
 	}
-	if err := createTopic(ctx, p.control, t); err != nil {
+	return t
+}
+
+// createInternalTopic creates the coordinator's internal topic and waits until the coordinator
+// shards have loaded it. Kafka does not wait: it answers COORDINATOR_NOT_AVAILABLE, and clients
+// retry.
+func (p *shardedCoordinator) createInternalTopic(ctx context.Context) error {
+	if err := createTopic(ctx, p.control, p.topicToCreate()); err != nil {
 		return err
 	}
 	return p.runtime.WaitUntilLoaded(ctx)
