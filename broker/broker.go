@@ -331,7 +331,8 @@ func (r *runningNode) startController(ctx context.Context) error {
 		err = r.checkVotersMatchQuorum(ctx)
 	}
 	if err == nil && r.settings.isSingleNode() {
-		err = r.control.restoreTopics(ctx, r.store, r.meta, offsetsTopicCreateRequest(r.settings), txnStateTopicCreateRequest(r.settings))
+		err = r.control.restoreTopics(ctx, r.store, r.meta,
+			offsetsTopicCreateRequest(r.settings), txnStateTopicCreateRequest(r.settings), shareStateTopicCreateRequest(r.settings))
 	}
 	if errors.Is(err, errNoMetadata) || errors.Is(err, quorum.ErrStopped) {
 		return <-r.fatal // The error from node.Run or followMetadataLog.
@@ -400,7 +401,7 @@ func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	return r.member.awaitState(ctx, lifecycle.Recovery)
 }
 
-// createReplicasAndCoordinators creates the replica manager and the group and transaction coordinators. They do
+// createReplicasAndCoordinators creates the replica manager and the three coordinators. They do
 // not lead any partition yet.
 func (r *runningNode) createReplicasAndCoordinators() {
 	r.groups = newGroupCoordinator(r.settings, r.control, r.cfg)

@@ -20,8 +20,8 @@ func (r *runningNode) newMetricsNode() *metrics.Node {
 		State:    func() int { return int(r.checkHealth().State) },
 		Replicas: r.replicas, Fetchers: r.fetchers, FetchSessions: r.clientEnv.Fetches.Stats,
 		Groups: r.groups.runtime, Transactions: r.txns.runtime, TransactionLoadTime: &r.txns.loadTime,
-		ShareState: r.shareState,
-		Lag:        lag.Meter{NodeID: r.meta.NodeID, Replicas: r.replicas, Send: r.lagClients.Do},
+		ShareState: r.shareState, ShareCoordinator: r.shareCoordinator.runtime,
+		Lag: lag.Meter{NodeID: r.meta.NodeID, Replicas: r.replicas, Send: r.lagClients.Do},
 	}
 	return node
 }

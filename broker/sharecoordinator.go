@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/sharestate"
@@ -13,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// shareStateTopic is the topic that stores how far share groups have come.
+// shareStateTopic is the topic that stores the progress of share groups.
 const shareStateTopic = "__share_group_state"
 
 // shareCoordinator is the share coordinator of this process. It runs one shard for each partition of
@@ -42,10 +44,22 @@ func newShareGroups(s *settings, control *controlPlane) *sharegroup.Groups {
 	})
 }
 
+// shareStateTopicCreateRequest returns the request that creates __share_group_state.
+func shareStateTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
+	v := s.values
+	return internalTopicCreateRequest(shareStateTopic,
+		v.Int("share.coordinator.state.topic.num.partitions"), v.Int("share.coordinator.state.topic.replication.factor"),
+		[2]string{"cleanup.policy", "delete"},
+		[2]string{"compression.type", "producer"},
+		[2]string{"min.insync.replicas", v("share.coordinator.state.topic.min.isr")},
+		[2]string{"retention.ms", "-1"},
+		[2]string{"segment.bytes", v("share.coordinator.state.topic.segment.bytes")},
+	)
+}
+
 // setUpShareCoordinator creates the share coordinator and its client, and connects the group
 // coordinator to that client.
 func (r *runningNode) setUpShareCoordinator() {
-	const replicationFactor = "share.coordinator.state.topic.replication.factor"
 	v := r.settings.values
 	cfg := share.Config{
 		UpdatesPerSnapshot:   int(v.Int("share.coordinator.snapshot.update.records.per.snapshot")),
@@ -53,16 +67,9 @@ func (r *runningNode) setUpShareCoordinator() {
 		ColdSnapshotInterval: v.DurationFromMillis("share.coordinator.cold.partition.snapshot.interval.ms"),
 		CountPartitions:      func(id [16]byte) int32 { return sharestate.CountPartitions(r.control.image.Load(), id) },
 	}
-	topic := internalTopicCreateRequest(shareStateTopic, v.Int("share.coordinator.state.topic.num.partitions"), v.Int(replicationFactor),
-		[2]string{"cleanup.policy", "delete"},
-		[2]string{"compression.type", "producer"},
-		[2]string{"min.insync.replicas", v("share.coordinator.state.topic.min.isr")},
-		[2]string{"retention.ms", "-1"},
-		[2]string{"segment.bytes", v("share.coordinator.state.topic.segment.bytes")},
-	)
 	r.shareCoordinator = &shareCoordinator{
 		peers: newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load),
-		shardedCoordinator: newShardedCoordinator(topic, r.control, coordinator.Options{
+		shardedCoordinator: newShardedCoordinator(shareStateTopicCreateRequest(r.settings), r.control, coordinator.Options{
 			Name:     "share",
 			NewShard: func(int32) coordinator.Shard { return share.New(cfg) },
 			Deliver: func(partition, _ int32, message any) {
@@ -73,7 +80,7 @@ func (r *runningNode) setUpShareCoordinator() {
 			Metrics:       coordinator.NewMetrics(r.cfg.Metrics, "share"),
 		}),
 	}
-	r.shareCoordinator.fewerReplicas = r.settings.allowsFewerInternalTopicReplicas(replicationFactor)
+	r.shareCoordinator.fewerReplicas = r.settings.allowsFewerInternalTopicReplicas("share.coordinator.state.topic.replication.factor")
 	r.shareState = sharestate.NewClient(sharestate.Options{
 		NodeID: r.meta.NodeID, Logger: r.log, Shares: r.shareCoordinator, Groups: r.groups, ErrorCode: api.CoordinatorErrorCode,
 		Image: r.control.image.Load, Send: r.shareCoordinator.peers.Do, HighWatermark: r.readLeaderHighWatermark,

@@ -120,6 +120,7 @@ func readGroupsByStateAndType(s *scrape, emit emitFunc) {
 func readUnavailableShards(s *scrape, emit emitFunc) {
 	emit(float64(s.groups().unavailable), labels{"group"})
 	emit(float64(s.transactions().unavailable), labels{"transaction"})
+	emit(float64(s.shareShards().unavailable), labels{"share"})
 }
 
 func overTransactionShards[N number](combine func(a, b float64) float64, value func(txn.Summary) N) source {

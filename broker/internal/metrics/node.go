@@ -53,6 +53,7 @@ type Broker struct {
 	FetchSessions        func() session.CacheStats
 	Groups, Transactions *coordinator.Runtime
 	TransactionLoadTime  *instrument.Durations
+	ShareCoordinator     *coordinator.Runtime
 	ShareState           *sharestate.Client
 	Lag                  lag.Meter
 }

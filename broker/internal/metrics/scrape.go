@@ -20,6 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/controller"
 	"github.com/moldau-broker/moldau/coordinator/group"
+	"github.com/moldau-broker/moldau/coordinator/share"
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
@@ -52,6 +53,7 @@ type scrape struct {
 	lags         func() groupLags
 	transactions func() shardReplies[txn.Summary]
 	requests     func() []instrument.RequestStats
+	shareShards  func() shardReplies[share.Result]
 	quotaUsage   func() map[quota.Account]quota.Usage
 }
 
@@ -71,6 +73,10 @@ func newScrape(ctx context.Context, n *Node) *scrape {
 	s.lags = sync.OnceValue(func() groupLags { return s.measureLags(ctx) })
 	s.transactions = sync.OnceValue(func() shardReplies[txn.Summary] {
 		return queryShards[txn.Summary](ctx, n.Broker.Transactions, txn.SummaryRequest{})
+	})
+	s.shareShards = sync.OnceValue(func() shardReplies[share.Result] {
+		// The request names no partition. Any reply shows that a shard works.
+		return queryShards[share.Result](ctx, n.Broker.ShareCoordinator, share.Request{Operation: share.ReadSummary})
 	})
 	s.requests = sync.OnceValue(func() []instrument.RequestStats { return n.Server.Requests.Stats(time.Now()) })
 	s.quotaUsage = sync.OnceValue(func() map[quota.Account]quota.Usage { return n.Quotas.UsageByAccount(s.now) })
