@@ -20,9 +20,9 @@ const (
 	coldSnapshotTimer timerKey = "cold snapshots"
 )
 
-// cleanupBytes is the size at which a batch of cold snapshots ends. It is far below any sensible
+// cleanupBatchBytes is the size at which a batch of cold snapshots ends. It is far below any sensible
 // max.message.bytes, and lets requests run between batches.
-const cleanupBytes = 128 << 10
+const cleanupBatchBytes = 128 << 10
 
 // OnLoaded implements coordinator.Shard. A shard has no timers until its log has a record.
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) (eff coordinator.Effects) {
@@ -83,7 +83,7 @@ func (s *Shard) cleanUpColdStates(m coordinator.ShardCallContext) coordinator.Ef
 			record = snapshotRecord(k, stored)
 		}
 		eff.Records = append(eff.Records, record)
-		if writtenBytes += len(record.Key) + len(record.Value); writtenBytes >= cleanupBytes {
+		if writtenBytes += len(record.Key) + len(record.Value); writtenBytes >= cleanupBatchBytes {
 			eff.Timers[0].At = m.Now
 			break
 		}

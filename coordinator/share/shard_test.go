@@ -158,7 +158,7 @@ func TestStatesFollowModel(t *testing.T) {
 
 func TestIdleLogShrinksToOneSnapshotPerState(t *testing.T) {
 	s := newTestShard(500)
-	k := Key{Group: strings.Repeat("g", cleanupBytes/30)} // The snapshots need several batches.
+	k := Key{Group: strings.Repeat("g", cleanupBatchBytes/30)} // The snapshots need several batches.
 	for k.Partition = range s.partitions {
 		s.SubmitInput(Request{Key: k, Operation: Initialize})
 		s.SubmitInput(Request{Key: k, Operation: Write})

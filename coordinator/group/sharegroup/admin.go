@@ -155,8 +155,13 @@ type GroupDeletionRequest struct{ Group string }
 
 func (gs *Groups) beginGroupDeletion(c group.Call, id string) Deletion {
 	g := gs.groups[id]
-	if g == nil || !g.IsEmpty() {
+	switch {
+	case g == nil:
 		return Deletion{}
+	case !g.IsEmpty():
+		// The request must end here. If the last member left next, the group would be deleted without
+		// its states, and their epochs would fence a new group with the same id.
+		return Deletion{ErrorCode: kerr.NonEmptyGroup.Code}
 	}
 	return gs.beginDeletion(c, g, g.partitions.sortedTopicIDs(func(stateTopic) bool { return true }))
 }

@@ -56,9 +56,9 @@ type shareGroup struct {
 
 	// calls holds the last call to the share coordinator for each topic.
 	calls map[assign.TopicID]stateCall
-	// settledAt is the version of the cluster metadata at which a heartbeat found nothing to do for the
+	// settledMetadataVersion is the version of the cluster metadata at which a heartbeat found nothing to do for the
 	// group as a whole. Every record resets it to 0. It makes the usual heartbeat cheap.
-	settledAt int64
+	settledMetadataVersion int64
 }
 
 // member is a member of a share group. Its slice and map are never modified in place.
@@ -196,7 +196,7 @@ func (gs *Groups) OnLoaded(c group.Call) {
 		}
 		for topicID, topic := range g.partitions {
 			if topic.deleting { // The previous coordinator may still be deleting, and no epoch fences that.
-				gs.noteStateCall(c, g, topicID)
+				gs.markStateCallRunning(c, g, topicID)
 			}
 		}
 	}

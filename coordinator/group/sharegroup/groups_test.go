@@ -176,3 +176,11 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 		t.Error(diff)
 	}
 }
+
+func TestGroupDeletionEndsIfTheGroupHasMembers(t *testing.T) {
+	c := newTestCoordinator()
+	c.heartbeat("a", epochJoins, "t")
+	if diff := cmp.Diff(Deletion{ErrorCode: kerr.NonEmptyGroup.Code}, c.submit(GroupDeletionRequest{"g"})); diff != "" {
+		t.Error(diff)
+	}
+}

@@ -117,11 +117,11 @@ func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, re
 		c.Write(record)
 	}
 	next, newSubscription := g, !slices.Equal(m.topics, old.topics)
-	if version := c.Cluster().Version(); newSubscription || g.settledAt != version {
+	if version := c.Cluster().Version(); newSubscription || g.settledMetadataVersion != version {
 		next = g.newDraft()
 		next.members[id] = m
 		if gs.updateGroup(c, next, newSubscription) {
-			g.settledAt = version
+			g.settledMetadataVersion = version
 		}
 	}
 	if m.epoch != next.assignmentEpoch {

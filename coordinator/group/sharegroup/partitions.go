@@ -56,7 +56,7 @@ type stateCall struct {
 	deadline time.Time // Until then, heartbeats begin no other call. It is zero after the call has ended.
 }
 
-func (gs *Groups) noteStateCall(c group.Call, g *shareGroup, topic assign.TopicID) {
+func (gs *Groups) markStateCallRunning(c group.Call, g *shareGroup, topic assign.TopicID) {
 	earlier := g.calls[topic]
 	g.calls[topic] = stateCall{epoch: g.epoch, deadline: c.Now().Add(gs.cfg.RetryInterval)}
 	c.OnRejected(func(int16) { g.calls[topic] = earlier })
@@ -121,7 +121,7 @@ func (gs *Groups) beginInitialization(c group.Call, g *shareGroup, offsets Start
 			name: topic.Name, initialized: next[id].initialized,
 			initializing: sortedUnion(next[id].initializing, slices.Collect(maps.Keys(partitions))),
 		}
-		gs.noteStateCall(c, g, id)
+		gs.markStateCallRunning(c, g, id)
 	}
 	c.Write(statePartitionsRecord(g.id, next))
 	return Initialization{Group: g.id, StateEpoch: g.epoch, StartOffsets: offsets}
@@ -191,7 +191,7 @@ func (gs *Groups) beginDeletion(c group.Call, g *shareGroup, topics []assign.Top
 	next := maps.Clone(g.partitions)
 	for _, id := range topics {
 		next[id] = stateTopic{name: next[id].name, deleting: true}
-		gs.noteStateCall(c, g, id)
+		gs.markStateCallRunning(c, g, id)
 	}
 	if len(topics) > 0 {
 		c.Write(statePartitionsRecord(g.id, next))
@@ -199,7 +199,8 @@ func (gs *Groups) beginDeletion(c group.Call, g *shareGroup, topics []assign.Top
 	return Deletion{Group: g.id, Topics: topics}
 }
 
-// finishDeletion forgets the topics whose states are gone. The client can delete the others again.
+// finishDeletion forgets the topics whose states are gone. The client can delete the others again
+// after Config.RetryInterval, because a request that timed out may still take effect until then.
 func (gs *Groups) finishDeletion(c group.Call, result DeletionResult) {
 	if g := gs.groups[result.Group]; g != nil {
 		c.Write(g.RecordsToForgetTopics(slices.DeleteFunc(slices.Clone(result.Topics), func(id assign.TopicID) bool {

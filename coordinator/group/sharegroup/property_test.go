@@ -138,7 +138,7 @@ func (w *world) checkCompactedLog() {
 		}
 	}
 	got, want := *restored.groups[w.groupID], *w.groups.groups[w.groupID]
-	if want.calls, want.settledAt = nil, 0; fmt.Sprint(got) != fmt.Sprint(want) {
+	if want.calls, want.settledMetadataVersion = nil, 0; fmt.Sprint(got) != fmt.Sprint(want) {
 		w.t.Fatalf("the compacted log gives %+v, want %+v", got, want)
 	}
 }

@@ -134,7 +134,7 @@ func (gs *Groups) Replay(_ coordinator.RecordMetadata, recordType int16, r coord
 }
 
 func (g *shareGroup) replayValue(recordType int16, memberID string, v *flex.Reader) {
-	g.settledAt = 0
+	g.settledMetadataVersion = 0
 	switch m := g.members[memberID]; recordType {
 	case keyMember:
 		m.rack, m.clientID, m.clientHost = v.CompactNullableString(), v.CompactString(), v.CompactString()
@@ -167,7 +167,7 @@ func (gs *Groups) replayTombstone(recordType int16, groupID, memberID string) {
 	if g == nil {
 		return
 	}
-	g.settledAt = 0
+	g.settledMetadataVersion = 0
 	switch recordType {
 	case keyMember:
 		delete(g.members, memberID)
