@@ -11,6 +11,7 @@ package sharestate
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -97,9 +98,21 @@ func (c *Client) Serve(ctx context.Context, req kmsg.Request) kmsg.Response {
 	if len(requests) == 0 || requests[0].Group == "" {
 		return req.ResponseKind() // Kafka, too, answers with an empty response.
 	}
+	if requests[0].Operation == share.Read {
+		requests = removeRepeatedPartitions(requests) // Each repetition would add a whole state to the response.
+	}
 	return buildResponse(req, requests, runInParallel(requests, func(r share.Request) share.Result {
 		return c.callLocalShard(ctx, r.String(), r)
 	}))
+}
+
+func removeRepeatedPartitions(requests []share.Request) []share.Request {
+	seen := map[share.Key]bool{}
+	return slices.DeleteFunc(requests, func(r share.Request) bool {
+		repeated := seen[r.Key]
+		seen[r.Key] = true
+		return repeated
+	})
 }
 
 // Reject answers a request of the five state APIs with the same error for all partitions.

@@ -104,3 +104,11 @@ func TestRequestsAreRetriedForALimitedTime(t *testing.T) {
 		})
 	}
 }
+
+func TestRepeatedPartitionIsReadOnce(t *testing.T) {
+	c := NewClient(Options{Shares: shardOnNode2(func(share.Request) share.Result { return share.Result{} })})
+	req := buildRequest(slices.Repeat([]share.Request{{Operation: share.Read, Key: share.Key{Group: "g"}}}, 3))
+	if got := c.Serve(t.Context(), req).(*kmsg.ReadShareGroupStateResponse).Topics[0].Partitions; len(got) != 1 {
+		t.Errorf("the response has %d partitions, want 1", len(got))
+	}
+}
