@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -28,6 +29,8 @@ type ConsoleNode struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// SASLMechanisms is empty if the listener has no SASL.
 	SASLMechanisms []string
+	// IsLocalRequest reports whether a request comes from this machine and shows no sign of a proxy.
+	IsLocalRequest func(*http.Request) bool
 	// Traffic returns the samples of the last minutes, oldest first.
 	Traffic func() []TrafficSample
 }
@@ -36,13 +39,14 @@ type ConsoleNode struct {
 type TrafficSample = replica.TrafficSample
 
 // chooseConsoleListener selects the listener that the console connects to. Unless a setting names it,
-// that is the best protected listener, so that the console is no way around a login. Without SASL, the
-// inter-broker listener is preferred, because its addresses are reachable from this node.
+// that is the best protected listener, so that the console is no way around a login. Among plaintext
+// listeners, the inter-broker listener is preferred, because its addresses are reachable from this node.
 func (s *settings) chooseConsoleListener() error {
 	name := s.values(config.ConsoleListener)
 	if len(s.listeners) == 0 {
 		return nil
 	}
+	// The rank of a listener is the first condition that it meets.
 	rank := func(l listener) int {
 		return slices.Index([]bool{
 			strings.EqualFold(l.Name, name), l.Protocol == "SASL_SSL", l.Protocol.UsesSASL(), l.Protocol.UsesTLS(), l.Name == s.interBrokerListener(), true,
@@ -62,7 +66,7 @@ func (r *runningNode) newConsole() http.Handler {
 	}
 	node := ConsoleNode{
 		ID: r.settings.nodeID, Settings: r.settings.values, Logger: r.log, Address: r.consoleAddress, Dial: r.dialForConsole,
-		Traffic: r.replicas.TrafficHistory,
+		Traffic: r.replicas.TrafficHistory, IsLocalRequest: admin.IsLocalRequest,
 	}
 	if sasl := r.security.SASLConfig(r.settings.console.Name); sasl != nil {
 		node.SASLMechanisms = sasl.MechanismNames()

@@ -1,5 +1,5 @@
-// Package admin serves metrics, health checks and profiles over HTTP. There is no
-// authentication, so it should listen on loopback only.
+// Package admin serves metrics, health checks and profiles over HTTP. Metrics and health checks
+// need no login, so only a trusted network should reach the listener.
 //
 //	/metrics       Prometheus metrics
 //	/metrics/NAME  the same under the names that Kafka's dashboards read
@@ -21,7 +21,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
-	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -60,10 +59,10 @@ func Handler(o Options) http.Handler {
 		mux.Handle("GET /{$}", http.RedirectHandler("/console/", http.StatusFound))
 	}
 	// pprof.Cmdline is not served, because the command line may contain passwords.
-	mux.HandleFunc("GET /debug/pprof/", requireLoopbackClient(pprof.Index))
-	mux.HandleFunc("GET /debug/pprof/profile", requireLoopbackClient(pprof.Profile))
-	mux.HandleFunc("GET /debug/pprof/symbol", requireLoopbackClient(pprof.Symbol))
-	mux.HandleFunc("GET /debug/pprof/trace", requireLoopbackClient(pprof.Trace))
+	mux.HandleFunc("GET /debug/pprof/", requireLocalRequest(pprof.Index))
+	mux.HandleFunc("GET /debug/pprof/profile", requireLocalRequest(pprof.Profile))
+	mux.HandleFunc("GET /debug/pprof/symbol", requireLocalRequest(pprof.Symbol))
+	mux.HandleFunc("GET /debug/pprof/trace", requireLocalRequest(pprof.Trace))
 	return mux
 }
 
@@ -81,12 +80,12 @@ func limitConcurrentScrapes(h http.Handler) http.HandlerFunc {
 	}
 }
 
-// requireLoopbackClient refuses clients on other machines. Profiles reveal the broker's internals and slow it
+// requireLocalRequest refuses clients on other machines. Profiles reveal the broker's internals and slow it
 // down, but the listener often has to be reachable for metrics or /ca.pem.
-func requireLoopbackClient(serve http.HandlerFunc) http.HandlerFunc {
+func requireLocalRequest(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if client, err := netip.ParseAddrPort(r.RemoteAddr); err != nil || !client.Addr().IsLoopback() {
-			writeTextResponse(w, http.StatusForbidden, "profiles are served only over loopback; connect to localhost on the broker's machine or in its container")
+		if !IsLocalRequest(r) {
+			writeTextResponse(w, http.StatusForbidden, "profiles are served only over loopback and without a proxy; connect to localhost on the broker's machine or in its container")
 			return
 		}
 		serve(w, r)

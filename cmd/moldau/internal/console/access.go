@@ -6,9 +6,8 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"net"
+	"log/slog"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -49,21 +48,11 @@ func (s *server) checkRemoteAccess(r *http.Request) error {
 	if s.usesSASL() {
 		allowed, remedy = s.node.Settings.Bool(config.ConsoleRemote), config.ConsoleRemote+"=true"
 	}
-	if allowed || isLocalRequest(r) {
+	if allowed || s.node.IsLocalRequest(r) {
 		return nil
 	}
 	return refuse(http.StatusForbidden, "The console answers only at localhost on the broker's machine. "+
-		"To use it from another machine or from outside a container, set %s.", remedy)
-}
-
-// isLocalRequest reports whether a request comes from this machine and not through a proxy. It checks the
-// Host header too, because any web site can make its own name resolve to 127.0.0.1 (DNS rebinding).
-func isLocalRequest(r *http.Request) bool {
-	isLoopback := func(address string) bool {
-		host := (&url.URL{Host: address}).Hostname()
-		return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
-	}
-	return isLoopback(r.RemoteAddr) && isLoopback(r.Host) && r.Header.Get("X-Forwarded-For")+r.Header.Get("Forwarded")+r.Header.Get("X-Real-Ip") == ""
+		"To use it from another machine, through a proxy or from outside a container, set %s.", remedy)
 }
 
 // authenticate returns the session of a request. Browsers send a cookie, and scripts may use basic authentication.
@@ -75,15 +64,17 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 		return user, nil
 	}
 	if name, password, ok := r.BasicAuth(); ok {
-		return s.logIn(ctx, name, password)
+		return s.logIn(ctx, r.RemoteAddr, name, password)
 	}
 	return nil, errNotLoggedIn
 }
 
 // logIn checks credentials. A failure keeps its slot for a while, even if the client does not wait.
-func (s *server) logIn(ctx context.Context, name, password string) (user *session, err error) {
+func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
 	err = s.logins.run(ctx, func() (err error) {
 		if user, err = s.checkCredentials(ctx, name, password); err != nil {
+			// The Kafka listener sees only the broker's address, so the client's address is logged here.
+			s.node.Logger.Info("a console login failed", slog.String("user", fmt.Sprintf("%.100s", name)), slog.String("client", clientAddress), slog.Any("err", err))
 			<-time.After(failedLoginDelay)
 		}
 		return err
@@ -128,7 +119,7 @@ func (s *server) serveLogin(w http.ResponseWriter, r *http.Request) {
 	if !strings.HasPrefix(next, ui.Root) || strings.HasPrefix(next, actionURL("")) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
 		next = ui.Root
 	}
-	user, err := s.logIn(ctx, r.PostFormValue("user"), r.PostFormValue("password"))
+	user, err := s.logIn(ctx, r.RemoteAddr, r.PostFormValue("user"), r.PostFormValue("password"))
 	if err != nil {
 		s.writeLoginPage(w, r, next, err)
 		return

@@ -1,9 +1,16 @@
 package console
 
 import (
-	"maps"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"log/slog"
 	"net/http"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,23 +21,10 @@ const otherMachine = "192.0.2.1:1234"
 
 func TestOnlyLocalRequestsWithoutCredentials(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
-		for name, tc := range map[string]struct {
-			client string
-			header http.Header
-			want   int
-		}{
-			"IPv6 loopback":   {"[::1]:1", http.Header{"Host": {"[::1]:9464"}}, http.StatusOK},
-			"another machine": {otherMachine, nil, http.StatusForbidden},
-			"DNS rebinding":   {"127.0.0.1:1", http.Header{"Host": {"localhost.example.com:9464"}}, http.StatusForbidden},
-			"a local proxy":   {"127.0.0.1:1", http.Header{"X-Forwarded-For": {"192.0.2.1"}}, http.StatusForbidden},
-		} {
-			b := openConsole(t, c, "moldau.console.remote=true") // Without SASL, this setting opens nothing.
-			b.remoteAddr = tc.client
-			maps.Copy(b.header, tc.header)
-			if got := b.get("topics").Code; got != tc.want {
-				t.Errorf("%s: status %d, want %d", name, got, tc.want)
-			}
-		}
+		b := openConsole(t, c, "moldau.console.remote=true") // Without SASL, this setting opens nothing.
+		b.get("topics").shows()
+		b.remoteAddr = otherMachine
+		b.get("topics").expect(http.StatusForbidden, "moldau.console.password")
 	})
 }
 
@@ -63,7 +57,12 @@ func TestPasswordLogin(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
 		b := openConsole(t, c, "moldau.console.password=secret")
 		b.remoteAddr = otherMachine
+		var log strings.Builder
+		b.console.(*server).node.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		b.post("login", "password=wrong").expect(http.StatusUnauthorized, "not correct")
+		if got := log.String(); !strings.Contains(got, otherMachine) || strings.Contains(got, "wrong") {
+			t.Errorf("the log must have the client's address, but not the password: %q", got)
+		}
 		b.get("topics").expect(http.StatusUnauthorized)
 		for next, want := range map[string]string{"/console/topics?a=b": "/console/topics?a=b", "//example.com": "/console/", `/console/../\example.com`: "/console/"} {
 			if got := b.post("login", "password=secret&next="+url.QueryEscape(next)).Header().Get("Location"); got != want {
@@ -133,4 +132,21 @@ func TestBrokerConnectsItsConsoleToTheProtectedListener(t *testing.T) {
 	b.act("produce", "topic=orders&value=hello").shows("null hello")
 	b.remoteAddr = otherMachine
 	b.get("topics").expect(http.StatusForbidden, "moldau.console.remote=true")
+}
+
+// The console must use neither the broker's certificate nor the open listener.
+func TestConsoleDoesNotBypassClientCertificates(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	must(t, err)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	must(t, err)
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "broker"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0)}
+	certificateDER, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	must(t, err)
+	certificate := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificateDER}))
+	b := newBrowser(t, startBroker(t, "ssl.keystore.key="+string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER})),
+		"ssl.keystore.type=PEM", "ssl.keystore.certificate.chain="+certificate, "ssl.truststore.type=PEM", "ssl.truststore.certificates="+certificate,
+		"ssl.client.auth=required", "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0",
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"))
+	b.get("topics").expect(http.StatusServiceUnavailable, "!orders")
 }

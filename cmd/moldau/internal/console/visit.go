@@ -202,7 +202,7 @@ func explainError(err error) (status int, notice g.Node) {
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
 		status, message = http.StatusConflict, activeGroupMessage
 	case cluster.IsTLSError(err):
-		message += ". The console has no client certificate. If the listener requires one, name another listener in " + config.ConsoleListener + "."
+		message += ". The console has no client certificate. If the listener requires one, name a listener with SASL in " + config.ConsoleListener + "."
 	case isFromKafka && !fromKafka.Retriable:
 		status, message = http.StatusBadRequest, err.Error()
 	}

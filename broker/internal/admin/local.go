@@ -1,0 +1,38 @@
+package admin
+
+import (
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// IsLocalRequest reports whether a request comes from this machine and shows no sign of a proxy. It cannot
+// recognize a proxy that connects to a loopback address and passes requests on unchanged.
+func IsLocalRequest(r *http.Request) bool {
+	// Istio's sidecar connects from 127.0.0.6, but to the address of the pod.
+	if server, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && !isLoopbackAddress(server.String()) {
+		return false
+	}
+	for name := range r.Header {
+		if isProxyHeader(name) {
+			return false
+		}
+	}
+	// Any web site can make its own name resolve to 127.0.0.1 (DNS rebinding), so Host counts too.
+	// A plain proxy_pass of nginx rewrites Host and adds no header, but most versions use HTTP/1.0.
+	return isLoopbackAddress(r.RemoteAddr) && isLoopbackAddress(r.Host) && r.ProtoAtLeast(1, 1)
+}
+
+// isLoopbackAddress accepts HOST or HOST:PORT.
+func isLoopbackAddress(address string) bool {
+	host := (&url.URL{Host: address}).Hostname()
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+}
+
+// isProxyHeader reports whether reverse proxies, Envoy or Linkerd add the header.
+func isProxyHeader(canonicalName string) bool {
+	return slices.ContainsFunc([]string{"Forwarded", "Via", "X-Forwarded-", "X-Real-Ip", "X-Envoy-", "L5d-"},
+		func(prefix string) bool { return strings.HasPrefix(canonicalName, prefix) })
+}
