@@ -99,6 +99,7 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		"listeners: {client: {protocol: TLS}}":           "protocol",
 		"listeners: {client: {sslClientAuth: required}}": "needs the protocol SSL",
 		"sasl: {client: {passwords: 'a,b'}}":             "one password for each user",
+		"overrideConfiguration: {super.users: [a, b]}":   "super.users",
 		"controller: {replicaCount: 5}":                  "must stay 3",
 		"controller: {resources: {limit: {}}}":           "unknown field",
 	} {
@@ -141,5 +142,13 @@ func TestOverridesReachTheSettingsAndRestartThePods(t *testing.T) {
 	}
 	if cmp.Equal(findObject[*apps.StatefulSet](t, changed, "moldau"), findObject[*apps.StatefulSet](t, must(renderChart("", nil)), "moldau")) {
 		t.Error("the StatefulSet is unchanged, so the pods keep their old settings")
+	}
+}
+
+// Otherwise the console would choose the better protected listener, and ask for the password of the nodes.
+func TestConsoleUsesTheClientListener(t *testing.T) {
+	objects := must(renderChart("listeners: {client: {protocol: PLAINTEXT}}", nil))
+	if settings := findObject[*core.ConfigMap](t, objects, "moldau").Data["server.properties"]; !strings.Contains(settings, "\nmoldau.console.listener=CLIENT\n") {
+		t.Errorf("the settings are\n%s", settings)
 	}
 }

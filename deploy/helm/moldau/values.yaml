@@ -12,6 +12,7 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 
 # Broker settings by Kafka's names, such as "log.retention.hours: 24". They override the chart's settings.
+# They are stored in a ConfigMap, so pass secrets in extraEnvVars with secretKeyRef.
 overrideConfiguration: {}
 extraEnvVars: []
 logFormat: json # text, json or kafka

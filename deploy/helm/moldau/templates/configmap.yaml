@@ -44,6 +44,9 @@ data:
     {{- else if ne .client.sslClientAuth "none" }}
     {{- fail "listeners.client.sslClientAuth needs the protocol SSL or SASL_SSL" }}
     {{- end }}
+    {{- if ne .client.sslClientAuth "required" }}
+    moldau.console.listener=CLIENT
+    {{- end }}
     {{- if eq .interbroker.protocol "SSL" }}
     listener.name.internal.ssl.client.auth=required
     {{- end }}
