@@ -182,7 +182,8 @@ func (ch *consumerGroupUpdate) computeTargetAssignment() {
 	}
 	interval := ch.s.groupConfigDuration(ch.g.id, settingAssignmentInterval, ch.s.cfg.Consumer.AssignmentInterval)
 	// The age is negative if the clock of the previous coordinator was ahead.
-	if ageMs := ch.s.nowMs() - ch.now.assignedAtMs; ch.now.assignedAtMs != 0 && ageMs >= 0 && ageMs < interval.Milliseconds() {
+	ageMs := ch.s.nowMs() - ch.now.assignedAtMs
+	if ch.now.assignedAtMs != 0 && ageMs >= 0 && ageMs < interval.Milliseconds() && !ch.now.hasOnlyClassicMembers() {
 		return
 	}
 	d := ch.mutableState()

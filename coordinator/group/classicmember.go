@@ -230,11 +230,23 @@ func (s *Shard) handleHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatRequ
 		return code
 	}
 	s.setTimer(timerKey{sessionTimer, g.id, m.id}, millisToDuration(m.classic.sessionMs))
-	if m.epoch < c.assignmentEpoch || m.state == unrevoked || m.state == unreleased && !c.hasUnreleasedPartitions(m) {
+	needsAssignment := c.assignmentEpoch < c.epoch && c.hasOnlyClassicMembers()
+	if needsAssignment || m.epoch < c.assignmentEpoch || m.state == unrevoked || m.state == unreleased && !c.hasUnreleasedPartitions(m) {
 		s.startRejoinTimer(g, m)
 		return kerr.RebalanceInProgress.Code
 	}
 	return 0
+}
+
+// hasOnlyClassicMembers reports whether no member sends ConsumerGroupHeartbeat. That happens if the group
+// may not be downgraded. Then only a JoinGroup request can compute a new target assignment.
+func (c *consumerGroup) hasOnlyClassicMembers() bool {
+	for _, m := range c.members {
+		if m.classic == nil {
+			return false
+		}
+	}
+	return true
 }
 
 // hasUnreleasedPartitions reports whether any partition in m's target assignment is still owned by

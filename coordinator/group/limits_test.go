@@ -336,3 +336,18 @@ func TestUnreadable(t *testing.T) {
 		})
 	}
 }
+
+func TestClassicMembersGetAllPartitionsIfDowngradeIsDisabled(t *testing.T) {
+	cfg := DefaultConfig()
+	cfg.Consumer.Downgrade = false
+	b := newBench(t, &cfg)
+	b.run("topics 1 a=2")
+	b.run("hb g member:=new topics:=a")
+	b.run("join g member:=old protocols:=range:a") // Within the assignment interval.
+	b.run("hb g member:=new epoch:=-1")
+	b.want("beat g member:=old gen:=2", "ok REBALANCE_IN_PROGRESS")
+	b.run("join g member:=old protocols:=range:a")
+	if got := b.run("show g"); !strings.Contains(got, "has a/0+1") {
+		t.Errorf("the remaining member does not have both partitions: %s", got)
+	}
+}
