@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker/internal/peer"
 	"github.com/moldau-broker/moldau/logstore/vfs"
 	"github.com/moldau-broker/moldau/protocol/config"
 )
@@ -73,4 +75,13 @@ func TestAdminListenerEnablesTelemetry(t *testing.T) {
 			t.Errorf("got %+v, want a new instance id and a limit of 77 bytes", resp)
 		}
 	})
+}
+
+// A slow scrape can still run after the shutdown. Nobody would close a connection that it opens then.
+func TestClosedInterBrokerClientsOpenNoConnection(t *testing.T) {
+	clients := newInterBrokerClients(peer.Options{}, "PLAINTEXT", nil)
+	clients.close()
+	if _, err := clients.clientForBroker(2, peer.Endpoint{}); !errors.Is(err, peer.ErrClosed) {
+		t.Errorf("got %v, want %v", err, peer.ErrClosed)
+	}
 }

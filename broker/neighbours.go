@@ -27,7 +27,7 @@ type interBrokerClients struct {
 	mu struct {
 		sync.Mutex
 
-		clients map[int32]*peer.Client
+		clients map[int32]*peer.Client // Nil after close.
 	}
 }
 
@@ -43,32 +43,40 @@ func (n *interBrokerClients) Do(ctx context.Context, id int32, req kmsg.Request)
 	if !ok {
 		return nil, fmt.Errorf("broker %d has no listener %s", id, n.listener)
 	}
-	return n.clientForBroker(id, at).Do(ctx, req)
+	c, err := n.clientForBroker(id, at)
+	if err != nil {
+		return nil, err
+	}
+	return c.Do(ctx, req)
 }
 
 // clientForBroker returns the client that connects to a broker's current address.
-func (n *interBrokerClients) clientForBroker(id int32, at peer.Endpoint) *peer.Client {
+func (n *interBrokerClients) clientForBroker(id int32, at peer.Endpoint) (*peer.Client, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.mu.clients == nil {
+		return nil, peer.ErrClosed
+	}
 	c := n.mu.clients[id]
 	if c != nil && c.Endpoint() == at {
-		return c
+		return c, nil
 	}
 	if c != nil {
 		go c.Close() // Close blocks on the in-flight request.
 	}
 	c = peer.NewClient(n.opts, at)
 	n.mu.clients[id] = c
-	return c
+	return c, nil
 }
 
-// close closes the connections to all other brokers, which ends in-flight requests.
+// close closes the connections to all other brokers, which ends in-flight requests. Later requests fail.
 func (n *interBrokerClients) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.mu.clients {
 		c.Close()
 	}
+	n.mu.clients = nil
 }
 
 // brokerListenerAddress finds the address of a broker's listener.
