@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/moldau-broker/moldau/broker/internal/instrument"
 )
 
 type groupPartition struct {
@@ -194,12 +196,12 @@ func TestHostileGroupNamesKeepPagesValid(t *testing.T) {
 		c.createTopic("orders", 1, 1, nil)
 		c.produce(c.client, "orders", 1)
 		long := strings.Repeat("é", 5000)
-		for _, group := range []string{"\"} 1\nforged\\", "\xff", "\xfe", long + "a", long + "b"} {
+		for _, group := range []string{"\"} 1\nforged\\", "\xff", "\xfe", instrument.LabelValue("\xfe"), long + "a", long + "b"} {
 			c.commit(group, "orders", 1, 0)
 		}
 		for page, name := range map[string]string{ownPage: "moldau_group_lag_records", exporterPage: "kafka_consumergroup_lag"} {
-			if series := c.scrape(page)[name]; len(series) != 5 || len(series.String()) > 2000 {
-				t.Errorf("want five short series, got %v", series)
+			if series := c.scrape(page)[name]; len(series) != 6 || len(series.String()) > 2000 {
+				t.Errorf("want six short series, got %v", series)
 			}
 		}
 	})
