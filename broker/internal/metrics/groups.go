@@ -44,8 +44,8 @@ func sumPerGroupAndTopic(value func(*lag.Position) float64) source {
 	}, "group", "topic")
 }
 
-// perGroup combines the values of a group's positions. A group without positions has no series.
-func perGroup(combine func(a, b float64) float64, value func(*lag.Position) float64) source {
+// combinePerGroup combines the values of a group's positions. A group without positions has no series.
+func combinePerGroup(combine func(a, b float64) float64, value func(*lag.Position) float64) source {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for _, g := range s.lags().groups {
 			if len(g.positions) == 0 {

@@ -9,9 +9,9 @@ import (
 )
 
 // These functions select the partitions for which a broker has a series.
-func isHosted(p partition) bool   { return p.replica != nil }
-func isReported(p partition) bool { return p.reported }
-func isLed(p partition) bool      { return p.reported && p.Leader >= 0 && p.replica != nil }
+func isHostedHere(p partition) bool   { return p.replica != nil }
+func isReportedHere(p partition) bool { return p.reported }
+func isLedHere(p partition) bool      { return p.reported && p.Leader >= 0 && p.replica != nil }
 
 func perPartition[N number](selected func(partition) bool, value func(partition) N) source {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
@@ -55,7 +55,7 @@ func highWatermark(p partition) float64 {
 
 func maxFollowerLag(s *scrape) (records int64) {
 	for _, p := range s.partitions() {
-		if isHosted(p) {
+		if isHostedHere(p) {
 			records = max(records, p.replica.FollowerLag())
 		}
 	}

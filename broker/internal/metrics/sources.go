@@ -57,8 +57,8 @@ func nodeValue[N number](value func(*scrape) N) source {
 
 func brokerValue[N number](value func(*scrape) N) source { return brokerSeries(nodeValue(value).read) }
 
-// onlyOn restricts a source to the nodes that meet a condition.
-func onlyOn(condition func(*scrape) bool, src source) source {
+// onlyOnNodesWhere restricts a source to the nodes that meet a condition.
+func onlyOnNodesWhere(condition func(*scrape) bool, src source) source {
 	read := src.read
 	src.read = func(s *scrape, emit emitFunc) {
 		if condition(s) {
@@ -72,11 +72,11 @@ func isActiveController(s *scrape) bool { return s.status.Leadership != nil }
 func reportsCluster(s *scrape) bool     { return s.reportsCluster }
 
 func clusterValue(value func(*scrape) int) source {
-	return onlyOn(isActiveController, nodeValue(value))
+	return onlyOnNodesWhere(isActiveController, nodeValue(value))
 }
 
-// readRegistered returns a registered counter or gauge. If labelValue is not empty, it selects a series.
-func (s *scrape) readRegistered(name, labelValue string) float64 {
+// readRegisteredMetric returns a registered counter or gauge. If labelValue is not empty, it selects a series.
+func (s *scrape) readRegisteredMetric(name, labelValue string) float64 {
 	families, _ := s.registered() // Even after an error, the families that were returned are valid.
 	for _, m := range findFamily(families, name).GetMetric() {
 		matches := labelValue == ""
@@ -91,11 +91,11 @@ func (s *scrape) readRegistered(name, labelValue string) float64 {
 }
 
 func registeredValue(name string) source {
-	return nodeValue(func(s *scrape) float64 { return s.readRegistered(name, "") })
+	return nodeValue(func(s *scrape) float64 { return s.readRegisteredMetric(name, "") })
 }
 
-// procValue reads a line "key: number" of a file in Linux's /proc/self.
-func procValue(file, key string, unitBytes float64) source {
+// procFileValue reads a line "key: number" of a file in Linux's /proc/self.
+func procFileValue(file, key string, unitBytes float64) source {
 	return nodeValue(func(*scrape) float64 {
 		text, _ := os.ReadFile("/proc/self/" + file) // Other systems have no such file, and get no series.
 		fields := strings.Fields(string(text))

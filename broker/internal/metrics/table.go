@@ -76,7 +76,7 @@ func topicMeasurements() []*measurement {
 		},
 		{
 			exporter: "kafka_topic_partitions", help: "Partitions of the topic.",
-			from: onlyOn(reportsCluster, brokerSeries(readPartitionCounts, "topic")),
+			from: onlyOnNodesWhere(reportsCluster, brokerSeries(readPartitionCounts, "topic")),
 		},
 	}
 }
@@ -86,36 +86,36 @@ func partitionMeasurements() []*measurement {
 	return []*measurement{
 		{
 			exporter: "kafka_topic_partition_current_offset", lagExporter: "kafka_partition_latest_offset", help: "High watermark.",
-			from: perPartition(isLed, highWatermark),
+			from: perPartition(isLedHere, highWatermark),
 		},
-		{exporter: "kafka_topic_partition_oldest_offset", help: "Log start offset of the leader.", from: perPartition(isLed, logStartOffset)},
+		{exporter: "kafka_topic_partition_oldest_offset", help: "Log start offset of the leader.", from: perPartition(isLedHere, logStartOffset)},
 		{
 			exporter: "kafka_topic_partition_leader", help: "Id of the leader, or -1.",
-			from: perPartition(isReported, func(p partition) int32 { return p.Leader }),
+			from: perPartition(isReportedHere, func(p partition) int32 { return p.Leader }),
 		},
 		{
 			exporter: "kafka_topic_partition_leader_is_preferred", help: "1 if the first replica leads.",
-			from: perPartition(isReported, func(p partition) int { return oneIf(p.Leader == p.Replicas[0]) }),
+			from: perPartition(isReportedHere, func(p partition) int { return oneIf(p.Leader == p.Replicas[0]) }),
 		},
 		{
 			jmx: prefix + "replicascount", exporter: "kafka_topic_partition_replicas", help: "Assigned replicas.",
-			from: perPartition(isReported, func(p partition) int { return len(p.Replicas) }),
+			from: perPartition(isReportedHere, func(p partition) int { return len(p.Replicas) }),
 		},
 		{
 			jmx: prefix + "insyncreplicascount", exporter: "kafka_topic_partition_in_sync_replica", help: "In-sync replicas.",
-			from: perPartition(isReported, func(p partition) int { return len(p.ISR) }),
+			from: perPartition(isReportedHere, func(p partition) int { return len(p.ISR) }),
 		},
 		{
 			jmx: prefix + "underreplicated", exporter: "kafka_topic_partition_under_replicated_partition", help: "1 if a replica is not in sync.",
-			from: perPartition(isReported, underReplicated),
+			from: perPartition(isReportedHere, underReplicated),
 		},
-		{jmx: prefix + "underminisr", help: "1 if fewer replicas than min.insync.replicas are in sync.", from: perPartition(isLed, underMinISR)},
-		{jmx: prefix + "atminisr", help: "1 if exactly min.insync.replicas replicas are in sync.", from: perPartition(isLed, atMinISR)},
-		{jmx: "kafka_log_log_size", help: "Bytes in the log of this replica.", from: perPartition(isHosted, logSizeBytes)},
-		{jmx: "kafka_log_log_logstartoffset", help: "Log start offset of this replica.", from: perPartition(isHosted, logStartOffset)},
+		{jmx: prefix + "underminisr", help: "1 if fewer replicas than min.insync.replicas are in sync.", from: perPartition(isLedHere, underMinISR)},
+		{jmx: prefix + "atminisr", help: "1 if exactly min.insync.replicas replicas are in sync.", from: perPartition(isLedHere, atMinISR)},
+		{jmx: "kafka_log_log_size", help: "Bytes in the log of this replica.", from: perPartition(isHostedHere, logSizeBytes)},
+		{jmx: "kafka_log_log_logstartoffset", help: "Log start offset of this replica.", from: perPartition(isHostedHere, logStartOffset)},
 		{
 			jmx: "kafka_log_log_logendoffset", help: "Log end offset of this replica.",
-			from: perPartition(isHosted, func(p partition) int64 { return p.replica.LogEndOffset() }),
+			from: perPartition(isHostedHere, func(p partition) int64 { return p.replica.LogEndOffset() }),
 		},
 	}
 }
@@ -123,21 +123,21 @@ func partitionMeasurements() []*measurement {
 func replicationMeasurements() []*measurement {
 	const prefix = "kafka_server_replicamanager_"
 	return []*measurement{
-		{own: "moldau_replica_partitions", jmx: prefix + "partitioncount", help: "Replicas on this broker.", from: countPartitions(isHosted)},
-		{jmx: prefix + "leadercount", help: "Partitions that this broker leads.", from: countPartitions(isLed)},
+		{own: "moldau_replica_partitions", jmx: prefix + "partitioncount", help: "Replicas on this broker.", from: countPartitions(isHostedHere)},
+		{jmx: prefix + "leadercount", help: "Partitions that this broker leads.", from: countPartitions(isLedHere)},
 		{
 			own: "moldau_replica_under_replicated_partitions", jmx: prefix + "underreplicatedpartitions",
 			help: "Partitions led by this broker with a replica that is not in sync.",
-			from: sumOverPartitions(isLed, underReplicated),
+			from: sumOverPartitions(isLedHere, underReplicated),
 		},
 		{
 			own: "moldau_replica_under_min_isr_partitions", jmx: prefix + "underminisrpartitioncount",
 			help: "Partitions led by this broker with fewer in-sync replicas than min.insync.replicas.",
-			from: sumOverPartitions(isLed, underMinISR),
+			from: sumOverPartitions(isLedHere, underMinISR),
 		},
 		{
 			jmx: prefix + "atminisrpartitioncount", help: "Partitions led by this broker with exactly min.insync.replicas in-sync replicas.",
-			from: sumOverPartitions(isLed, atMinISR),
+			from: sumOverPartitions(isLedHere, atMinISR),
 		},
 		{jmx: prefix + "offlinereplicacount", help: "Replicas whose log has failed.", from: registeredValue("moldau_replica_offline")},
 		{
@@ -162,9 +162,9 @@ func replicationMeasurements() []*measurement {
 		},
 		{
 			jmx: "kafka_log_logmanager_offlinelogdirectorycount", help: "1 if a log in the data directory has failed.",
-			from: brokerValue(func(s *scrape) float64 { return min(s.readRegistered("moldau_replica_offline", ""), 1) }),
+			from: brokerValue(func(s *scrape) float64 { return min(s.readRegisteredMetric("moldau_replica_offline", ""), 1) }),
 		},
-		{own: "moldau_logstore_size_bytes", help: "Bytes in the logs of all replicas.", from: sumOverPartitions(isHosted, logSizeBytes)},
+		{own: "moldau_logstore_size_bytes", help: "Bytes in the logs of all replicas.", from: sumOverPartitions(isHostedHere, logSizeBytes)},
 		{
 			own: "moldau_logstore_disk_size_bytes", help: "Size of the volume of the data directory.",
 			from: diskBytes(func(d replica.LogDir) int64 { return d.TotalBytes }),
@@ -191,16 +191,16 @@ func lagMeasurements() []*measurement {
 		{exporter: prefix + "lag_sum", help: "Records that the group has not consumed in a topic.", from: sumPerGroupAndTopic(lagRecords)},
 		{
 			own: "moldau_group_lag_records", lagExporter: prefix + "group_sum_lag", help: "Records that the group has not consumed.",
-			from: perGroup(addValues, lagRecords),
+			from: combinePerGroup(addValues, lagRecords),
 		},
 		{
 			lagExporter: prefix + "group_max_lag", help: "Most records that the group has not consumed in one partition.",
-			from: perGroup(maxOfKnown, lagRecords),
+			from: combinePerGroup(maxOfKnown, lagRecords),
 		},
 		{
 			own: "moldau_group_lag_seconds", lagExporter: prefix + "group_max_lag_seconds",
 			help: "Highest age of the first unconsumed record in any partition of the group.",
-			from: perGroup(maxOfKnown, lagSeconds),
+			from: combinePerGroup(maxOfKnown, lagSeconds),
 		},
 		{own: "moldau_group_members", exporter: prefix + "members", help: "Members of the group.", from: brokerSeries(readGroupMembers, "group")},
 		{
@@ -252,7 +252,7 @@ func transactionMeasurements() []*measurement {
 		},
 		{
 			jmx: prefix + "partitions_total_size", help: "Bytes in the partitions of __transaction_state that this broker leads.",
-			from: sumOverPartitions(func(p partition) bool { return isLed(p) && p.topic == "__transaction_state" }, logSizeBytes),
+			from: sumOverPartitions(func(p partition) bool { return isLedHere(p) && p.topic == "__transaction_state" }, logSizeBytes),
 		},
 		{
 			jmx: prefix + "partition_load_time_avg", kafkaUnit: millis, help: "Recent mean time to load a partition.",
@@ -280,10 +280,10 @@ func controllerMeasurements() []*measurement {
 			own: "moldau_controller_fenced_brokers", jmx: prefix + "fencedbrokercount", help: "Fenced brokers.",
 			from: clusterValue(countBrokers(true)),
 		},
-		{exporter: "kafka_brokers", help: "Unfenced brokers.", from: onlyOn(reportsCluster, brokerValue(countBrokers(false)))},
+		{exporter: "kafka_brokers", help: "Unfenced brokers.", from: onlyOnNodesWhere(reportsCluster, brokerValue(countBrokers(false)))},
 		{
 			exporter: "kafka_broker_info", help: "1 for each unfenced broker.",
-			from: onlyOn(reportsCluster, brokerSeries(readBrokerAddresses, "address", "id")),
+			from: onlyOnNodesWhere(reportsCluster, brokerSeries(readBrokerAddresses, "address", "id")),
 		},
 		{
 			own: "moldau_controller_topics", jmx: prefix + "globaltopiccount", help: "Topics in the cluster.",
@@ -310,7 +310,7 @@ func controllerMeasurements() []*measurement {
 		{
 			jmx: prefix + "metadataerrorcount", help: "Times that this controller dropped its state after an error.",
 			from: nodeValue(func(s *scrape) float64 {
-				return s.readRegistered("moldau_coordinator_shard_failures_total", "controller")
+				return s.readRegisteredMetric("moldau_coordinator_shard_failures_total", "controller")
 			}),
 		},
 		{
@@ -491,16 +491,16 @@ func processMeasurements() []*measurement {
 		{
 			own: "moldau_node_disk_read_bytes_total", jmx: prefix + "linux_disk_read_bytes",
 			help: "Bytes that the process has read from disks (Linux).",
-			from: procValue("io", "read_bytes", 1),
+			from: procFileValue("io", "read_bytes", 1),
 		},
 		{
 			own: "moldau_node_disk_written_bytes_total", jmx: prefix + "linux_disk_write_bytes",
 			help: "Bytes that the process has written to disks (Linux).",
-			from: procValue("io", "write_bytes", 1),
+			from: procFileValue("io", "write_bytes", 1),
 		},
 		{
 			own: "moldau_node_anonymous_memory_bytes", help: "Resident memory without mapped files (Linux).",
-			from: procValue("status", "RssAnon", 1024),
+			from: procFileValue("status", "RssAnon", 1024),
 		},
 		{jmx: "process_cpu_seconds_total", help: "CPU time of the process.", from: registeredValue("process_cpu_seconds_total")},
 		{jmx: "process_resident_memory_bytes", help: "Resident memory.", from: registeredValue("process_resident_memory_bytes")},
