@@ -2,6 +2,7 @@ package batch
 
 import (
 	"cmp"
+	"errors"
 	"math"
 
 	"github.com/moldau-broker/moldau/protocol/codec"
@@ -23,6 +24,7 @@ type RecordIterator struct {
 	win            *recordStream
 	left           int32 // The number of unread records.
 	maxRecordBytes int64 // Size limit for one record of a compressed batch.
+	skipOversized  bool
 	rec            Record
 	err            error
 }
@@ -49,12 +51,25 @@ func (b Batch) Records(maxRecordBytes int64) *RecordIterator {
 	return it
 }
 
+// SkipOversizedRecords makes Next leave out the records that exceed the size limit, instead of failing.
+func (it *RecordIterator) SkipOversizedRecords() { it.skipOversized = true }
+
 // Next moves to the next record. It returns false at the end and after an error; see Err.
 func (it *RecordIterator) Next() bool {
 	if it.left <= 0 || it.err != nil {
 		return false
 	}
 	body, err := it.readRecordBody()
+	for it.skipOversized {
+		oversized, ok := errors.AsType[*recordSizeError](err)
+		if !ok || !it.win.skip(oversized.size) {
+			break
+		}
+		if it.left--; it.left == 0 {
+			return false
+		}
+		body, err = it.readRecordBody()
+	}
 	if err == nil {
 		err = it.rec.parse(body)
 	}

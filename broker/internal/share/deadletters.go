@@ -23,8 +23,8 @@ const (
 	maxDeadLetterWrites = 8
 	// deadLetterBatchBytes is the size after which no further record is added to such a batch.
 	deadLetterBatchBytes = 1 << 20
-	// acceptsDeadLetters is the setting with which a topic allows share groups to write to it.
-	acceptsDeadLetters = "errors.deadletterqueue.group.enable"
+	// deadLetterOptInSetting is the setting with which a topic allows share groups to write to it.
+	deadLetterOptInSetting = "errors.deadletterqueue.group.enable"
 )
 
 // drainDeadLetters writes records in the state Archiving to the dead-letter topic (KIP-1191), until
@@ -35,12 +35,11 @@ func (p *partition) drainDeadLetters() {
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	for letters := p.nextDeadLetters(); len(letters) > 0; letters = p.nextDeadLetters() {
 		end, err := p.writeDeadLetterBatch(letters)
-		if refusal, ok := errors.AsType[*kerr.Error](err); ok && !refusal.Retriable {
+		if isPermanentRefusal(err) {
 			// As in Kafka, a misconfigured topic does not stop the group.
 			p.warn("records were archived without dead letters, check the dead-letter topic of the group", err)
 			for _, l := range letters {
-				m.metrics().droppedDeadLetters.Add(float64(l.Len()))
-				end = l.End
+				m.metrics().droppedDeadLetters.Add(float64(max(0, min(l.End, end)-l.First)))
 			}
 		} else if err != nil {
 			p.warn("dead letters were not written, they are sent again", err)
@@ -62,6 +61,12 @@ func (p *partition) drainDeadLetters() {
 	}
 }
 
+// isPermanentRefusal reports whether an error means that the dead-letter topic is misconfigured.
+func isPermanentRefusal(err error) bool {
+	refusal, ok := errors.AsType[*kerr.Error](err)
+	return ok && !refusal.Retriable && refusal.Code != kerr.UnknownServerError.Code
+}
+
 // nextDeadLetters returns the waiting dead letters. If there are none, drainDeadLetters must end.
 func (p *partition) nextDeadLetters() (letters []inflight.DeadLetter) {
 	p.group.mu.Lock()
@@ -74,6 +79,7 @@ func (p *partition) nextDeadLetters() (letters []inflight.DeadLetter) {
 }
 
 // writeDeadLetterBatch writes as many dead letters as fit in one batch: those before the offset end.
+// A permanent refusal also applies only to the dead letters before end.
 func (p *partition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int64, err error) {
 	m := p.group.manager
 	m.deadLetterSlots <- struct{}{}
@@ -81,14 +87,14 @@ func (p *partition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int
 	settings := p.group.settings()
 	topic, maxBytes, err := m.findOrCreateDeadLetterTopic(settings.deadLetterTopic)
 	if err != nil {
-		return 0, err
+		return letters[len(letters)-1].End, err
 	}
 	records, end, err := p.buildDeadLetterBatch(letters, settings.copyDeadLetters, maxBytes)
 	if err != nil {
 		return 0, err
 	}
 	if err := m.cfg.Produce(m.lifetime, topic, p.id.Partition%int32(len(topic.Partitions)), records); err != nil {
-		return 0, fmt.Errorf("writing to the topic %s: %w", topic.Name, err)
+		return end, fmt.Errorf("writing to the topic %s: %w", topic.Name, err)
 	}
 	m.metrics().deadLetters.Add(float64(records.RecordCount()))
 	return end, nil
@@ -107,7 +113,7 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, i
 		}
 		err := m.cfg.CreateTopic(m.lifetime, kmsg.CreateTopicsRequestTopic{
 			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
-			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: acceptsDeadLetters, Value: new("true")}, {Name: "message.timestamp.type", Value: new("CreateTime")}},
+			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: deadLetterOptInSetting, Value: new("true")}, {Name: "message.timestamp.type", Value: new("CreateTime")}},
 		})
 		if err != nil {
 			return nil, 0, err
@@ -119,8 +125,8 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, i
 		return nil, 0, fmt.Errorf("this broker does not know the new topic %s yet", name)
 	}
 	layers.Topic = im.Config(controller.KindTopic, name)
-	if !layers.TopicValues().Bool(acceptsDeadLetters) {
-		return nil, 0, fmt.Errorf("the topic %s needs %s=true: %w", name, acceptsDeadLetters, kerr.InvalidConfig)
+	if !layers.TopicValues().Bool(deadLetterOptInSetting) {
+		return nil, 0, fmt.Errorf("the topic %s needs %s=true: %w", name, deadLetterOptInSetting, kerr.InvalidConfig)
 	}
 	return topic, int(layers.TopicValues().Int("max.message.bytes")), nil
 }
@@ -219,6 +225,7 @@ func (f *recordFinder) loadBatch(offset int64) error {
 	f.batchEnd = b.NextOffset()
 	if !b.IsControl() && b.CheckCRC() == nil {
 		f.records = b.Records(f.maxRecordBytes)
+		f.records.SkipOversizedRecords()
 		f.hasRecord = f.records.Next()
 	}
 	return nil

@@ -143,6 +143,40 @@ func TestDeadLettersFitTheirTopic(t *testing.T) {
 	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "max.message.bytes=1000"))
 }
 
+func TestOversizedCompressedRecordDoesNotEmptyLaterDeadLetters(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		q.configureGroup(deadLetterSettings...)
+		q.configure(kmsg.ConfigResourceTypeTopic, topic, "max.message.bytes=1000")
+		producer := q.newClient(kgo.ManualFlushing(), kgo.ProducerBatchCompression(kgo.GzipCompression()))
+		for _, size := range []int{5000, 3, 5000} {
+			producer.Produce(q.t.Context(), &kgo.Record{Topic: topic, Value: make([]byte, size)}, nil)
+		}
+		time.Sleep(time.Second) // The producer finds the partition, and puts all records into one batch.
+		q.require(producer.Flush(q.t.Context()))
+		a := q.newMember("a")
+		a.fetch(9)
+		q.expect(a.acknowledge(0, inflight.Reject, inflight.Reject, inflight.Reject), "")
+		synctest.Wait()
+		q.expect(q.deadLetters(), `0 bytes jobs 0 0 workers 1 Offset rejected by client.
+3 bytes jobs 0 1 workers 1 Offset rejected by client.
+0 bytes jobs 0 2 workers 1 Offset rejected by client.
+`)
+	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "max.message.bytes=1000"))
+}
+
+func TestRefusedBatchDoesNotDropLaterDeadLetters(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		q.configureGroup(deadLetterSettings...)
+		// Each dead letter fills a batch. A compacted topic refuses the first, because it has no key.
+		q.Produce(topic, brokertest.Record{Value: make([]byte, 500)}, brokertest.Record{Key: []byte("k"), Value: make([]byte, 500)})
+		a := q.newMember("a")
+		a.fetch(9)
+		q.expect(a.acknowledge(0, inflight.Reject, inflight.Reject), "")
+		synctest.Wait()
+		q.expect(q.deadLetters(), "500 bytes jobs 0 1 workers 1 Offset rejected by client.\n")
+	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "max.message.bytes=1000", "cleanup.policy=compact"))
+}
+
 func TestDeadLetterTopicIsCreated(t *testing.T) {
 	runWithQueue(t, 1, func(q *queue) {
 		q.configureGroup("errors.deadletterqueue.topic.name=dlq.jobs")

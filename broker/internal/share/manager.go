@@ -50,7 +50,7 @@ type Config struct {
 	Image  func() *controller.Image
 	Layers func(*controller.Image) config.LayeredSettings
 	// CreateTopic creates a dead-letter topic. Produce appends to such a topic on any broker, with
-	// acks=all. The manager tries again unless they return a *kerr.Error that is not retriable.
+	// acks=all. The manager tries again unless the error satisfies isPermanentRefusal.
 	CreateTopic func(context.Context, kmsg.CreateTopicsRequestTopic) error
 	Produce     func(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error
 	Logger      *slog.Logger
