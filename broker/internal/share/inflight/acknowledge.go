@@ -100,7 +100,7 @@ func (w *Window) checkOwner(member string, a Acknowledgement) error {
 	if a.Last >= w.end {
 		return fmt.Errorf("%w: offset %d is past the acquired records", ErrInvalidAcknowledgement, a.Last)
 	}
-	for _, e := range overlapping(w.entries, Range{a.First, a.Last + 1}) {
+	for _, e := range findOverlappingEntries(w.entries, Range{a.First, a.Last + 1}) {
 		if !e.isSettledIn(Acquired) || e.owner != member {
 			return fmt.Errorf("%w: the member does not hold the lock of offset %d, which may have expired", ErrRecordState, max(e.First, a.First))
 		}

@@ -39,10 +39,11 @@ func (w *Window) NextOffset(rules Rules) (int64, bool) {
 			return w.entries[i].First, true
 		}
 	}
-	return w.end, w.room(rules) > 0
+	return w.end, w.remainingCapacity(rules) > 0
 }
 
-func (w *Window) room(rules Rules) int64 { return rules.MaxInFlight - (w.end - w.start) }
+// remainingCapacity returns by how many offsets the window may grow. It can be negative.
+func (w *Window) remainingCapacity(rules Rules) int64 { return rules.MaxInFlight - (w.end - w.start) }
 
 // OffsetsToRead returns the offsets whose batches Acquire needs to deliver maxRecords records.
 func (w *Window) OffsetsToRead(rules Rules, maxRecords int64) Range {
@@ -54,7 +55,7 @@ func (w *Window) OffsetsToRead(rules Rules, maxRecords int64) Range {
 			maxRecords -= e.Len()
 		}
 	}
-	if more := min(maxRecords, w.room(rules)); more > 0 {
+	if more := min(maxRecords, w.remainingCapacity(rules)); more > 0 {
 		end = w.end + more
 	}
 	return Range{first, end}
@@ -66,14 +67,14 @@ func (w *Window) OffsetsToRead(rules Rules, maxRecords int64) Range {
 func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches []Batch) []Delivery {
 	a := acquisition{Demand: demand, maxDeliveries: rules.MaxDeliveries, batches: batches, remaining: demand.MaxRecords}
 	rest := Range{max(batches[0].First, w.start), batches[len(batches)-1].End}
-	if room := w.room(rules); room > 0 {
+	if room := w.remainingCapacity(rules); room > 0 {
 		a.remaining = min(a.remaining, room)
 	} else {
 		rest.End = min(rest.End, w.end)
 	}
 	for rest.Len() > 0 && a.remaining > 0 {
 		part := rest
-		switch entries := overlapping(w.entries, rest); {
+		switch entries := findOverlappingEntries(w.entries, rest); {
 		case len(entries) == 0:
 			a.planFirstDelivery(part)
 		case entries[0].state != Available:
@@ -83,7 +84,7 @@ func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches 
 			a.planFirstDelivery(part)
 		default:
 			part = rest.intersect(entries[0].chunk)
-			a.planRedelivery(part, overlapping(entries, part))
+			a.planRedelivery(part, findOverlappingEntries(entries, part))
 		}
 		rest.First = part.End
 	}
@@ -108,18 +109,18 @@ func (a *acquisition) planFirstDelivery(free Range) {
 	chunk := Range{free.First, min(free.End, max(exact.End, a.batches[last].End))}
 	if a.Exact {
 		a.newChunks = append(a.newChunks, chunk)
-		a.take(exact)
+		a.addToPlan(exact)
 		return
 	}
 	for _, b := range a.batches[first+1 : last+1] {
 		if full := (Range{chunk.First, b.First}); full.Len() >= a.ChunkRecords {
 			a.newChunks = append(a.newChunks, full)
-			a.take(full)
+			a.addToPlan(full)
 			chunk.First = b.First
 		}
 	}
 	a.newChunks = append(a.newChunks, chunk)
-	a.take(chunk)
+	a.addToPlan(chunk)
 }
 
 // planRedelivery takes the available records from a part of one chunk.
@@ -129,8 +130,8 @@ func (a *acquisition) planFirstDelivery(free Range) {
 // attempt, each record is delivered alone.
 func (a *acquisition) planRedelivery(part Range, entries []entry) {
 	threshold := max(2, (a.maxDeliveries+1)/2)
-	isSuspect := func(e entry) bool { return e.state == Available && e.deliveries >= threshold }
-	if slices.ContainsFunc(entries, isSuspect) {
+	hasFailedOften := func(e entry) bool { return e.state == Available && e.deliveries >= threshold }
+	if slices.ContainsFunc(entries, hasFailedOften) {
 		defer func() { a.remaining = 0 }()
 		if len(a.planned) > 0 {
 			return
@@ -144,9 +145,9 @@ func (a *acquisition) planRedelivery(part Range, entries []entry) {
 		switch {
 		case e.state != Available:
 			continue
-		case isSuspect(e) && e.deliveries >= a.maxDeliveries-1:
+		case hasFailedOften(e) && e.deliveries >= a.maxDeliveries-1:
 			limit = 1
-		case isSuspect(e):
+		case hasFailedOften(e):
 			limit = min(limit, max(1, e.chunk.Len()>>(e.deliveries-threshold+1)))
 		}
 		if taken >= limit {
@@ -154,12 +155,12 @@ func (a *acquisition) planRedelivery(part Range, entries []entry) {
 		}
 		r := part.intersect(e.Range)
 		r.End = r.First + min(r.Len(), limit-taken)
-		a.take(r)
+		a.addToPlan(r)
 		taken += r.Len()
 	}
 }
 
-func (a *acquisition) take(r Range) {
+func (a *acquisition) addToPlan(r Range) {
 	a.planned = append(a.planned, r)
 	a.remaining -= r.Len()
 }

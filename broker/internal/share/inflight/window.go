@@ -148,8 +148,8 @@ func (w *Window) extendTo(end int64) {
 	}
 }
 
-// overlapping returns the part of the sorted entries that has offsets in r.
-func overlapping(entries []entry, r Range) []entry {
+// findOverlappingEntries returns the part of the sorted entries that has offsets in r.
+func findOverlappingEntries(entries []entry, r Range) []entry {
 	entries = entries[sort.Search(len(entries), func(i int) bool { return entries[i].End > r.First }):]
 	return entries[:sort.Search(len(entries), func(i int) bool { return entries[i].First >= r.End })]
 }
@@ -161,7 +161,7 @@ func (w *Window) modifyRanges(ranges []Range, modify func(int, *entry)) {
 	sorted := len(w.entries)
 	for _, r := range slices.Backward(ranges) {
 		for _, bound := range [...]int64{r.End, r.First} {
-			if around := overlapping(w.entries[:sorted], Range{bound, bound}); len(around) > 0 {
+			if around := findOverlappingEntries(w.entries[:sorted], Range{bound, bound}); len(around) > 0 {
 				upper := around[0]
 				around[0].End, upper.First = bound, bound
 				w.entries = append(w.entries, upper)
@@ -172,7 +172,7 @@ func (w *Window) modifyRanges(ranges []Range, modify func(int, *entry)) {
 		slices.SortFunc(w.entries, func(a, b entry) int { return cmp.Compare(a.First, b.First) })
 	}
 	for i, r := range ranges {
-		within := overlapping(w.entries, r)
+		within := findOverlappingEntries(w.entries, r)
 		for j := range within {
 			modify(i, &within[j])
 		}
