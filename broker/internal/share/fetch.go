@@ -18,7 +18,7 @@ import (
 // client may not read. Further ones get their error once and are then forgotten.
 const maxUnknownPartitions = 256
 
-// Client is the view of a fetch on its request and connection.
+// Client gives a fetch access to the permissions and the connection of the requesting client.
 type Client interface {
 	// CheckPartition returns an error unless the partition exists and the client may read it.
 	CheckPartition(PartitionID) error
@@ -55,8 +55,8 @@ type fetch struct {
 	wakeup  chan struct{}
 
 	// The group's mutex guards the following fields. wokenBy is the partition that has chosen this fetch
-	// for its records since the last attempt, and lastWokenBy is the one before that attempt.
-	wokenBy, lastWokenBy *partition
+	// for its records since the last attempt.
+	wokenBy *partition
 	// mayDecline is set if the fetch may leave available records and go on waiting, because of MinBytes
 	// or an error. Waking only this fetch is then not enough.
 	mayDecline bool
@@ -68,6 +68,7 @@ type fetchSource struct {
 	inSession           *sessionPartition
 	partition           *partition
 	hasRoom, hasRecords bool
+	hasWokenFetch       bool // The fetch must pass the wakeup on when it ends.
 }
 
 // Fetch acquires records for the member, and waits if there are too few. It returns only the
@@ -152,17 +153,18 @@ func (f *fetch) inspectPartitions() (mustEnd bool) {
 	g, settings := f.session.group, f.session.group.settings()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	f.wokenBy, f.lastWokenBy = nil, f.wokenBy
 	for i := range f.sources {
 		src := &f.sources[i]
 		if src.Err == nil {
 			src.Err = src.partition.evicted
-			src.hasRoom, src.hasRecords = src.partition.availabilityLocked(settings)
+			src.hasWokenFetch = src.hasWokenFetch || src.partition == f.wokenBy
+			src.hasRoom, src.hasRecords = src.partition.checkAvailabilityLocked(settings)
 			// Other errors wait, so that the client does not repeat a failing request at full speed.
 			mustEnd = mustEnd || errors.Is(src.Err, errNotLeader) || src.hasRoom && f.MinBytes <= 0
 		}
 		f.mayDecline = f.mayDecline || src.Err != nil
 	}
+	f.wokenBy = nil
 	return mustEnd || f.session.fetch != f
 }
 
@@ -222,14 +224,15 @@ func (f *fetch) finish() (results []FetchResult) {
 	if i := slices.Index(g.mu.fetches, f); i >= 0 {
 		g.mu.fetches = slices.Delete(g.mu.fetches, i, i+1)
 	}
-	for _, p := range [...]*partition{f.lastWokenBy, f.wokenBy} {
-		if p != nil {
-			p.wakeNextFetchLocked()
-		}
+	if f.wokenBy != nil {
+		f.wokenBy.wakeNextFetchLocked()
 	}
 	began := s.cursor
 	for i := range f.sources {
 		src := &f.sources[i]
+		if src.hasWokenFetch {
+			src.partition.wakeNextFetchLocked()
+		}
 		if len(src.Deliveries) > 0 {
 			s.cursor = (began + i + 1) % len(f.sources)
 		}

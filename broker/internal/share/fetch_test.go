@@ -109,11 +109,12 @@ func TestAbortedTransactionLargerThanWindowIsSkipped(t *testing.T) {
 			producer.Produce(q.t.Context(), &kgo.Record{Topic: topic, Value: []byte("aborted")}, nil)
 		}
 		q.require(producer.Flush(q.t.Context()))
-		q.produce(0, "x")
-		waiting := q.newMember("a").startFetch(1)
+		q.produce(0, "x", "y")
+		waiting, second := q.newMember("a").startFetch(1), q.newMember("b").startFetch(1)
 		q.expect(resultNow(waiting), "waiting")
 		q.require(producer.EndTransaction(q.t.Context(), kgo.TryAbort))
 		q.expect(resultNow(waiting), "x#1")
+		q.expect(resultNow(second), "y#1")
 	})
 }
 

@@ -132,11 +132,12 @@ func (p *partition) releaseExpiredLocks() {
 	}
 	p.lockTimerDue = 0
 	p.scheduleLockExpiryLocked()
+	p.evictIfUnusedLocked() // Retention may have removed the last locked records.
 }
 
-// availabilityLocked reports whether the window allows an acquisition, and whether the log also has a
+// checkAvailabilityLocked reports whether the window allows an acquisition, and whether the log also has a
 // record for it. It first skips the records that retention has deleted.
-func (p *partition) availabilityLocked(s *groupSettings) (hasRoom, hasRecords bool) {
+func (p *partition) checkAvailabilityLocked(s *groupSettings) (hasRoom, hasRecords bool) {
 	if p.window == nil {
 		return false, false
 	}
@@ -151,7 +152,7 @@ func (p *partition) availabilityLocked(s *groupSettings) (hasRoom, hasRecords bo
 // wakeNextFetchLocked wakes the fetch that has waited longest, if the partition has records. When that
 // fetch ends, it calls this method again for the records that it has left.
 func (p *partition) wakeNextFetchLocked() {
-	if _, hasRecords := p.availabilityLocked(p.group.settings()); !hasRecords {
+	if _, hasRecords := p.checkAvailabilityLocked(p.group.settings()); !hasRecords {
 		return
 	}
 	for _, f := range p.group.mu.fetches {
@@ -177,7 +178,7 @@ func (p *partition) wakeAllFetchesLocked() {
 func (p *partition) offsetsToRead(s *groupSettings, maxRecords int64) inflight.Range {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
-	if _, hasRecords := p.availabilityLocked(s); !hasRecords {
+	if _, hasRecords := p.checkAvailabilityLocked(s); !hasRecords {
 		return inflight.Range{}
 	}
 	return p.window.OffsetsToRead(s.Rules, maxRecords)
