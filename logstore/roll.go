@@ -21,7 +21,9 @@ func (l *Log) shouldRollSegment(now time.Time, x batchRange) (bool, error) {
 		return false, nil
 	}
 	waited, err := active.AgeForRoll(x.newest, now)
-	skipped := l.store.opt.SkippedSince(time.UnixMilli(x.newest - waited.Milliseconds()))
+	// Add the time that a test has skipped between the segment's first batch and the new one.
+	newest := time.UnixMilli(x.newest)
+	skipped := max(0, l.store.opt.SkippedSince(newest.Add(-waited))-l.store.opt.SkippedSince(newest))
 	return waited > cfg.maxSegmentAge()-l.writer.jitter-skipped, err
 }
 

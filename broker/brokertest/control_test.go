@@ -104,6 +104,17 @@ func TestAdvanceCompacts(t *testing.T) {
 	wantValues(t, mb, "prices", "2 3")
 }
 
+// Compaction would remove a record if each one began a new segment.
+func TestAdvanceDoesNotRollSegmentsForOldTimestamps(t *testing.T) {
+	mb := brokertest.Start(t, brokertest.Topic("prices", 1, "cleanup.policy=compact", "segment.ms=3600000"))
+	mb.Advance(2 * time.Hour)
+	for _, price := range []string{"1", "2", "3"} {
+		mb.Produce("prices", brokertest.Record{Key: []byte("tea"), Value: []byte(price), Time: time.UnixMilli(1)})
+	}
+	mb.Advance(0)
+	wantValues(t, mb, "prices", "1 2 3")
+}
+
 func TestAdvanceExpiresMembersAndThenOffsets(t *testing.T) {
 	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
 		cl := member(t, mb, "kitchen", "orders")
