@@ -7,6 +7,13 @@ import (
 	"time"
 )
 
+// The client ids of the console and of `moldau health`. They send requests at times that a test cannot
+// predict, so a test's fault applies to them only if it names their id.
+const (
+	ConsoleClientID     = "moldau-console"
+	HealthCheckClientID = "moldau-health"
+)
+
 // Harness holds the inputs that the packages brokertest and testapi give to a broker. A broker that
 // stores real data uses the zero value.
 type Harness struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
 )
 
@@ -252,5 +253,17 @@ func TestSeedDeterminesIDs(t *testing.T) {
 	}
 	if first, again, other := ids(1), ids(1), ids(2); first != again || first == other {
 		t.Errorf("the seeds 1, 1 and 2 gave\n%s\n%s\n%s", first, again, other)
+	}
+}
+
+func TestHooksIgnoreConsoleAndHealthCheckUnlessNamed(t *testing.T) {
+	mb := brokertest.Start(t)
+	general := mb.On().Observe(func(*brokertest.Request) {})
+	for _, id := range []string{broker.ConsoleClientID, broker.HealthCheckClientID} {
+		named := mb.On().Client(id).Observe(func(*brokertest.Request) {})
+		failOnError(t, client(t, mb, kgo.ClientID(id)).Ping(t.Context()))
+		if general.Count() != 0 || named.Count() == 0 {
+			t.Errorf("%s: the hook for all clients got %d requests, and the hook for this id %d", id, general.Count(), named.Count())
+		}
 	}
 }

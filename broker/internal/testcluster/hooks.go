@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
@@ -252,6 +253,9 @@ func (h *Hook) IsRemoved() bool {
 
 // appliesToSender reports whether the hook is still active, and selects the request's client and node.
 func (h *Hook) appliesToSender(r *Request) bool {
+	if h.rule.client == "" && (r.ClientID == broker.ConsoleClientID || r.ClientID == broker.HealthCheckClientID) {
+		return false
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.mu.left != 0 && (h.rule.client == "" || h.rule.client == r.ClientID) && (h.rule.node == 0 || h.rule.node == r.Node)

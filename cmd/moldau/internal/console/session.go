@@ -79,7 +79,7 @@ func (s *session) newClient(node broker.ConsoleNode, opts ...kgo.Opt) (*cluster.
 		defer cancel()
 		return node.Dial(ctx, network, address)
 	}
-	opts = append(opts, kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.ClientID("moldau-console"), kgo.DisableClientMetrics(),
+	opts = append(opts, kgo.SeedBrokers(address), kgo.Dialer(dial), kgo.ClientID(broker.ConsoleClientID), kgo.DisableClientMetrics(),
 		kgo.BrokerMaxReadBytes(records.MaxBatchBytes), kgo.MetadataMinAge(100*time.Millisecond))
 	if s.mechanism != nil {
 		opts = append(opts, kgo.SASL(s.mechanism))
