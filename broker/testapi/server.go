@@ -134,6 +134,7 @@ func (cfg Config) mainClusterConfig() (testcluster.Config, error) {
 	}
 	if cfg.KeepData {
 		cluster.Dir = cmp.Or(cfg.Broker.Dir, settings["log.dirs"], settings["log.dir"])
+		cluster.KeepClusterID = cfg.Broker.KeepClusterID
 	}
 	return cluster, nil
 }

@@ -204,7 +204,19 @@ func TestDataDirectorySurvives(t *testing.T) {
 	t.Run("by default the directory is not used", func(t *testing.T) {
 		startServer(t, Config{Broker: withDir}).play("GET topics => 200 []\nPOST reset")
 	})
+	withDir.ClusterID, withDir.KeepClusterID = "5L6g3nShT-eMCtK--X86sw", true // As in the image.
 	startServer(t, Config{Broker: withDir, KeepData: true}).play("GET topics => 200 precious")
+}
+
+// The console reaches the other nodes in this way.
+func TestClusterDialsItsAdvertisedAddress(t *testing.T) {
+	s := startServer(t, Config{})
+	s.play(`POST reset {"advertise":["127.0.0.1:1"]}`)
+	conn, err := s.main.Dial(t.Context(), "tcp", "127.0.0.1:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
 }
 
 func TestResetKeepsIdentityOfSecuredBroker(t *testing.T) {

@@ -102,11 +102,12 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Dial connects to a node, also if the network is in memory.
+// Dial connects to a node, also if the network is in memory or if the address is a mapped port of a
+// container, which this process cannot reach.
 func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	to := c.nodes[0].ports[0] // Unknown addresses use the first node's network.
 	for _, n := range c.nodes {
-		if port := n.ports[0]; port.addr() == strings.Replace(address, "localhost:", "127.0.0.1:", 1) {
+		if port := n.ports[0]; port.addr() == strings.Replace(address, "localhost:", "127.0.0.1:", 1) || address == c.advertisedAddress(n, 0) {
 			to, address = port, port.addr()
 		}
 	}
@@ -114,7 +115,12 @@ func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, 
 }
 
 // ClusterID returns the cluster id. It is empty if only the directory Config.Dir knows it.
-func (c *Cluster) ClusterID() string { return c.cfg.ClusterID }
+func (c *Cluster) ClusterID() string {
+	if c.cfg.KeepClusterID {
+		return ""
+	}
+	return c.cfg.ClusterID
+}
 
 // CACertificate returns the generated PEM certificate that clients must trust, or nil.
 func (c *Cluster) CACertificate() []byte {

@@ -52,10 +52,11 @@ type Config struct {
 	// Principal is the identity of the cluster's own requests. Default User:ANONYMOUS.
 	Principal string
 
-	ClusterID   string
-	Seed        uint64 // See broker.Harness.
-	MaxVersions VersionLimits
-	Logger      *slog.Logger
+	ClusterID     string
+	KeepClusterID bool   // See broker.Config.
+	Seed          uint64 // See broker.Harness.
+	MaxVersions   VersionLimits
+	Logger        *slog.Logger
 	// ReportDefect reports a bug in a hook or in the broker.
 	ReportDefect func(format string, args ...any)
 	// ShareAdmin makes the admin routes available through AdminHandler, instead of a listener.

@@ -136,7 +136,7 @@ func (c *Cluster) brokerSettings(n *node) map[string]string {
 func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
-		ClusterID: c.cfg.ClusterID, Logger: c.cfg.Logger, Console: c.cfg.Console,
+		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Console: c.cfg.Console,
 		Harness: broker.Harness{SkippedSince: c.clock.skippedSince, FirstProducerID: c.firstProducerID},
 	}
 	if c.brokerStarts++; c.cfg.Seed != 0 {
