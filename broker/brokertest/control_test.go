@@ -267,3 +267,15 @@ func TestHooksIgnoreConsoleAndHealthCheckUnlessNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletedTopicIsGoneOnAllNodes(t *testing.T) {
+	forEachClusterSize(t, func(t *testing.T, mb *brokertest.Cluster) {
+		mb.DeleteTopic("orders")
+		for i := range mb.Addrs() {
+			resp, err := mb.DoAt(t.Context(), i+1, kmsg.NewPtrMetadataRequest())
+			if failOnError(t, err); len(resp.(*kmsg.MetadataResponse).Topics) > 0 {
+				t.Errorf("node %d still has the topic", i+1)
+			}
+		}
+	})
+}

@@ -265,7 +265,7 @@ func TestRefusals(t *testing.T) {
 		},
 		"no partitions": {func(t testing.TB) { brokertest.Start(t, brokertest.Topic("a", 0)) }, "topic a was not made"},
 		"records of no partition": {
-			func(t testing.TB) { brokertest.Start(t, brokertest.Records("a", brokertest.Record{Partition: 1})) }, "topic a partition 1",
+			func(t testing.TB) { brokertest.Start(t, brokertest.Records("a", brokertest.Record{Partition: 1})) }, "topic a has no partition 1",
 		},
 		"records of no topic":  {func(t testing.TB) { brokertest.Start(t).Records("a") }, "topic a"},
 		"producing to nowhere": {func(t testing.TB) { brokertest.Start(t).Produce("a", brokertest.Record{}) }, "topic a"},

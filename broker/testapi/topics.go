@@ -100,6 +100,9 @@ func (in newTopicInput) toTopic() broker.Topic {
 }
 
 func (c call) createTopic(in newTopicInput) (testcluster.TopicState, error) {
+	if _, err := in.decodeRecords(in.Records); err != nil {
+		return testcluster.TopicState{}, err // Without the topic, the corrected request can succeed.
+	}
 	state, err := c.cluster.CreateTopic(c.ctx, in.toTopic())
 	if err != nil || len(in.Records) == 0 {
 		return state, err

@@ -102,6 +102,9 @@ func (c call) waitForFault(in faultWait) (faultState, error) {
 		return faultState{}, err
 	}
 	err = testcluster.WaitForCount(c.ctx, in.timeout(), func() int { return f.describe().Count }, in.Count)
+	if timeout, ok := errors.AsType[*testcluster.TimeoutError](err); ok {
+		timeout.Seen = f.describe()
+	}
 	return f.describe(), err
 }
 

@@ -143,7 +143,7 @@ func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, 
 	return c.WaitForTopic(ctx, Patience, t.Name)
 }
 
-// DeleteTopic deletes a topic.
+// DeleteTopic deletes a topic and waits until all serving nodes know that.
 func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}
@@ -154,5 +154,13 @@ func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
 	if err != nil {
 		return fmt.Errorf("topic %s was not deleted: %w", topic, err)
 	}
-	return nil
+	return retryUntilSuccess(ctx, Patience, func(ctx context.Context) error {
+		for _, node := range c.servingNodes() {
+			// Compare the ids, because a client may already have created the topic again.
+			if t, err := c.describeTopicOnNode(ctx, node, topic); err == nil && t.TopicID == resp.Topics[0].TopicID && c.links.canReachController(node) {
+				return fmt.Errorf("node %d still has the deleted topic %s", node, topic)
+			}
+		}
+		return nil
+	})
 }

@@ -40,6 +40,9 @@ func (c *Cluster) Produce(ctx context.Context, topic string, records []Record) e
 	batches := map[int32]*batch.Builder{}
 	now := time.Now()
 	for _, r := range records {
+		if r.Partition < 0 || int(r.Partition) >= len(t.Partitions) {
+			return fmt.Errorf("no records were written, because topic %s has no partition %d: %w", topic, r.Partition, kerr.UnknownTopicOrPartition)
+		}
 		if batches[r.Partition] == nil {
 			batches[r.Partition] = batch.NewBuilder(batch.DefaultHeaderFields(0, -1))
 		}
