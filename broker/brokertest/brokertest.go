@@ -51,7 +51,7 @@ func bindToTest(t testing.TB, cluster *testcluster.Cluster, startErr error) *Clu
 			t.Errorf("the broker failed: %v", err)
 		}
 	})
-	return &Cluster{t, cluster, testcluster.Patience}
+	return &Cluster{t, cluster, testcluster.DefaultWaitTimeout}
 }
 
 // newFailureLogger returns a logger whose last lines are printed if the test fails.

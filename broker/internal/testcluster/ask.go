@@ -140,7 +140,7 @@ func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, 
 	if err != nil {
 		return TopicState{}, fmt.Errorf("topic %s was not made: %w", t.Name, err)
 	}
-	return c.WaitForTopic(ctx, Patience, t.Name)
+	return c.WaitForTopic(ctx, DefaultWaitTimeout, t.Name)
 }
 
 // DeleteTopic deletes a topic and waits until all serving nodes know that.
@@ -154,10 +154,10 @@ func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
 	if err != nil {
 		return fmt.Errorf("topic %s was not deleted: %w", topic, err)
 	}
-	return retryUntilSuccess(ctx, Patience, func(ctx context.Context) error {
+	return retryUntilSuccess(ctx, DefaultWaitTimeout, func(ctx context.Context) error {
 		for _, node := range c.servingNodes() {
 			// Compare the ids, because a client may already have created the topic again.
-			if t, err := c.describeTopicOnNode(ctx, node, topic); err == nil && t.TopicID == resp.Topics[0].TopicID && c.links.canReachController(node) {
+			if t, err := c.readTopicMetadataOnNode(ctx, node, topic); err == nil && t.TopicID == resp.Topics[0].TopicID && c.links.canReachController(node) {
 				return fmt.Errorf("node %d still has the deleted topic %s", node, topic)
 			}
 		}

@@ -27,9 +27,9 @@ type Cluster struct {
 	hooks *hookRegistry
 	clock skippedTime
 
-	// turn is a lock that must be held to start or stop nodes, and to use the fields below it. Close
+	// nodesLock is a lock that must be held to start or stop nodes, and to use the fields below it. Close
 	// closes it.
-	turn            chan struct{}
+	nodesLock       chan struct{}
 	tempDir         string // The data directory with Config.Disk.
 	brokerStarts    uint64
 	firstProducerID int64
@@ -55,7 +55,7 @@ func Start(cfg Config) (*Cluster, error) {
 
 // startCluster starts a cluster with the data of a snapshot, or with its initial data if from is nil.
 func startCluster(cfg Config, from *Snapshot) (*Cluster, error) {
-	c := &Cluster{cfg: cfg, links: newInterNodeNetwork(cfg.Nodes), hooks: &hookRegistry{defect: cfg.ReportDefect}, turn: make(chan struct{}, 1)}
+	c := &Cluster{cfg: cfg, links: newInterNodeNetwork(cfg.Nodes), hooks: &hookRegistry{defect: cfg.ReportDefect}, nodesLock: make(chan struct{}, 1)}
 	c.mu.running = map[int]*runningBroker{}
 	err := c.setAdvertisedAddresses(cfg.Advertise)
 	if err == nil {
@@ -64,7 +64,7 @@ func startCluster(cfg Config, from *Snapshot) (*Cluster, error) {
 	if err == nil {
 		err = c.startWithData(from)
 	}
-	c.turn <- struct{}{}
+	c.nodesLock <- struct{}{}
 	if err != nil {
 		_ = c.Close() // The other nodes usually fail for the same reason.
 		return nil, err
@@ -76,16 +76,16 @@ func startCluster(cfg Config, from *Snapshot) (*Cluster, error) {
 // midnight of 2000-01-01.
 func inSynctestBubble() bool { return time.Now().Year() < 2020 }
 
-// changeNodes takes the lock c.turn and calls change with the given nodes, or with all nodes if ids is
+// changeNodes takes the lock c.nodesLock and calls change with the given nodes, or with all nodes if ids is
 // empty.
 func (c *Cluster) changeNodes(ids []int, change func([]*node) error) error {
 	if err := c.cfg.checkNodeIDs(ids...); err != nil {
 		return err
 	}
-	if _, open := <-c.turn; !open {
+	if _, open := <-c.nodesLock; !open {
 		return errors.New("the cluster is closed")
 	}
-	defer func() { c.turn <- struct{}{} }()
+	defer func() { c.nodesLock <- struct{}{} }()
 	return change(c.selectNodes(ids))
 }
 
@@ -139,10 +139,10 @@ func (c *Cluster) AdminHandler() http.Handler {
 
 // Close stops the cluster and frees its ports and temporary files. It returns an error if a broker has failed.
 func (c *Cluster) Close() error {
-	if _, open := <-c.turn; !open {
+	if _, open := <-c.nodesLock; !open {
 		return nil
 	}
-	defer close(c.turn)
+	defer close(c.nodesLock)
 	for _, n := range c.nodes {
 		n.forEachPort(clientNetwork.blockConnections) // So that the broker does not wait for its clients.
 	}

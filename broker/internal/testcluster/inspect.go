@@ -109,7 +109,7 @@ func (c *Cluster) ListTopics(ctx context.Context) ([]string, error) {
 
 // DescribeTopic describes a topic. It does not wait for leaders.
 func (c *Cluster) DescribeTopic(ctx context.Context, topic string) (TopicState, error) {
-	t, err := c.describeTopic(ctx, topic)
+	t, err := c.readTopicMetadata(ctx, topic)
 	if err != nil {
 		return TopicState{}, fmt.Errorf("topic %s: %w", topic, err)
 	}

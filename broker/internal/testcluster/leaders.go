@@ -67,7 +67,7 @@ func (c *Cluster) Leader(ctx context.Context, timeout time.Duration, topic strin
 func (c *Cluster) leaderWithHighestEpoch(ctx context.Context, topic string, partition int32) (int, error) {
 	var newest *kmsg.MetadataResponseTopicPartition
 	for _, id := range c.servingNodes() {
-		t, err := c.describeTopicOnNode(ctx, id, topic)
+		t, err := c.readTopicMetadataOnNode(ctx, id, topic)
 		if err != nil {
 			continue // Another node may know the topic already.
 		}

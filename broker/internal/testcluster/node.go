@@ -25,7 +25,7 @@ import (
 type node struct {
 	id      int
 	ports   []clientPort // One for each of Config.Listeners.
-	storage nodeStorage  // Guarded by Cluster.turn.
+	storage nodeStorage  // Guarded by Cluster.nodesLock.
 	admin   atomic.Pointer[http.Handler]
 	pause   gate // Shut while the node is paused.
 }
@@ -178,14 +178,14 @@ func (h requestRouterByListener) Serve(ctx context.Context, call *api.Call) (api
 
 // start starts the given nodes with their stored data. It then waits until the running nodes are
 // ready, but skips nodes that may be unable to reach the active controller. Every caller except
-// Start must hold the lock c.turn.
+// Start must hold the lock c.nodesLock.
 func (c *Cluster) start(nodes []*node) error {
 	for _, n := range nodes {
 		if err := c.startNodeWithoutWaiting(n); err != nil {
 			return err
 		}
 	}
-	limit := time.NewTimer(Patience)
+	limit := time.NewTimer(DefaultWaitTimeout)
 	defer limit.Stop()
 	for _, n := range c.nodes {
 		p := c.runningBrokerOfNode(n.id)
@@ -197,7 +197,7 @@ func (c *Cluster) start(nodes []*node) error {
 		case <-p.done:
 			return fmt.Errorf("the broker did not start: %w", c.stop([]*node{n}, nil))
 		case <-limit.C:
-			return fmt.Errorf("node %d did not start within %v: it waits for %s", n.id, Patience, p.broker.Waiting())
+			return fmt.Errorf("node %d did not start within %v: it waits for %s", n.id, DefaultWaitTimeout, p.broker.Waiting())
 		}
 	}
 	return nil

@@ -33,7 +33,7 @@ type Header struct {
 
 // Produce sends one batch to each partition that has records.
 func (c *Cluster) Produce(ctx context.Context, topic string, records []Record) error {
-	t, err := c.describeTopic(ctx, topic)
+	t, err := c.readTopicMetadata(ctx, topic)
 	if err != nil {
 		return fmt.Errorf("topic %s: %w", topic, err)
 	}
@@ -68,12 +68,12 @@ func (c *Cluster) Produce(ctx context.Context, topic string, records []Record) e
 // writeBatch sends a batch to the leader of a partition. It does not try again, because that
 // could write the records twice.
 func (c *Cluster) writeBatch(ctx context.Context, topic string, id [16]byte, partition int32, records []byte) error {
-	leader, err := c.Leader(ctx, Patience, topic, partition)
+	leader, err := c.Leader(ctx, DefaultWaitTimeout, topic, partition)
 	if err != nil {
 		return err
 	}
 	req := kmsg.NewPtrProduceRequest()
-	req.Acks, req.TimeoutMillis = -1, int32(Patience.Milliseconds())
+	req.Acks, req.TimeoutMillis = -1, int32(DefaultWaitTimeout.Milliseconds())
 	req.Topics = []kmsg.ProduceRequestTopic{{
 		Topic: topic, TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: records}},
 	}}
@@ -85,19 +85,19 @@ func (c *Cluster) writeBatch(ctx context.Context, topic string, id [16]byte, par
 	return errorWithMessage(p.ErrorCode, p.ErrorMessage)
 }
 
-// describeTopic returns the metadata of a topic from the first node that knows it.
-func (c *Cluster) describeTopic(ctx context.Context, topic string) (t kmsg.MetadataResponseTopic, err error) {
+// readTopicMetadata returns the metadata of a topic from the first node that knows it.
+func (c *Cluster) readTopicMetadata(ctx context.Context, topic string) (t kmsg.MetadataResponseTopic, err error) {
 	err = errDown
 	for _, id := range c.servingNodes() {
-		if t, err = c.describeTopicOnNode(ctx, id, topic); err == nil {
+		if t, err = c.readTopicMetadataOnNode(ctx, id, topic); err == nil {
 			break
 		}
 	}
 	return t, err
 }
 
-// describeTopicOnNode returns what a node knows about a topic.
-func (c *Cluster) describeTopicOnNode(ctx context.Context, node int, topic string) (kmsg.MetadataResponseTopic, error) {
+// readTopicMetadataOnNode returns what a node knows about a topic.
+func (c *Cluster) readTopicMetadataOnNode(ctx context.Context, node int, topic string) (kmsg.MetadataResponseTopic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	rt := kmsg.NewMetadataRequestTopic()
 	rt.Topic = &topic
@@ -123,7 +123,7 @@ type RecordQuery struct {
 
 // ReadRecords returns records, sorted by partition and offset. It waits for the leaders.
 func (c *Cluster) ReadRecords(ctx context.Context, q RecordQuery) ([]Record, error) {
-	t, err := c.describeTopic(ctx, q.Topic)
+	t, err := c.readTopicMetadata(ctx, q.Topic)
 	if err == nil && q.Partition != nil && int(*q.Partition) >= len(t.Partitions) {
 		err = kerr.UnknownTopicOrPartition
 	}
@@ -143,7 +143,7 @@ func (c *Cluster) ReadRecords(ctx context.Context, q RecordQuery) ([]Record, err
 
 func (c *Cluster) readPartition(ctx context.Context, into *recordCollector, topicID [16]byte, partition int32) error {
 	q := into.query
-	leader, err := c.Leader(ctx, Patience, q.Topic, partition)
+	leader, err := c.Leader(ctx, DefaultWaitTimeout, q.Topic, partition)
 	if err != nil {
 		return err
 	}
@@ -181,7 +181,7 @@ const latest, earliest = -1, -2
 // listOffset returns the start or end offset of a partition. After a restart it waits until the
 // leader knows its high watermark.
 func (c *Cluster) listOffset(ctx context.Context, node int, topic string, partition int32, which int64) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, Patience)
+	ctx, cancel := context.WithTimeout(ctx, DefaultWaitTimeout)
 	defer cancel()
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1

@@ -112,7 +112,7 @@ func (c *Cluster) startWithData(from *Snapshot) error {
 	if err := c.start(c.nodes); err != nil {
 		return err
 	}
-	if err := c.Settle(context.Background(), Patience); err != nil || from != nil {
+	if err := c.Settle(context.Background(), DefaultWaitTimeout); err != nil || from != nil {
 		return err
 	}
 	return c.createInitialData(context.Background())

@@ -16,7 +16,7 @@ type topicFilter struct {
 }
 
 func (r Rule) lookUpTopic(ctx context.Context) topicFilter {
-	t, _ := r.c.describeTopic(ctx, r.topic) // A request can name a topic that does not exist.
+	t, _ := r.c.readTopicMetadata(ctx, r.topic) // A request can name a topic that does not exist.
 	return topicFilter{r.topic, t.TopicID}
 }
 

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Patience is the timeout of waits for which the caller gives none. It is well above the slowest reaction
+// DefaultWaitTimeout is the timeout of waits for which the caller gives none. It is well above the slowest reaction
 // with Kafka's defaults: a leader removes an unresponsive follower from the ISR after at most 45 s.
-const Patience = 2 * time.Minute
+const DefaultWaitTimeout = 2 * time.Minute
 
 const (
 	// maxPollInterval is the longest time for which a wait does not notice that it is over.
@@ -64,7 +64,7 @@ func (c *Cluster) WaitForTopic(ctx context.Context, timeout time.Duration, topic
 	read := func(ctx context.Context) (TopicState, error) { return c.DescribeTopic(ctx, topic) }
 	return waitForState(ctx, timeout, read, func(ctx context.Context, t TopicState) error {
 		for _, node := range c.servingNodes() {
-			known, err := c.describeTopicOnNode(ctx, node, topic)
+			known, err := c.readTopicMetadataOnNode(ctx, node, topic)
 			if err != nil || len(known.Partitions) != len(t.Partitions) {
 				return fmt.Errorf("node %d does not know all partitions of topic %s", node, topic)
 			}
