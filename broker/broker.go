@@ -191,9 +191,8 @@ type runningNode struct {
 	fetchers   *replication.Fetchers
 	proposals  *replication.ISRChangeSender
 
-	adminRouter        *admin.Router // Nil without an admin listener.
-	closeAdminListener func()        // May be called more than once.
-	replicasCaughtUp   atomic.Bool   // A health check has seen all replicas in sync since the start.
+	adminRouter      *admin.Router // Nil without an admin listener.
+	replicasCaughtUp atomic.Bool   // A health check has seen all replicas in sync since the start.
 
 	sharePartitions *share.Manager
 	// deadLetterClients has its own connections, so that a slow topic does not delay transaction markers.
@@ -206,7 +205,7 @@ type runningNode struct {
 		stop context.CancelCauseFunc
 		sync.WaitGroup
 	}
-	loops struct {
+	loops, adminServer struct {
 		stop context.CancelFunc
 		sync.WaitGroup
 	}

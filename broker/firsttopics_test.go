@@ -79,7 +79,7 @@ func TestFirstTopics(t *testing.T) {
 		}
 		log := serveOnce(t, c, look)
 		for _, name := range []string{"no/name", "far"} {
-			if !strings.Contains(log, `a topic of the configuration could not be created" topic=`+name) {
+			if !strings.Contains(log, "or use `moldau topics create`\" topic="+name) {
 				t.Errorf("nothing is said of %s:\n%s", name, log)
 			}
 		}

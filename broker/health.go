@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/admin"
@@ -17,7 +16,6 @@ import (
 // first step of the startup, so that a liveness probe does not kill a node that waits for other
 // nodes or recovers its logs.
 func (r *runningNode) openAdminListener() error {
-	r.closeAdminListener = func() {}
 	if r.settings.admin == "" {
 		return nil
 	}
@@ -31,14 +29,21 @@ func (r *runningNode) openAdminListener() error {
 		return fmt.Errorf("the admin listener cannot have %s: %w; set another by %s", r.settings.admin, err, config.AdminListener)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	var serving sync.WaitGroup
-	serving.Go(func() {
+	r.adminServer.stop = stop
+	r.adminServer.Go(func() {
 		if err := admin.Serve(ctx, l, r.adminRouter, r.log); err != nil {
 			r.log.Error("admin listener failed; restart the node to get metrics and health checks again", slog.Any("err", err))
 		}
 	})
-	r.closeAdminListener = func() { stop(); serving.Wait() }
 	return nil
+}
+
+// closeAdminListener closes the admin listener if it is open, and waits for its requests.
+func (r *runningNode) closeAdminListener() {
+	if r.adminServer.stop != nil {
+		r.adminServer.stop()
+		r.adminServer.Wait()
+	}
 }
 
 // setPhase publishes the node's state and what it waits for. Health checks may then read the

@@ -101,7 +101,7 @@ func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r = &runningNode{Broker: b, fatal: make(chan error, 1), closeAdminListener: func() {}}
+	r = &runningNode{Broker: b, fatal: make(chan error, 1)}
 	if err := r.setUpSecurity(); err != nil {
 		t.Fatal(err)
 	}

@@ -122,7 +122,7 @@ func TestCertificateIsReplacedUnderLoad(t *testing.T) {
 		bed.writeFile("node.pem", []byte("no keystore"))
 		produceForThreeSeconds()
 		checkServed("while the file is invalid", second)
-		bed.checkLogged(`the listener keeps the old ones" listener=SSL`, 1)
+		bed.checkLogged(`the listener keeps the old ones; correct the files, no restart is needed" listener=SSL`, 1)
 		bed.writeKeystore("node.pem", second)
 
 		admin := bed.connectAs("admin")
