@@ -24,6 +24,13 @@ group.share.record.lock.duration.ms=60000
 group.share.assignment.interval.ms=0
 `
 
+// These times are chosen so that the whole benchmark fits into four minutes on an idle machine.
+const (
+	shareWarmUpTime   = 100 * time.Second // For both brokers together.
+	shareWarmUpStages = 4
+	shareRunLimit     = 3 * time.Second
+)
+
 // shareBench compares share groups on this broker and on Apache Kafka.
 type shareBench struct {
 	sideBySideOptions
@@ -113,8 +120,12 @@ func (b *shareBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRo
 	if err != nil {
 		return nil, err
 	}
-	for _, members := range []int{64, 8, 1} { // The most members come first, because they warm the JVM fastest.
-		load := shareLoad{members: members, records: records, timeLimit: time.Duration(b.scale * float64(4*time.Second)), acknowledge: true}
+	load := shareLoad{members: 64, records: records, timeLimit: time.Duration(b.scale * float64(shareRunLimit)), acknowledge: true}
+	if rows, err = b.warmUpBrokers(ctx, targets, load); err != nil {
+		return nil, err
+	}
+	for _, members := range []int{64, 8, 1} {
+		load.members = members
 		var trials []func() (Result, error)
 		for _, t := range targets {
 			trials = append(trials, func() (Result, error) { return load.run(ctx, t) })
@@ -124,11 +135,36 @@ func (b *shareBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRo
 			return nil, err
 		}
 		name := fmt.Sprintf("group of %d: ", members)
-		cpu := reportRowOfMedians(name+"CPU of the broker", "%.0f ns/record", runs, func(r Result) float64 { return float64(r.CPUPerRecord()) })
+		cpu := reportCPUPerRecord(name, runs)
 		cpu.goals = []performanceGoal{{text: "at most half of Apache Kafka's", limit: 0.5, ofApache: true}}
 		rows = append(rows, reportRowOfMedians(name+"acquired and acknowledged", "%.0f records/s", runs, Result.RecordsPerSecond), cpu)
 	}
 	return rows, nil
+}
+
+// warmUpBrokers repeats a load on the brokers in turn, so that the JVM compiles its code before the
+// measurement. It returns a row for each stage, which shows whether the cost of a record still falls.
+func (b *shareBench) warmUpBrokers(ctx context.Context, targets []TargetBroker, load shareLoad) (rows []kafkaComparisonRow, err error) {
+	stageEnd := time.Now()
+	for stage := range shareWarmUpStages {
+		stageEnd = stageEnd.Add(time.Duration(b.scale * float64(shareWarmUpTime/shareWarmUpStages)))
+		runs := make([][]Result, len(targets))
+		for len(runs[0]) == 0 || time.Now().Before(stageEnd) {
+			for i, t := range targets {
+				r, err := load.run(ctx, t)
+				if err != nil {
+					return nil, err
+				}
+				runs[i] = append(runs[i], r)
+			}
+		}
+		rows = append(rows, reportCPUPerRecord(fmt.Sprintf("warm-up, stage %d of %d: ", stage+1, shareWarmUpStages), runs))
+	}
+	return rows, nil
+}
+
+func reportCPUPerRecord(namePrefix string, runs [][]Result) kafkaComparisonRow {
+	return reportRowOfMedians(namePrefix+"CPU of the broker", "%.0f ns/record", runs, func(r Result) float64 { return float64(r.CPUPerRecord()) })
 }
 
 func (b *shareBench) measureMemory(ctx context.Context) ([]kafkaComparisonRow, error) {
