@@ -69,6 +69,7 @@ type fetchSource struct {
 	partition           *partition
 	hasRoom, hasRecords bool
 	hasWokenFetch       bool // The fetch must pass the wakeup on when it ends.
+	wasLoading          bool // The state of the partition was not loaded when the fetch began.
 }
 
 // Fetch acquires records for the member, and waits if there are too few. It returns only the
@@ -140,6 +141,7 @@ func (f *fetch) attachPartitions() (usable bool) {
 			}
 		}
 		src.inSession.lastUsed = src.partition
+		src.wasLoading = src.Err == nil && src.partition.window == nil
 		usable, f.mayDecline = usable || src.Err == nil, f.mayDecline || src.Err != nil
 	}
 	g.startLoadingLocked(added)
@@ -195,6 +197,11 @@ func (f *fetch) tryToAcquire(ignoreMinBytes bool) (complete bool) {
 		read.MaxBytes -= src.Records.Len()
 		read.MinOne = read.MaxBytes == f.MaxBytes
 		complete = complete || src.Err != nil || len(src.Deliveries) > 0
+		if src.wasLoading && len(src.Deliveries) > 0 && f.MaxBytes-read.MaxBytes >= f.MinBytes {
+			// Kafka finishes loading one partition at a time, and responds as soon as it has enough bytes.
+			// The tests of librdkafka rely on that. It costs a new group one more request.
+			break
+		}
 	}
 	f.session.group.manager.metrics().acquired.Add(float64(f.Demand.MaxRecords - demand.MaxRecords))
 	return complete

@@ -44,6 +44,23 @@ func TestPartitionsTakeTurns(t *testing.T) {
 	})
 }
 
+func TestFetchThatLoadsPartitionsEndsAtMinBytes(t *testing.T) {
+	const bytesOfTwoBatches = 2 * 69
+	for minBytes, responses := range map[int32][]string{1: {"a#1", "b#1 c#1"}, bytesOfTwoBatches: {"a#1 b#1", "c#1"}} {
+		runWithQueue(t, 3, func(q *queue) {
+			q.produce(0, "a")
+			q.produce(1, "b")
+			q.produce(2, "c")
+			m := q.newMember("m")
+			m.request.MinBytes = minBytes
+			for _, want := range responses {
+				q.expect(m.fetch(9), want)
+				synctest.Wait() // The other partitions finish loading.
+			}
+		})
+	}
+}
+
 func TestAcknowledgementOpensFullWindow(t *testing.T) {
 	runWithQueue(t, 1, func(q *queue) {
 		q.configureGroup("share.partition.max.record.locks=100")
