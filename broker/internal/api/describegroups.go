@@ -20,7 +20,7 @@ func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsR
 		if ctx.Err() != nil {
 			return resp, ctx.Err()
 		}
-		resp.ErrorCode = coordinatorErrorCode(err)
+		resp.ErrorCode = CoordinatorErrorCode(err)
 		return resp, nil
 	}
 	all := env.hasClusterPermission(call.Conn, kmsg.ACLOperationDescribe)
@@ -71,7 +71,7 @@ func (e *Env) describeGroup(ctx context.Context, call *Call, req *kmsg.DescribeG
 		return kmsg.DescribeGroupsResponseGroup{}, ctx.Err()
 	}
 	if err != nil {
-		return describeGroupErrorResult(id, coordinatorErrorCode(err)), nil
+		return describeGroupErrorResult(id, CoordinatorErrorCode(err)), nil
 	}
 	return out.(*kmsg.DescribeGroupsResponse).Groups[0], nil
 }
@@ -119,7 +119,7 @@ func describeEachGroup[G any](ctx context.Context, env *Env, call *Call, ids []s
 		}
 		g, err := describe(id)
 		if err != nil {
-			g = errorResult(id, coordinatorErrorCode(err))
+			g = errorResult(id, CoordinatorErrorCode(err))
 		}
 		if err := cmp.Or(ctx.Err(), call.reserveResponseMemory(&g)); err != nil {
 			return nil, err
@@ -188,7 +188,7 @@ func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGro
 			return resp, ctx.Err()
 		}
 		if err != nil {
-			add(id, coordinatorErrorCode(err))
+			add(id, CoordinatorErrorCode(err))
 		} else {
 			resp.Groups = append(resp.Groups, out.(*kmsg.DeleteGroupsResponse).Groups[0])
 		}

@@ -83,12 +83,12 @@ func TestCodesOfCoordinators(t *testing.T) {
 		error(&replica.NotLeaderError{}):          {kerr.CoordinatorNotAvailable, kerr.RequestTimedOut, kerr.NotLeaderForPartition, kerr.NotLeaderForPartition},
 		error(&producer.CoordinatorFencedError{}): {kerr.CoordinatorNotAvailable, kerr.RequestTimedOut, kerr.TransactionCoordinatorFenced, kerr.TransactionCoordinatorFenced},
 	} {
-		got := [4]int16{coordinatorErrorCode(err), controllerErrorCode(err), groupTxnMarkerErrorCode(err), txnOffsetCommitErrorCode(err)}
+		got := [4]int16{CoordinatorErrorCode(err), controllerErrorCode(err), groupTxnMarkerErrorCode(err), txnOffsetCommitErrorCode(err)}
 		if want := [4]int16{want.coordinator.Code, want.control.Code, want.mark.Code, want.commit.Code}; got != want {
 			t.Errorf("%v: %d, want %d", err, got, want)
 		}
 	}
-	if coordinatorErrorCode(nil) != 0 {
+	if CoordinatorErrorCode(nil) != 0 {
 		t.Error("no error has a code")
 	}
 }

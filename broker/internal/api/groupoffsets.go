@@ -64,7 +64,7 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 	if err != nil {
 		more := make([]kmsg.OffsetCommitResponseTopic, len(known))
 		for i, t := range known {
-			more[i] = offsetCommitErrorResult(t, coordinatorErrorCode(err))
+			more[i] = offsetCommitErrorResult(t, CoordinatorErrorCode(err))
 		}
 		resp.Topics = mergeOffsetCommitResults(resp.Topics, more)
 	} else {
@@ -207,7 +207,7 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 		return rg, ctx.Err()
 	}
 	if err != nil {
-		rg.ErrorCode = coordinatorErrorCode(err)
+		rg.ErrorCode = CoordinatorErrorCode(err)
 		return rg, nil
 	}
 	answered := out.(*kmsg.OffsetFetchResponse).Groups[0]
@@ -330,7 +330,7 @@ func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDel
 	case ctx.Err() != nil:
 		return resp, ctx.Err()
 	case err != nil:
-		return &kmsg.OffsetDeleteResponse{Version: resp.Version, ErrorCode: coordinatorErrorCode(err)}, nil
+		return &kmsg.OffsetDeleteResponse{Version: resp.Version, ErrorCode: CoordinatorErrorCode(err)}, nil
 	}
 	answered := out.(*kmsg.OffsetDeleteResponse)
 	if answered.ErrorCode != 0 {

@@ -39,8 +39,8 @@ const (
 	coordinatorOfShareStates  = 2
 )
 
-// coordinatorErrorCode returns the code for a request that the coordinator did not answer.
-func coordinatorErrorCode(err error) int16 {
+// CoordinatorErrorCode returns the code for a request that the coordinator did not answer.
+func CoordinatorErrorCode(err error) int16 {
 	switch {
 	case err == nil:
 		return 0
@@ -68,7 +68,7 @@ func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *
 	if ctx.Err() != nil {
 		return resp, ctx.Err() // The client is gone.
 	}
-	failed(resp, coordinatorErrorCode(err))
+	failed(resp, CoordinatorErrorCode(err))
 	return resp, nil
 }
 

@@ -13,7 +13,7 @@ import (
 // newObligingShareState returns a client for which each partition starts at offset 0 and has the lag 1.
 func newObligingShareState(env *Env) *sharestate.Client {
 	return sharestate.NewClient(sharestate.Options{
-		NodeID: 1, Logger: env.Logger, Shares: obligingGroups{}, Groups: obligingGroups{}, ErrorCode: coordinatorErrorCode, Image: env.Image,
+		NodeID: 1, Logger: env.Logger, Shares: obligingGroups{}, Groups: obligingGroups{}, ErrorCode: CoordinatorErrorCode, Image: env.Image,
 		HighWatermark: func(string, int32) (int64, error) { return 1, nil },
 	})
 }

@@ -121,7 +121,7 @@ func (e *Env) describeOffsetsOfShareGroup(ctx context.Context, call *Call, rg km
 	var allowed []kmsg.DescribeShareGroupOffsetsRequestGroupTopic
 	if rg.Topics == nil {
 		all, err := e.ShareState.ListGroupTopics(ctx, rg.GroupID)
-		g.ErrorCode = coordinatorErrorCode(err)
+		g.ErrorCode = CoordinatorErrorCode(err)
 		allowed = slices.DeleteFunc(all, func(t kmsg.DescribeShareGroupOffsetsRequestGroupTopic) bool {
 			return !e.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic)
 		})
@@ -180,7 +180,7 @@ func alterShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg
 	}
 	resp, err := env.ShareState.AlterOffsets(ctx, req.GroupID, env.newGroupCoordinatorRequest(call, allowed))
 	if err != nil {
-		return &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: coordinatorErrorCode(err)}, ctx.Err()
+		return &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: CoordinatorErrorCode(err)}, ctx.Err()
 	}
 	if resp.ErrorCode == 0 {
 		resp.Topics = append(denied, resp.Topics...)
@@ -207,13 +207,10 @@ func deleteShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kms
 	}
 	resp, err := env.ShareState.DeleteOffsets(ctx, req.GroupID, env.newGroupCoordinatorRequest(call, allowed))
 	if err != nil {
-		return &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: coordinatorErrorCode(err)}, ctx.Err()
+		return &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: CoordinatorErrorCode(err)}, ctx.Err()
 	}
 	if resp.ErrorCode == 0 {
 		resp.Topics = append(denied, resp.Topics...)
 	}
 	return resp, nil
 }
-
-// CoordinatorErrorCode returns the Kafka error code for a request that a coordinator did not answer.
-func CoordinatorErrorCode(err error) int16 { return coordinatorErrorCode(err) }

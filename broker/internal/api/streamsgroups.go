@@ -30,7 +30,7 @@ func streamsGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.
 	}
 	out, err := env.Groups.CallShard(ctx, req.Group, env.newGroupCoordinatorRequest(call, req))
 	if err != nil {
-		return streams.NewHeartbeatErrorReply(req, coordinatorErrorCode(err), nil).StreamsGroupHeartbeatResponse, ctx.Err()
+		return streams.NewHeartbeatErrorReply(req, CoordinatorErrorCode(err), nil).StreamsGroupHeartbeatResponse, ctx.Err()
 	}
 	reply := out.(*streams.HeartbeatReply)
 	for i, status := range reply.Status {

@@ -41,7 +41,7 @@ func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *Env, id strin
 	case ctx.Err() != nil:
 		return resp, 0, ctx.Err() // The client is gone.
 	}
-	return resp, coordinatorErrorCode(err), nil
+	return resp, CoordinatorErrorCode(err), nil
 }
 
 // initProducerID serves InitProducerId (22), versions 0 to 5. A producer without a
@@ -208,7 +208,7 @@ func addPartitionsToTxnErrorResult(ctx context.Context, in txn.AddPartitionsRequ
 	if ctx.Err() != nil {
 		return nil, ctx.Err() // The client is gone.
 	}
-	return buildAddPartitionsToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return coordinatorErrorCode(err) }), nil
+	return buildAddPartitionsToTxnResult(in.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return CoordinatorErrorCode(err) }), nil
 }
 
 // buildAddPartitionsToTxnResult builds an AddPartitionsToTxn result. The callback provides the error code of
@@ -333,7 +333,7 @@ func listTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.ListT
 	resp.UnknownStateFilters = unknown
 	outs, err := env.Transactions.CallAllShards(ctx, func() any { return txn.ListRequest{Filter: filter} })
 	if err != nil {
-		resp.ErrorCode = coordinatorErrorCode(err)
+		resp.ErrorCode = CoordinatorErrorCode(err)
 		return resp, ctx.Err()
 	}
 	for _, out := range outs {

@@ -149,7 +149,7 @@ func txnOffsetCommitErrorCode(err error) int16 {
 	if replicaOrBatch := errorCodeOf(err); replicaOrBatch != kerr.UnknownServerError.Code {
 		return replicaOrBatch
 	}
-	return coordinatorErrorCode(err)
+	return CoordinatorErrorCode(err)
 }
 
 // txnOffsetCommitCodeForClient converts an error code from the log to a code that clients expect from a
