@@ -11,7 +11,7 @@
 // steps that reproduce the difference.
 //
 // Apache Kafka's response is considered correct, unless known.go lists the difference as
-// expected.
+// expected, or Kafka itself gives the other response when the test case is run again (replay.go).
 //
 // Start reading at step.go, then generate.go (generating a test case), play.go (sending its
 // requests) and normalise.go (making responses comparable). This package does not find

@@ -84,6 +84,7 @@ type FuzzStats struct {
 	Known            map[string]int
 	Found            map[string]int // Number of differences, by signature.
 	APIs             map[string]int // Number of requests, by API.
+	KafkaVaried      int            // Number of differences that ended because Kafka changed its response in a replay.
 }
 
 // Run generates and runs test cases until it reaches the maximum number of test cases (f.Worlds) or
@@ -130,7 +131,7 @@ type fuzzRun struct {
 	printed time.Time
 }
 
-func (r *fuzzRun) runSteps(ctx context.Context, steps []RequestStep, count bool) (*Difference, int, error) {
+func (r *fuzzRun) runSteps(ctx context.Context, steps []RequestStep, count bool) (*Difference, []TranscriptEntry, error) {
 	r.serial++
 	base := time.Now().Add(-10 * time.Hour).UnixMilli()
 	w := newTestCaseRun(r.Here, r.There, fmt.Sprintf("fz%s-%d-", r.tag, r.serial), base, r.Patience, func(d *Difference) {
@@ -139,12 +140,13 @@ func (r *fuzzRun) runSteps(ctx context.Context, steps []RequestStep, count bool)
 		}
 	})
 	d, err := w.runSteps(ctx, steps)
-	return d, len(w.lines), err
+	return d, w.lines, err
 }
 
 func (r *fuzzRun) runTestCase(ctx context.Context, n int) error {
 	steps := r.GenerateTestCase(n, r.offered)
-	d, asked, err := r.runSteps(ctx, steps, true)
+	d, lines, err := r.runSteps(ctx, steps, true)
+	asked := len(lines)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		r.tally.Found[tooLong]++
 		_, err := fmt.Fprintf(r.Out, "\n%s: seed %d, world %d, after %d of %d steps\n", tooLong, r.Seed, n, asked, len(steps))
@@ -162,6 +164,12 @@ func (r *fuzzRun) runTestCase(ctx context.Context, n int) error {
 		return nil
 	}
 	d.Seed, d.World = r.Seed, n
+	steps = steps[:asked] // The steps after the difference are not needed.
+	if kafkaAgreesOnReplay(d, func() (*Difference, []TranscriptEntry, error) { return r.runSteps(ctx, steps, false) }) {
+		r.tally.KafkaVaried++
+		_, err := fmt.Fprintf(r.Out, "\nKafka agreed on replay:%s", d)
+		return err
+	}
 	sig := d.groupingKey()
 	r.tally.Found[sig]++
 	if r.tally.Found[sig] > 1 { // Shrink only the first difference with this signature, although the causes may differ.
@@ -181,12 +189,6 @@ const shrinkLimit = time.Minute
 // reportDifference prints a difference between the two brokers. It first shrinks the test case by
 // removing requests that are not needed to reproduce the difference.
 func (r *fuzzRun) reportDifference(ctx context.Context, steps []RequestStep, d *Difference) error {
-	for i, s := range steps { // The steps after the difference are not needed.
-		if s.Number == d.Lines[len(d.Lines)-1].Number {
-			steps = steps[:i+1]
-			break
-		}
-	}
 	least, until := d, time.Now().Add(shrinkLimit)
 	shrinkTestCase(steps, 80, func(some []RequestStep) bool {
 		if time.Now().After(until) {
@@ -262,6 +264,7 @@ func (t *FuzzStats) String() string {
 			fmt.Fprintf(&b, "  %6d  %s (%s)\n", n, k.Name, k.Reference)
 		}
 	}
+	fmt.Fprintf(&b, "differences in which Kafka agreed on replay: %d\n", t.KafkaVaried)
 	fmt.Fprintf(&b, "unexplained differences: %d\n", len(t.Found))
 	for _, sig := range slices.Sorted(maps.Keys(t.Found)) {
 		fmt.Fprintf(&b, "  %6d  %s\n", t.Found[sig], sig)

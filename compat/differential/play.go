@@ -18,7 +18,7 @@ const (
 	worldLimit  = 3 * time.Minute
 	stepLimit   = 20 * time.Second
 	blockAfter  = 300 * time.Millisecond // A JoinGroup or SyncGroup that takes longer is considered blocked.
-	otherLimit  = 3 * time.Second        // How long to wait for the second broker after the first responds.
+	otherLimit  = 8 * time.Second        // How long to wait for the second broker after the first responds.
 	retryLimit  = 5 * time.Second        // How long to repeat a request after a retriable error.
 	retryEvery  = 20 * time.Millisecond
 	rereadEvery = 150 * time.Millisecond
@@ -70,6 +70,8 @@ type TranscriptEntry struct {
 	Request  string
 	Answer   string // The response of both brokers.
 	Answered bool
+
+	hereAnswer string // The response of the broker under test, which may have expected differences.
 }
 
 func newTestCaseRun(here, there, prefix string, base int64, reread time.Duration, known func(*Difference)) *testCaseRun {
@@ -94,10 +96,10 @@ func (w *testCaseRun) onBothBrokers(do func(i int, s *brokerClient)) {
 
 // runSteps sends the requests to both brokers in order, and stops early if their responses differ.
 func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Difference, error) {
+	defer w.close()
+	defer w.cleanUp(ctx) // Also after the time limit, so that later test cases find nothing of this one.
 	ctx, cancel := context.WithTimeout(ctx, worldLimit)
 	defer cancel()
-	defer w.close()
-	defer w.cleanUp(ctx)
 	for _, s := range steps {
 		d, err := w.runStep(ctx, s)
 		if d == nil && err == nil && len(w.waiting) > 0 {
@@ -151,6 +153,7 @@ func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line
 		nodes[i] = side.recordAndNormaliseResponse(s, got[i])
 	}
 	w.lines[line].Answer, w.lines[line].Answered = nodes[1].String(), true
+	w.lines[line].hereAnswer = nodes[0].String()
 	for _, p := range compareMessageTrees(nodes[0], nodes[1]) {
 		if p.isExtraErrorMessage() {
 			continue

@@ -44,7 +44,7 @@ func (s *brokerClient) awaitChangesVisible(ctx context.Context, a requestResult)
 }
 
 func (s *brokerClient) pollUntil(ctx context.Context, done func() bool) {
-	for end := time.Now().Add(retryLimit); !done() && time.Now().Before(end); {
+	for end := time.Now().Add(stepLimit); !done() && time.Now().Before(end); {
 		if sleepContext(ctx, retryEvery) != nil {
 			return
 		}
@@ -71,8 +71,9 @@ func (s *brokerClient) changedTopics(a requestResult) map[string]int32 {
 		}
 	case *kmsg.CreatePartitionsResponse:
 		req := a.sent.(*kmsg.CreatePartitionsRequest)
-		for i, t := range resp.Topics {
-			if t.ErrorCode == 0 && !req.ValidateOnly && i < len(req.Topics) {
+		for _, t := range resp.Topics { // The response may list the topics in another order.
+			i := slices.IndexFunc(req.Topics, func(asked kmsg.CreatePartitionsRequestTopic) bool { return asked.Topic == t.Topic })
+			if t.ErrorCode == 0 && !req.ValidateOnly && i >= 0 {
 				all[t.Topic] = req.Topics[i].Count
 			}
 		}
@@ -138,10 +139,9 @@ func (s *brokerClient) isTransactionCompleting(ctx context.Context, id string) b
 // cleanUp deletes the resources that the test case created, on a best-effort basis.
 func (w *testCaseRun) cleanUp(ctx context.Context) {
 	w.onBothBrokers(func(_ int, s *brokerClient) {
-		groups := map[string]bool{}
+		s.conn = nil // The connection ends with the context of the test case.
 		for _, key := range slices.Sorted(maps.Keys(s.view.members)) {
 			group, name, _ := strings.Cut(key, "/")
-			groups[group] = true
 			s.leaveGroup(ctx, group, name)
 		}
 		s.abortOpenTransactions(ctx)

@@ -31,7 +31,10 @@ func (s *brokerClient) waitForCoordinators(ctx context.Context) error {
 		}
 		for _, req := range requests {
 			for until := time.Now().Add(time.Minute); ; {
-				a := s.roundTrip(ctx, req, false)
+				a := s.roundTrip(ctx, req, false).wait(ctx, time.Minute)
+				if a.late != nil {
+					return fmt.Errorf("no response to %s within a minute", kmsg.NameForKey(req.Key()))
+				}
 				if a.err != nil {
 					return a.err
 				}

@@ -22,10 +22,13 @@ func runFuzzCommand(out io.Writer) *cobra.Command {
 A seed determines small worlds of topics, producers, transactions and groups. Each
 world is played on both brokers, request by request. Ids and times that a broker
 chooses itself make no difference. A world with a difference is reduced to the
-requests that cause it, and printed.
+requests that cause it, and printed. If Kafka gives the broker's response when the
+world is played again, the difference is printed and counted, but is no failure.
 
 Configure both brokers alike: group.initial.rebalance.delay.ms=0,
 group.consumer.assignment.interval.ms=0,
+log.retention.check.interval.ms=86400000,
+transaction.abort.timed.out.transaction.cleanup.interval.ms=86400000,
 offsets.retention.check.interval.ms=86400000, and the same number of partitions
 of __consumer_offsets and __transaction_state. The exit code is 1 if there was a
 difference without a known explanation.`,
