@@ -107,7 +107,7 @@ func (b *mixedSubscriptionAssignor) leastLoadedSubscriber(topic TopicID) int {
 
 // assignUnownedPartitions assigns the partitions of a topic that have no owner.
 func (b *mixedSubscriptionAssignor) assignUnownedPartitions(topic TopicID) {
-	queue := &memberLoadHeap{members: slices.Clone(b.readers[topic]), load: b.load}
+	queue := &memberLoadHeap{members: slices.Clone(b.readers[topic]), load: b.load, initialLoad: slices.Clone(b.load)}
 	heap.Init(queue)
 	for n, owner := range b.owners[topic] {
 		if owner == nobody {
@@ -119,11 +119,12 @@ func (b *mixedSubscriptionAssignor) assignUnownedPartitions(topic TopicID) {
 	}
 }
 
-// memberLoadHeap is a min-heap of members, ordered by their number of partitions. Ties go to the lower
-// member index.
+// memberLoadHeap is a min-heap of members, ordered by their number of partitions. As in Kafka,
+// ties go to the member that began with fewer partitions, and then to the lower member index.
 type memberLoadHeap struct {
-	members []int
-	load    []int
+	members     []int
+	load        []int
+	initialLoad []int
 }
 
 func (q *memberLoadHeap) Len() int      { return len(q.members) }
@@ -135,7 +136,7 @@ func (q *memberLoadHeap) Pop() any { return nil }
 
 func (q *memberLoadHeap) Less(i, j int) bool {
 	m, n := q.members[i], q.members[j]
-	return cmp.Or(cmp.Compare(q.load[m], q.load[n]), cmp.Compare(m, n)) < 0
+	return cmp.Or(cmp.Compare(q.load[m], q.load[n]), cmp.Compare(q.initialLoad[m], q.initialLoad[n]), cmp.Compare(m, n)) < 0
 }
 
 // balanceTopic moves partitions of one topic from the subscriber with the most partitions to
