@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
 )
@@ -138,7 +139,7 @@ func TestResetAppliesThePreview(t *testing.T) {
 func TestResetFailsIfALookupFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
 		commitOffsets(t, c, "g", 0)
-		c.On(kmsg.ListOffsets).If(func(r *brokertest.Request) bool {
+		c.On(kmsg.ListOffsets).Client(broker.ConsoleClientID).If(func(r *brokertest.Request) bool {
 			return r.Body.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp >= 0
 		}).Fail(kerr.UnknownServerError.Code)
 		openConsole(t, c, readWrite).get("groups/reset?id=g&to=1h+ago").expect(http.StatusBadRequest, "UNKNOWN_SERVER_ERROR", "!Apply")
