@@ -30,17 +30,19 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 		s.queueReply(t, offsetCommitErrorResponse(req, code))
 		return
 	}
-	if g != nil && g.typed != nil {
+	switch {
+	case g == nil:
+	case g.typed != nil:
 		if code := g.validateTypedCommit(s.describeOffsetCommit(req)); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
-	} else if g != nil && g.consumers != nil {
+	case g.consumers != nil:
 		if code := g.consumers.validateOffsetCommit(s.describeOffsetCommit(req)); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
-	} else if g != nil {
+	default:
 		if code := g.validateOffsetCommit(req.MemberID, req.InstanceID, req.Generation); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return

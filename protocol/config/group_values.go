@@ -132,9 +132,9 @@ func (l LayeredSettings) validateGroupSetting(name, given string) error {
 	case d.Type == Int:
 		return l.checkGroupSettingBounds(name, value)
 	case d.Type == List && len(SplitList(value)) != len(SplitList(given)):
-		return fmt.Errorf("%s must not contain duplicate tag keys.", name)
+		return fmt.Errorf("%s must not contain duplicate tag keys.", name) //nolint:revive,staticcheck // Kafka's words.
 	case name == streamsAssignor && !slices.Contains(assignors, value):
-		return fmt.Errorf("%s '%s' is not a registered task assignor. Registered assignors are: [%s].", name, value, strings.Join(assignors, ", "))
+		return fmt.Errorf("%s '%s' is not a registered task assignor. Registered assignors are: [%s].", name, value, strings.Join(assignors, ", ")) //nolint:revive,staticcheck // Kafka's words.
 	case name == "errors.deadletterqueue.topic.name" && strings.HasPrefix(value, "__"):
 		return fmt.Errorf("%s: DLQ topic name must not start with '__'", name)
 	}
@@ -151,7 +151,7 @@ func (l LayeredSettings) checkGroupSettingBounds(name, value string) error {
 	case most == math.MaxInt64:
 		return fmt.Errorf("%s must be greater than or equal to %d", name, least)
 	default:
-		return fmt.Errorf("%s must be in the range %d to %d inclusive.", name, least, most) //nolint:staticcheck // Kafka's words.
+		return fmt.Errorf("%s must be in the range %d to %d inclusive.", name, least, most) //nolint:revive,staticcheck // Kafka's words.
 	}
 }
 

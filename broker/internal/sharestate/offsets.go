@@ -20,7 +20,7 @@ type (
 
 // ListGroupTopics returns the partitions for which a group has a state. This broker must be the
 // group's coordinator.
-func (c *Client) ListGroupTopics(ctx context.Context, groupID string) (topics []requestedTopic, err error) {
+func (c *Client) ListGroupTopics(ctx context.Context, groupID string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
 	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.InitializedPartitionsRequest{Group: groupID})
 	if err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func (c *Client) ListGroupTopics(ctx context.Context, groupID string) (topics []
 
 // DescribeOffsets returns a group's start offsets and lags. Both are -1 for a partition that does not
 // exist or has no state. As in Kafka, topics that do not exist come last.
-func (c *Client) DescribeOffsets(ctx context.Context, groupID string, topics []requestedTopic) []describedTopic {
+func (c *Client) DescribeOffsets(ctx context.Context, groupID string, topics []requestedTopic) []kmsg.DescribeShareGroupOffsetsResponseGroupTopic {
 	im := c.opts.Image()
 	described := c.describeExistingPartitions(ctx, im, groupID, topics)
 	var existing, missing []describedTopic

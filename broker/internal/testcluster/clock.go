@@ -73,7 +73,7 @@ func (c *Cluster) Advance(ctx context.Context, d time.Duration) error {
 			}
 		}
 		// Timestamps have whole milliseconds. The next record must get a timestamp after the skip.
-		time.Sleep(time.Until(at.Add(time.Millisecond)))
+		time.Sleep(time.Until(at.Add(time.Millisecond))) //nolint:forbidigo // It waits for the clock itself.
 		return err
 	})
 }

@@ -140,7 +140,7 @@ func (s *tcpNetwork) acceptLoop() {
 			return
 		}
 		if err != nil { // For example, the process has too many open files.
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond) //nolint:forbidigo // Nothing signals the end of the error.
 			continue
 		}
 		s.accepting.wait(context.Background(), nil)

@@ -47,7 +47,10 @@ func waitForState[T any](ctx context.Context, timeout time.Duration, read func(c
 		if left <= 0 || ctx.Err() != nil {
 			return state, &TimeoutError{timeout, err, seen}
 		}
-		time.Sleep(min(pause, left))
+		select {
+		case <-time.After(min(pause, left)):
+		case <-ctx.Done():
+		}
 	}
 }
 

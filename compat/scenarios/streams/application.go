@@ -3,6 +3,7 @@ package streams
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -72,7 +73,7 @@ func (a *application) addChangelog() *kmsg.TopicInfo {
 func (a *application) addRepartitionStage(partitions int32) string {
 	topics, n := a.newInternalTopicList(partitions), len(a.subtopologies)
 	a.subtopologies[n-1].RepartitionSinkTopics = []string{topics[0].Topic}
-	a.subtopologies = append(a.subtopologies, subtopology{SubtopologyID: fmt.Sprint(n), RepartitionSourceTopics: topics})
+	a.subtopologies = append(a.subtopologies, subtopology{SubtopologyID: strconv.Itoa(n), RepartitionSourceTopics: topics})
 	return topics[0].Topic
 }
 
