@@ -84,15 +84,25 @@ func (m Meter) Measure(ctx context.Context, positions []*Position) {
 			byLeader[leader] = append(byLeader[leader], p)
 		}
 	}
-	var remote sync.WaitGroup
-	defer remote.Wait()
+	var measuring sync.WaitGroup
+	defer measuring.Wait()
 	for leader, led := range byLeader {
 		if leader != m.NodeID {
-			remote.Go(func() { m.measureAtLeader(ctx, leader, led) })
+			measuring.Go(func() { m.measureAtLeader(ctx, leader, led) })
 		}
 	}
+	local := byLeader[m.NodeID]
+	for part := range slices.Chunk(local, len(local)/parallelDiskReads+1) {
+		measuring.Go(func() { m.measureLocally(ctx, part) })
+	}
+}
+
+// parallelDiskReads is the number of goroutines that read timestamps. One would take half of a scrape's time.
+const parallelDiskReads = 4
+
+func (m Meter) measureLocally(ctx context.Context, positions []*Position) {
 	now := time.Now()
-	for _, p := range byLeader[m.NodeID] {
+	for _, p := range positions {
 		r := FindReplica(m.Replicas, p.Topic, p.Partition)
 		if end, ok := ReadHighWatermark(r); ok {
 			p.setLag(now, end, readNextRecordTimeMs(ctx, r, p.nextOffset()))
