@@ -88,7 +88,7 @@ func (c *cluster) start(t *testing.T) {
 	for i := range c.nodes {
 		c.launch(t, i)
 	}
-	client, err := kgo.NewClient(append(c.login, kgo.SeedBrokers(c.addrs()...), kgo.RetryTimeout(healIn), kgo.MetadataMinAge(50*time.Millisecond))...)
+	client, err := kgo.NewClient(append(c.login, kgo.SeedBrokers(c.addrs()...), kgo.AlwaysRetryEOF(), kgo.RetryTimeout(healIn), kgo.MetadataMinAge(50*time.Millisecond))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -314,7 +314,7 @@ func newClusterLoad(addrs []string) *clusterLoad {
 
 func (l *clusterLoad) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(l.addrs...), kgo.MetadataMinAge(50 * time.Millisecond),
+		kgo.SeedBrokers(l.addrs...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.UnknownTopicRetries(-1), // The load may start before every node knows the topic.
 		// A paused node takes requests and does not answer them.
 		kgo.RequestTimeoutOverhead(*clusterSession / 2), kgo.ProduceRequestTimeout(*clusterSession / 2),

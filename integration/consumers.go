@@ -89,7 +89,7 @@ func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, 
 		var all sync.WaitGroup
 		var once redeliveryFilter
 		for member := range members {
-			client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(topic),
+			client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AlwaysRetryEOF(), kgo.ConsumeTopics(topic),
 				kgo.ConsumerGroup("group-"+topic), kgo.ClientID("member-"+strconv.Itoa(member)),
 				kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 				kgo.AutoCommitInterval(100*time.Millisecond),

@@ -77,7 +77,7 @@ func (r *historyRun) random(kind, n int) *rand.Rand {
 // options are what every client of the run has, and more.
 func (r *historyRun) options(more ...kgo.Opt) []kgo.Opt {
 	return slices.Concat([]kgo.Opt{
-		kgo.SeedBrokers(r.addrs...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.SeedBrokers(r.addrs...), kgo.AlwaysRetryEOF(), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.RetryTimeout(10 * time.Second), kgo.RecordDeliveryTimeout(10 * time.Second),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // See lostPosition.
 	}, r.common, more)

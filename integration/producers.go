@@ -69,7 +69,7 @@ func runClientCommand(cmd *exec.Cmd, lines io.Reader, out io.Writer) error {
 
 func franzProducer(_ *testing.T, addr, topic string) func(context.Context, io.Reader) error {
 	return func(ctx context.Context, lines io.Reader) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(topic),
+		client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AlwaysRetryEOF(), kgo.DefaultProduceTopic(topic),
 			kgo.RecordPartitioner(kgo.UniformBytesPartitioner(64<<10, true, true, nil)),
 			kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))
 		if err != nil {

@@ -62,7 +62,7 @@ func startQueueLoad(t *testing.T, c *cluster) *queueLoad {
 
 func queueClientOptions(c *cluster) []kgo.Opt {
 	return []kgo.Opt{
-		kgo.SeedBrokers(c.addrs()...), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(2 * time.Second),
+		kgo.SeedBrokers(c.addrs()...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(2 * time.Second),
 		kgo.RequestTimeoutOverhead(2 * *clusterSession), kgo.ProduceRequestTimeout(*clusterSession),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 200 * time.Millisecond }),
 	}

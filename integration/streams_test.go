@@ -81,7 +81,7 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 // independently.
 func produceLines(t *testing.T, addr string, rng *rand.Rand, count map[string]int) {
 	t.Helper()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(streamsInput),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AlwaysRetryEOF(), kgo.DefaultProduceTopic(streamsInput),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	if err != nil {
 		t.Fatal(err)

@@ -90,7 +90,7 @@ func (h *outcomes) write(t *testing.T, addr string, w int, stop *atomic.Bool) {
 	for i := 0; !stop.Load(); i++ {
 		if cl == nil {
 			var err error
-			cl, err = kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(txnTopic),
+			cl, err = kgo.NewClient(kgo.SeedBrokers(addr), kgo.AlwaysRetryEOF(), kgo.DefaultProduceTopic(txnTopic),
 				kgo.TransactionalID(fmt.Sprint("writer-", w)), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 				kgo.RetryTimeout(20*time.Second))
 			if err != nil {
@@ -141,7 +141,7 @@ func transact(ctx context.Context, cl *kgo.Client, name string, commit bool) (ou
 // transaction is there.
 func readCommitted(t *testing.T, addr string) map[string]map[string]int {
 	t.Helper()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumeTopics(txnTopic),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AlwaysRetryEOF(), kgo.ConsumeTopics(txnTopic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if err != nil {
 		t.Fatal(err)

@@ -129,7 +129,7 @@ func (k *kubelet) killAndRestartAllPods() {
 // newClient returns a client that uses the password and the certificate authority of the release, if it has them.
 func (k *kubelet) newClient(extra ...kgo.Opt) *kgo.Client {
 	dialer := &net.Dialer{Resolver: clusterResolver, Timeout: 5 * time.Second}
-	options := []kgo.Opt{kgo.SeedBrokers(k.pods[0].dnsName), kgo.Dialer(dialer.DialContext), kgo.MetadataMinAge(100 * time.Millisecond)}
+	options := []kgo.Opt{kgo.SeedBrokers(k.pods[0].dnsName), kgo.Dialer(dialer.DialContext), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(100 * time.Millisecond)}
 	for _, object := range k.release {
 		if secret, ok := object.(*core.Secret); ok && secret.Type == core.SecretTypeTLS {
 			trusted := x509.NewCertPool()

@@ -125,7 +125,7 @@ func (c *cluster) brokers() (addrs []string) {
 func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	c.Helper()
 	cl, err := kgo.NewClient(slices.Concat([]kgo.Opt{
-		kgo.SeedBrokers(c.brokers()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.SeedBrokers(c.brokers()...), kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.UnknownTopicRetries(-1), kgo.RetryTimeout(patience), kgo.RequestRetries(1000),
 	}, c.login, opts)...)
 	if err != nil {
