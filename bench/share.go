@@ -114,7 +114,8 @@ func (b *shareBench) fillTopics(ctx context.Context, partitions int, load Produc
 }
 
 func (b *shareBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRow, err error) {
-	// With 16 partitions, each of 64 members can have a full response within the limit of locks.
+	// The topic gets 16 partitions because record locks are limited per partition. That is enough for
+	// all 64 members to hold a full fetch response at once.
 	records := int64(b.scale * 4e6)
 	targets, err := b.fillTopics(ctx, 16, ProduceLoad{RecordBytes: 100, BatchBytes: 16 << 10, Acks: -1, Count: records})
 	if err != nil {
@@ -142,8 +143,9 @@ func (b *shareBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRo
 	return rows, nil
 }
 
-// warmUpBrokers repeats a load on the brokers in turn, so that the JVM compiles its code before the
-// measurement. It returns a row for each stage, which shows whether the cost of a record still falls.
+// warmUpBrokers runs a load repeatedly on each broker, so that Kafka's JVM compiles its code before
+// the measurement. It returns one report row per warm-up stage, to show whether the CPU time per
+// record is still falling.
 func (b *shareBench) warmUpBrokers(ctx context.Context, targets []TargetBroker, load shareLoad) (rows []kafkaComparisonRow, err error) {
 	stageEnd := time.Now()
 	for stage := range shareWarmUpStages {
@@ -170,7 +172,8 @@ func reportCPUPerRecord(namePrefix string, runs [][]Result) kafkaComparisonRow {
 func (b *shareBench) measureMemory(ctx context.Context) ([]kafkaComparisonRow, error) {
 	partitions := max(1, int(min(b.scale, 1)*1000))
 	load := shareLoad{members: 1, records: int64(partitions) * 2000, timeLimit: 50 * time.Second} // No lock expires in this time.
-	// Produce adds one record to each partition as a warm-up.
+	// The producer's warm-up already writes one record to each partition, so subtract these records
+	// from the count.
 	targets, err := b.fillTopics(ctx, partitions, ProduceLoad{RecordBytes: 10, BatchBytes: 2 << 10, Acks: -1, Count: load.records - int64(partitions)})
 	if err != nil {
 		return nil, err

@@ -100,7 +100,8 @@ type shareMember struct {
 	lastAcquired int64 // The number of records that the last response acquired.
 }
 
-// fetch sends the next request. If acknowledge is true, the request after it accepts the acquired records.
+// fetch sends one ShareFetch request. If acknowledge is true, the next call acknowledges the
+// records that this call has acquired.
 func (m *shareMember) fetch(ctx context.Context, acknowledge bool) error {
 	resp, err := m.next.RequestWith(ctx, m.broker)
 	if err != nil {

@@ -38,15 +38,17 @@ type ConsoleNode struct {
 // TrafficSample holds a node's totals BytesIn, RecordsIn and BytesOut at the time At.
 type TrafficSample = replica.TrafficSample
 
-// chooseConsoleListener selects the listener that the console connects to. Unless a setting names it,
-// that is the best protected listener, so that the console is no way around a login. Among plaintext
-// listeners, the inter-broker listener is preferred, because its addresses are reachable from this node.
+// chooseConsoleListener selects the listener that the console connects to. If none is configured,
+// it picks the most secure listener, so that users cannot bypass authentication through the
+// console. Among plaintext listeners, it prefers the inter-broker listener, because this node can
+// reach its addresses.
 func (s *settings) chooseConsoleListener() error {
 	name := s.values(config.ConsoleListener)
 	if len(s.listeners) == 0 {
 		return nil
 	}
-	// The rank of a listener is the first condition that it meets.
+	// The conditions are listed in order of preference. A listener's rank is the index of the first
+	// one that is true, and the lowest rank wins.
 	rank := func(l listener) int {
 		return slices.Index([]bool{
 			strings.EqualFold(l.Name, name), l.Protocol == "SASL_SSL", l.Protocol.UsesSASL(), l.Protocol.UsesTLS(), l.Name == s.interBrokerListener(), true,

@@ -37,9 +37,9 @@ func (h Harness) coordinatorClock() func() time.Time {
 	return func() time.Time { return time.Now().Add(h.SkippedSince(time.Time{})) }
 }
 
-// ApplySkippedTime does the work that has become due because Harness.SkippedSince has grown. It expires
-// members, record locks, offsets and transactions, and runs retention and compaction. The call must end before the
-// context of Run is canceled.
+// ApplySkippedTime runs the work that is due after a test has moved the clock forward (see
+// Harness.SkippedSince). It expires members, record locks, offsets and transactions, and runs
+// retention and compaction. The call must end before the context of Run is canceled.
 func (b *Broker) ApplySkippedTime(ctx context.Context) error {
 	b.mu.Lock()
 	r := b.mu.serving

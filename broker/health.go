@@ -46,8 +46,8 @@ func (r *runningNode) closeAdminListener() {
 	}
 }
 
-// setPhase publishes the node's state and what it waits for. Health checks may then read the
-// components that were created before the call.
+// setPhase sets the state that health checks report, and a text that says what the node is waiting
+// for. After the call, health checks may safely read all components created so far.
 func (b *Broker) setPhase(state admin.BrokerState, waiting string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -88,8 +88,8 @@ func (r *runningNode) findClusterProblem() string {
 	if b, ok := im.Broker(r.meta.NodeID); !ok || b.Fenced {
 		return "the controller has fenced this broker"
 	}
-	// A rolling restart stops the next node as soon as this one is ready. So the replicas must be in
-	// sync once. A replica that falls behind later is no reason to keep clients away.
+	// The node is not ready until its replicas have caught up, because a rolling restart stops the
+	// next node as soon as this one is ready. If a replica falls behind later, the node stays ready.
 	if !r.replicasCaughtUp.Load() {
 		if count, example := countLaggingReplicas(im, r.meta.NodeID); count > 0 {
 			return fmt.Sprintf("%d replicas of this broker are not in sync yet, for example %s", count, example)

@@ -5,7 +5,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/metrics"
 )
 
-// newMetricsNode connects the pages of metrics to the parts of this node, which must have started.
+// newMetricsNode collects the components that the metrics endpoints read. Call it only after the
+// node has started.
 func (r *runningNode) newMetricsNode() *metrics.Node {
 	node := &metrics.Node{
 		ID: r.meta.NodeID, Image: r.control.image.Load, Registry: r.cfg.Gatherer,

@@ -33,7 +33,8 @@ func (s *shareCoordinator) close() {
 	s.shardedCoordinator.close()
 }
 
-// newShareGroups returns the share groups of one shard of the group coordinator.
+// newShareGroups creates the component that manages the share groups of one partition of
+// __consumer_offsets.
 func newShareGroups(s *settings, control *controlPlane) *sharegroup.Groups {
 	return sharegroup.New(sharegroup.Config{
 		MaxSize:       int(s.values.Int("group.share.max.size")),
@@ -97,7 +98,8 @@ func (r *runningNode) readLeaderHighWatermark(topic string, partition int32) (in
 	return latest.Offset, err
 }
 
-// pruneShareStateLog deletes the records before an offset. If that fails, the shard asks again later.
+// pruneShareStateLog deletes the records before an offset in a partition of __share_group_state. If
+// that fails, the share coordinator tries again later.
 func (r *runningNode) pruneShareStateLog(partition int32, end int64, timeout time.Duration) {
 	p, err := r.replicas.Partition(shareStateTopic, partition)
 	if err != nil || end <= p.LogStartOffset() {

@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// deadLetterTimeout is how long a dead letter waits for its replicas, Kafka's request.timeout.ms.
+// deadLetterTimeout is how long a write to a dead-letter topic waits for replication. It
+// corresponds to Kafka's request.timeout.ms.
 const deadLetterTimeout = 30 * time.Second
 
 // setUpSharePartitions creates the component that delivers records to share groups.
@@ -51,7 +52,8 @@ func (r *runningNode) produceDeadLetters(ctx context.Context, topic *controller.
 	}}
 	resp, err := r.deadLetterClients.Do(ctx, leader, req)
 	if err != nil {
-		// The first error decides about a retry. A failed login must not look like a refusal by the topic.
+		// Wrap NetworkException first, because the caller uses the first Kafka error to decide whether to
+		// retry. Otherwise a failed login would look like a permanent error of the dead-letter topic.
 		return fmt.Errorf("%w: %w", kerr.NetworkException, err)
 	}
 	topics := resp.(*kmsg.ProduceResponse).Topics

@@ -7,8 +7,8 @@ import (
 )
 
 // Reset returns the cluster to its state after Start, so that tests can share the cluster. It
-// removes the hooks, undoes Cut and restarts all nodes on empty disks. It then applies the Topic
-// and Records options again. Connections break, but addresses do not change.
+// removes the hooks, ends network partitions and restarts all nodes on empty disks. It then creates
+// the initial topics and records again. Connections break, but addresses do not change.
 func (c *Cluster) Reset() {
 	c.t.Helper()
 	c.failOnError(c.cluster.Reset())

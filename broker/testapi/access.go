@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// checkExposure refuses listeners that other machines can reach, because they suggest a broker with real users.
+// checkExposure returns an error if a listener is not on loopback, unless InContainer or
+// AllowRemote is set. Such a broker may have real users, and the test API can delete all data.
 func (cfg Config) checkExposure(adminAddress string, listeners []broker.ClientListener) error {
 	adminHost, _, err := net.SplitHostPort(adminAddress)
 	if err != nil {
@@ -43,7 +44,8 @@ func (cfg Config) checkNotFromWebPage(r *http.Request) error {
 	return nil
 }
 
-// isPublicDomainName reports whether a stranger could register the host name.
+// isPublicDomainName reports whether the host is a name that anyone could register in the public
+// DNS.
 func isPublicDomainName(host string) bool {
 	lastDot := strings.LastIndexByte(host, '.')
 	return lastDot >= 0 && net.ParseIP(host) == nil &&

@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/testcluster"
 )
 
-// These limits bound the memory of a fault. In addition, each connection can have one held request.
+// These limits bound the memory for the requests that one injected fault captures. In addition, the
+// fault may hold back one request per connection.
 const (
 	maxCapturedRequests  = 100
 	maxCapturedBodyBytes = 256 << 10
@@ -33,7 +34,8 @@ type capturedRequest struct {
 	hold *requestHold // Nil if the request is only observed.
 }
 
-// requestHold connects the goroutine of a held request with the HTTP requests that decide about it.
+// requestHold belongs to a Kafka request that a test is holding back. It passes the test's
+// decisions from the HTTP API to the goroutine that serves the request.
 type requestHold struct {
 	ctx       context.Context // Ends when the request is no longer held.
 	decisions chan decision
@@ -102,7 +104,8 @@ type decisionResult struct {
 	err      error
 }
 
-// holdRequest is the testcluster.Handler of the action hold. It carries out decisions until one ends the hold.
+// holdRequest implements the fault action "hold". It blocks a Kafka request and applies the
+// decisions that the test sends over HTTP, until a decision finishes the request.
 func (c *requestCapture) holdRequest(ctx context.Context, r *testcluster.Request) (kmsg.Response, error) {
 	ctx, endHold := context.WithCancel(ctx)
 	defer endHold()
@@ -130,7 +133,8 @@ func (c *requestCapture) holdRequest(ctx context.Context, r *testcluster.Request
 	}
 }
 
-// heldRequest is the state of a held request. Only the goroutine of its connection uses it.
+// heldRequest is a Kafka request that is paused until the test decides how to answer it. Only the
+// goroutine of its connection uses it.
 type heldRequest struct {
 	request     *testcluster.Request
 	response    kmsg.Response // If it stays nil, the broker answers.

@@ -51,7 +51,8 @@ func (c *servedCluster) describe() clusterState {
 	return clusterState{c.name, c.ClusterID(), strings.Join(addresses, ","), nodes, string(c.CACertificate())}
 }
 
-// stateAfter returns the result of an operation that has changed the cluster.
+// stateAfter returns the cluster's current state together with err. Operations that change the
+// cluster use it as their result.
 func (c call) stateAfter(err error) (clusterState, error) { return c.cluster.describe(), err }
 
 func (c call) describeCluster(empty) (clusterState, error) { return c.stateAfter(nil) }
@@ -121,7 +122,8 @@ type nameInput struct {
 	Name string `json:"name"`
 }
 
-// checkUsableInPath refuses names that could not be deleted again.
+// checkUsableInPath rejects names that cannot be part of a URL path, because the DELETE request has
+// the name in its path.
 func (in nameInput) checkUsableInPath() error {
 	if strings.Trim(in.Name, ".") == "" || url.PathEscape(in.Name) != in.Name || len(in.Name) > 200 {
 		return errors.New("use a name of 1 to 200 letters, digits, dashes and underscores")

@@ -36,7 +36,7 @@ type faultState struct {
 	Requests []capturedRequest `json:"requests,omitzero" doc:"For the actions observe and hold: the last 100 requests, and all that are still held."`
 }
 
-// fault is a hook that was added over HTTP.
+// fault is a rule that intercepts Kafka requests. A test adds it through the HTTP API.
 type fault struct {
 	id      int
 	rule    faultRule
@@ -52,7 +52,7 @@ func (f *fault) describe() faultState {
 	return state
 }
 
-// remove removes the hook and lets the held requests pass.
+// remove uninstalls the fault, and resumes the requests that it has paused.
 func (f *fault) remove() {
 	f.hook.Remove()
 	if f.capture != nil {
@@ -112,7 +112,8 @@ type faultList struct {
 	}
 }
 
-// list returns the faults. It forgets those whose hooks were removed, for example by a reset.
+// list returns the injected faults. It first drops those that are no longer installed in the
+// cluster, for example after a reset.
 func (l *faultList) list() []*fault {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -77,7 +77,8 @@ func (s *Server) serveOperation(w http.ResponseWriter, r *http.Request, op *Oper
 		writeError(w, &statusError{http.StatusBadRequest, err.Error()})
 		return
 	}
-	// A wait may take longer than the admin listener allows otherwise. These calls fail only if the client is gone.
+	// Extend the connection's deadlines, because an operation may wait longer than the admin
+	// listener's timeouts. Setting a deadline fails only if the client has disconnected.
 	deadline, connection := time.Now().Add(maxRequestTime), http.NewResponseController(w)
 	_, _ = connection.SetReadDeadline(deadline), connection.SetWriteDeadline(deadline)
 	ctx, cancel := context.WithDeadline(r.Context(), deadline)

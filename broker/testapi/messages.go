@@ -64,8 +64,8 @@ func (m *kafkaMessage) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// applyTo sets the fields that m names in a kmsg struct. Unlike json.Unmarshal, it gives the elements of lists
-// Kafka's defaults, such as -1 for an epoch.
+// applyTo copies the fields of m into a kmsg struct. Unlike json.Unmarshal, it initializes list
+// elements with Kafka's defaults, such as -1 for an epoch.
 func (m kafkaMessage) applyTo(message any) error {
 	target := reflect.ValueOf(message).Elem()
 	for name, value := range m {

@@ -24,14 +24,15 @@ type Operation struct {
 	run    func(ctx context.Context, s *Server, input map[string]any) (any, error)
 }
 
-// The locations of a field in a request.
+// The parts of an HTTP request in which an input field can be sent.
 const (
 	InPath  = "path"
 	InQuery = "query"
 	InBody  = "body"
 )
 
-// LocationOf returns where a request has a field of the input.
+// LocationOf returns where an input field goes in the HTTP request: the path, the query or the
+// body.
 func (op *Operation) LocationOf(field string) string {
 	switch {
 	case strings.Contains(op.Path, "{"+field+"}"):
@@ -123,7 +124,8 @@ func onServer[In, Out any](command, route, summary string, handle func(call, In)
 	return op
 }
 
-// onCluster defines an operation with the query parameter "cluster".
+// onCluster defines an API operation that acts on one cluster. The query parameter "cluster"
+// selects that cluster.
 func onCluster[In, Out any](command, route, summary string, handle func(call, In) (Out, error)) *Operation {
 	op := onServer(command, route, summary, handle)
 	op.Input.Properties["cluster"] = &schema.Schema{Types: []string{"string"}, Default: mainCluster, Description: "The name of the cluster or fork."}

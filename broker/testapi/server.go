@@ -57,7 +57,8 @@ type Server struct {
 	cfg      Config
 	listener net.Listener
 	main     *servedCluster
-	// clientListener is the first listener of the main cluster. Further clusters use its hosts.
+	// clientListener is the first listener of the main cluster. Additional clusters use the same host
+	// names for their listeners.
 	clientListener broker.ClientListener
 
 	mu struct {
@@ -108,7 +109,8 @@ func (cfg Config) mainClusterConfig() (testcluster.Config, error) {
 	}
 	settings := map[string]string{}
 	maps.Copy(settings, cfg.Broker.Settings)
-	// The test cluster connects its nodes itself, and fits the replication of internal topics to its size.
+	// Ignore these settings, because the test cluster configures the controller quorum and the
+	// replication of internal topics itself.
 	for _, name := range []string{
 		"controller.quorum.voters", "controller.quorum.bootstrap.servers", "controller.listener.names",
 		"offsets.topic.replication.factor", "transaction.state.log.replication.factor", "transaction.state.log.min.isr",

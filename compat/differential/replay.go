@@ -3,12 +3,13 @@ package differential
 // maxReplays is how often a test case with an unexpected difference is run again.
 const maxReplays = 3
 
-// kafkaAgreesOnReplay reports whether Kafka, given the same requests again, gives the response that
-// the broker under test gave in d. That response is then one of several correct ones. This happens
-// on a busy machine, because Kafka applies some changes after it has acknowledged them.
+// kafkaAgreesOnReplay sends the same requests to Kafka again. It reports whether Kafka now gives
+// the response that the tested broker gave in the first run. If so, both responses are correct:
+// Kafka applies some changes after it has acknowledged them, so its responses can vary on a busy
+// machine.
 //
-// It is not enough that the difference disappears. If the broker under test changes its response,
-// the cause may be a race in that broker, and the difference remains unexplained.
+// It returns false if the two agree only because the tested broker changed its response, because
+// that may be a race in the tested broker.
 func kafkaAgreesOnReplay(d *Difference, replay func() (*Difference, []TranscriptEntry, error)) bool {
 	for range maxReplays {
 		again, lines, err := replay()

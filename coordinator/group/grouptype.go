@@ -18,14 +18,14 @@ import (
 type Type interface {
 	// Name returns the name of the type and of its protocol, as ListGroups reports them.
 	Name() string
-	// Handle handles a Request or another input of the shard, and replies to it. It returns false if
-	// the input is not meant for this type.
+	// Handle handles a request or another event of the coordinator, and replies to it. It returns
+	// false if the input is not meant for this group type.
 	Handle(c Call, t coordinator.RequestID, in any) bool
 	// OnTimer is called when a timer that was set with Call.SetTimer is due.
 	OnTimer(c Call, key any)
 	// OnLoaded is called once, after the log was replayed.
 	OnLoaded(c Call)
-	// OwnsRecordType reports whether Replay understands the records of a type.
+	// OwnsRecordType reports whether log records with this record type belong to this group type.
 	OwnsRecordType(recordType int16) bool
 	// Replay applies a record. It returns the id of the record's group.
 	Replay(at coordinator.RecordMetadata, recordType int16, r coordinator.Record) (groupID string, err error)
@@ -33,7 +33,7 @@ type Type interface {
 	Group(id string) TypedGroup
 }
 
-// TypedGroup is a group of a Type.
+// TypedGroup is a group that another package implements, such as a share group or a streams group.
 type TypedGroup interface {
 	// State returns the name of the group's state, as ListGroups reports it.
 	State() string
@@ -57,7 +57,8 @@ type OffsetOwner interface {
 	SubscribesToTopic(topic string) bool
 }
 
-// TopicTracker is a TypedGroup whose records name topics even while the group is empty.
+// TopicTracker is a group that stores data about topics even while it has no members. That data
+// must be removed when a topic is deleted.
 type TopicTracker interface {
 	// RecordsToForgetTopics returns the records that remove deleted topics from the group.
 	RecordsToForgetTopics(ids [][16]byte) []coordinator.Record
@@ -75,13 +76,14 @@ type OffsetCommit struct {
 	partitionsByID []topicPartition
 }
 
-// Call is the shard as a Type sees it while it handles one input. The Type must not keep it.
+// Call gives a group type access to the coordinator while it handles one request or event. It must
+// not be used afterwards.
 type Call struct {
 	s   *Shard
 	typ Type
 }
 
-// typeTimerKey is the key of a timer that a Type has set.
+// typeTimerKey identifies a timer set by a group type, such as share or streams.
 type typeTimerKey struct {
 	typ Type
 	key any
@@ -102,18 +104,21 @@ func (c Call) Cluster() ClusterMetadata { return c.s.cluster }
 // TopicsHash returns Kafka's hash of the metadata of topics (KIP-1101). The names must be sorted.
 func (c Call) TopicsHash(names []string) int64 { return topicsHash(names, c.s.cluster) }
 
-// GroupConfigDuration returns a group's setting in milliseconds, or the given default.
+// GroupConfigDuration reads a group setting that is given in milliseconds. It returns the given
+// default if the group has no such setting.
 func (c Call) GroupConfigDuration(groupID, name string, unset time.Duration) time.Duration {
 	return c.s.groupConfigDuration(groupID, name, unset)
 }
 
-// Write queues records. They are appended as one batch and replayed after the input is handled.
+// Write queues records for the coordinator's log. After the current request or event is handled,
+// they are appended as one batch and applied to the state in memory.
 func (c Call) Write(records ...coordinator.Record) { c.s.queueRecords(records...) }
 
 // Reply queues a reply, which is sent when the records are committed.
 func (c Call) Reply(t coordinator.RequestID, body any) { c.s.queueReply(t, body) }
 
-// Send queues a message for the broker, which is delivered when the records are committed.
+// Send queues a message for the broker that runs this coordinator. The broker receives it after the
+// records written in this call are committed.
 func (c Call) Send(message any) { c.s.eff.Sends = append(c.s.eff.Sends, message) }
 
 // SetTimer sets or replaces a timer. The key must be comparable.
@@ -126,10 +131,12 @@ func (c Call) CancelTimer(key any) {
 	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: typeTimerKey{c.typ, key}})
 }
 
-// OnRejected registers a function that runs if the log rejects the queued records. All queued
-// effects are then dropped. The function may revert changes in memory, set timers, and reply with the
-// given error code. If it does not reply, the caller receives the log's error. A timer whose records
-// are rejected fires again after a pause.
+// OnRejected registers a function that runs if the log rejects the queued records. In that case,
+// everything queued with the records, such as replies, is dropped.
+//
+// The function may revert changes in memory, set timers, and reply with the given error code. If it
+// does not reply, the request fails with the log's error. If a timer caused the records, that timer
+// fires again after a pause.
 func (c Call) OnRejected(undo func(code int16)) {
 	earlier := c.s.undo
 	c.s.undo = func(code int16, err error) {
@@ -148,7 +155,8 @@ func (c Call) IsEmptyClassicGroup(id string) bool {
 	return g != nil && g.isClassic() && g.isEmpty()
 }
 
-// DeleteEmptyClassicGroup deletes such a group, but not its offsets, so that the Type can use its id.
+// DeleteEmptyClassicGroup deletes a classic group that has no members, so that a group of another
+// type can use its id. The committed offsets are kept.
 func (c Call) DeleteEmptyClassicGroup(id string) {
 	c.Write(groupTombstone(id))
 	for _, member := range sortedKeys(c.s.groups[id].pendingJoin) {
@@ -164,7 +172,8 @@ func (g *group) canCommitOffsets() bool {
 	return ok || g.typed == nil
 }
 
-// validateTypedCommit returns an error code unless a group of a Type accepts a commit.
+// validateTypedCommit lets the group's type (such as streams) validate an offset commit, and
+// returns the error code. Types without committed offsets give GROUP_ID_NOT_FOUND.
 func (g *group) validateTypedCommit(commit OffsetCommit) int16 {
 	if owner, ok := g.typed.(OffsetOwner); ok {
 		return owner.ValidateOffsetCommit(commit)
@@ -172,7 +181,8 @@ func (g *group) validateTypedCommit(commit OffsetCommit) int16 {
 	return kerr.GroupIDNotFound.Code
 }
 
-// passToTypes passes an input to the Type that handles it.
+// passToTypes passes a request or event to the group type that handles it, such as share or
+// streams.
 func (s *Shard) passToTypes(t coordinator.RequestID, in any) {
 	s.undo = func(int16, error) {} // If the append fails, the timers stay as they were.
 	for _, typ := range s.types {
@@ -189,7 +199,8 @@ func (s *Shard) handleTypeTimer(k typeTimerKey) {
 	k.typ.OnTimer(c, k.key)
 }
 
-// replayTypedRecord passes a record to its Type, and notes whether the record's group exists now.
+// replayTypedRecord lets a group type (share or streams) replay one of its records. If the record
+// creates or deletes a group, it updates s.groups to match.
 func (s *Shard) replayTypedRecord(typ Type, at coordinator.RecordMetadata, recordType int16, r coordinator.Record) error {
 	id, err := typ.Replay(at, recordType, r)
 	if err != nil {
@@ -210,9 +221,9 @@ func (s *Shard) replayTypedRecord(typ Type, at coordinator.RecordMetadata, recor
 	return nil
 }
 
-// removeGroupIfStateless removes a group after its last tombstone, unless it has offsets or has
-// become a group of another type. A JoinGroup request adds its member before the tombstones of the
-// replaced group are replayed.
+// removeGroupIfStateless removes a group after its last tombstone is replayed, unless it has
+// offsets or a group of another type has replaced it. Members count as a sign of replacement,
+// because JoinGroup adds its member before the old group's tombstones are replayed.
 func (s *Shard) removeGroupIfStateless(g *group) {
 	if g.isClassic() && g.stored == nil && len(g.offsets)+len(g.open)+len(g.members)+len(g.pendingJoin) == 0 {
 		delete(s.groups, g.id)

@@ -2,7 +2,8 @@ package group
 
 import "github.com/moldau-broker/moldau/coordinator"
 
-// SummaryRequest asks a shard to describe its groups for metrics. The reply is a []Summary in any order.
+// SummaryRequest asks one partition of the group coordinator to describe its groups for metrics.
+// The reply is a []Summary in any order.
 type SummaryRequest struct{}
 
 // Summary describes a group. It shares no mutable memory with the shard.
@@ -22,7 +23,7 @@ type PartitionOffset struct {
 	Offset    int64
 }
 
-// MemberCounter is a TypedGroup that reports its size in Summary.
+// MemberCounter is an optional interface of a TypedGroup. It provides the member count for metrics.
 type MemberCounter interface{ MemberCount() int }
 
 func (s *Shard) summarizeGroups(t coordinator.RequestID) {

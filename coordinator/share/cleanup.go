@@ -9,8 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// PruneRequest asks the broker to delete the shard's log before an offset. Like every message of a
-// shard, it is delivered only after the snapshots that replace these records are committed.
+// PruneRequest asks the broker to delete the records before offset End from a partition of
+// __share_group_state. The broker receives the request only after the snapshots that replace these
+// records are committed.
 type PruneRequest struct{ End int64 }
 
 type timerKey string
@@ -20,11 +21,12 @@ const (
 	coldSnapshotTimer timerKey = "cold snapshots"
 )
 
-// cleanupBatchBytes is the size at which a batch of cold snapshots ends. It is far below any sensible
-// max.message.bytes, and lets requests run between batches.
+// cleanupBatchBytes limits the size of a batch when the cleanup writes new snapshots of idle share
+// partitions. It is far below any sensible max.message.bytes, and lets requests run between
+// batches.
 const cleanupBatchBytes = 128 << 10
 
-// OnLoaded implements coordinator.Shard. A shard has no timers until its log has a record.
+// OnLoaded implements coordinator.Shard. It starts the cleanup timers, unless the log is empty.
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) (eff coordinator.Effects) {
 	if m.NextOffset > 0 {
 		eff.Timers = s.startCleanupTimers(m.Now)
@@ -56,11 +58,12 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	return coordinator.Effects{Sends: []any{PruneRequest{end}}, Timers: []coordinator.Timer{s.nextPruneTimer(m.Now)}}
 }
 
-// cleanUpColdStates handles the states whose snapshot is old. It deletes those of deleted topics. It
-// repeats the snapshot of another state if records follow it that can then be pruned.
+// cleanUpColdStates visits the share partitions whose last snapshot is old. If the topic no longer
+// exists, it deletes the state. Otherwise it writes a new snapshot, if that allows old log records
+// to be pruned.
 //
-// Looking for missing topics also finds those that were deleted while the shard had no leader. The age
-// of the snapshot ensures that a topic is not merely too new for this broker's metadata.
+// This also covers topics that were deleted while this coordinator partition had no leader. Recent
+// snapshots are skipped, because this broker's metadata may not contain their topic yet.
 func (s *Shard) cleanUpColdStates(m coordinator.ShardCallContext) coordinator.Effects {
 	eff := coordinator.Effects{Timers: []coordinator.Timer{s.nextColdSnapshotTimer(m.Now)}}
 	oldestFirst := slices.SortedFunc(maps.Keys(s.states), func(a, b Key) int {

@@ -40,7 +40,8 @@ func updateRecord(k Key, snapshotEpoch int32, change State) coordinator.Record {
 	return coordinator.Record{Key: recordKey(keyUpdate, k), Value: appendBatchesAndCount(v, change)}
 }
 
-// appendBatchesAndCount appends the fields that end both types of record values.
+// appendBatchesAndCount appends the state batches and DeliveryCompleteCount. These are the last
+// fields of both snapshot and update records.
 func appendBatchesAndCount(v []byte, state State) []byte {
 	v = kbin.AppendCompactArrayLen(v, len(state.Batches))
 	for _, b := range state.Batches {
@@ -53,8 +54,8 @@ func appendBatchesAndCount(v []byte, state State) []byte {
 	return flex.EndStruct(v, flex.TaggedField{Tag: tagDeliveryCompleteCount, Value: kbin.AppendInt32(nil, state.DeliveryCompleteCount)})
 }
 
-// readBatchesAndCount reads the fields that end both types of record values. It merges the batches
-// into those of the state.
+// readBatchesAndCount reads the last fields of a snapshot or update record: the batches and
+// DeliveryCompleteCount. It merges the batches into state.Batches.
 func (state *State) readBatchesAndCount(v *flex.Reader) {
 	var batches []Batch
 	v.ReadArray(func() {

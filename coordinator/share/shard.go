@@ -16,7 +16,8 @@ type Config struct {
 	// PruneInterval is how often the unneeded beginning of the log is deleted. Kafka's
 	// share.coordinator.state.topic.prune.interval.ms.
 	PruneInterval time.Duration
-	// ColdSnapshotInterval is the age at which a snapshot is repeated, if that allows pruning. Kafka's
+	// ColdSnapshotInterval is the age at which a snapshot is written again, if that lets the
+	// coordinator delete older log records. Kafka's
 	// share.coordinator.cold.partition.snapshot.interval.ms.
 	ColdSnapshotInterval time.Duration
 	// CountPartitions returns the number of a topic's partitions in the newest metadata, or 0.
@@ -35,7 +36,7 @@ const (
 	ReadSummary                  // Returns a state without its batches.
 )
 
-// Request is the only input of a Shard. The reply is a Result.
+// Request is an operation for the share coordinator. The coordinator replies with a Result.
 type Request struct {
 	Key
 	State
@@ -56,18 +57,20 @@ func ErrorResult(code int16, message string) Result {
 	return Result{ErrorCode: code, ErrorMessage: &message, State: State{DeliveryCompleteCount: Unknown}}
 }
 
-// storedState is a state with the details of its records.
+// storedState is the state of a share partition, plus details of the snapshot and update records
+// that store it in the log.
 type storedState struct {
 	State
 
 	snapshotEpoch int32
-	// createdMs is the time of the last snapshot that a request caused. writtenMs also counts the
-	// repeated snapshots of an idle state.
+	// createdMs is when a request last caused a snapshot. writtenMs is when any snapshot was last
+	// written, including the periodic rewrites of an unchanged state.
 	createdMs, writtenMs int64
 
 	snapshotOffset int64 // The log is needed from this offset on.
 	updates        int   // The number of update records since the snapshot.
-	// highestLeaderEpoch fences leaders. It differs from LeaderEpoch after Initialize has reset that.
+	// highestLeaderEpoch is used to reject requests from former partition leaders. Unlike LeaderEpoch,
+	// it is not reset by an Initialize request.
 	highestLeaderEpoch int32
 }
 
@@ -78,7 +81,7 @@ type Shard struct {
 	states map[Key]*storedState
 }
 
-// New returns a shard without states.
+// New returns an empty Shard.
 func New(cfg Config) *Shard { return &Shard{cfg: cfg, states: map[Key]*storedState{}} }
 
 // Step implements coordinator.Shard.
@@ -161,8 +164,9 @@ func initialSnapshotRecord(req Request, replaced *storedState, nowMs int64) coor
 	return snapshotRecord(req.Key, initial)
 }
 
-// changeForWrite returns the state after a write, but only with the written batches. Writes of one
-// leader may overtake each other, so an older start offset or count is ignored.
+// changeForWrite returns the new start offset and DeliveryCompleteCount after a write, together
+// with the batches of this write only. It ignores an outdated offset or count, because a leader's
+// writes can arrive out of order.
 func changeForWrite(stored, written State) State {
 	switch {
 	case written.StartOffset > stored.StartOffset:
@@ -174,7 +178,8 @@ func changeForWrite(stored, written State) State {
 	return stored
 }
 
-// recordForChange returns an update record, or a snapshot if enough updates were written.
+// recordForChange returns the log record that stores a change. It is an update record, or a full
+// snapshot record once UpdatesPerSnapshot updates have followed the last snapshot.
 func (s *Shard) recordForChange(k Key, change State, nowMs int64) coordinator.Record {
 	stored := s.states[k]
 	if stored.updates < s.cfg.UpdatesPerSnapshot {

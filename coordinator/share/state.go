@@ -14,7 +14,8 @@ type Key struct {
 	Partition int32
 }
 
-// String returns the key as FindCoordinator takes it. Its hash selects the shard.
+// String formats the key for FindCoordinator, as "group:topicID:partition". The hash of this string
+// selects the partition of __share_group_state.
 func (k Key) String() string {
 	return k.Group + ":" + base64.RawURLEncoding.EncodeToString(k.TopicID[:]) + ":" + strconv.Itoa(int(k.Partition))
 }
@@ -47,7 +48,8 @@ type State struct {
 	StartOffset int64
 	// DeliveryCompleteCount counts the records after StartOffset that are done (KIP-1226).
 	DeliveryCompleteCount int32
-	// Batches is never modified in place, so replies can share it with the shard.
+	// Batches is never modified in place, so the coordinator can put it into replies without copying
+	// it.
 	Batches []Batch
 }
 
@@ -76,8 +78,9 @@ func normalizeBatches(batches []Batch, start int64) []Batch {
 	return mergeBatches(batches, nil, start)
 }
 
-// mergeBatches merges two sorted lists without overlaps into a new one, from the offset start on. If
-// both lists have an offset, the batch with more progress wins. Equal neighbours become one batch.
+// mergeBatches merges two lists of batches, dropping offsets below the start offset. Each list must
+// be sorted and free of overlaps. If an offset is in both lists, the batch whose delivery is
+// further advanced wins. Adjacent batches with the same state and count are joined.
 func mergeBatches(a, b []Batch, start int64) (merged []Batch) {
 	done := max(start, 0) - 1 // The last offset that needs no more work.
 	for {
@@ -109,7 +112,8 @@ func mergeBatches(a, b []Batch, start int64) (merged []Batch) {
 	}
 }
 
-// skipBatchesUpTo skips the leading batches that have no offset after last.
+// skipBatchesUpTo drops batches from the front of the list while they are empty or end at or before
+// the given offset.
 func skipBatchesUpTo(batches []Batch, last int64) []Batch {
 	for len(batches) > 0 && (batches[0].Last <= last || batches[0].Last < batches[0].First) {
 		batches = batches[1:]

@@ -19,8 +19,8 @@ type QueueHistory struct {
 type ShareSession struct {
 	Member      string
 	LeaderEpoch int32 // At the start of the session.
-	// ConfirmedUntil is the last time at which the session is known to have been open, with the
-	// same leader epoch. Locks end with their session or leader, so they promise nothing after it.
+	// ConfirmedUntil is the last time at which the session was known to be open, with an unchanged
+	// leader epoch. After this time, the member may have lost its record locks.
 	ConfirmedUntil time.Duration
 	Deliveries     []Delivery
 }
@@ -92,7 +92,8 @@ func FindQueueAnomalies(h *QueueHistory) (found []Anomaly) {
 	return found
 }
 
-// anomalyOfRecord returns the name of an anomaly in all deliveries of a record, or "".
+// anomalyOfRecord checks the deliveries of one record together. It returns the name of the anomaly
+// that it finds, or "" if there is none.
 func (h *QueueHistory) anomalyOfRecord(record Record, deliveries []sessionDelivery) string {
 	mayBeLast := func(d sessionDelivery) bool {
 		return d.finishesRecord() && d.AckOutcome != Aborted || d.Count >= h.DeliveryLimit
@@ -130,7 +131,7 @@ func (h *QueueHistory) conflictBetween(first, second sessionDelivery) string {
 	return ""
 }
 
-// earliestLockEnd returns the time before which the lock of a delivery cannot have ended.
+// earliestLockEnd returns the earliest time at which the lock on a delivered record may have ended.
 func (h *QueueHistory) earliestLockEnd(d sessionDelivery) time.Duration {
 	const timerPrecision = 10 * time.Millisecond
 	duration := h.LockDuration - timerPrecision

@@ -34,7 +34,8 @@ func shareTree(n *inode) *inode {
 	return dir
 }
 
-// copySharedBytes gives a file its own bytes, so that it can be changed.
+// copySharedBytes implements copy-on-write: it copies a file's data if the data is shared with a
+// clone.
 func (n *inode) copySharedBytes() {
 	if n.shared {
 		n.data, n.durable, n.shared = slices.Clone(n.data), slices.Clone(n.durable), false

@@ -16,7 +16,8 @@ import (
 // has its default in group.share.session.timeout.ms, and its bounds in
 // group.share.min.session.timeout.ms and group.share.max.session.timeout.ms.
 
-// streamsAssignor is the only group setting whose broker setting does not follow this rule.
+// The group setting and the broker setting for the streams assignor. Only here is the broker
+// setting's name not simply "group." plus the group setting's name.
 const (
 	streamsAssignor  = "streams.assignor.name"
 	streamsAssignors = "group.streams.assignors"
@@ -63,8 +64,9 @@ func (l LayeredSettings) GroupValues() ValueLookup {
 	}
 }
 
-// DynamicGroupValues returns the effective values of the group settings that were set at run time,
-// for the group or as a default of the broker. It returns nil if there are none.
+// DynamicGroupValues returns the effective value of each group setting that was set dynamically,
+// either on the group or through the matching "group." broker setting. It returns nil if there are
+// none.
 func (l LayeredSettings) DynamicGroupValues() (values map[string]string) {
 	add := func(name string) {
 		if _, ok := LookupGroupSetting(name); !ok {

@@ -22,7 +22,8 @@ type Health struct {
 	State BrokerState
 	// NotReadyReason is empty if the node is ready.
 	NotReadyReason string
-	// LogsToLoad is the number of partition logs that are not open yet, in the state Recovery.
+	// LogsToLoad is the number of partition logs that the node still has to open while it is in the
+	// state Recovery.
 	LogsToLoad int64
 }
 

@@ -11,7 +11,8 @@ import (
 // IsLocalRequest reports whether a request comes from this machine and shows no sign of a proxy. It cannot
 // recognize a proxy that connects to a loopback address and passes requests on unchanged.
 func IsLocalRequest(r *http.Request) bool {
-	// Istio's sidecar connects from 127.0.0.6, but to the address of the pod.
+	// Check the destination address too. Istio's sidecar forwards remote requests from the loopback
+	// address 127.0.0.6, but it sends them to the pod's address.
 	if server, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && !isLoopbackAddress(server.String()) {
 		return false
 	}
@@ -20,8 +21,9 @@ func IsLocalRequest(r *http.Request) bool {
 			return false
 		}
 	}
-	// Any web site can make its own name resolve to 127.0.0.1 (DNS rebinding), so Host counts too.
-	// A plain proxy_pass of nginx rewrites Host and adds no header, but most versions use HTTP/1.0.
+	// Check the Host header too, because any web site can make its name resolve to 127.0.0.1 (DNS
+	// rebinding). Reject HTTP/1.0 to detect nginx: by default it rewrites Host and adds no proxy
+	// header, but most versions forward with HTTP/1.0.
 	return isLoopbackAddress(r.RemoteAddr) && isLoopbackAddress(r.Host) && r.ProtoAtLeast(1, 1)
 }
 

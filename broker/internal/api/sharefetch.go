@@ -30,7 +30,8 @@ type shareCall struct {
 	session  *share.Session
 	acks     []share.PartitionAcks
 	fetched  []share.FetchResult
-	// readableTopic is the last topic that passed the checks, so that they run once for its partitions.
+	// readableTopic caches the last topic that the client was allowed to read, so that the check is
+	// not repeated for each partition.
 	readableTopic *controller.Topic
 }
 
@@ -62,7 +63,8 @@ func shareFetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, err
 	return c.encodeFetchResponse(), nil
 }
 
-// convertFetchRequest also sets the acknowledgements and the deadline of the call.
+// convertFetchRequest converts a ShareFetch request to its internal form. It also stores the
+// request's acknowledgements and deadline in c.
 func (c *shareCall) convertFetchRequest(req *kmsg.ShareFetchRequest) share.FetchRequest {
 	out := share.FetchRequest{
 		Client: c, MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond,
@@ -151,7 +153,8 @@ func (c *shareCall) checkGroupAndMember(group, member *string) error {
 	return nil
 }
 
-// applyAcknowledgements checks and applies c.acks, and leaves the results there.
+// applyAcknowledgements validates and applies the request's acknowledgements. It stores the result
+// for each partition in c.acks.
 func (c *shareCall) applyAcknowledgements(announcesRenewal bool) {
 	for i := range c.acks {
 		a := &c.acks[i]

@@ -48,7 +48,8 @@ func (c *shareCall) resultsByTopic() (topics [][]*sharePartitionResult, leaders 
 	return topics, leaders
 }
 
-// shareErrorMessage returns nil if the error says no more than its code, or may name local files.
+// shareErrorMessage returns the error message for the client. It returns nil if the message would
+// only repeat the error code, or could reveal local file paths.
 func shareErrorMessage(err error) *string {
 	if code := errorCodeOf(err); err == kerr.ErrorForCode(code) || code == kerr.KafkaStorageError.Code { //nolint:errorlint // A wrapped error has more to say.
 		return nil
@@ -74,8 +75,8 @@ func (c *shareCall) buildAcknowledgeResponse() *kmsg.ShareAcknowledgeResponse {
 	return resp
 }
 
-// encodeFetchResponse encodes a ShareFetch response around the records, which are sent directly from
-// the segment files. The kmsg encoder would copy them.
+// encodeFetchResponse encodes a ShareFetch response except for its records, which are sent directly
+// from the segment files. It does not use the kmsg encoder, because that would copy the records.
 func (c *shareCall) encodeFetchResponse() EncodedResponse {
 	recordBytes := 0
 	for _, f := range c.fetched {

@@ -188,8 +188,8 @@ func alterShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg
 	return resp, nil
 }
 
-// deleteShareGroupOffsets serves DeleteShareGroupOffsets (92), version 0. It deletes the states of an
-// empty share group for whole topics.
+// deleteShareGroupOffsets serves DeleteShareGroupOffsets (92), version 0. It deletes a share
+// group's stored progress in all partitions of the given topics. The group must have no members.
 func deleteShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteShareGroupOffsetsRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
 	if code, message := env.checkShareOffsetsChange(call, kmsg.ACLOperationDelete, req.GroupID); code != 0 {
 		return &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: code, ErrorMessage: message}, nil

@@ -13,9 +13,10 @@ const maxLabelBytes = 255
 // hashSuffixBytes is the length of a tilde followed by 16 hexadecimal digits.
 const hashSuffixBytes = 17
 
-// LabelValue turns a name that a client has chosen into the value of a label. A name that is too long
-// or not UTF-8 is shortened and ends with its hash, so that different names stay different. A name that
-// looks like such a result also gets a hash; otherwise a client could duplicate another name's series.
+// LabelValue converts a name chosen by a client to a Prometheus label value. If the name is too
+// long or not UTF-8, it is shortened and its hash is appended, so that different names stay
+// different. A name that already looks shortened also gets a hash, so that it cannot collide with a
+// shortened name.
 func LabelValue(name string) string {
 	looksHashed := len(name) >= hashSuffixBytes && name[len(name)-hashSuffixBytes] == '~' &&
 		strings.Trim(name[len(name)-hashSuffixBytes+1:], "0123456789abcdef") == ""

@@ -29,7 +29,8 @@ const (
 type RequestTiming struct {
 	// The server sets these times, which count from the arrival of the request.
 	HandlerBegan, HandlerEnded, WriteBegan time.Duration
-	// Waited is the RemoteTime. It is valid if WaitMeasured is set, which only Produce and Fetch do.
+	// Waited is the time spent waiting for replication or new records (Kafka's RemoteTimeMs). It is
+	// valid only if WaitMeasured is true. Only Produce and Fetch measure it.
 	Waited       time.Duration
 	WaitMeasured bool
 	FromFollower bool // The request is a follower's Fetch.
@@ -49,7 +50,8 @@ type Requests struct {
 
 const followerFetchIndex = kmsg.MaxKey + 1
 
-// apiRequests has one lock for all phases, which is cheaper than atomic histograms.
+// apiRequests holds a latency histogram for each request phase of one API. One lock guards all
+// histograms, which is cheaper than atomic updates.
 type apiRequests struct {
 	sync.Mutex
 	window[[phaseCount]Histogram]
@@ -174,7 +176,8 @@ type errorField struct {
 	inElements []errorField
 }
 
-// errorFieldsByType caches findErrorFields, so that counting visits no other fields.
+// errorFieldsByType caches which fields of each response type contain error codes, so that counting
+// errors can skip all other fields.
 var errorFieldsByType sync.Map
 
 func findErrorFields(t reflect.Type) (found []errorField) {

@@ -20,8 +20,8 @@ type window[T any] struct {
 	current, previous T
 }
 
-// advance drops the values that are too old. A time from the previous period changes nothing, because
-// concurrent callers read the clock in any order.
+// advance makes the period of the given time the current one, and drops expired values. It ignores
+// a time in the previous period, because concurrent callers may arrive slightly out of order.
 func (w *window[T]) advance(now time.Time) {
 	period := now.Unix() / periodSeconds
 	if period == w.period || period == w.period-1 {
@@ -84,7 +84,8 @@ func (d *Durations) Recent(now time.Time) *Histogram {
 	return d.mu.current.mergedWith(&d.mu.previous)
 }
 
-// A Histogram has 2^subBucketBits buckets for each power of two of microseconds, up to 18 minutes.
+// A Histogram covers durations from a microsecond to 18 minutes. Each doubling of the duration is
+// divided into 2^subBucketBits buckets.
 const (
 	subBucketBits = 3
 	bucketCount   = 28 << subBucketBits
@@ -119,8 +120,8 @@ func (h *Histogram) MeanSeconds() float64 { return h.sum.Seconds() / float64(h.c
 // MaxSeconds returns the longest duration.
 func (h *Histogram) MaxSeconds() float64 { return h.QuantileSeconds(1) }
 
-// QuantileSeconds returns the duration that the share q of all durations does not exceed, for q in
-// (0, 1]. The result is too high by at most an eighth or a microsecond.
+// QuantileSeconds returns the q-quantile of the durations, for q in (0, 1]. The result may be too
+// high by up to 12.5% or one microsecond, whichever is larger.
 func (h *Histogram) QuantileSeconds(q float64) float64 {
 	if h.count == 0 {
 		return math.NaN()

@@ -29,13 +29,14 @@ type Position struct {
 	Completed int32
 	// Offset is the committed offset, the start offset of a share group, or UnknownOffset.
 	Offset int64
-	// Records is the high watermark minus Offset and Completed, and at least 0.
+	// Records is the lag in records: high watermark - Offset - Completed. It is never negative.
 	Records float64
 	// Seconds is the age of the first record that the group has not consumed, or 0 if there is none.
 	Seconds float64
 }
 
-// UnknownOffset marks a position whose offset could not be read. Its lag stays unknown.
+// UnknownOffset means that a group's offset for a partition could not be read. The lag is then
+// unknown too.
 const UnknownOffset = -1
 
 // NewPosition returns a position that is not measured yet. The partition must exist in the topic.
@@ -48,7 +49,7 @@ type Replicas interface {
 	Partition(topic string, n int32) (*replica.Partition, error)
 }
 
-// Meter measures positions. It is safe for concurrent use.
+// Meter measures the lag of groups on their partitions. It is safe for concurrent use.
 type Meter struct {
 	NodeID   int32
 	Replicas Replicas
@@ -56,8 +57,8 @@ type Meter struct {
 	Send func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error)
 }
 
-// NewPositions returns the positions for a group's offsets, sorted and not measured yet. It leaves out
-// negative offsets and those of deleted topics.
+// NewPositions returns a Position for each offset of a group, sorted by topic and partition. Their
+// lag is not measured yet. It skips negative offsets and offsets of deleted topics.
 func NewPositions(im *controller.Image, offsets []group.PartitionOffset) []Position {
 	positions := make([]Position, 0, len(offsets))
 	for _, o := range offsets {
@@ -75,8 +76,9 @@ func NewPositions(im *controller.Image, offsets []group.PartitionOffset) []Posit
 	return positions
 }
 
-// Measure sets Records and Seconds of as many positions as it can before ctx ends. It asks all leaders at
-// the same time, so that one that does not answer costs only its own partitions.
+// Measure computes the lag (the fields Records and Seconds) of as many positions as it can before
+// ctx ends. It asks all leaders in parallel, so a leader that does not answer does not delay the
+// others.
 func (m Meter) Measure(ctx context.Context, positions []*Position) {
 	byLeader := map[int32][]*Position{}
 	for _, p := range positions {
@@ -97,7 +99,8 @@ func (m Meter) Measure(ctx context.Context, positions []*Position) {
 	}
 }
 
-// parallelDiskReads is the number of goroutines that read timestamps. One would take half of a scrape's time.
+// parallelDiskReads is the number of goroutines that read record timestamps. With a single
+// goroutine, these reads would take half of the time of a metrics scrape.
 const parallelDiskReads = 4
 
 func (m Meter) measureLocally(ctx context.Context, positions []*Position) {
@@ -136,8 +139,9 @@ func readNextRecordTimeMs(ctx context.Context, r *replica.Partition, offset int6
 	return r.NextRecordTimeMs(offset)
 }
 
-// nextOffset returns the first offset that the group has not consumed, if it finishes records in order.
-// The stored start offset of a share group would be too low, because only a later write advances it.
+// nextOffset returns the first offset that the group has not consumed, assuming that it finishes
+// records in order. For a share group it adds the number of finished records, because the stored
+// start offset lags behind.
 func (p *Position) nextOffset() int64 { return p.Offset + int64(p.Completed) }
 
 func (p *Position) setLag(now time.Time, highWatermark, nextRecordMs int64) {

@@ -24,7 +24,8 @@ const (
 	answerBytes    = 8
 )
 
-// maxPositionsPerRequest bounds the disk reads that one request causes.
+// maxPositionsPerRequest limits the group offsets in one lag request to a leader, because each
+// offset can cause a disk read.
 const maxPositionsPerRequest = 2000
 
 type topicPartition struct {
@@ -98,18 +99,20 @@ func findRecordTimesField(tags *kmsg.Tags) (field []byte) {
 	return field
 }
 
-// AsksForRecordTimes reports whether a request has the well-formed tagged field of a Meter.
+// AsksForRecordTimes reports whether a ListOffsets request asks for record timestamps in a
+// well-formed tagged field. Moldau's brokers send this field to measure lag.
 func AsksForRecordTimes(req *kmsg.ListOffsetsRequest) bool {
 	size := len(findRecordTimesField(&req.UnknownTags))
 	return size > 0 && size%queryBytes == 0 && size <= maxPositionsPerRequest*queryBytes
 }
 
-// maxReadTime limits the disk reads for one request, so that a slow disk costs the lag in seconds and
-// not the whole response.
+// maxReadTime limits the time that one request spends on disk reads. With a slow disk, the response
+// then still arrives, and only the time-based lag is missing.
 const maxReadTime = 500 * time.Millisecond
 
-// AddRecordTimes answers the tagged field of a request for which AsksForRecordTimes is true. The caller
-// must have checked that the client may read all topics.
+// AddRecordTimes adds to a ListOffsets response the record timestamps that the request asks for in
+// a tagged field. The caller must have checked that AsksForRecordTimes is true and that the client
+// may read all topics.
 func AddRecordTimes(ctx context.Context, im *controller.Image, replicas Replicas, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
 	ctx, cancel := context.WithTimeout(ctx, maxReadTime)
 	defer cancel()

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// family is a measurement as one page shows it.
+// family is a Prometheus metric family: a measurement with the name, labels and unit that one
+// metrics endpoint uses for it.
 type family struct {
 	*measurement
 	name       string
@@ -16,10 +17,11 @@ type family struct {
 	withClusterName bool
 }
 
-// dialect is a way to name measurements.
+// dialect is a naming scheme for metrics and their labels, such as Strimzi's.
 type dialect struct {
 	column func(*measurement) string // Selects a name from the table; "" leaves the row out.
-	// nameRules are pairs of old and new parts of names. labelRules are pairs of whole label names.
+	// Both lists hold replacements as pairs of old and new text. nameRules replaces substrings of
+	// metric names, and labelRules replaces whole label names.
 	nameRules, labelRules []string
 	baseUnits             bool // The names use seconds, whatever unit Kafka uses.
 	withClusterName       bool
@@ -27,14 +29,15 @@ type dialect struct {
 
 func jmxColumn(m *measurement) string { return m.jmx }
 
-// strimziLabelRules exist because Strimzi writes only the names of metrics in lower case.
+// strimziLabelRules maps lower-case label names to the camel-case names that Strimzi uses.
 var strimziLabelRules = []string{
 	"clientid", "clientId", "client_software_name", "clientSoftwareName", "client_software_version", "clientSoftwareVersion",
 }
 
 var ownDialect = dialect{column: func(m *measurement) string { return m.own }, baseUnits: true}
 
-// findPageDialects returns the dialects of the page /metrics/NAME, or nil if there is no such page.
+// findPageDialects returns the metric naming schemes that the page /metrics/NAME uses, or nil if
+// there is no such page.
 func findPageDialects(name string) []dialect {
 	switch name {
 	case "jmx": // Prometheus's jmx_exporter with Strimzi's rules.
@@ -58,7 +61,7 @@ func findPageDialects(name string) []dialect {
 	return nil
 }
 
-// listFamilies returns the rows of the table that have a name in this dialect.
+// listFamilies returns a metric family for each metric that has a name in this naming scheme.
 func (d dialect) listFamilies() (families []family) {
 	renamer := strings.NewReplacer(d.nameRules...)
 	for _, m := range table() {

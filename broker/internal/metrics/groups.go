@@ -28,7 +28,8 @@ func perPosition(value func(*lag.Position) float64) source {
 	}, "group", "partition", "topic")
 }
 
-// sumPerGroupAndTopic has no series if one value is unknown, because a partial sum would look like progress.
+// sumPerGroupAndTopic sums a value over the partitions of each group and topic. If the value of any
+// partition is unknown, that sum is not reported, because a partial sum would look like progress.
 func sumPerGroupAndTopic(value func(*lag.Position) float64) source {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for _, g := range s.lags().groups {
@@ -44,7 +45,8 @@ func sumPerGroupAndTopic(value func(*lag.Position) float64) source {
 	}, "group", "topic")
 }
 
-// combinePerGroup combines the values of a group's positions. A group without positions has no series.
+// combinePerGroup returns a metric with one series per group, which combines the values of the
+// group's partitions. Groups without partitions are omitted.
 func combinePerGroup(combine func(a, b float64) float64, value func(*lag.Position) float64) source {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for _, g := range s.lags().groups {
@@ -62,7 +64,8 @@ func combinePerGroup(combine func(a, b float64) float64, value func(*lag.Positio
 
 func addValues(a, b float64) float64 { return a + b }
 
-// maxOfKnown ignores an unknown value, so that one offline partition does not silence an alert.
+// maxOfKnown returns the larger value. It ignores NaN (unknown), so that one offline partition does
+// not hide the values of the other partitions from an alert.
 func maxOfKnown(a, b float64) float64 {
 	if math.IsNaN(a) || b > a {
 		return b

@@ -72,8 +72,8 @@ func (a *MetadataActivity) ObserveAppliedBatch(now time.Time, timestampMs int64)
 	a.applyDelayMs.Store(max(now.UnixMilli()-timestampMs, 0))
 }
 
-// CountUncleanElections counts the unclean elections between two successive images. Only the active
-// controller may call it.
+// CountUncleanElections counts the unclean leader elections between two successive versions of the
+// cluster metadata. Only the active controller may call it.
 func (a *MetadataActivity) CountUncleanElections(before, after *controller.Image) {
 	for _, t := range after.Delta().Changed {
 		for _, p := range t.Partitions {

@@ -12,8 +12,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Gather implements prometheus.Gatherer. It returns the registered metrics, and the measurements that have
-// a name of Moldau's own.
+// Gather implements prometheus.Gatherer. It returns the metrics of the Prometheus registry, plus
+// the metrics computed at scrape time that have a native Moldau name.
 func (n *Node) Gather() ([]*dto.MetricFamily, error) {
 	s := newScrape(context.Background(), n)
 	families, err := s.registered()
@@ -38,7 +38,8 @@ func (n *Node) Gather() ([]*dto.MetricFamily, error) {
 	return families, err
 }
 
-// forEachSeries leaves out the values that could not be measured.
+// forEachSeries calls emit for each series of the metric. It skips values that could not be
+// measured.
 func (f *family) forEachSeries(s *scrape, emit emitFunc) {
 	if f.from.needsBroker && s.Broker == nil {
 		return
@@ -50,8 +51,9 @@ func (f *family) forEachSeries(s *scrape, emit emitFunc) {
 	})
 }
 
-// ServeHTTP serves the page that the last element of the path names, in Prometheus's text format. It does
-// not use the client library, which would allocate and sort objects for each of 150,000 series.
+// ServeHTTP serves metrics in Prometheus's text format. The last element of the URL path selects
+// the set of metrics. It avoids the Prometheus client library, which would allocate and sort
+// objects for every series, and there can be 150,000.
 func (n *Node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	dialects := findPageDialects(path.Base(r.URL.Path))
 	if dialects == nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// These functions select the partitions for which a broker has a series.
+// These functions select the partitions for which this broker reports a metric.
 func isHostedHere(p partition) bool   { return p.replica != nil }
 func isReportedHere(p partition) bool { return p.reported }
 func isLedHere(p partition) bool      { return p.reported && p.Leader >= 0 && p.replica != nil }
@@ -62,7 +62,8 @@ func maxFollowerLag(s *scrape) (records int64) {
 	return records
 }
 
-// fetcherValue has the label that Kafka gives to the fetchers of followers.
+// fetcherValue returns a metric with the label clientid="Replica", which Kafka uses for replica
+// fetcher metrics.
 func fetcherValue[N number](value func(*scrape) N) source {
 	return brokerSeries(func(s *scrape, emit emitFunc) { emit(float64(value(s)), labels{"Replica"}) }, "clientid")
 }
@@ -84,8 +85,8 @@ func readPartitionCounts(s *scrape, emit emitFunc) {
 	}
 }
 
-// topicTraffic has no series for the total of all topics. Kafka has one, but some dashboards add it to the
-// others.
+// topicTraffic returns a metric with one series per topic. Unlike Kafka, it has no extra series for
+// the total, because dashboards that sum all series would count the traffic twice.
 func topicTraffic(counter replica.TrafficCounter) source {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for topic, traffic := range s.Broker.Replicas.TopicTraffic() {

@@ -36,8 +36,8 @@ const (
 	maxPositions = 100_000
 )
 
-// scrape is the state of the node as one request sees it. Each function field reads its part on the
-// first call. Only one goroutine may use a scrape.
+// scrape holds the node's state for one metrics request. The fields that are functions load their
+// data when they are first called. It is not safe for concurrent use.
 type scrape struct {
 	*Node
 	now    time.Time
@@ -75,7 +75,7 @@ func newScrape(ctx context.Context, n *Node) *scrape {
 		return queryShards[txn.Summary](ctx, n.Broker.Transactions, txn.SummaryRequest{})
 	})
 	s.shareShards = sync.OnceValue(func() shardReplies[share.Result] {
-		// The request names no partition. Any reply shows that a shard works.
+		// Send an empty request, only to check that each partition of the share coordinator answers.
 		return queryShards[share.Result](ctx, n.Broker.ShareCoordinator, share.Request{Operation: share.ReadSummary})
 	})
 	s.requests = sync.OnceValue(func() []instrument.RequestStats { return n.Server.Requests.Stats(time.Now()) })
@@ -114,7 +114,8 @@ func (s *scrape) formatPartitionNumber(n int32) string {
 	return s.numbers[n]
 }
 
-// partition is a partition of which this broker has a replica, or which it reports.
+// partition is a partition seen during a scrape. This broker either has a replica of it, or is the
+// one node that exports its state as metrics.
 type partition struct {
 	*controller.Partition
 	topic    string
@@ -195,8 +196,8 @@ func (s *scrape) measureLags(ctx context.Context) groupLags {
 	return lags
 }
 
-// readSharePositions asks the share coordinators, because the group coordinator does not store the offsets
-// of share groups.
+// readSharePositions reads the offsets of share groups from the share coordinators. The group
+// coordinator does not store them.
 func (s *scrape) readSharePositions(ctx context.Context, groups []group.Summary) map[string][]lag.Position {
 	var ids []string
 	positionsLeft := maxPositions
@@ -211,8 +212,9 @@ func (s *scrape) readSharePositions(ctx context.Context, groups []group.Summary)
 	return s.Broker.ShareState.ReadPositions(ctx, ids, positionsLeft)
 }
 
-// selectGroups applies maxGroups and maxPositions. It prefers groups with members, because a surplus
-// usually consists of abandoned groups.
+// selectGroups chooses the groups that get metrics: at most maxGroups groups, with at most
+// maxPositions offsets in total. It prefers groups with members, because empty groups are often
+// abandoned.
 func selectGroups(groups []group.Summary) (selected []group.Summary, omitted int) {
 	slices.SortFunc(groups, func(a, b group.Summary) int {
 		return cmp.Or(cmp.Compare(min(b.Members, 1), min(a.Members, 1)), cmp.Compare(a.ID, b.ID))

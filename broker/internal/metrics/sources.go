@@ -57,7 +57,8 @@ func nodeValue[N number](value func(*scrape) N) source {
 
 func brokerValue[N number](value func(*scrape) N) source { return brokerSeries(nodeValue(value).read) }
 
-// onlyOnNodesWhere restricts a source to the nodes that meet a condition.
+// onlyOnNodesWhere wraps a metric source so that it reports values only if this node meets the
+// condition.
 func onlyOnNodesWhere(condition func(*scrape) bool, src source) source {
 	read := src.read
 	src.read = func(s *scrape, emit emitFunc) {
@@ -75,7 +76,8 @@ func clusterValue(value func(*scrape) int) source {
 	return onlyOnNodesWhere(isActiveController, nodeValue(value))
 }
 
-// readRegisteredMetric returns a registered counter or gauge. If labelValue is not empty, it selects a series.
+// readRegisteredMetric returns the value of a Prometheus counter or gauge, or NaN if it is missing.
+// If labelValue is not empty, it reads the series that has a label with this value.
 func (s *scrape) readRegisteredMetric(name, labelValue string) float64 {
 	families, _ := s.registered() // Even after an error, the families that were returned are valid.
 	for _, m := range findFamily(families, name).GetMetric() {
@@ -193,7 +195,8 @@ func countConnections(_ *scrape, a *server.ListenerActivity) (total int) {
 	return total
 }
 
-// maxClientLibraries bounds the series of a listener, because clients name their library before they log in.
+// maxClientLibraries limits how many client libraries get their own metric series per listener.
+// Even unauthenticated clients can send any library name.
 const maxClientLibraries = 100
 
 func readClientSoftware(s *scrape, emit emitFunc) {

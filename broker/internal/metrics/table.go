@@ -16,14 +16,15 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// measurement is a row of the table: something that is measured, and its names. A page leaves out the rows
-// that have no name for it.
+// measurement defines one metric and its name in each naming scheme. If a name is empty, the
+// endpoints that use that scheme omit the metric.
 type measurement struct {
 	own         string // At /metrics.
 	jmx         string // Domain, type and name of Kafka's MBean, in lower case and with underscores.
 	exporter    string // In danielqsj/kafka_exporter, or in its fork in Grafana Alloy.
 	lagExporter string // In seglo/kafka-lag-exporter.
-	// kafkaUnit converts seconds to the unit of the names jmx and exporter. 0 means no conversion.
+	// kafkaUnit is the factor that converts seconds to Kafka's unit. It applies when the metric is
+	// published under its JMX or exporter name. 0 means no conversion.
 	kafkaUnit float64
 	help      string
 	from      source
@@ -31,8 +32,8 @@ type measurement struct {
 
 const millis = 1000
 
-// metricType derives the type from the names. Despite their names, the exporters show Kafka's "PerSec"
-// and "Percent" meters as totals.
+// metricType chooses counter or gauge from the suffix of the metric's name. Kafka's "PerSec" and
+// "Percent" metrics are counters, because JMX exporters publish them as running totals.
 func (m *measurement) metricType() dto.MetricType {
 	for _, suffix := range []string{"_total", "persec", "percent"} {
 		if strings.HasSuffix(m.own, suffix) || strings.HasSuffix(m.jmx, suffix) {

@@ -29,7 +29,8 @@ type timedAppend struct {
 	at  time.Time
 }
 
-// maxTimedAppends bounds Activity.uncommitted while nothing is committed. Further appends are not timed.
+// maxTimedAppends limits how many uncommitted appends are tracked to measure the commit latency.
+// Further appends are not measured.
 const maxTimedAppends = 256
 
 // Activity returns the measurements of this node.

@@ -7,7 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// maxReportedAccounts bounds the number of series, because clients can invent client ids.
+// maxReportedAccounts limits the number of series in the quota metrics, because clients can use any
+// number of client ids.
 const maxReportedAccounts = 1000
 
 // Account identifies the clients that share a quota. User or ID is empty if the quota does not
@@ -17,20 +18,21 @@ type Account struct {
 	Client
 }
 
-// Usage describes an account in the current quota window.
+// Usage holds a client's measured rate and mean throttle time in the current quota window.
 type Usage struct {
 	Rate                float64 // In the unit of the quota.
 	MeanThrottleSeconds float64 // For each request.
 }
 
-// accountReport holds what only the metrics need to know about an account.
+// accountReport holds the request rate and throttle time of the clients that share a quota. Only
+// the metrics use it.
 type accountReport struct {
 	account                   Account
 	requests, throttleSeconds sampledRate
 }
 
-// startReportLocked includes an account in the metrics, if they have room and Kafka's dashboards show
-// its quota.
+// startReportLocked starts to report a quota's usage in the metrics, unless maxReportedAccounts is
+// reached. It skips connection and mutation quotas, which Kafka's dashboards do not show.
 func (m *Manager) startReportLocked(a *quotaUsage, key limitKey) {
 	if m.mu.reported < maxReportedAccounts && key.quota != metadata.QuotaConnections && key.quota != metadata.QuotaMutations {
 		m.mu.reported++
@@ -45,7 +47,8 @@ func (r *accountReport) countRequest(w SamplingWindow, now time.Time, throttle t
 	}
 }
 
-// UsageByAccount returns the usage of the accounts that had a request in the current quota window.
+// UsageByAccount returns the quota usage of each account (a user, a client id or both) that sent a
+// request in the current quota window.
 func (m *Manager) UsageByAccount(now time.Time) map[Account]Usage {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 
 // BatchReadRequest asks the leader for the batches that cover a number of offsets.
 type BatchReadRequest struct {
-	// OffsetCount counts from Offset, or from the next batch if no batch contains Offset.
+	// The request reads OffsetCount offsets, starting at Offset. If no batch contains Offset, it
+	// starts at the next batch.
 	Offset, OffsetCount int64
 	// The other fields have the same meaning as in ReadRequest.
 	MaxBytes  int
@@ -29,8 +30,9 @@ type BatchInfo struct {
 	txnProducerID int64 // batch.NoProducerID unless the batch has transactional data.
 }
 
-// ReadBatches returns batches from one segment, and describes each of them. It reads only their
-// headers. The caller must release the span. The errors are those of Read.
+// ReadBatches returns a byte range of one segment (a Span) and a description of each batch in it.
+// It reads only the batch headers. The caller must release the Span. It returns the same errors as
+// Read.
 func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.Span, []BatchInfo, error) {
 	if err := p.checkReadable(-1, false); err != nil {
 		return logstore.Span{}, nil, err
@@ -80,8 +82,9 @@ func (p *Partition) markAbortedBatches(batches []BatchInfo) error {
 	return err
 }
 
-// EstimateReadableBytes returns how many bytes a reader can get from an offset on. The result is
-// math.MaxInt32 if waiting would not give the reader more: the segment is complete, or the read fails.
+// EstimateReadableBytes returns how many bytes can be read, starting at the given offset. If the
+// read fails or the offset is in an older segment, it returns math.MaxInt32, so that the caller
+// does not wait for more data.
 func (p *Partition) EstimateReadableBytes(offset int64, isolation IsolationLevel) int64 {
 	upTo := p.readLimit(isolation)
 	span, err := p.log.Read(offset, math.MaxInt32, upTo, true)

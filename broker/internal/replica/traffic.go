@@ -38,8 +38,8 @@ func (p *Partition) countTraffic(counter TrafficCounter, n int) {
 	}
 }
 
-// countFailure counts err unless it is nil or, as in Kafka, only shows that the client's view of the
-// partition is outdated.
+// countFailure increments the counter if err is not nil. Like Kafka, it ignores errors that only
+// mean that the client's view of the partition is outdated.
 func (p *Partition) countFailure(counter TrafficCounter, err error) {
 	if err != nil && !isErrorOfType[*NotLeaderError](err) && !isErrorOfType[*LeaderEpochMismatchError](err) &&
 		!isErrorOfType[*UnknownReplicaError](err) && !isErrorOfType[*OffsetError](err) {
@@ -77,7 +77,7 @@ func (m *Manager) TopicTraffic() iter.Seq2[string, *Traffic] {
 	}
 }
 
-// TrafficSample holds the broker's totals at one time.
+// TrafficSample is a snapshot of the broker's total byte and record counters.
 type TrafficSample struct {
 	At                           time.Time
 	BytesIn, RecordsIn, BytesOut int64
@@ -94,7 +94,8 @@ func (m *Manager) TrafficHistory() []TrafficSample {
 	return nil
 }
 
-// sampleTraffic extends the history. It writes only behind the samples that readers have.
+// sampleTraffic appends the current traffic counters to the history. It never overwrites existing
+// samples, so readers need no lock.
 func (m *Manager) sampleTraffic(now time.Time) {
 	t := m.opt.traffic
 	samples := append(m.TrafficHistory(), TrafficSample{now, t[BytesIn].Load(), t[RecordsIn].Load(), t[BytesOut].Load()})

@@ -62,7 +62,8 @@ func (c *conn) clientSoftware() ClientSoftware {
 	return ClientSoftware{c.info.SoftwareName, c.info.SoftwareVersion}
 }
 
-// recountClientSoftware updates the count of connections if a request has named another library.
+// recountClientSoftware updates the connection counts per client library if this client has just
+// reported a different library name or version.
 func (c *conn) recountClientSoftware(before ClientSoftware) {
 	if after := c.clientSoftware(); after != before {
 		activity := c.server.cfg.Metrics.listenerActivity(c.listener.Name)

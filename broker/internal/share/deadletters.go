@@ -21,7 +21,7 @@ import (
 const (
 	// maxDeadLetterWrites limits the batches of dead letters that are in memory at the same time.
 	maxDeadLetterWrites = 8
-	// deadLetterBatchBytes is the size after which no further record is added to such a batch.
+	// deadLetterBatchBytes is the size at which a batch for the dead-letter topic is full.
 	deadLetterBatchBytes = 1 << 20
 	// deadLetterOptInSetting is the setting with which a topic allows share groups to write to it.
 	deadLetterOptInSetting = "errors.deadletterqueue.group.enable"
@@ -67,7 +67,8 @@ func isPermanentRefusal(err error) bool {
 	return ok && !refusal.Retriable && refusal.Code != kerr.UnknownServerError.Code
 }
 
-// nextDeadLetters returns the waiting dead letters. If there are none, drainDeadLetters must end.
+// nextDeadLetters returns the records that wait to be written to the dead-letter topic. If there
+// are none, it marks the writing as finished, and the caller must stop.
 func (p *partition) nextDeadLetters() (letters []inflight.DeadLetter) {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
@@ -78,8 +79,9 @@ func (p *partition) nextDeadLetters() (letters []inflight.DeadLetter) {
 	return letters
 }
 
-// writeDeadLetterBatch writes as many dead letters as fit in one batch: those before the offset end.
-// A permanent refusal also applies only to the dead letters before end.
+// writeDeadLetterBatch writes one batch to the dead-letter topic, with as many of the records as
+// fit. It returns the offset after the last record that it handled. A permanent error applies only
+// to the records below that offset.
 func (p *partition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int64, err error) {
 	m := p.group.manager
 	m.deadLetterSlots <- struct{}{}
@@ -131,8 +133,9 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, i
 	return topic, int(layers.TopicValues().Int("max.message.bytes")), nil
 }
 
-// buildDeadLetterBatch returns a batch with the dead letters before the offset end. A dead letter has
-// only headers if the original record is gone, or is too large for the topic.
+// buildDeadLetterBatch puts as many dead letters as fit into one batch. It also returns the offset
+// after the last one included. A dead letter has no key and value if the original record is gone or
+// is too large for the dead-letter topic.
 func (p *partition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, maxBytes int) (records batch.Batch, end int64, err error) {
 	builder, nowMs := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
 	originals := recordFinder{replica: p.replica, maxRecordBytes: int64(max(maxBytes, p.replica.Config().Rules.MaxBytes))}
@@ -209,7 +212,8 @@ func (f *recordFinder) findRecord(offset int64) (key, value []byte, err error) {
 
 func (f *recordFinder) loadBatch(offset int64) error {
 	f.close()
-	// The high watermark of a new leader may still be below a record that was already delivered.
+	// Read up to the log end, because the high watermark of a new leader may still be below a record
+	// that was already delivered.
 	span, headers, err := f.replica.ReadBatches(replica.BatchReadRequest{Offset: offset, OffsetCount: 1, MinOne: true, Isolation: replica.LogEnd})
 	if _, deleted := errors.AsType[*replica.OffsetError](err); deleted {
 		return nil

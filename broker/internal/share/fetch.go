@@ -22,7 +22,8 @@ const maxUnknownPartitions = 256
 type Client interface {
 	// CheckPartition returns an error unless the partition exists and the client may read it.
 	CheckPartition(PartitionID) error
-	// FindReplica returns this broker's replica of a partition that has passed the check.
+	// FindReplica returns this broker's replica of a partition. Call it only after CheckPartition has
+	// succeeded.
 	FindReplica(PartitionID) (*replica.Partition, error)
 	// Wait blocks until wakeup is signaled. It returns true if the response must be sent now, and an
 	// error if the client has disconnected.
@@ -47,18 +48,18 @@ type FetchResult struct {
 	Deliveries []inflight.Delivery
 }
 
-// fetch is one call of Session.Fetch.
+// fetch holds the state of one ShareFetch request while it is served.
 type fetch struct {
 	FetchRequest
 	session *Session
 	sources []fetchSource
 	wakeup  chan struct{}
 
-	// The group's mutex guards the following fields. wokenBy is the partition that has chosen this fetch
-	// for its records since the last attempt.
+	// wokenBy is the partition that has woken this fetch since the fetch last tried to acquire
+	// records. The group's mutex guards this field and the following ones.
 	wokenBy *partition
-	// mayDecline is set if the fetch may leave available records and go on waiting, because of MinBytes
-	// or an error. Waking only this fetch is then not enough.
+	// mayDecline is set if this fetch may keep waiting although records are available, because of
+	// MinBytes or an error. A partition with new records must then wake another fetch too.
 	mayDecline bool
 }
 
@@ -87,7 +88,8 @@ func (s *Session) Fetch(req FetchRequest) ([]FetchResult, error) {
 	return f.finish(), err
 }
 
-// listSources updates the partitions of the session, and checks the client's access to them.
+// listSources fills f.sources with the partitions to read. It applies the request's added and
+// forgotten partitions to the session, and checks the client's access to each partition.
 func (f *fetch) listSources() {
 	s, g := f.session, f.session.group
 	g.mu.Lock()
@@ -120,8 +122,9 @@ func (f *fetch) listSources() {
 	}
 }
 
-// attachPartitions finds the partitions or begins to load them, and adds the fetch to the group's
-// queue. It reports whether any partition can give records.
+// attachPartitions looks up the share partitions of the fetch, and starts loading those that are
+// not in memory. It adds the fetch to the group's queue, and reports whether at least one partition
+// has no error.
 func (f *fetch) attachPartitions() (usable bool) {
 	g := f.session.group
 	g.mu.Lock()
@@ -161,7 +164,8 @@ func (f *fetch) inspectPartitions() (mustEnd bool) {
 			src.Err = src.partition.evicted
 			src.hasWokenFetch = src.hasWokenFetch || src.partition == f.wokenBy
 			src.hasRoom, src.hasRecords = src.partition.checkAvailabilityLocked(settings)
-			// Other errors wait, so that the client does not repeat a failing request at full speed.
+			// Among errors, only a lost leadership ends the fetch at once. After other errors the fetch
+			// keeps waiting, so that the client does not retry at full speed.
 			mustEnd = mustEnd || errors.Is(src.Err, errNotLeader) || src.hasRoom && f.MinBytes <= 0
 		}
 		f.mayDecline = f.mayDecline || src.Err != nil
@@ -198,8 +202,9 @@ func (f *fetch) tryToAcquire(ignoreMinBytes bool) (complete bool) {
 		read.MinOne = read.MaxBytes == f.MaxBytes
 		complete = complete || src.Err != nil || len(src.Deliveries) > 0
 		if src.wasLoading && len(src.Deliveries) > 0 && f.MaxBytes-read.MaxBytes >= f.MinBytes {
-			// Kafka finishes loading one partition at a time, and responds as soon as it has enough bytes.
-			// The tests of librdkafka rely on that. It costs a new group one more request.
+			// Skip the remaining partitions, as Kafka does: it loads partitions one at a time and responds
+			// as soon as it has enough bytes. librdkafka's tests rely on this. As a result, a new group
+			// needs one extra fetch.
 			break
 		}
 	}
@@ -207,7 +212,8 @@ func (f *fetch) tryToAcquire(ignoreMinBytes bool) (complete bool) {
 	return complete
 }
 
-// hasMinBytes reports whether the logs have at least MinBytes from the next offsets on.
+// hasMinBytes estimates whether the fetched partitions together have at least MinBytes of records
+// to deliver.
 func (f *fetch) hasMinBytes() bool {
 	settings, missing := f.session.group.settings(), int64(f.MinBytes)
 	for i := 0; i < len(f.sources) && missing > 0; i++ {
@@ -220,7 +226,8 @@ func (f *fetch) hasMinBytes() bool {
 	return missing <= 0
 }
 
-// finish removes the fetch from the queue, passes its wakeups on, and returns the results.
+// finish removes the fetch from the group's queue and returns the results. Each partition that woke
+// this fetch now wakes the next waiting fetch.
 func (f *fetch) finish() (results []FetchResult) {
 	s, g := f.session, f.session.group
 	g.mu.Lock()

@@ -46,11 +46,13 @@ type Config struct {
 	// MaxSessions is group.share.max.share.sessions.
 	MaxSessions int
 	Store       StateStore
-	// Image returns the newest metadata, and Layers the settings of this broker in it.
+	// Image returns the newest cluster metadata. Layers returns this broker's settings according to
+	// the given metadata.
 	Image  func() *controller.Image
 	Layers func(*controller.Image) config.LayeredSettings
 	// CreateTopic creates a dead-letter topic. Produce appends to such a topic on any broker, with
-	// acks=all. The manager tries again unless the error satisfies isPermanentRefusal.
+	// acks=all. The manager retries failed calls. It gives up on non-retriable Kafka errors other than
+	// UNKNOWN_SERVER_ERROR.
 	CreateTopic func(context.Context, kmsg.CreateTopicsRequestTopic) error
 	Produce     func(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error
 	Logger      *slog.Logger
@@ -97,7 +99,7 @@ func (m *Manager) Close() {
 	m.goroutines.Wait()
 }
 
-// now returns the time for package inflight.
+// now returns the time since the manager started. Record locks use this as their clock.
 func (m *Manager) now() time.Duration { return m.cfg.Now().Sub(m.started) }
 
 // ReleaseExpiredLocks releases the expired locks of all groups without waiting for their timers.
@@ -146,7 +148,8 @@ func (m *Manager) addGroupLocked(id string) *group {
 	return g
 }
 
-// watchLogs reacts to new records and new leaders as long as the group exists.
+// watchLogs wakes waiting fetches when records arrive, and drops partitions that this broker no
+// longer leads. It runs as long as the group exists.
 func (g *group) watchLogs() {
 	var changed []*replica.PartitionWatch
 	for {
@@ -212,7 +215,7 @@ func signal(c chan<- struct{}) {
 // deadLetterShareVersion is the level of the feature share.version that adds dead-letter topics.
 const deadLetterShareVersion = 2
 
-// groupSettings are the settings of a group in one metadata image.
+// groupSettings are the settings of a share group, read from one version of the cluster metadata.
 type groupSettings struct {
 	inflight.Rules
 	imageOffset     int64

@@ -20,15 +20,16 @@ type partition struct {
 	id      PartitionID
 	replica *replica.Partition
 	watches [2]*replica.PartitionWatch // For both isolation levels, because the setting may change.
-	// reading makes fetches take turns. Otherwise they would all read the same batch headers, and only
-	// one would get the records.
+	// reading lets only one fetch at a time read the partition. Otherwise all fetches would read the
+	// same batch headers, and only one would get the records.
 	reading sync.Mutex
 
 	// The group's mutex guards the following fields.
 	window                  *inflight.Window // Nil during loading and after eviction.
 	evicted                 error            // The reason for the eviction, which is final.
 	leaderEpoch, stateEpoch int32
-	// At most one write runs. The changes that arrive meanwhile share the next write.
+	// Only one write to the share coordinator runs at a time. Changes made during that write are
+	// collected in nextWrite.
 	runningWrite, nextWrite *stateWrite
 	lockTimer               *time.Timer
 	lockTimerDue            time.Duration // Zero if the timer does not run.
@@ -49,8 +50,9 @@ func (g *group) addPartitionLocked(id PartitionID, client Client) (*partition, e
 	return p, p.evicted
 }
 
-// evictUnlessLeaderLocked drops the partition if another broker leads it, or may have led it in a
-// leader epoch that this broker has not seen.
+// evictUnlessLeaderLocked removes the partition from memory if this broker no longer leads it. It
+// also does so if a leader epoch was skipped, because another broker may have been the leader in
+// that epoch.
 func (p *partition) evictUnlessLeaderLocked() {
 	switch view := p.replica.LeaderAndISR(); {
 	case p.replica.Err() != nil:
@@ -62,8 +64,9 @@ func (p *partition) evictUnlessLeaderLocked() {
 	}
 }
 
-// evictIfUnusedLocked drops an idle partition of a group without sessions. The next member then sees
-// the offsets that an administrator has set in the meantime.
+// evictIfUnusedLocked removes an idle partition from memory if its group has no share sessions. The
+// next fetch reloads the state, and so sees any offset that an administrator has set in the
+// meantime.
 func (p *partition) evictIfUnusedLocked() {
 	if len(p.group.mu.sessions) == 0 && p.window != nil && p.window.IsIdle() {
 		p.evictLocked(errNotLeader)
@@ -94,7 +97,9 @@ func (p *partition) evictLocked(reason error) {
 	g.signalIfUnusedLocked()
 }
 
-// onWindowChangedLocked starts the work that a load or a finished write has made possible.
+// onWindowChangedLocked runs after the partition's delivery state was loaded or written. It
+// schedules lock expiry, wakes a waiting fetch, starts writing dead letters, and drops the
+// partition if it is unused.
 func (p *partition) onWindowChangedLocked() {
 	p.scheduleLockExpiryLocked()
 	p.wakeNextFetchLocked()
@@ -105,8 +110,9 @@ func (p *partition) onWindowChangedLocked() {
 	p.evictIfUnusedLocked()
 }
 
-// scheduleLockExpiryLocked makes the timer fire no later than the next lock expires. It does not
-// postpone the timer, because one needless wakeup is cheaper than a reset for each acknowledgement.
+// scheduleLockExpiryLocked sets the timer for the record lock that expires first. It keeps a timer
+// that fires earlier, because one needless wakeup is cheaper than resetting the timer for each
+// acknowledgement.
 func (p *partition) scheduleLockExpiryLocked() {
 	due, ok := p.window.NextLockExpiry()
 	if !ok || p.lockTimerDue != 0 && p.lockTimerDue <= due {
@@ -135,8 +141,9 @@ func (p *partition) releaseExpiredLocks() {
 	p.evictIfUnusedLocked() // Retention may have removed the last locked records.
 }
 
-// checkAvailabilityLocked reports whether the window allows an acquisition, and whether the log also has a
-// record for it. It first skips the records that retention has deleted.
+// checkAvailabilityLocked reports whether the limit on in-flight records allows acquiring another
+// record, and whether the log also has such a record. It first skips the records that retention has
+// deleted.
 func (p *partition) checkAvailabilityLocked(s *groupSettings) (hasRoom, hasRecords bool) {
 	if p.window == nil {
 		return false, false
@@ -149,8 +156,9 @@ func (p *partition) checkAvailabilityLocked(s *groupSettings) (hasRoom, hasRecor
 	return ok, ok && next < p.replica.HighWatermark()
 }
 
-// wakeNextFetchLocked wakes the fetch that has waited longest, if the partition has records. When that
-// fetch ends, it calls this method again for the records that it has left.
+// wakeNextFetchLocked wakes the fetch that has waited longest, if the partition has records. That
+// fetch calls this method again when it ends, so that the next fetch can take any remaining
+// records.
 func (p *partition) wakeNextFetchLocked() {
 	if _, hasRecords := p.checkAvailabilityLocked(p.group.settings()); !hasRecords {
 		return

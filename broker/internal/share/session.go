@@ -26,8 +26,8 @@ type Session struct {
 	nextEpoch    int32
 	stopWatching func() bool // Stops waiting for the end of the connection.
 	partitions   map[PartitionID]*sessionPartition
-	// order has the same partitions. A fetch begins at the index cursor, which lies after the last
-	// partition that gave records, so that no partition starves.
+	// order lists the session's partitions in fetch order. A fetch starts at order[cursor], just after
+	// the last partition that returned records, so that no partition starves.
 	order  []*sessionPartition
 	cursor int
 	fetch  *fetch // The running fetch, or nil.
@@ -42,9 +42,11 @@ type sessionPartition struct {
 	lastUsed *partition // Saves a lookup in each fetch. It may be nil or evicted.
 }
 
-// OpenSession opens a session that is closed at the latest when the context of its connection ends.
-// It replaces an earlier session of the member, which keeps its locks. The channel draining, which may
-// be nil, is closed before a stopping broker closes its connections.
+// OpenSession opens a share session, which ends at the latest with its connection. If the member
+// already has a session, the new one replaces it, and the member keeps its record locks.
+//
+// The optional draining channel signals that the broker is stopping and will soon close its
+// connections.
 func (m *Manager) OpenSession(connection context.Context, draining <-chan struct{}, groupID, member string) (*Session, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,7 +79,8 @@ func (m *Manager) OpenSession(connection context.Context, draining <-chan struct
 	return s, nil
 }
 
-// ContinueSession returns the session of a member, if the epoch is its next epoch or ClosingEpoch.
+// ContinueSession returns the existing share session of a member. The epoch must be the one that
+// the session expects next, or ClosingEpoch.
 func (m *Manager) ContinueSession(groupID, member string, epoch int32) (*Session, error) {
 	if epoch == OpeningEpoch {
 		return nil, kerr.InvalidShareSessionEpoch
@@ -114,7 +117,8 @@ func (s *Session) removeLocked() {
 	s.replaceFetchLocked(nil)
 }
 
-// replaceFetchLocked ends the running fetch, whose response the member no longer waits for.
+// replaceFetchLocked sets the session's current fetch. It ends the previous fetch, because the
+// member no longer waits for that response.
 func (s *Session) replaceFetchLocked(next *fetch) {
 	if s.fetch != nil {
 		signal(s.fetch.wakeup)

@@ -36,8 +36,8 @@ func (w *stateWrite) wait(ctx context.Context) error {
 	}
 }
 
-// queueWriteLocked returns the write that will store the window's queued changes. The caller must
-// then call startWritesLocked.
+// queueWriteLocked returns the partition's next write to the share coordinator, and creates it if
+// necessary. The caller must then call startWritesLocked to send it.
 func (p *partition) queueWriteLocked() *stateWrite {
 	if p.nextWrite == nil {
 		p.nextWrite = &stateWrite{done: make(chan struct{})}
@@ -45,8 +45,9 @@ func (p *partition) queueWriteLocked() *stateWrite {
 	return p.nextWrite
 }
 
-// startWritesLocked stores the queued changes of the partitions with one request, in the background.
-// A partition with a running write is written when that write ends.
+// startWritesLocked sends the queued changes of the partitions to the share coordinator, in one
+// background request. If a partition already has a write in progress, its changes are sent after
+// that write.
 func (g *group) startWritesLocked(partitions ...*partition) {
 	sortByTopic(partitions)
 	req := &kmsg.WriteShareGroupStateRequest{GroupID: g.id}
@@ -154,8 +155,9 @@ func convertCoordinatorError(code int16, message *string) error {
 	return e
 }
 
-// startLoadingLocked reads the state of new partitions in the background. The read also fences
-// earlier leaders at the coordinator.
+// startLoadingLocked reads the state of new partitions from the share coordinator in the
+// background. The request carries the leader epoch, so the coordinator then rejects earlier
+// leaders.
 func (g *group) startLoadingLocked(partitions []*partition) {
 	if len(partitions) == 0 {
 		return

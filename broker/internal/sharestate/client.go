@@ -26,7 +26,8 @@ import (
 type Coordinator interface {
 	// FindCoordinator returns the broker that coordinates a key. It creates the internal topic if necessary.
 	FindCoordinator(ctx context.Context, key string) (nodeID int32, err error)
-	// CallShard sends an input to the shard of a key on this broker, and waits for the reply.
+	// CallShard sends a request to the local coordinator partition that owns the key, and waits for
+	// the reply.
 	CallShard(ctx context.Context, key string, in any) (any, error)
 }
 
@@ -92,7 +93,8 @@ func (c *Client) Write(ctx context.Context, req *kmsg.WriteShareGroupStateReques
 	return buildResponse(req, requests, c.executeAll(ctx, requests)).(*kmsg.WriteShareGroupStateResponse)
 }
 
-// Serve answers a request of the five state APIs with the shards of this broker.
+// Serve answers an Initialize-, Read-, Write- or DeleteShareGroupState request, or a
+// ReadShareGroupStateSummary request, using this broker's share coordinator.
 func (c *Client) Serve(ctx context.Context, req kmsg.Request) kmsg.Response {
 	requests := splitRequest(req)
 	if len(requests) == 0 || requests[0].Group == "" {
@@ -115,7 +117,8 @@ func removeRepeatedPartitions(requests []share.Request) []share.Request {
 	})
 }
 
-// Reject answers a request of the five state APIs with the same error for all partitions.
+// Reject builds the response to a share coordinator request, such as ReadShareGroupState, with the
+// same error for all partitions.
 func Reject(req kmsg.Request, code int16, message string) kmsg.Response {
 	requests := splitRequest(req)
 	results := make([]share.Result, len(requests))
@@ -125,7 +128,8 @@ func Reject(req kmsg.Request, code int16, message string) kmsg.Response {
 	return buildResponse(req, requests, results)
 }
 
-// runInParallel lets requests wait for their commits at the same time. A single request needs no goroutine.
+// runInParallel executes the requests concurrently and returns their results in the same order. It
+// starts no goroutine for a single request.
 func runInParallel(requests []share.Request, execute func(share.Request) share.Result) []share.Result {
 	results := make([]share.Result, len(requests))
 	work := func(first int) {
@@ -146,7 +150,9 @@ func runInParallel(requests []share.Request, execute func(share.Request) share.R
 func (c *Client) executeAll(ctx context.Context, requests []share.Request) []share.Result {
 	deadline := time.Now().Add(retryTime)
 	if len(requests) > 1 {
-		// Create a missing internal topic once, not once per request. The requests report a failure.
+		// FindCoordinator creates the internal topic if it is missing. Call it first, so that the
+		// parallel requests do not all try to create it. Its error is ignored because each request
+		// reports its own.
 		_, _ = c.FindCoordinator(ctx, requests[0].Key)
 	}
 	return runInParallel(requests, func(req share.Request) share.Result {

@@ -30,8 +30,9 @@ func (c *Client) executeForTopics(ctx context.Context, requests []share.Request)
 	return codes
 }
 
-// Initialize creates the states that the group coordinator asks for, and reports the result to it. It
-// returns an error code for each topic that has failed, or an error of the group coordinator.
+// Initialize creates a group's partition states at the share coordinators, and then reports the
+// result to the group coordinator. It returns an error code for each topic that failed. The error
+// is non-nil if the group coordinator did not accept the report.
 func (c *Client) Initialize(ctx context.Context, in sharegroup.Initialization) (map[[16]byte]int16, error) {
 	var requests []share.Request
 	for topicID, offsets := range in.StartOffsets {
@@ -50,7 +51,8 @@ func (c *Client) Initialize(ctx context.Context, in sharegroup.Initialization) (
 	return codes, err
 }
 
-// deleteStates deletes the states that the group coordinator asks for. Its results are like Initialize's.
+// deleteStates deletes a share group's state for the given topics, and reports the outcome to the
+// group coordinator. It returns an error code for each topic that failed.
 func (c *Client) deleteStates(ctx context.Context, in sharegroup.Deletion) (codes map[[16]byte]int16, err error) {
 	if len(in.Topics) == 0 {
 		return codes, nil
@@ -68,7 +70,8 @@ func (c *Client) deleteStates(ctx context.Context, in sharegroup.Deletion) (code
 
 func messageForCode(code int16) *string { return new(kerr.TypedErrorForCode(code).Description) }
 
-// AlterOffsets executes an AlterShareGroupOffsets request. An error comes from the group coordinator.
+// AlterOffsets executes an AlterShareGroupOffsets request. It returns an error only if a call to
+// the group coordinator fails. Other failures are error codes in the response.
 func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Request) (*kmsg.AlterShareGroupOffsetsResponse, error) {
 	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
 	if err != nil {
@@ -89,7 +92,8 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Req
 	return alteration.Response, err
 }
 
-// DeleteOffsets executes a DeleteShareGroupOffsets request. An error comes from the group coordinator.
+// DeleteOffsets executes a DeleteShareGroupOffsets request. It returns an error only if a call to
+// the group coordinator fails. Errors of single topics are in the response.
 func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.Request) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
 	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
 	if err != nil {
@@ -106,8 +110,8 @@ func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.Re
 	return deletion.Response, err
 }
 
-// DeleteGroupStates deletes all states of an empty share group, and does nothing for any other group.
-// If it returns an error code, the group must not be deleted.
+// DeleteGroupStates deletes the stored state of every partition of an empty share group. It does
+// nothing for any other group. If it returns an error code, the group must not be deleted.
 func (c *Client) DeleteGroupStates(ctx context.Context, groupID string) int16 {
 	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.GroupDeletionRequest{Group: groupID})
 	if err != nil {

@@ -97,7 +97,8 @@ func (c *Client) describeExistingPartitions(ctx context.Context, im *controller.
 	return described
 }
 
-// listHighWatermarks asks the leaders of existing partitions. It omits partitions for which that fails.
+// listHighWatermarks asks each partition's leader for the high watermark, and omits partitions for
+// which that fails. All given partitions must exist.
 func (c *Client) listHighWatermarks(ctx context.Context, im *controller.Image, partitions []topicPartition) map[topicPartition]int64 {
 	ends, byLeader := map[topicPartition]int64{}, map[int32][]topicPartition{}
 	for _, tp := range partitions {

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// maxBatchedRequests limits the size of a message to another broker.
+	// maxBatchedRequests is the maximum number of per-partition requests in one message to another
+	// broker.
 	maxBatchedRequests = 256
 	// sendTimeout is twice the default time for which a share coordinator waits for a commit.
 	sendTimeout = 10 * time.Second
@@ -18,7 +19,8 @@ const (
 
 var errMissingResult = errors.New("the share coordinator's response lacks the partition")
 
-// remoteCall is a request whose caller waits for another broker.
+// remoteCall is a request to the share coordinator on another broker, with a channel for the
+// result.
 type remoteCall struct {
 	request share.Request
 	result  chan share.Result // Has room for the result.

@@ -8,7 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// Kafka's five state APIs have the same shape, but kmsg has separate types for each.
+// The five share group state APIs (KIP-932) have the same structure, but kmsg has separate types
+// for each.
 
 type (
 	readBatch    = kmsg.ReadShareGroupStateResponseTopicPartitionStateBatch
@@ -48,7 +49,8 @@ func forEachPartition[T ~wireTopic[P], P any](topics []T, visit func(topicID [16
 	}
 }
 
-// appendPartition adds a partition to the last topic of a request or response, or else to a new topic.
+// appendPartition adds a partition to the last topic in the list if that topic has the given id.
+// Otherwise it appends a new topic with the partition.
 func appendPartition[T ~wireTopic[P], P any](topics []T, topicID [16]byte, partition P) []T {
 	topic := wireTopic[P]{TopicID: topicID}
 	if last := len(topics) - 1; last >= 0 && wireTopic[P](topics[last]).TopicID == topicID {
@@ -58,7 +60,7 @@ func appendPartition[T ~wireTopic[P], P any](topics []T, topicID [16]byte, parti
 	return append(topics, T(topic))
 }
 
-// splitRequest returns a request for each partition of a message.
+// splitRequest splits a Kafka request into one share.Request per partition.
 func splitRequest(message kmsg.Request) (requests []share.Request) {
 	add := func(op share.Operation, group string, topicID [16]byte, partition int32, state share.State) {
 		requests = append(requests, share.Request{Operation: op, Key: share.Key{Group: group, TopicID: topicID, Partition: partition}, State: state})
@@ -91,7 +93,8 @@ func splitRequest(message kmsg.Request) (requests []share.Request) {
 	return requests
 }
 
-// buildRequest returns the message for requests that have the same operation and group.
+// buildRequest combines requests for single partitions into one Kafka request. They must all have
+// the same operation and group.
 func buildRequest(requests []share.Request) kmsg.Request {
 	switch group := requests[0].Group; requests[0].Operation {
 	case share.Initialize:
@@ -133,7 +136,8 @@ func buildRequest(requests []share.Request) kmsg.Request {
 	panic(fmt.Sprintf("BUG: share state operation %d", requests[0].Operation))
 }
 
-// buildResponse returns the response to a message, from the result of each of its requests.
+// buildResponse combines the results for single partitions into the response to one Kafka request.
+// results[i] belongs to requests[i].
 func buildResponse(message kmsg.Request, requests []share.Request, results []share.Result) kmsg.Response {
 	resp := message.ResponseKind()
 	for i, r := range results {

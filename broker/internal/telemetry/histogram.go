@@ -7,7 +7,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// The fields of metrics.proto for distributions. All three kinds have the same fields for count and sum.
+// The protobuf tags in OpenTelemetry's metrics.proto for histograms, exponential histograms and
+// summaries. All three use the same tags for count and sum.
 var (
 	metricHistogram            = protobufTag{9, protowire.BytesType}
 	metricExponentialHistogram = protobufTag{10, protowire.BytesType}
@@ -23,7 +24,8 @@ const (
 	histogramBounds       protowire.Number = 7
 )
 
-// attributesTagOf returns the field that holds the attributes in a point of the given kind of metric.
+// attributesTagOf returns the protobuf tag of the attributes field in an OpenTelemetry data point.
+// The tag depends on the kind of metric.
 func attributesTagOf(kind protobufTag) protobufTag {
 	switch kind {
 	case metricHistogram:
@@ -34,7 +36,8 @@ func attributesTagOf(kind protobufTag) protobufTag {
 	return pointAttributes
 }
 
-// visitCountAndSum converts the point of a distribution to the series NAME_count and NAME_sum.
+// visitCountAndSum decodes the count and sum of an OpenTelemetry data point. It passes them to the
+// callback as the series NAME_count and NAME_sum.
 func (d *protobufDecoder) visitCountAndSum(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
 	p.suffix, p.value = "_count", float64(d.lastFieldWithTags(encoded, distributionCount).bits)
 	visit(p)
@@ -42,9 +45,9 @@ func (d *protobufDecoder) visitCountAndSum(encoded []byte, p metricDataPoint, vi
 	visit(p)
 }
 
-// visitBuckets converts the buckets of a histogram to cumulative series NAME_bucket. It skips them
-// unless their bounds are valid. The bucket +Inf comes last, so that Prometheus computes no quantile
-// from a histogram that a limit has cut short.
+// visitBuckets converts the buckets of a histogram to the cumulative Prometheus series NAME_bucket.
+// It emits nothing if the bucket bounds are invalid. The +Inf bucket comes last, so a truncated
+// histogram lacks it, and Prometheus then computes no wrong quantiles.
 func (d *protobufDecoder) visitBuckets(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
 	counts := d.repeatedFixed64(encoded, histogramBucketCounts)
 	bounds := append(d.repeatedFixed64(encoded, histogramBounds), math.Float64bits(math.Inf(1)))

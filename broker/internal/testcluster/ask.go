@@ -30,7 +30,8 @@ func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Re
 	return c.sendRequest(ctx, node, req, true)
 }
 
-// ask is like DoAt, but ignores MaxVersions. R is the type of the response.
+// ask sends a request directly to a node and returns the response as type R. It ignores the version
+// limits in Config.MaxVersions.
 func ask[R kmsg.Response](ctx context.Context, c *Cluster, node int, req kmsg.Request) (R, error) {
 	resp, err := c.sendRequest(ctx, node, req, false)
 	typed, _ := resp.(R) // It is nil after an error.
@@ -125,7 +126,8 @@ func (c *Cluster) createInitialData(ctx context.Context) error {
 	return nil
 }
 
-// CreateTopic creates a topic and waits until it is served. Partitions must not be 0; -1 is num.partitions.
+// CreateTopic creates a topic and waits until clients can use it. t.Partitions must not be 0. With
+// -1, the broker's num.partitions applies.
 func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, error) {
 	entry := kmsg.CreateTopicsRequestTopic{Topic: t.Name, NumPartitions: t.Partitions, ReplicationFactor: cmp.Or(t.Replicas, -1)}
 	for name, value := range t.Configs {

@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// The limits of Advance between two resets. They keep durations far from overflowing, and bound memory.
+// These limit how far and how often a test can advance the clock before it resets the cluster. They
+// prevent overflows of durations and limit memory use.
 const (
 	maxSkippedTime = 100 * 365 * 24 * time.Hour
 	maxTimeSkips   = 10_000
@@ -22,8 +23,9 @@ type timeSkip struct {
 	total time.Duration // The sum of this skip and all earlier ones.
 }
 
-// skippedTime remembers when time was skipped. A single offset would not do, because clients stamp their
-// records with the real time: a record must age only by the skips that came after it.
+// skippedTime records each jump of the test clock and when it happened. The total alone is not
+// enough. Clients give records real timestamps, so only the jumps after a record was written may
+// add to its age.
 type skippedTime struct {
 	skips atomic.Pointer[[]timeSkip] // Oldest first. Copied on every change.
 }
@@ -47,8 +49,8 @@ func (s *skippedTime) skippedSince(t time.Time) (skipped time.Duration) {
 	return skipped
 }
 
-// Advance lets time pass at once for groups, transactions and retention, as if no client did anything
-// in that time.
+// Advance moves the clock of groups, transactions and retention forward immediately. The cluster
+// behaves as if all clients were idle during the skipped time.
 func (c *Cluster) Advance(ctx context.Context, d time.Duration) error {
 	return c.changeNodes(nil, func(nodes []*node) (err error) {
 		at, earlier, total := time.Now(), slices.Clip(c.clock.list()), c.clock.skippedSince(time.Time{})
@@ -72,7 +74,8 @@ func (c *Cluster) Advance(ctx context.Context, d time.Duration) error {
 				break
 			}
 		}
-		// Timestamps have whole milliseconds. The next record must get a timestamp after the skip.
+		// Wait for the next millisecond, so that new records get a timestamp later than the moment at
+		// which the clock was advanced.
 		time.Sleep(time.Until(at.Add(time.Millisecond))) //nolint:forbidigo // It waits for the clock itself.
 		return err
 	})

@@ -27,8 +27,8 @@ type Cluster struct {
 	hooks *hookRegistry
 	clock skippedTime
 
-	// nodesLock is a lock that must be held to start or stop nodes, and to use the fields below it. Close
-	// closes it.
+	// nodesLock is a channel used as a lock. Hold it to start or stop nodes, and to use the fields
+	// below. Cluster.Close closes the channel.
 	nodesLock       chan struct{}
 	tempDir         string // The data directory with Config.Disk.
 	brokerStarts    uint64
@@ -114,7 +114,8 @@ func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, 
 	return to.dial(ctx, network, address)
 }
 
-// ClusterID returns the cluster id. It is empty if only the directory Config.Dir knows it.
+// ClusterID returns the cluster id. It returns "" if Config.KeepClusterID is set, because the nodes
+// then use the id stored in Config.Dir.
 func (c *Cluster) ClusterID() string {
 	if c.cfg.KeepClusterID {
 		return ""
@@ -130,8 +131,9 @@ func (c *Cluster) CACertificate() []byte {
 	return slices.Clone(c.cfg.caCertificate)
 }
 
-// AdminHandler returns the admin routes of the first node that serves clients. If there is none, it returns
-// those of the last broker on node 1, which reports that it is not ready. It needs Config.ShareAdmin.
+// AdminHandler returns the admin HTTP handler of the first node that serves clients. If no node
+// does, it returns node 1's most recent handler, which reports "not ready". Config.ShareAdmin must
+// be set.
 func (c *Cluster) AdminHandler() http.Handler {
 	id := c.servingNodesOrFirst()[0]
 	return *c.nodes[id-1].admin.Load()

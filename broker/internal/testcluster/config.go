@@ -30,7 +30,8 @@ type Config struct {
 	// Listeners are the client listeners of node 1. The other nodes get higher ports; see portStep.
 	// Default: one listener on a free port of 127.0.0.1.
 	Listeners []broker.ClientListener
-	// Advertise has one HOST:PORT for each node, which clients of the first listener are told. It may be nil.
+	// Advertise holds one HOST:PORT for each node: the advertised address of its first listener. It
+	// may be nil.
 	Advertise     []string
 	MemoryNetwork bool
 
@@ -59,7 +60,8 @@ type Config struct {
 	Logger        *slog.Logger
 	// ReportDefect reports a bug in a hook or in the broker.
 	ReportDefect func(format string, args ...any)
-	// ShareAdmin makes the admin routes available through AdminHandler, instead of a listener.
+	// ShareAdmin means that no admin listener is opened. The caller serves the admin HTTP routes
+	// itself, with AdminHandler.
 	ShareAdmin bool
 	Console    func(broker.ConsoleNode) http.Handler
 

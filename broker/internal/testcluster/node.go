@@ -30,7 +30,7 @@ type node struct {
 	pause   gate // Shut while the node is paused.
 }
 
-// clientPort is a client listener of one node. Its port numbers are never 0.
+// clientPort is a client listener of one node. Its ports are already chosen, so none of them is 0.
 type clientPort struct {
 	clientNetwork
 	broker.ClientListener
@@ -82,7 +82,8 @@ func isClosed(signal <-chan struct{}) bool {
 	}
 }
 
-// interBrokerListener returns a name for the listener between brokers that no client listener has.
+// interBrokerListener returns a name for the inter-broker listener. The name differs from those of
+// all client listeners.
 func (c *Cluster) interBrokerListener() string {
 	name := "INTERNAL"
 	for slices.ContainsFunc(c.cfg.Listeners, func(l broker.ClientListener) bool { return l.Name == name }) {
@@ -132,7 +133,7 @@ func (c *Cluster) brokerSettings(n *node) map[string]string {
 	return settings
 }
 
-// brokerConfig returns the configuration of the next broker on a node.
+// brokerConfig returns the broker configuration for the next start of a node.
 func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,

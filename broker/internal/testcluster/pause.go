@@ -48,7 +48,8 @@ type pausableHandler struct {
 // Serve implements server.Handler.
 func (h pausableHandler) Serve(ctx context.Context, call *api.Call) (response api.EncodedResponse, err error) {
 	if h.pause.isShut() {
-		// The server can watch the connection only after the whole request is read.
+		// Read the whole request before waiting. Only then can the server notice that the client closes
+		// the connection.
 		if call, err = readRequestBody(call); err != nil {
 			return response, err
 		}

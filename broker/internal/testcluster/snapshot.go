@@ -10,8 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// producerIDsPerReset is the distance between the first producer ids before and after a reset. It is
-// enough for 100,000 starts of a broker, each of which takes 1,000 ids.
+// producerIDsPerReset is how much the first producer id increases with each reset of the cluster,
+// so that ids are not reused. It is enough for 100,000 broker starts, each of which reserves 1,000
+// ids.
 const producerIDsPerReset = 100_000_000
 
 // Snapshot is the data of all nodes of a cluster at one moment. It never changes, and any number of
@@ -63,8 +64,9 @@ func Fork(s *Snapshot, fork ForkConfig) (*Cluster, error) {
 	return startCluster(cfg, s)
 }
 
-// Reset restarts all nodes with only the initial topics and records. It also ends all hooks, cuts and
-// pauses. If advertise is not empty, it replaces Config.Advertise from now on.
+// Reset restarts all nodes with only the initial topics and records. It also removes all request
+// hooks, restores the network and resumes paused nodes. If addresses are given, they replace
+// Config.Advertise from now on.
 func (c *Cluster) Reset(advertise ...string) error {
 	if c.cfg.Dir != "" {
 		return fmt.Errorf("a reset would empty the directory %s; keep the data in memory or in a temporary directory instead", c.cfg.Dir)
@@ -83,9 +85,9 @@ func (c *Cluster) Restore(s *Snapshot) error {
 	return c.changeNodes(nil, func([]*node) error { return c.startWithData(s) })
 }
 
-// startWithData discards the running brokers and starts new ones with the data of a snapshot, or with the
-// initial data if from is nil. Clients that connect meanwhile wait, so they neither back off nor see a
-// cluster that lacks its initial topics.
+// startWithData replaces the running brokers with new ones. They start with the snapshot's data, or
+// with the initial data if the snapshot is nil. New client connections wait until this is done, so
+// clients do not back off and do not see missing topics.
 func (c *Cluster) startWithData(from *Snapshot) error {
 	for _, n := range c.nodes {
 		n.forEachPort(clientNetwork.holdNewConnections)

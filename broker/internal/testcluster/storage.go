@@ -19,7 +19,8 @@ type nodeStorage struct {
 	fault *vfs.FaultFS // Nil unless the data is on disk.
 }
 
-// replaceDisks gives each node its disk from a snapshot, or its initial disk if from is nil.
+// replaceDisks gives each node its disk from the snapshot. If the snapshot is nil, each node gets
+// its initial disk.
 func (c *Cluster) replaceDisks(from *Snapshot) (err error) {
 	if from != nil {
 		for i, disk := range vfs.CloneAll(from.disks...) {
@@ -50,7 +51,8 @@ func (c *Cluster) replaceDisks(from *Snapshot) (err error) {
 	return err
 }
 
-// copyCertAuthorityFrom keeps the authority that moldau.tls=true has generated, because clients trust it.
+// copyCertAuthorityFrom copies the certificate authority generated for moldau.tls=true from the old
+// storage, because clients already trust it.
 func (s nodeStorage) copyCertAuthorityFrom(old nodeStorage) error {
 	authority, err := vfs.ReadFile(old.fs, filepath.Join(old.dir, security.AuthorityFile))
 	if errors.Is(err, os.ErrNotExist) {

@@ -49,8 +49,8 @@ func isStructList(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct
 }
 
-// failInRequest answers with an error code for the topic, and lets the broker process the other topics. If
-// the request has no list of topics at its top level, it fails as a whole.
+// failInRequest answers with an error code for the filter's topic, and lets the broker process the
+// other topics. If the request has no top-level list of topics, the whole request fails.
 func (f topicFilter) failInRequest(ctx context.Context, r *Request, code int16) (kmsg.Response, error) {
 	topicsOf := func(message any) reflect.Value { return reflect.ValueOf(message).Elem().FieldByName("Topics") }
 	topics := topicsOf(r.Body)
@@ -76,9 +76,9 @@ func (f topicFilter) failInRequest(ctx context.Context, r *Request, code int16) 
 	return resp, nil
 }
 
-// preventFetchSession makes a consumer fetch without a session (KIP-227) while a hook selects Fetch requests
-// by topic, because the requests of a session leave out most topics. It returns a response if the request
-// belongs to a session; the client then sends a full request.
+// preventFetchSession disables fetch sessions (KIP-227) while a test hook filters Fetch requests by
+// topic. The filter would miss incremental fetches, because they omit most topics. For an
+// incremental fetch it returns an error response, which makes the client send a full request.
 func (x *interceptedCall) preventFetchSession() kmsg.Response {
 	fetch, ok := x.req.Body.(*kmsg.FetchRequest)
 	if !ok || !slices.ContainsFunc(x.list, func(h *Hook) bool { return h.rule.topic != "" && h.appliesToSender(&x.req) }) {

@@ -13,7 +13,7 @@ import (
 const DefaultWaitTimeout = 2 * time.Minute
 
 const (
-	// maxPollInterval is the longest time for which a wait does not notice that it is over.
+	// maxPollInterval is the longest pause between two checks of an awaited condition.
 	maxPollInterval = 20 * time.Millisecond
 	// lastAttemptGrace lets the last attempt of a wait finish, so that the error can say what it saw.
 	lastAttemptGrace = 2 * time.Second
@@ -154,7 +154,8 @@ func (c *Cluster) WaitForTransactionEnd(ctx context.Context, timeout time.Durati
 	})
 }
 
-// WaitForCount waits until count returns at least want. It is for the requests that a hook has handled.
+// WaitForCount waits until count() >= want. Tests use it to wait until a hook has handled a number
+// of requests.
 func WaitForCount(ctx context.Context, timeout time.Duration, count func() int, want int) error {
 	return retryUntilSuccess(ctx, timeout, func(context.Context) error {
 		if got := count(); got < want {

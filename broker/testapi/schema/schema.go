@@ -30,11 +30,13 @@ type Schema struct {
 	Items       *Schema            `json:"items,omitempty"`
 	Properties  map[string]*Schema `json:"properties,omitempty"`
 	Required    []string           `json:"required,omitempty"` // In the order of the struct's fields.
-	// Additional is false for a struct, and the *Schema of the values for a map.
+	// Additional describes the properties that are not listed in Properties. For a struct it is false,
+	// which forbids them. For a map it is the *Schema of the map's values.
 	Additional any `json:"additionalProperties,omitempty"`
 }
 
-// Enum is implemented by string types that have too many values for a tag.
+// Enum is implemented by string types that have too many allowed values to list them in an "enum"
+// struct tag.
 type Enum interface{ EnumValues() []string }
 
 // For returns the schema of a type.
@@ -121,8 +123,8 @@ func ParseJSON(text []byte) (value any, err error) {
 	return value, err
 }
 
-// Normalize validates a result of ParseJSON and fills in the defaults. It changes the value in place and
-// returns it. The path names the value in errors.
+// Normalize checks a value from ParseJSON against the schema and fills in the defaults. It changes
+// the value in place and returns it. Error messages use the path argument as the name of the value.
 func (s *Schema) Normalize(path string, value any) (_ any, err error) {
 	if s.Types == nil {
 		return value, nil

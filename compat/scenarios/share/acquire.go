@@ -103,7 +103,8 @@ func testAcquireWithMinBytes(t *scenario.T) {
 	requireElapsed(t, began, 200*time.Millisecond)
 }
 
-// requireElapsed checks only a lower bound, so a slow machine cannot make it fail.
+// requireElapsed checks that at least the given time has passed. It has no upper bound, so a slow
+// machine cannot make it fail.
 func requireElapsed(t *scenario.T, since time.Time, want time.Duration) {
 	const timerPrecision = 20 * time.Millisecond
 	if got := time.Since(since); got < want-timerPrecision {
@@ -111,7 +112,8 @@ func requireElapsed(t *scenario.T, since time.Time, want time.Duration) {
 	}
 }
 
-// acquireByWaitingFetch requires that an event ends a fetch that would otherwise outlast the scenario.
+// acquireByWaitingFetch sends a fetch with a very long maximum wait and then calls event(). It
+// requires that the fetch returns with the expected records.
 func (m *member) acquireByWaitingFetch(want string, event func()) {
 	pending := m.t.SendRequest(m.conn, m.version, m.fetchRequest(func(r *kmsg.ShareFetchRequest) { r.MaxWaitMillis = 600_000 }))
 	m.sessionEpoch++

@@ -34,7 +34,8 @@ var groupScenarios = []scenario.Scenario{
 
 type heartbeatRequest = kmsg.ShareGroupHeartbeatRequest
 
-// tryHeartbeat sends a changed heartbeat. It does not update the member.
+// tryHeartbeat builds a heartbeat, lets the callback modify it, and sends it. It does not apply the
+// response to the member.
 func (m *member) tryHeartbeat(change func(*heartbeatRequest)) *kmsg.ShareGroupHeartbeatResponse {
 	req := &heartbeatRequest{GroupID: m.group, MemberID: m.id, MemberEpoch: m.epoch, SubscribedTopicNames: []string{m.topic}}
 	change(req)
@@ -47,7 +48,8 @@ func (m *member) requireHeartbeatError(epoch int32, want *kerr.Error, message st
 	m.t.RequireContains("message", resp.ErrorMessage, message)
 }
 
-// subscribe sends a heartbeat with one topic, and returns the member's partitions of any topic.
+// subscribe sends a heartbeat that subscribes to one topic. It returns all partition numbers in the
+// member's assignment, without checking their topic.
 func (m *member) subscribe(topic string) (partitions []int32) {
 	resp := m.tryHeartbeat(func(r *heartbeatRequest) { r.SubscribedTopicNames = []string{topic} })
 	m.t.RequireNoErrorCode("ShareGroupHeartbeat", resp.ErrorCode)
@@ -136,7 +138,8 @@ func testMemberEpochs(t *scenario.T) {
 	}
 }
 
-// requireAssignments checks the members' numbers of partitions, and all their partitions. Both lists are sorted.
+// requireAssignments checks how many partitions each member has, and which partitions are assigned
+// overall. wantCounts and wantPartitions must be sorted.
 func requireAssignments(t *scenario.T, members []*member, wantCounts []int, wantPartitions ...int32) {
 	var counts []int
 	var all []int32

@@ -82,8 +82,9 @@ func testTopicDeletedDuringSession(t *scenario.T) {
 	t.RequireErrorCode("ShareFetch", m.fetchOnePartition(withoutTopics).ErrorCode, kerr.UnknownTopicOrPartition)
 }
 
-// requireDeliveredOffsets fetches up to the last wanted offset, and checks which records an application
-// would see. Like a client, it accepts these and reports the other acquired offsets as gaps.
+// requireDeliveredOffsets fetches up to the last wanted offset, and checks the offsets of the data
+// records that it acquires. Like a real client, it then accepts those records and acknowledges all
+// other acquired offsets as gaps.
 func (m *member) requireDeliveredOffsets(want ...int64) {
 	p := m.acquireThrough(slices.Max(want))
 	var stored, delivered []int64

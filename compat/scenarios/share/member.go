@@ -55,8 +55,8 @@ func (q *queue) newMember() *member {
 	return &member{queue: q, id: base64.RawURLEncoding.EncodeToString(id[:]), conn: q.t.Dial(), version: 2}
 }
 
-// join adds a member to the group, and waits until it has an assignment. The state of the
-// partitions is then initialized.
+// join adds a member to the group, and waits until it has an assignment. By that time, the broker
+// has initialized the share state of the assigned partitions.
 func (q *queue) join() *member {
 	m := q.newMember()
 	q.t.Cleanup(m.leave)
@@ -176,7 +176,8 @@ func (m *member) acquire(want string, options ...fetchOption) fetchedPartition {
 	return p
 }
 
-// acquireThrough fetches until the member has acquired the given offset, and returns the sum of all responses.
+// acquireThrough fetches until the member has acquired the given offset, and returns the records of
+// all these fetches.
 func (m *member) acquireThrough(offset int64) (sum fetchedPartition) {
 	for !containsOffset(sum.AcquiredRecords, offset) {
 		p := m.fetchUntilAcquired()
@@ -246,7 +247,8 @@ func (m *member) requireAcknowledgeError(want *kerr.Error, batches ...acknowledg
 	m.t.RequireErrorCode("acknowledge "+scenario.FormatValue(batches), m.acknowledgeErrorCode(m.acknowledgeRequest(batches...)), want)
 }
 
-// newMemberWithRecords returns the only member of a new queue. It has acquired one batch of count records.
+// newMemberWithRecords creates a topic and a share group with one member, and returns that member.
+// The member has already acquired one batch with the given number of records.
 func newMemberWithRecords(t *scenario.T, count int, groupSettings ...string) *member {
 	m := newQueue(t, 1, groupSettings...).produce(count).join()
 	m.acquire(formatAcquired([]acquiredRange{{LastOffset: int64(count) - 1, DeliveryCount: 1}}))

@@ -56,7 +56,8 @@ func (q *queue) requireAlterResult(resp *kmsg.AlterShareGroupOffsetsResponse, wa
 	q.t.RequireErrorCode("the altered partition", p.ErrorCode, want)
 }
 
-// alterOffset sets the start offset of partition 0. Kafka adds the partition to the group after it has answered.
+// alterOffset sets the group's start offset for partition 0. It then waits until the offset is
+// visible, because Kafka responds before it adds the partition to the group.
 func (q *queue) alterOffset(offset int64) {
 	q.requireAlterResult(q.tryAlterOffset(q.topic, 0, offset), nil)
 	q.t.WaitUntil("the partition in the group", func() bool { return q.describeOffsets() != "" })

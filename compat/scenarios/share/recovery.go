@@ -21,7 +21,8 @@ func (m *member) restartBroker() {
 	m.conn = m.t.Dial()
 }
 
-// newMemberWithMixedStates leaves no record acquired. The next deliveries are those in mixedStates.
+// newMemberWithMixedStates returns a member whose partition has accepted, released, rejected and
+// new records, but no acquired ones. mixedStates lists the records that will be delivered next.
 func newMemberWithMixedStates(t *scenario.T) *member {
 	m := newMemberWithRecords(t, 5)
 	m.acknowledge(ack(0, 4, accept, release, reject, release, accept))

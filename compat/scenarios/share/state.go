@@ -59,7 +59,8 @@ func newStateClient(t *scenario.T, topicID [16]byte) *stateClient {
 	return s
 }
 
-// newInitializedState returns the client of a state whose epochs and start offset are 0.
+// newInitializedState initializes the share group state of a new partition, with epochs and start
+// offset 0. It returns a client for that state.
 func newInitializedState(t *scenario.T) *stateClient {
 	s := newStateClient(t, t.TopicID(t.NewTopic(1)))
 	t.WaitUntil("the topic at the share coordinator", func() bool { return s.readSummary().ErrorCode == 0 })

@@ -139,7 +139,7 @@ func withEpoch(epoch int32) func(*heartbeatRequest) {
 
 func withoutTasks(r *heartbeatRequest) { r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = nil, nil, nil }
 
-// send sends a heartbeat. The member ignores the response.
+// send sends a heartbeat and returns the response, without updating the member's state.
 func (m *member) send(changes ...func(*heartbeatRequest)) *heartbeatResponse {
 	req := m.heartbeatRequest
 	if req.MemberEpoch != 0 {

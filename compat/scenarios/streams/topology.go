@@ -171,7 +171,8 @@ func testCopartitionedSources(t *scenario.T) {
 	m.waitForActiveTasks("0_0", "0_1")
 }
 
-// newJoinApplication returns an application that repartitions two partitions and joins them with a topic of one partition.
+// newJoinApplication returns an application that joins two topics. The first has two partitions and
+// is repartitioned before the join. The second has one partition.
 func newJoinApplication(t *scenario.T, repartitionCount int32) *application {
 	app := newApplication(t, 2)
 	app.addRepartitionStage(repartitionCount)

@@ -71,7 +71,8 @@ func addSubscription(t *scenario.T, clientIDPattern string, settings ...string) 
 	t.SetConfigsAndWait(kmsg.ConfigResourceTypeClientMetrics, t.UniqueName("subscription"), append(settings, "match=client_id="+clientIDPattern)...)
 }
 
-// waitForRequestedMetrics returns a new instance as soon as the broker asks it for exactly the sorted prefixes.
+// waitForRequestedMetrics creates client instances until the broker requests exactly the given
+// metric prefixes, and returns the last instance. The prefixes must be sorted.
 func waitForRequestedMetrics(t *scenario.T, clientID string, prefixes ...string) (in *instance) {
 	conn := t.DialWithClientID(clientID)
 	t.WaitUntil(fmt.Sprintf("a subscription to %v", prefixes), func() bool {

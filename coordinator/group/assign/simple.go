@@ -32,7 +32,8 @@ func Simple(g Group, assignable PartitionSet) map[string]PartitionSet {
 	return target
 }
 
-// partitionSharing is an unfinished assignment to members that all subscribe to the same partitions.
+// partitionSharing holds the working state while partitions are assigned to members that all
+// subscribe to the same topics.
 type partitionSharing struct {
 	members             []Member
 	partitions          PartitionSet
@@ -47,7 +48,8 @@ type sharedPartition struct {
 	number int32
 }
 
-// sharePartitions adds an assignment of partitions to target. Neither members nor partitions is empty.
+// sharePartitions distributes the partitions among the members and adds the result to the target
+// map. There must be at least one member and one partition.
 func sharePartitions(members []Member, partitions PartitionSet, target map[string]PartitionSet) {
 	count := partitions.Len()
 	s := partitionSharing{

@@ -68,8 +68,8 @@ func (gs *Groups) requireEmptyGroup(c group.Call, id string) (int16, *string) {
 	return 0, nil
 }
 
-// OffsetsAlteration is the reply to AlterShareGroupOffsets. The response is valid after the
-// initialization has succeeded.
+// OffsetsAlteration is the reply to AlterShareGroupOffsets. The Kafka response in it is valid only
+// after the share coordinator has stored the new start offsets.
 type OffsetsAlteration struct {
 	Initialization
 
@@ -111,8 +111,8 @@ func (gs *Groups) beginOffsetsAlteration(c group.Call, req *kmsg.AlterShareGroup
 	return OffsetsAlteration{gs.beginInitialization(c, g, offsets), resp}
 }
 
-// OffsetsDeletion is the reply to DeleteShareGroupOffsets. The response is valid after the deletion
-// has succeeded.
+// OffsetsDeletion is the group coordinator's reply to DeleteShareGroupOffsets. The caller must
+// delete the listed partition states before it sends the response to the client.
 type OffsetsDeletion struct {
 	Deletion
 
@@ -149,8 +149,9 @@ func (gs *Groups) beginOffsetsDeletion(c group.Call, req *kmsg.DeleteShareGroupO
 	return OffsetsDeletion{deletion, resp}
 }
 
-// GroupDeletionRequest prepares a DeleteGroups request. The reply is a Deletion of all the group's
-// topics. It has no topics unless the group is an empty share group.
+// GroupDeletionRequest asks which partition states must be deleted before DeleteGroups removes a
+// group. The reply is a Deletion. It lists all topics of an empty share group, and no topics for
+// any other group.
 type GroupDeletionRequest struct{ Group string }
 
 func (gs *Groups) beginGroupDeletion(c group.Call, id string) Deletion {
@@ -159,8 +160,9 @@ func (gs *Groups) beginGroupDeletion(c group.Call, id string) Deletion {
 	case g == nil:
 		return Deletion{}
 	case !g.IsEmpty():
-		// The request must end here. If the last member left next, the group would be deleted without
-		// its states, and their epochs would fence a new group with the same id.
+		// Reject the deletion now. Otherwise the last member could leave before the next step, and the
+		// group would be deleted while its state remains at the share coordinator. The epochs in that
+		// state would fence a new group with the same id.
 		return Deletion{ErrorCode: kerr.NonEmptyGroup.Code}
 	}
 	return gs.beginDeletion(c, g, g.partitions.sortedTopicIDs(func(stateTopic) bool { return true }))

@@ -56,8 +56,9 @@ type shareGroup struct {
 
 	// calls holds the last call to the share coordinator for each topic.
 	calls map[assign.TopicID]stateCall
-	// settledMetadataVersion is the version of the cluster metadata at which a heartbeat found nothing to do for the
-	// group as a whole. Every record resets it to 0. It makes the usual heartbeat cheap.
+	// settledMetadataVersion is the cluster metadata version at which the group was last found up to
+	// date. Heartbeats skip the group-wide checks while this version is current. Every log record of
+	// the group resets it to 0.
 	settledMetadataVersion int64
 }
 
@@ -125,8 +126,8 @@ func (gs *Groups) Group(id string) group.TypedGroup {
 	return nil
 }
 
-// createGroup adds a group, so that it keeps its soft state when its first records are replayed. The
-// caller must write at least one record.
+// createGroup adds a group to memory before its first records are applied, so that the caller can
+// set fields that no record stores. The caller must write at least one record.
 func (gs *Groups) createGroup(c group.Call, id string) *shareGroup {
 	gs.groups[id] = newShareGroup(id)
 	c.OnRejected(func(int16) { delete(gs.groups, id) })

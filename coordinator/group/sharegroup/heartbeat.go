@@ -64,7 +64,8 @@ func rejectHeartbeat(err *kerr.Error, format string, args ...any) *kmsg.ShareGro
 	return &kmsg.ShareGroupHeartbeatResponse{ErrorCode: err.Code, ErrorMessage: new(fmt.Sprintf(format, args...))}
 }
 
-// validateHeartbeatFields returns an error response if the request is invalid for every group.
+// validateHeartbeatFields runs the checks that do not depend on the group's state. It returns an
+// error response, or nil if the request is valid.
 func validateHeartbeatFields(req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
 	switch {
 	case strings.TrimSpace(req.MemberID) == "":
@@ -102,7 +103,8 @@ func (gs *Groups) validateMember(g *shareGroup, req *kmsg.ShareGroupHeartbeatReq
 	}
 }
 
-// updateMember writes the records for a heartbeat and returns the member's next state.
+// updateMember writes the changes that a heartbeat causes to the coordinator's log, and returns the
+// updated member.
 func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, req *kmsg.ShareGroupHeartbeatRequest) member {
 	id, old := req.MemberID, g.members[req.MemberID]
 	m := old
@@ -129,7 +131,8 @@ func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, re
 	} else if next.epoch == g.epoch {
 		return m
 	}
-	// The target may be older than the subscription, because of the assignment interval.
+	// Assign only topics that the member still subscribes to. The target assignment may be outdated,
+	// because it is computed at most once per assignment interval.
 	m.assigned = assign.PartitionSet{}
 	for _, topic := range findTopics(c, m.topics) {
 		if partitions := next.target[id][topic.ID]; partitions != nil {
@@ -152,8 +155,9 @@ func findTopics(c group.Call, names []string) (topics []group.Topic) {
 	return topics
 }
 
-// updateGroup brings the epoch, the target assignment and the state partitions of a draft up to date.
-// It returns true if there was nothing to do and the group waits for nothing.
+// updateGroup updates the epoch and the target assignment in a working copy of the group, and
+// starts to initialize the share state of new partitions. It returns true if the assignment was
+// already current and all partitions are initialized.
 func (gs *Groups) updateGroup(c group.Call, draft *shareGroup, newSubscription bool) (settled bool) {
 	names := draft.subscribedTopicNames()
 	topics, hash := findTopics(c, names), c.TopicsHash(names)
@@ -187,7 +191,8 @@ func (g *shareGroup) hasUnassignedPartitions(subscribed []group.Topic) bool {
 	})
 }
 
-// computeTargetAssignment gives a draft the target assignment for its epoch.
+// computeTargetAssignment computes the target assignment for the current group epoch and writes its
+// records. It modifies g, so g must be a working copy of the group.
 func (g *shareGroup) computeTargetAssignment(c group.Call) {
 	var input assign.Group
 	for _, id := range g.sortedMemberIDs() {

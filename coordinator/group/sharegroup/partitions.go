@@ -14,11 +14,13 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// statePartitions records for which partitions the share coordinator may have a state of the group.
+// statePartitions lists, by topic, the partitions for which the share coordinator may have stored
+// this group's progress.
 type statePartitions map[assign.TopicID]stateTopic
 
-// stateTopic is one topic of statePartitions. Its lists are sorted and never modified in place. A
-// partition is in both lists while its start offset is altered.
+// stateTopic records which partitions of a topic have state at the share coordinator. Its lists are
+// sorted and never modified in place. While a partition's start offset is being altered, it is
+// listed as both initializing and initialized.
 type stateTopic struct {
 	name                      string
 	initializing, initialized []int32
@@ -72,16 +74,17 @@ func (s StartOffsets) set(topic assign.TopicID, partition int32, offset int64) {
 	s[topic][partition] = offset
 }
 
-// Initialization asks the broker to initialize states at the share coordinator, and then to send an
-// InitializationResult to the group's shard.
+// Initialization asks the broker to initialize share partitions at the share coordinator, and then
+// to send an InitializationResult to the group coordinator.
 type Initialization struct {
 	Group        string
 	StateEpoch   int32
 	StartOffsets StartOffsets
 }
 
-// InitializationResult reports the end of an Initialization. The reply is a bool. It is false if a
-// later initialization or deletion may have replaced the states.
+// InitializationResult tells the group coordinator that the initialization of share partitions has
+// ended. The coordinator replies false if a later initialization or deletion may have overwritten
+// their state, and true otherwise.
 type InitializationResult struct {
 	Initialization
 
@@ -89,8 +92,9 @@ type InitializationResult struct {
 	Errors map[assign.TopicID]int16
 }
 
-// findPartitionsToInitialize returns the partitions that have no state, unless a call for their topic
-// is running. isRetry is true if an earlier attempt for one of the topics has not succeeded.
+// findPartitionsToInitialize returns the subscribed partitions that are not initialized yet. It
+// skips topics for which a call to the share coordinator is in progress. isRetry is true if an
+// earlier attempt for one of the topics has not succeeded.
 func (g *shareGroup) findPartitionsToInitialize(subscribed []group.Topic, now time.Time) (offsets StartOffsets, isRetry bool) {
 	offsets = StartOffsets{}
 	for _, topic := range subscribed {
@@ -160,8 +164,8 @@ func (gs *Groups) finishInitialization(c group.Call, result InitializationResult
 	return current
 }
 
-// Deletion asks the broker to delete the group's states of whole topics at the share coordinator, and
-// then to send a DeletionResult to the group's shard.
+// Deletion asks the broker to delete a group's state for some topics at the share coordinator. The
+// broker then sends a DeletionResult to the group coordinator.
 type Deletion struct {
 	Group  string
 	Topics []assign.TopicID
@@ -169,7 +173,8 @@ type Deletion struct {
 	ErrorCode int16
 }
 
-// DeletionResult reports the end of a Deletion. The reply is nil.
+// DeletionResult tells the group coordinator whether the partition states of a share group were
+// deleted. The coordinator replies with nil.
 type DeletionResult struct {
 	Deletion
 
@@ -177,13 +182,14 @@ type DeletionResult struct {
 	Errors map[assign.TopicID]int16
 }
 
-// isDeletionRunning reports whether a request to delete states of a topic may still be on its way. No
-// epoch fences such a request, so nothing else may happen to the topic meanwhile.
+// isDeletionRunning reports whether a request to delete a topic's share state may still be in
+// flight. The group must not change that state meanwhile, because the request has no epoch and
+// would also delete newer state.
 func (g *shareGroup) isDeletionRunning(topic assign.TopicID, now time.Time) bool {
 	return g.partitions[topic].deleting && now.Before(g.calls[topic].deadline)
 }
 
-// beginDeletion marks topics of the group as deleting.
+// beginDeletion records that the group's state for the given topics is being deleted.
 func (gs *Groups) beginDeletion(c group.Call, g *shareGroup, topics []assign.TopicID) Deletion {
 	if slices.ContainsFunc(topics, func(id assign.TopicID) bool { return g.isDeletionRunning(id, c.Now()) }) {
 		return Deletion{ErrorCode: kerr.CoordinatorLoadInProgress.Code} // Clients retry after this error.
@@ -199,8 +205,9 @@ func (gs *Groups) beginDeletion(c group.Call, g *shareGroup, topics []assign.Top
 	return Deletion{Group: g.id, Topics: topics}
 }
 
-// finishDeletion forgets the topics whose states are gone. The client can delete the others again
-// after Config.RetryInterval, because a request that timed out may still take effect until then.
+// finishDeletion removes from the group the topics whose share state was deleted. If a deletion
+// failed, the client can retry only after Config.RetryInterval, because a request that timed out
+// may still take effect until then.
 func (gs *Groups) finishDeletion(c group.Call, result DeletionResult) {
 	if g := gs.groups[result.Group]; g != nil {
 		c.Write(g.RecordsToForgetTopics(slices.DeleteFunc(slices.Clone(result.Topics), func(id assign.TopicID) bool {

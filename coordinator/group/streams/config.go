@@ -37,7 +37,8 @@ const (
 	settingRackAwareTags   = "rack.aware.assignment.tags"
 )
 
-// assignmentConfigs returns the settings that the group's record stores.
+// assignmentConfigs returns the settings that affect task assignment, in the form in which they are
+// stored in the log.
 func (s settings) assignmentConfigs() map[string]string {
 	configs := map[string]string{settingStandbyReplicas: strconv.FormatInt(s.getInt(settingStandbyReplicas), 10)}
 	if tags := s.getString(settingRackAwareTags); tags != "" {

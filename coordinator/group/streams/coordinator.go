@@ -97,8 +97,9 @@ func (c *Coordinator) OnLoaded(call group.Call) {
 				call.SetTimer(timerKey{revocationTimer, id, m.id}, time.Duration(m.rebalanceTimeoutMs)*time.Millisecond)
 			}
 			if m.endpoint != nil {
-				// Members remember an epoch of the previous coordinator. A count from 0 could reach that
-				// epoch again, and a member would then miss a change.
+				// Start the epoch from the current time, not from 0. Otherwise it could equal an epoch that a
+				// member got from the previous coordinator, and that member would miss a change of the
+				// endpoints.
 				g.endpointsEpoch = int32(call.Now().UnixMilli() % math.MaxInt32)
 			}
 		}

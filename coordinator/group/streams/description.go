@@ -10,13 +10,15 @@ import (
 )
 
 const (
-	// maxDescriptionBytes bounds the encoded size of a description. It is enough for about 10,000 nodes.
+	// maxDescriptionBytes limits the encoded size of a topology description. It is enough for a
+	// topology of about 10,000 nodes.
 	maxDescriptionBytes = 1 << 20
-	// The pause between two requests for a description doubles within Kafka's bounds.
+	// The coordinator pauses before it asks again for a topology description. The pause doubles each
+	// time, within these limits, which are the same as Kafka's.
 	minUploadPause, maxUploadPause = 30 * time.Second, time.Hour
 )
 
-// The types of the nodes in a description.
+// The types of the nodes in the description of a Kafka Streams topology.
 const (
 	sourceNode    = 1
 	processorNode = 2
@@ -26,15 +28,16 @@ const (
 // descriptionState holds the graph of an application's processors, which tools show (KIP-1331).
 // Kafka has no record for it, so a new coordinator asks a member to upload it again.
 type descriptionState struct {
-	// upload is the encoded request with the description, or nil. The decoded form can be much larger,
-	// because one unknown tagged field keeps all received bytes in memory.
+	// upload is the request in which a member sent the topology description, or nil. It is stored in
+	// encoded form, because the decoded form can use much more memory.
 	upload      []byte
 	nextRequest time.Time
 	pause       time.Duration
 }
 
-// tryRequestUpload reports whether to ask a member for the description now. If so, it begins a
-// pause, so that the other members do not upload the same description.
+// tryRequestUpload reports whether to ask a member for the topology description now. After
+// returning true it returns false for a while, so that other members do not upload the same
+// description.
 func (d *descriptionState) tryRequestUpload(now time.Time) bool {
 	if d.upload != nil || now.Before(d.nextRequest) {
 		return false

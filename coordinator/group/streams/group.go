@@ -21,7 +21,8 @@ const (
 )
 
 const (
-	// firstGroupEpoch is the epoch of the empty assignment that members have during the initial delay.
+	// firstGroupEpoch is the epoch of the empty assignment that the members of a new group have until
+	// the initial rebalance delay ends.
 	firstGroupEpoch = 1
 	// unset stands for a missing topology epoch or timeout.
 	unset = -1
@@ -37,15 +38,16 @@ type streamsGroup struct {
 
 var _ group.OffsetOwner = (*streamsGroup)(nil)
 
-// persistentState is the content of a group's records.
+// persistentState is the part of a group's state that is stored in the coordinator's log.
 type persistentState struct {
 	epoch      int32
 	topicsHash int64
-	// validatedTopologyEpoch is the epoch of the topology if its tasks can run, or else unset.
+	// validatedTopologyEpoch is the topology's epoch if the topics that it needs are ready. Otherwise
+	// it has the value of the constant unset.
 	validatedTopologyEpoch int32
 	assignmentConfigs      map[string]string
-	// Apache Kafka tracks its plugin for topology descriptions with these two epochs. They are only
-	// preserved here, because the group may move back to an Apache broker.
+	// Apache Kafka uses these two epochs for its topology description plugin. Moldau does not use
+	// them, but keeps them because the group may move back to an Apache Kafka broker.
 	storedDescriptionEpoch, failedDescriptionEpoch int32
 
 	topology *indexedTopology
@@ -207,8 +209,9 @@ func (g *streamsGroup) ValidateOffsetCommit(c group.OffsetCommit) int16 {
 	return kerr.StaleMemberEpoch.Code
 }
 
-// hasOwnedPartitionsSince reports whether the tasks of all the partitions have been active on a
-// member since an epoch. A commit with that epoch is then safe, although a heartbeat has overtaken it.
+// hasOwnedPartitionsSince reports whether the member has owned the active tasks of all given
+// partitions since the given epoch. If so, an offset commit with that epoch is safe, even if a
+// heartbeat has increased the member's epoch in the meantime.
 func (g *streamsGroup) hasOwnedPartitionsSince(m member, partitions map[string][]int32, epoch int32) bool {
 	for topic, numbers := range partitions {
 		subtopology, isInput := g.topology.readerOfTopic[topic]

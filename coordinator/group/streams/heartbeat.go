@@ -23,7 +23,7 @@ const (
 	statusMissingClientTags   = 6
 )
 
-// HeartbeatReply is the shard's reply to StreamsGroupHeartbeat.
+// HeartbeatReply is the group coordinator's reply to StreamsGroupHeartbeat.
 type HeartbeatReply struct {
 	*kmsg.StreamsGroupHeartbeatResponse
 
@@ -161,7 +161,8 @@ func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req 
 	return nil
 }
 
-// admitMember returns the sender of a heartbeat in the state that it had before the heartbeat.
+// admitMember checks that the sender of a heartbeat may join or stay in the group. It returns that
+// member, without the heartbeat's changes applied.
 func (u *groupUpdate) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskSet) (member, *group.APIError) {
 	if req.MemberEpoch != epochJoin {
 		m, err := u.findMember(req.MemberID, req.InstanceID)
@@ -185,7 +186,8 @@ func (u *groupUpdate) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned 
 	return u.getMemberOrDefault(req.MemberID), nil
 }
 
-// updateMemberMetadata returns the member with the metadata of a heartbeat. Omitted fields keep their values.
+// updateMemberMetadata returns a copy of the member, updated with the metadata in a heartbeat.
+// Fields that the heartbeat omits keep their values.
 func (u *groupUpdate) updateMemberMetadata(before member, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest) member {
 	m := before
 	m.clientID, m.clientHost = rq.ClientID, rq.ClientHost
@@ -251,8 +253,9 @@ func (u *groupUpdate) storeTaskOffsets(req *kmsg.StreamsGroupHeartbeatRequest) (
 	return nil
 }
 
-// parseTaskOffsets returns the previous offsets if the list is null. It ignores tasks that do not exist,
-// whose state an older version of the application may have left on the member's disk.
+// parseTaskOffsets converts the task offsets of a heartbeat to a map. If the list is null, it
+// returns the previous offsets. It ignores unknown tasks, because an older version of the
+// application may have left their state on the member's disk.
 func (g *streamsGroup) parseTaskOffsets(list []kmsg.TaskOffset, previous map[topology.Task]int64) (map[topology.Task]int64, *group.APIError) {
 	if list == nil {
 		return previous, nil
@@ -285,7 +288,8 @@ func (u *groupUpdate) fillHeartbeatReply(reply *HeartbeatReply, req *kmsg.Stream
 	reply.AcceptableRecoveryLag = u.settings.getInt("acceptable.recovery.lag")
 
 	tasksChanged := !m.assigned.hasSameTasks(before.assigned)
-	// A member that reports other tasks may have missed a response, and would never run the tasks in it.
+	// Also resend the assignment if the tasks that the member reports differ from it. The member may
+	// have missed the response that contained the assignment.
 	if req.MemberEpoch == epochJoin || tasksChanged || owned != nil && !owned.hasSameTasks(m.assigned) {
 		a := m.assigned.toAssignment()
 		reply.ActiveTasks, reply.StandbyTasks, reply.WarmupTasks = a.ActiveTasks, a.StandbyTasks, a.WarmupTasks

@@ -2,7 +2,8 @@ package streams
 
 import "maps"
 
-// memberState says what a member waits for. The values are those of Kafka's records.
+// memberState is a member's progress towards its target assignment. The numbers match those that
+// Kafka stores in __consumer_offsets.
 type memberState int8
 
 const (
@@ -62,7 +63,8 @@ func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAss
 }
 
 // splitKeptAndRevokedTasks decides which of its tasks a member keeps. A task that only changes its
-// role stays on the member all the time, because the client would otherwise close its state stores.
+// role (active, standby or warm-up) is not taken away in between, because the client would then
+// close the task's state stores.
 func splitKeptAndRevokedTasks(assigned, target, blocked taskSet) (kept, revoked taskSet) {
 	kept, revoked = make(taskSet), make(taskSet)
 	for held, since := range assigned {
@@ -81,7 +83,8 @@ func splitKeptAndRevokedTasks(assigned, target, blocked taskSet) (kept, revoked 
 	return kept, revoked
 }
 
-// findBlockedTasks returns the part of a member's target that conflicts with the tasks of other members.
+// findBlockedTasks returns the tasks in a member's target assignment that it cannot take yet,
+// because other members still hold them.
 func (g *streamsGroup) findBlockedTasks(m member) taskSet {
 	target, blocked := g.targets[m.id], make(taskSet)
 	if target.isSubsetOf(m.assigned) {

@@ -29,7 +29,7 @@ const (
 	tagTaskEpochs             = 0 // In the tasks of keyCurrentAssignment.
 )
 
-// The byte before a struct that may be null.
+// The values of the marker byte that precedes a nullable struct.
 const structIsNull, structFollows = -1, 1
 
 func (g *streamsGroup) encodeGroupRecord() coordinator.Record {
@@ -83,7 +83,7 @@ func encodeCurrentAssignmentRecord(groupID string, m member) coordinator.Record 
 	return coordinator.Record{Key: flex.Key(keyCurrentAssignment, groupID, m.id), Value: flex.EndStruct(v)}
 }
 
-// appendTasks appends one array of tasks for each role.
+// appendTasks encodes the tasks as three arrays: active, standby and warm-up.
 func appendTasks(b []byte, tasks taskSet, recordType int16) []byte {
 	for r := range roleCount {
 		b = appendArray(b, tasks.toTaskIDs(r), func(b []byte, ids kmsg.TaskIDs) []byte {

@@ -18,15 +18,16 @@ const (
 	roleCount
 )
 
-// taskCopy is a task in one role.
+// taskCopy is a task together with its role: active, standby or warm-up.
 type taskCopy struct {
 	topology.Task
 
 	role role
 }
 
-// taskSet is a set of task copies. In a member's current assignment, the value for an active task
-// is the epoch in which the member got it (KIP-1251). All other values are 0.
+// taskSet is a set of tasks, each with its role: active, standby or warm-up. In a member's current
+// assignment, an active task maps to the epoch in which the member got it (KIP-1251). All other
+// values are 0.
 type taskSet map[taskCopy]int32
 
 // parseOwnedTasks returns the tasks that a member reports, or nil if the heartbeat has no report.
@@ -67,7 +68,7 @@ func (s taskSet) isSubsetOf(other taskSet) bool { return s.countCommonTasks(othe
 
 func (s taskSet) hasSameTasks(other taskSet) bool { return len(s) == len(other) && s.isSubsetOf(other) }
 
-// findCopy returns the set's copy of a task, in whichever role.
+// findCopy looks up a task in the set and returns it with its role: active, standby or warm-up.
 func (s taskSet) findCopy(t topology.Task) (taskCopy, bool) {
 	for r := range roleCount {
 		if c := (taskCopy{t, r}); s.contains(c) {

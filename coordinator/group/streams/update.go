@@ -15,8 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// groupUpdate is a draft of a group's next state, and the records that lead to it. If a request fails,
-// its update is dropped. Methods that set timers may therefore run only after all checks.
+// groupUpdate holds a working copy of a group, and the log records for the changes made to the
+// copy. If the request fails, both are discarded. Timers are not rolled back, so set them only
+// after all checks have passed.
 type groupUpdate struct {
 	streamsGroup
 
@@ -33,7 +34,8 @@ func (c *Coordinator) beginUpdate(call group.Call, g *streamsGroup) *groupUpdate
 	return &groupUpdate{streamsGroup: *g, coordinator: c, call: call, settings: c.getSettings(call, g.id)}
 }
 
-// apply queues the records and stores the transient state.
+// apply queues the update's records for writing, and copies the state that exists only in memory to
+// the group.
 func (u *groupUpdate) apply() {
 	groups := u.coordinator.groups
 	g := groups[u.id]
@@ -51,8 +53,8 @@ func (u *groupUpdate) apply() {
 	u.call.Write(u.records...)
 }
 
-// addRecords must be called before the draft's members or targets change, because it copies these maps.
-// Most heartbeats write no record and copy nothing.
+// addRecords adds records to the update. Call it before changing u.members or u.targets: these maps
+// are shared with the stored group until the first call copies them.
 func (u *groupUpdate) addRecords(records ...coordinator.Record) {
 	if !u.hasCopiedMaps {
 		u.members, u.targets, u.hasCopiedMaps = maps.Clone(u.members), maps.Clone(u.targets), true
@@ -118,7 +120,8 @@ func (u *groupUpdate) suspendStaticMember(m member) {
 	u.call.CancelTimer(timerKey{revocationTimer, u.id, m.id})
 }
 
-// replaceStaticMember gives a suspended member the id with which it has joined again.
+// replaceStaticMember handles a static member that rejoins after leaving temporarily. It moves the
+// member's state to the new member id.
 func (u *groupUpdate) replaceStaticMember(m member, newID string) member {
 	target := u.targets[m.id]
 	u.writeMemberTombstones(m.id)
@@ -132,7 +135,8 @@ func (u *groupUpdate) replaceStaticMember(m member, newID string) member {
 	return m
 }
 
-// refreshPlan compares the topology with the cluster's topics, if these have changed.
+// refreshPlan recomputes the task counts and the missing internal topics if the topics that the
+// topology uses have changed.
 func (u *groupUpdate) refreshPlan() *group.APIError {
 	cluster := u.call.Cluster()
 	if u.plan != nil && u.planVersion == cluster.Version() {
@@ -159,8 +163,8 @@ func (u *groupUpdate) refreshPlan() *group.APIError {
 	return nil
 }
 
-// updateTargets computes a target assignment if the group has a new epoch. If that must wait, it
-// returns the reason.
+// updateTargets computes a new target assignment if the group epoch has increased. If a configured
+// delay postpones the assignment, it returns a status with the reason.
 func (u *groupUpdate) updateTargets() *topology.Status {
 	nowMs := u.call.Now().UnixMilli()
 	switch ageMs := nowMs - u.targetTimeMs; { // The age is negative if the clock was set back.
@@ -205,7 +209,8 @@ func (u *groupUpdate) runAssignor(memberIDs []string) []sticky.Assignment {
 	return sticky.Assign(members, subtopologies, standbyReplicas)
 }
 
-// reconcileMember moves a member one step towards its target and returns the changed member.
+// reconcileMember moves a member one step towards its target assignment and returns the updated
+// member.
 func (u *groupUpdate) reconcileMember(m member, owned taskSet) member {
 	next := u.computeNextAssignment(m, owned)
 	if next.equals(m.currentAssignment) {

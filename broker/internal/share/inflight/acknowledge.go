@@ -30,7 +30,7 @@ var (
 )
 
 // ValidateAcknowledgements checks that the acknowledgements of one partition are sorted and have
-// known types. Renew is valid only if the request announces renewals.
+// known types. The type Renew is allowed only if announcesRenewal is true.
 func ValidateAcknowledgements(acks []Acknowledgement, announcesRenewal bool) error {
 	previous := int64(-1)
 	for _, a := range acks {
@@ -50,8 +50,9 @@ func ValidateAcknowledgements(acks []Acknowledgement, announcesRenewal bool) err
 	return nil
 }
 
-// Acknowledge applies all of a member's validated acknowledgements, or none. As in Kafka, it ignores
-// offsets before the window. If queued is true, the member must wait for the next write.
+// Acknowledge applies all of a member's acknowledgements, or none. They must already be validated.
+// As in Kafka, offsets below the start offset are ignored. If queued is true, the response must
+// wait for the next write to the share coordinator.
 func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks []Acknowledgement) (queued bool, err error) {
 	var ranges []Range
 	var types []int8

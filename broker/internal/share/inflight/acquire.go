@@ -14,7 +14,8 @@ type Demand struct {
 	// ChunkRecords is the number of records that the member prefers to acknowledge together. It is
 	// BatchSize in a ShareFetch request.
 	ChunkRecords int64
-	// Exact forbids exceeding MaxRecords to complete a batch. It is the mode record_limit (KIP-1206).
+	// If Exact is set, the member never gets more than MaxRecords, even if that splits a batch. This
+	// is the acquire mode record_limit (KIP-1206).
 	Exact bool
 }
 
@@ -31,8 +32,9 @@ type Delivery struct {
 	Count int16 // 1 for the first delivery.
 }
 
-// NextOffset returns the lowest offset that a member could acquire, if the log has it. It returns
-// false if the window is full and has no available record.
+// NextOffset returns the lowest offset that a member could acquire. The log may not contain this
+// offset yet. It returns false if the limit of in-flight records is reached and none of them is
+// available.
 func (w *Window) NextOffset(rules Rules) (int64, bool) {
 	for i := range w.entries {
 		if w.entries[i].state == Available {
@@ -42,10 +44,12 @@ func (w *Window) NextOffset(rules Rules) (int64, bool) {
 	return w.end, w.remainingCapacity(rules) > 0
 }
 
-// remainingCapacity returns by how many offsets the window may grow. It can be negative.
+// remainingCapacity returns how many more offsets may be in flight. It is negative if the limit is
+// already exceeded.
 func (w *Window) remainingCapacity(rules Rules) int64 { return rules.MaxInFlight - (w.end - w.start) }
 
-// OffsetsToRead returns the offsets whose batches Acquire needs to deliver maxRecords records.
+// OffsetsToRead returns the offset range that the caller must read from the log in order to deliver
+// up to maxRecords records.
 func (w *Window) OffsetsToRead(rules Rules, maxRecords int64) Range {
 	first, _ := w.NextOffset(rules)
 	end := first
@@ -91,7 +95,8 @@ func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches 
 	return w.lockPlannedRecords(now+rules.LockDuration, &a)
 }
 
-// acquisition is the plan that one call of Acquire makes before it changes the window.
+// acquisition lists the records that one call of Acquire will lock for a member. Acquire completes
+// the plan before it changes any state.
 type acquisition struct {
 	Demand
 	maxDeliveries int16
@@ -102,7 +107,8 @@ type acquisition struct {
 	planned   []Range
 }
 
-// planFirstDelivery takes records from the beginning of a range that was never delivered.
+// planFirstDelivery chooses records for the member from the start of an offset range that has never
+// been delivered.
 func (a *acquisition) planFirstDelivery(free Range) {
 	exact := Range{free.First, free.First + min(free.Len(), a.remaining)}
 	first, last := BatchIndexOf(a.batches, exact.First), BatchIndexOf(a.batches, exact.End-1)
@@ -123,11 +129,12 @@ func (a *acquisition) planFirstDelivery(free Range) {
 	a.addToPlan(chunk)
 }
 
-// planRedelivery takes the available records from a part of one chunk.
+// planRedelivery selects records to deliver again from one chunk (a range of records that were
+// first delivered together).
 //
-// A record that crashes its consumer must not use up the attempts of its neighbours. So after half of
-// the attempts, a chunk is delivered without other chunks and in ever smaller pieces. In the last
-// attempt, each record is delivered alone.
+// A record that crashes its consumer must not use up the delivery attempts of nearby records. So
+// once half of the attempts are used, the chunk is delivered separately, in smaller pieces each
+// time. In the last attempt, each record is delivered alone.
 func (a *acquisition) planRedelivery(part Range, entries []entry) {
 	threshold := max(2, (a.maxDeliveries+1)/2)
 	hasFailedOften := func(e entry) bool { return e.state == Available && e.deliveries >= threshold }
@@ -165,7 +172,8 @@ func (a *acquisition) addToPlan(r Range) {
 	a.remaining -= r.Len()
 }
 
-// lockPlannedRecords carries out a plan. It archives aborted records instead of delivering them.
+// lockPlannedRecords locks the records that were chosen for a member, and returns their offset
+// ranges. It archives the records of aborted transactions instead of delivering them.
 func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisition) (deliveries []Delivery) {
 	if n := len(a.newChunks); n > 0 {
 		w.extendTo(a.newChunks[n-1].End)

@@ -66,8 +66,8 @@ type entry struct {
 }
 
 type status struct {
-	// chunk has the offsets that were first acquired together with this one. They are also redelivered
-	// together. It is zero if this leader knows of no delivery.
+	// chunk is the range of offsets that a member acquired together at their first delivery. They are
+	// also redelivered together. It is zero if this leader does not know of any delivery.
 	chunk      Range
 	owner      string        // The member id, in the state Acquired.
 	lockExpiry time.Duration // Set in the state Acquired.
@@ -80,19 +80,20 @@ type status struct {
 // isSettledIn reports whether the offsets have the given state and no change is under way.
 func (s *status) isSettledIn(state State) bool { return s.state == state && s.change.stage == noChange }
 
-// Window is the delivery state of one partition for one share group. Only one goroutine at a time
-// may use it.
+// Window is the delivery state of one partition for one share group. It is not safe for concurrent
+// use.
 //
-// Between calls, the entries are sorted and cover [start, end) without holes, neighbours differ in
-// their status, and the first entry is not final. Memory therefore grows with the number of
-// acquisitions in flight, and not with the number of records.
+// Each entry is a range of offsets with the same status. Between calls, the entries are sorted and
+// cover [start, end) without gaps. Adjacent entries with equal status are merged, and finished
+// entries at the start are removed. So memory grows with the number of acquired ranges, not with
+// the number of records.
 type Window struct {
 	start, end int64
 	entries    []entry
 }
 
-// Restore returns the window for a state that the share coordinator has stored. Offsets that the
-// sorted ranges leave out are available.
+// Restore rebuilds a Window from the state that the share coordinator has stored. The ranges must
+// be sorted. Offsets in the gaps between them are available for delivery.
 func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
 	w := &Window{start: start, end: start}
 	for _, s := range stored {
@@ -103,7 +104,8 @@ func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
 			s.State = Available // Locks do not outlive their leader.
 		}
 		w.extendTo(s.First)
-		// The reason for a dead letter is not stored. Kafka infers it in the same way.
+		// The stored state does not say why a record goes to the dead-letter topic. As Kafka does, assume
+		// that a consumer rejected the record if it has not reached the delivery limit.
 		rejected := s.State == Archiving && s.Deliveries < rules.MaxDeliveries
 		w.entries = append(w.entries, entry{s.Range, status{chunk: s.Range, deliveries: s.Deliveries, state: s.State, rejected: rejected}})
 		w.end = s.End
@@ -112,13 +114,15 @@ func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
 	return w, nil
 }
 
-// IsIdle reports whether the window has no locks and no dead letters, and so may be dropped.
+// IsIdle reports whether no record is locked by a member or waits to be copied to the dead-letter
+// topic. An idle Window may be discarded.
 func (w *Window) IsIdle() bool {
 	return !slices.ContainsFunc(w.entries, func(e entry) bool { return e.state == Acquired || e.state == Archiving })
 }
 
-// SkipDeletedOffsets archives the offsets before the start of the log. It includes acquired records,
-// because they cannot come again and would keep the window from moving.
+// SkipDeletedOffsets archives the offsets before the start of the log, even if a member has
+// acquired them. Deleted records cannot be redelivered, so they would keep the group's start offset
+// from advancing.
 func (w *Window) SkipDeletedOffsets(logStart int64) {
 	w.skipOffsets(Range{0, logStart}, func(_ int, e *entry) {
 		if e.state == Available || e.isSettledIn(Acquired) {
@@ -130,7 +134,8 @@ func (w *Window) SkipDeletedOffsets(logStart int64) {
 // SkipCompactedOffsets archives the available offsets of a range that has no records.
 func (w *Window) SkipCompactedOffsets(gap Range) { w.skipOffsets(gap, archiveIfAvailable) }
 
-// skipOffsets queues no write, because the next leader finds the same gap.
+// skipOffsets archives a range of offsets that has no records. The change is not sent to the share
+// coordinator, because the next leader will see the same gap in the log.
 func (w *Window) skipOffsets(gap Range, archive func(int, *entry)) {
 	if gap.End <= max(gap.First, w.start) {
 		return
@@ -179,7 +184,8 @@ func (w *Window) modifyRanges(ranges []Range, modify func(int, *entry)) {
 	}
 }
 
-// compact moves the start past finished records and merges equal neighbours.
+// compact advances the start offset past finished records, and merges adjacent entries that have
+// the same status.
 func (w *Window) compact() {
 	kept, next := w.entries[:0], w.start
 	for _, e := range w.entries {

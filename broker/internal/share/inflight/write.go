@@ -27,10 +27,10 @@ type StoredRange struct {
 
 // Update is the content of one write to the share coordinator.
 type Update struct {
-	// Start is the start of the window before the update takes effect, as in Kafka.
+	// Start is the share partition's start offset before this update is applied, as in Kafka.
 	Start int64
-	// Finished counts the offsets from Start on that are final after the update. The lag of the group
-	// leaves them out (KIP-1226).
+	// Finished counts the offsets at or after Start that need no further delivery after the update.
+	// They do not count towards the group's lag (KIP-1226).
 	Finished int32
 	Ranges   []StoredRange
 }
@@ -53,9 +53,10 @@ func (w *Window) BeginWrite() Update {
 	return Update{w.start, int32(min(finished, math.MaxInt32)), ranges}
 }
 
-// FinishWrite applies the changes that BeginWrite returned. If they may not have been stored, it
-// rolls acknowledgements back: the member gets an error and keeps its locks. Other changes take effect
-// anyway, because losing them only makes the next leader repeat a delivery.
+// FinishWrite applies the state changes that BeginWrite returned. If the write was not confirmed,
+// it discards the changes made by acknowledgements, so the member gets an error and keeps its
+// locks. It still applies the other changes. If those are lost, the next leader only delivers some
+// records again.
 func (w *Window) FinishWrite(stored bool) {
 	for i := range w.entries {
 		switch e := &w.entries[i]; {
@@ -86,7 +87,8 @@ func (w *Window) DeadLetters() (letters []DeadLetter) {
 	return letters
 }
 
-// ArchiveDeadLetters queues the archiving of the offsets before end in a result of DeadLetters.
+// ArchiveDeadLetters queues a change to the state Archived for the given dead letters. Only offsets
+// below the given end offset are changed.
 func (w *Window) ArchiveDeadLetters(letters []DeadLetter, end int64) {
 	var written []Range
 	for _, l := range letters {

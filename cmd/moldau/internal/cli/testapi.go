@@ -65,8 +65,9 @@ func buildTestCommands() *cobra.Command {
 	return test
 }
 
-// operationCommand returns the command for an operation. The required fields are its arguments, and the others
-// are flags. A list as the last argument takes all remaining arguments.
+// operationCommand builds the CLI command for a test API operation. Required input fields become
+// positional arguments, and the others become flags. If the last required field is a list, it takes
+// all remaining arguments.
 func operationCommand(name string, op *testapi.Operation, address *string) *cobra.Command {
 	input, required := map[string]any{}, op.Input.Required
 	cmd := &cobra.Command{Use: name, Short: op.Summary, Long: op.Summary + ".\n"}
@@ -190,7 +191,8 @@ func buildOperationRequest(ctx context.Context, address string, op *testapi.Oper
 	return http.NewRequestWithContext(ctx, op.Method, target, bytes.NewReader(body))
 }
 
-// sendOperationRequest prints the response to a request. After a timeout, it prints what the wait has seen.
+// sendOperationRequest sends a request to the test API and prints the response. If a wait operation
+// times out, it prints the last state that the server observed.
 func sendOperationRequest(req *http.Request, out io.Writer) error {
 	const hint = "start the broker with `moldau serve --test-api`, or name its admin listener by --admin"
 	req.Close = true

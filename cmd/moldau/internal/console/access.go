@@ -41,8 +41,8 @@ var (
 func (s *server) usesSASL() bool   { return len(s.node.SASLMechanisms) > 0 }
 func (s *server) needsLogin() bool { return s.usesSASL() || s.password != "" }
 
-// checkRemoteAccess refuses requests from other machines, unless the settings allow them. They allow
-// them only together with a login.
+// checkRemoteAccess refuses requests from other machines, unless remote access is configured.
+// Remote access always requires a login.
 func (s *server) checkRemoteAccess(r *http.Request) error {
 	allowed, remedy := s.password != "", config.ConsolePassword
 	if s.usesSASL() {
@@ -69,7 +69,8 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 	return nil, errNotLoggedIn
 }
 
-// logIn checks credentials. A failure keeps its slot for a while, even if the client does not wait.
+// logIn checks credentials. To slow down password guessing, a failed login counts against the limit
+// of concurrent logins for failedLoginDelay, even if the client disconnects.
 func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
 	err = s.logins.run(ctx, func() (err error) {
 		if user, err = s.checkCredentials(ctx, name, password); err != nil {

@@ -18,7 +18,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
 )
 
-// A list shows the beginning of each field, and the page of a record shows more. Downloads are complete.
+// These limits shorten keys, values and headers in the list of records and on a record's detail
+// page. Downloads are never shortened.
 const (
 	listFieldBytes, listKeyBytes, listHeaders = 200, 64, 3
 	detailFieldBytes                          = 64 << 10
@@ -76,7 +77,8 @@ func (v *visit) recordsToolbar() g.Node {
 
 func suggestions(listID string) g.Node { return g.Group{g.Attr("list", listID), h.AutoComplete("off")} }
 
-// suggestionList offers the given positions in a log, and examples of times.
+// suggestionList returns an HTML datalist for an input field. It suggests the given log positions
+// and some example times.
 func suggestionList(id string, positions ...string) g.Node {
 	positions = append(positions, "15m ago", "24h ago", time.Now().UTC().Format("2006-01-02 15:00"))
 	return h.DataList(h.ID(id), g.Map(positions, func(p string) g.Node { return h.Option(h.Value(p)) }))
@@ -232,7 +234,7 @@ func exportRecords(v *visit) (download, error) {
 	if err = cmp.Or(err, sel.requireAllPartitions()); err != nil {
 		return download{}, err
 	}
-	// Fetch once now, because a missing right cannot be reported after the download has begun.
+	// Fetch once now, because an authorization error cannot be reported after the download has begun.
 	_, err = sel.fetch(v.ctx, sel.Ranges[0].Partition, sel.Ranges[0].End, 1)
 	extension, newWriter := ".jsonl", records.NewJSONLinesWriter
 	if v.param("format") == "csv" {
@@ -257,13 +259,15 @@ func produceRecord(v *visit) (string, error) {
 		return "", err
 	}
 	record := &kgo.Record{Topic: v.param("topic"), Partition: int32(partition)}
-	// Appending nothing to nil gives null. Browsers send each line break as CR LF.
+	// An empty form field leaves the key or value nil, which is produced as null. Browsers send line
+	// breaks as CR LF, so they are converted to LF in the value.
 	record.Key = append(record.Key, v.param("key")...)
 	record.Value = append(record.Value, strings.ReplaceAll(v.param("value"), "\r\n", "\n")...)
 	for _, pair := range headers {
 		record.Headers = append(record.Headers, kgo.RecordHeader{Key: pair[0], Value: []byte(pair[1])})
 	}
-	// An idempotent producer would ignore the timeout. Without idempotence, a retry could write a duplicate.
+	// Turn off idempotence, because an idempotent producer would ignore the timeout. Turn off retries
+	// too, because they could then write duplicates.
 	opts := []kgo.Opt{kgo.DisableIdempotentWrite(), kgo.RecordRetries(0)}
 	if partition >= 0 {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))

@@ -84,7 +84,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.router().ServeHTTP(w, r)
 }
 
-// action is a change of the cluster. Its form is posted to /console/actions/NAME.
+// action is a console operation that changes the cluster. Its HTML form is posted to
+// /console/actions/NAME.
 type action struct {
 	run         func(*visit) (nextURL string, err error)
 	doneMessage string
@@ -141,8 +142,8 @@ func (s *server) newRouter() http.Handler {
 	return http.NewCrossOriginProtection().Handler(mux)
 }
 
-// withVisit runs work with a Kafka client of the request's user. If that fails, it writes the error page
-// and returns nil.
+// withVisit authenticates an HTTP request and calls the given function with a Kafka client for that
+// user. If either step fails, it writes the login page or an error page and returns nil.
 func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit slots, timeout time.Duration, work func(*visit) error) *visit {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
@@ -207,7 +208,7 @@ func (s *server) serveAction(name string, a action) http.HandlerFunc {
 	}
 }
 
-// download is a file that is written while it is sent.
+// download is a file whose content is generated while it is streamed to the browser.
 type download struct {
 	fileName string
 	write    func(io.Writer) error

@@ -19,7 +19,8 @@ func overviewPage(v *visit) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	// The throughput includes all topics, so it requires the same right as the quorum.
+	// The throughput covers all topics, so only users who may describe the cluster see it. A user who
+	// could read the quorum's state has that permission.
 	mayDescribeCluster := health.Quorum != nil || v.mayDescribeCluster()
 	partitions := health.Offline
 	nodes := ui.NewTable("Nodes", "", "Node", "Broker", "Quorum", "Address", "Rack", "Leaders", "Replicas")

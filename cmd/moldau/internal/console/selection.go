@@ -19,16 +19,18 @@ import (
 
 const hiddenRecordsMessage = "Records are hidden, because " + config.ConsoleRecords + " is false."
 
-// selection is the records of a topic that the parameters of a request select.
+// selection describes which records of a topic an HTTP request asks for.
 type selection struct {
 	records.Query
 
 	fetch records.FetchFunc
-	// unavailablePartitions counts the selected partitions that have no range, because no leader answers.
+	// unavailablePartitions counts the selected partitions whose offsets are unknown because no leader
+	// answers.
 	unavailablePartitions int
 }
 
-// selectRecords is the only way to a topic's records, so it is the only place that has to hide them.
+// selectRecords determines which records of a topic the request asks for. It fails if the console
+// is configured to hide records. All pages get records through it, so no other check is needed.
 func (v *visit) selectRecords(t topic) (sel selection, _ error) {
 	if !v.showsRecords {
 		return sel, refuse(http.StatusForbidden, hiddenRecordsMessage)
@@ -97,10 +99,12 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// A cursor holds one offset for each partition in a URL, as PARTITION-OFFSET joined by dots. The parameter
-// "start" has lower bounds, and the parameter "end" has upper bounds.
+// A cursor is a URL parameter with one offset per partition. For example, "0-15.1-7" means offset
+// 15 in partition 0 and offset 7 in partition 1. The cursor "start" holds lower bounds, and the
+// cursor "end" holds upper bounds.
 
-// maxBrowsedPartitions keeps a cursor shorter than the 8 KiB that proxies accept.
+// maxBrowsedPartitions limits the partitions that are browsed together. The URL of a page holds an
+// offset for each of them, and must stay below the 8 KiB that proxies accept.
 const maxBrowsedPartitions = 256
 
 func rangeStart(r records.Range) int64 { return r.Start }
@@ -127,7 +131,8 @@ func parseCursor(text string) map[int32]int64 {
 	return offsets
 }
 
-// narrowToPage applies the cursors of the request, and tells the user which partitions the page leaves out.
+// narrowToPage limits the selected offsets to the request's paging parameters "start" and "end". It
+// shows a warning if the page omits partitions.
 func (v *visit) narrowToPage(sel *selection) {
 	if sel.unavailablePartitions > 0 {
 		v.notices = append(v.notices, ui.Notice(ui.Warning, "This page leaves out "+ui.Plural(sel.unavailablePartitions, "unavailable partition")+"."))

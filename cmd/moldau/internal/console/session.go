@@ -27,7 +27,7 @@ const (
 	kafkaTimeout   = 5 * time.Second
 )
 
-// session is a person who uses the console. Any goroutine may call it.
+// session holds the login of one console user. It is safe for concurrent use.
 type session struct {
 	name      string         // Empty without SASL.
 	mechanism sasl.Mechanism // Holds the password. Nil without SASL.

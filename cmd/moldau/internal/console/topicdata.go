@@ -87,7 +87,8 @@ func (values partitionValues) sum(t topic) *int64 {
 	return &total
 }
 
-// countUpTo returns the number of offsets up to the given ends. The offset -1 stands for the end.
+// countUpTo returns, for each partition, the end offset minus the offset in the receiver. An offset
+// of -1 means the end of the partition, and gives 0.
 func (values partitionValues) countUpTo(ends partitionValues) partitionValues {
 	counts := partitionValues{}
 	for p, start := range values {
@@ -100,7 +101,8 @@ func (values partitionValues) countUpTo(ends partitionValues) partitionValues {
 	return counts
 }
 
-// loadOffsets returns the offsets for a timestamp, cluster.Earliest or cluster.Latest. A failure becomes a notice.
+// loadOffsets returns each partition's offset at a timestamp, which may also be cluster.Earliest or
+// cluster.Latest. If the request fails, the page shows a warning.
 func (v *visit) loadOffsets(partitions []cluster.Partition, timestampMs int64) partitionValues {
 	offsets := make(partitionValues, len(partitions))
 	if len(partitions) == 0 || v.offsetsFailed {
@@ -117,7 +119,8 @@ func (v *visit) loadOffsets(partitions []cluster.Partition, timestampMs int64) p
 	return offsets
 }
 
-// loadSizes returns the bytes of each partition at its leader. It requires the right to describe the cluster.
+// loadSizes returns the size in bytes of each partition's leader replica. The user needs permission
+// to describe the cluster.
 func (v *visit) loadSizes(topics ...topic) partitionValues {
 	requests := map[int32]*kmsg.DescribeLogDirsRequest{}
 	for _, t := range topics {
@@ -152,7 +155,8 @@ func (v *visit) loadSizes(topics ...topic) partitionValues {
 	return sizes
 }
 
-// maxTimeLookups limits the offset lookups by time for the rates on one page. Each lookup reads a batch.
+// maxTimeLookups limits how many offsets a page looks up by timestamp to compute record rates. Each
+// lookup reads a batch.
 const maxTimeLookups = 500
 
 // loadRateHistory returns a topic's records per second during the given time before now, oldest first. It
@@ -168,7 +172,8 @@ func (v *visit) loadRateHistory(t topic, ends partitionValues, window time.Durat
 	recordsSince := make([]int64, len(rates)+1)
 	for i := range rates {
 		atMs := start.Add(time.Duration(i) * period).UnixMilli()
-		// The previous result is still right if it found no record, or a record that is new enough.
+		// Query a partition again only if necessary. The lookup for the previous timestamp is still valid
+		// if it found no record, or a record at or after atMs.
 		outdated := slices.DeleteFunc(onlinePartitions(t), func(p cluster.Partition) bool { return found[p].At < 0 || found[p].TimestampMs >= atMs })
 		if len(outdated) > 0 {
 			fresh, err := v.kafka.OffsetsForTimestamp(v.ctx, outdated, atMs)

@@ -32,14 +32,16 @@ type visit struct {
 	kafka   *cluster.Client
 	page    ui.Page // After an error it may hold a form, so that the user can correct the input.
 	notices g.Group // Shown above the page.
-	// offsetsFailed prevents further offset lookups, each of which would wait for the same broker.
+	// offsetsFailed is set after an offset lookup has failed. Later lookups are skipped, because each
+	// would wait for the same unavailable broker.
 	offsetsFailed bool
 }
 
 // param returns a query parameter or a form field.
 func (v *visit) param(name string) string { return v.request.Form.Get(name) }
 
-// numberParam returns a parameter that is at least 0 and fits into the given bits, or -1 if it is empty.
+// numberParam parses a request parameter as a non-negative integer of the given bit size. It
+// returns -1 if the parameter is empty.
 func (v *visit) numberParam(name string, bits int) (int64, error) {
 	if v.param(name) == "" {
 		return -1, nil
@@ -51,7 +53,8 @@ func (v *visit) numberParam(name string, bits int) (int64, error) {
 	return n, nil
 }
 
-// actionTarget describes for the log what an action changes. It leaves out passwords, records and values of settings.
+// actionTarget returns text for the log that names what a user's action changes. It leaves out
+// passwords, records and values of settings.
 func (v *visit) actionTarget() string {
 	var parts []string
 	for _, name := range []string{"topic", "id", "user", "setting", "principal", "permission", "operation", "type", "name"} {
@@ -172,7 +175,8 @@ func withBrokerMessage(err error, message string) error {
 	return err
 }
 
-// keepPartialResult turns the failure of some brokers into a notice. It returns an error if no broker has answered.
+// keepPartialResult handles the error of a request to several brokers. If only some of them failed,
+// it adds a warning to the page and returns nil. It returns any other error.
 func (v *visit) keepPartialResult(part string, err error) error {
 	shards, ok := errors.AsType[*kadm.ShardErrors](err)
 	if !ok {

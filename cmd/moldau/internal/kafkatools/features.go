@@ -88,8 +88,9 @@ func describeFeatures(ctx context.Context, e *Env, cl *cluster.Client) error {
 	return nil
 }
 
-// requestedFeatureLevels returns the levels that the command line asks for. A release stands for
-// all features except kraft.version, which depends on how the quorum was formed.
+// requestedFeatureLevels returns the feature levels that the command line asks for.
+// --release-version selects that release's default level of every feature except kraft.version,
+// which depends on how the quorum was formed.
 func requestedFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 	if p.command == "disable" {
 		levels := map[string]int16{}

@@ -58,7 +58,8 @@ func parseShareConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 	return o, e.checkCommonConsumerOptions(o, "consumer-config")
 }
 
-// acknowledgeRecord acknowledges a record of a share group, but only if its text has left the process.
+// acknowledgeRecord acknowledges a record once it has been flushed to the output. It rejects a
+// record that could not be formatted.
 func (c *consoleConsumerTool) acknowledgeRecord(r *kgo.Record, formatted bool) {
 	switch {
 	case !formatted:

@@ -163,7 +163,8 @@ func (t *shareGroupTool) printTable(rows [][]any, titles ...string) {
 	fmt.Fprint(t.e.Out, "\n", t.formatTable(rows, titles...))
 }
 
-// selectedGroups returns the groups that the options name, and all share groups.
+// selectedGroups returns the group names selected by --group or --all-groups. Its second result
+// lists all share groups of the cluster.
 func (t *shareGroupTool) selectedGroups(ctx context.Context) (names []string, all kadm.ListedGroups, err error) {
 	if all, err = t.cl.ListGroupsByType(ctx, []string{"share"}); t.o.has("all-groups") {
 		return all.Groups(), all, err

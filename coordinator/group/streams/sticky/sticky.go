@@ -21,7 +21,7 @@ const Name = "sticky"
 // Assignment lists the tasks of one member.
 type Assignment struct{ Active, Standby []topology.Task }
 
-// Member is one thread of an application.
+// Member is a member of a streams group: one thread of a Kafka Streams application.
 type Member struct {
 	ProcessID string
 	Current   Assignment
@@ -51,13 +51,14 @@ type process struct {
 	tasks   map[topology.Task]bool
 }
 
-// compareProcessLoad orders processes by their least loaded member, which must be their first,
-// and then by their number of tasks per member.
+// compareProcessLoad orders processes by the load of their least loaded member, then by tasks per
+// member. In each process, members[0] must be the least loaded member.
 func compareProcessLoad(a, b *process) int {
 	return cmp.Or(compareMemberLoad(a.members[0], b.members[0]), len(a.tasks)*len(b.members)-len(b.tasks)*len(a.members))
 }
 
-// stateKind says how a member has got the state of a task. A lower value means more recent state.
+// stateKind says why a member has a local copy of a task's state, for example because it ran the
+// active task. A lower value means a more recent copy.
 type stateKind int
 
 const (
@@ -131,14 +132,16 @@ func newAssignor(members []Member, result []Assignment) *assignor {
 	return a
 }
 
-// placeTasks finds a member for each element of tasks, and passes both to add. It modifies tasks.
+// placeTasks chooses a member for each task and calls add(member, task). It modifies the tasks
+// slice.
 func (a *assignor) placeTasks(tasks []topology.Task, add func(*member, topology.Task)) {
 	give := func(m *member, t topology.Task) {
 		m.process.tasks[t] = true
 		add(m, t)
 	}
 	q := a.computeQuota(len(tasks))
-	// In this order, a member that must give up tasks keeps some of each subtopology.
+	// Sort by partition first, so that a member with too many tasks keeps some tasks of each
+	// subtopology.
 	slices.SortFunc(tasks, func(a, b topology.Task) int { return cmp.Or(cmp.Compare(a.Partition, b.Partition), a.Compare(b)) })
 	for kind := stateOfActiveTask; kind <= stateOnDisk; kind++ {
 		tasks = slices.DeleteFunc(tasks, func(t topology.Task) bool {
@@ -151,7 +154,8 @@ func (a *assignor) placeTasks(tasks []topology.Task, add func(*member, topology.
 			return false
 		})
 	}
-	// In this order, the remaining tasks of each subtopology spread over the members.
+	// Sort by subtopology first, so that the remaining tasks of each subtopology are spread over the
+	// members.
 	slices.SortFunc(tasks, topology.Task.Compare)
 	for _, p := range a.processes {
 		slices.SortStableFunc(p.members, compareMemberLoad)
@@ -165,7 +169,8 @@ func (a *assignor) placeTasks(tasks []topology.Task, add func(*member, topology.
 	}
 }
 
-// quota limits the tasks that members get because they have their state.
+// quota limits how many tasks a member gets when the assignor prefers members that already have a
+// task's local state.
 type quota struct {
 	perMember int
 	remainder int // How many members may still get one task more than perMember.

@@ -20,8 +20,8 @@ const (
 	StatusMissingInternalTopics  int8 = 3
 )
 
-// MaxQuotedRunes bounds the part of a message that depends on the client's input, because a string in a
-// response may have at most 32,767 bytes.
+// MaxQuotedRunes limits the length of error text that quotes the client's input, because a string
+// in a response may have at most 32,767 bytes.
 const MaxQuotedRunes = 4000
 
 // NewStatus returns a status with a formatted text.
@@ -41,8 +41,8 @@ type Plan struct {
 	MissingTopics []kmsg.TopicInfo
 }
 
-// CountInputPartitions returns the size of the largest existing input topic of a subtopology.
-// Unlike TaskCounts, it is also known if the plan has a problem.
+// CountInputPartitions returns the highest partition count among the existing input topics of a
+// subtopology. Unlike TaskCounts, it also works if the topology cannot run yet.
 func (p *Plan) CountInputPartitions(s Subtopology) (n int32) {
 	for _, topic := range InputTopics(s) {
 		n = max(n, p.Partitions[topic])
@@ -66,7 +66,7 @@ func Resolve(t *Topology, countPartitions func(topic string) int32) (*Plan, erro
 		return nil, err
 	}
 	r := resolver{subtopologies: slices.Clone(t.Subtopologies), existing: map[string]int32{}, fixed: map[string]int32{}}
-	// Kafka Streams numbers subtopologies in the direction of the data, so sort the ids as numbers.
+	// Sort the ids as numbers, because Kafka Streams gives upstream subtopologies lower numbers.
 	slices.SortFunc(r.subtopologies, func(a, b Subtopology) int {
 		return cmp.Or(len(a.SubtopologyID)-len(b.SubtopologyID), cmp.Compare(a.SubtopologyID, b.SubtopologyID))
 	})
@@ -147,8 +147,9 @@ func (r *resolver) sizeRepartitionTopics() error {
 	return nil
 }
 
-// trySizeSinkTopics sizes the topics that a subtopology writes. It returns false if this must wait
-// until the size of an input is known.
+// trySizeSinkTopics chooses the partition counts of the repartition topics that a subtopology
+// writes. It returns false if it needs the partition count of an input topic, and none is known
+// yet.
 func (r *resolver) trySizeSinkTopics(s Subtopology) bool {
 	var largest int32
 	for _, topic := range s.SourceTopics {
@@ -165,8 +166,9 @@ func (r *resolver) trySizeSinkTopics(s Subtopology) bool {
 	return true
 }
 
-// alignCopartitionGroup gives the repartition topics of a group the size of its source topics. If
-// the group has none, its topics with a fixed size decide, or else its largest topic.
+// alignCopartitionGroup gives the repartition topics of a copartition group the same partition
+// count as its source topics. Without source topics, it uses the count of the topics whose count is
+// fixed. Without those, it uses the largest count in the group.
 func (r *resolver) alignCopartitionGroup(s Subtopology, g CopartitionGroup) *Status {
 	var deciding, repartitioned []string
 	for _, i := range g.SourceTopics {
@@ -220,8 +222,8 @@ func (r *resolver) countTasksAndSizeChangelogs() (counts map[string]int32, total
 	return counts, total
 }
 
-// checkInternalTopics returns the internal topics that do not exist. It returns none if another
-// internal topic has the wrong size.
+// checkInternalTopics returns the internal topics that do not exist yet. If an existing internal
+// topic has the wrong number of partitions, it returns only an error status.
 func (r *resolver) checkInternalTopics() ([]kmsg.TopicInfo, *Status) {
 	byName := make(map[string]kmsg.TopicInfo)
 	for _, s := range r.subtopologies {
@@ -242,8 +244,8 @@ func (r *resolver) checkInternalTopics() ([]kmsg.TopicInfo, *Status) {
 	return missing, NewStatus(StatusMissingInternalTopics, "Internal topics are missing: %s", AbbreviateList(TopicNames(missing), "additional topics"))
 }
 
-// copyWithoutUnknownTags returns a copy that a plan may keep. An unknown tagged field would keep
-// all bytes of the client's request in memory.
+// copyWithoutUnknownTags returns a copy without unknown tagged fields. These fields point into the
+// client's request, so storing them would keep the whole request in memory.
 func copyWithoutUnknownTags(t kmsg.TopicInfo) kmsg.TopicInfo {
 	t.UnknownTags, t.Configs = kmsg.Tags{}, slices.Clone(t.Configs)
 	for i := range t.Configs {
@@ -252,7 +254,8 @@ func copyWithoutUnknownTags(t kmsg.TopicInfo) kmsg.TopicInfo {
 	return t
 }
 
-// AbbreviateList formats a list for a status. It shows three items, and counts the rest with the given noun.
+// AbbreviateList formats a list for a status message. It shows at most three items, as in "a, b, c
+// and 2 <noun>".
 func AbbreviateList(items []string, noun string) string {
 	const shown = 3
 	if len(items) <= shown {

@@ -33,7 +33,7 @@ type (
 	CopartitionGroup = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
 )
 
-// Task processes the partition with one number in all input topics of a subtopology.
+// Task is a unit of work of a subtopology. Task number N processes partition N of each input topic.
 type Task struct {
 	Subtopology string
 	Partition   int32
@@ -59,7 +59,7 @@ func InputTopics(s Subtopology) []string {
 	return slices.Concat(s.SourceTopics, TopicNames(s.RepartitionSourceTopics))
 }
 
-// TopicNames returns the names of internal topics.
+// TopicNames returns the names of the given topics.
 func TopicNames(topics []kmsg.TopicInfo) (names []string) {
 	for _, t := range topics {
 		names = append(names, t.Topic)

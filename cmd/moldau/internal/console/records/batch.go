@@ -17,7 +17,8 @@ const (
 	// MaxBatchBytes limits the decompressed size of a batch. It is a little more than the largest request
 	// that a broker accepts by default.
 	MaxBatchBytes = 128 << 20
-	// MaxSearchBytes is how much of a key, a value or a header a filter sees.
+	// MaxSearchBytes is the number of bytes that a filter searches at the start of each key, value or
+	// header.
 	MaxSearchBytes = 1 << 20
 	maxHeaders     = 1000
 )
@@ -36,7 +37,7 @@ type Field struct {
 // IsCut reports whether Bytes is only a part of the field.
 func (f Field) IsCut() bool { return len(f.Bytes) < f.Size }
 
-// Cut returns a copy with at most maxBytes.
+// Cut returns a copy of the field, truncated to at most maxBytes bytes.
 func (f Field) Cut(maxBytes int) Field {
 	return Field{bytes.Clone(f.Bytes[:min(len(f.Bytes), maxBytes)]), f.Size}
 }
@@ -52,8 +53,8 @@ type Record struct {
 	Headers             []Header
 	Codec               codec.Codec
 	Outcome             Outcome
-	// Problem says which data is missing. A record with a problem matches every filter, so that nothing
-	// is left out silently.
+	// Problem says which data could not be read. If it is set, the record matches every filter, so
+	// that the user sees the problem.
 	Problem string
 }
 
@@ -65,8 +66,8 @@ func (r Record) cutFields(maxBytes int) Record {
 	return r
 }
 
-// matchingRecords returns the records of a batch that are in the range and match the filter. If the batch
-// cannot be read to its end, one record with a problem stands for the rest.
+// matchingRecords returns the records of a batch that are in the range and match the filter. If the
+// rest of the batch cannot be read, it adds one placeholder record that describes the error.
 func (s *scanner) matchingRecords(b Batch, within Range) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		if b.IsControl() || b.RecordCount() == 0 || b.BaseOffset() >= within.End {

@@ -67,7 +67,8 @@ func isText(b []byte) bool {
 
 // Filter selects records. A record matches if it meets all conditions that are not empty.
 type Filter struct {
-	// Key and Value must occur in the field. A field with the format Integer or Float must be equal instead.
+	// Key and Value are texts that the record's key and value must contain. With the format Integer or
+	// Float, the match must be exact.
 	Key, Value             string
 	KeyFormat, ValueFormat Format
 	// Header is NAME or NAME=TEXT. A header must have that name, and its value must contain the text.

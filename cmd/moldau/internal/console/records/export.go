@@ -41,7 +41,8 @@ type ExportedRecord struct {
 	Problem     string         `json:"problem,omitempty"`
 }
 
-// exportedPair is the key and value of a record or a header. The encoding of text is empty.
+// exportedPair is the key and value of a record or a header. The encoding fields are empty for
+// plain text.
 type exportedPair struct {
 	Key           *string `json:"key"`
 	KeyEncoding   Format  `json:"key_encoding,omitempty"`
@@ -66,7 +67,9 @@ func newExportedPair(key, value Field, formats Filter) (p exportedPair) {
 	return p
 }
 
-// encodeForExport returns nil for null. It uses Base64 for bytes that fit neither the format nor text.
+// encodeForExport returns the field as a string, or nil if the field is null. It tries the given
+// format, then plain text, then Base64. It also returns the format used, which is empty for plain
+// text.
 func (f Field) encodeForExport(format Format) (*string, Format) {
 	if f.Size < 0 {
 		return nil, ""

@@ -16,9 +16,11 @@ import (
 )
 
 const (
-	// DefaultBudgetBytes lets a scan work for about 30 ms.
+	// DefaultBudgetBytes is the default limit on the bytes that one scan processes. That much data
+	// takes about 30 ms.
 	DefaultBudgetBytes = 24 << 20
-	// These costs express the CPU time for a request and for a field as bytes of the budget.
+	// A scan's work limit is measured in bytes. Each fetch and each field counts as this many extra
+	// bytes, to account for its CPU time.
 	fetchCostBytes, fieldCostBytes = 64 << 10, 48
 	// The fetch size begins small, because most pages need few records of each partition.
 	firstFetchBytes, maxFetchBytes = 16 << 10, 1 << 20
@@ -48,7 +50,8 @@ type Query struct {
 type Page struct {
 	Records []Record
 	Rest    []Range // What remains of each range of the query.
-	// OutOfBudget is true if the scan stopped reading early. Partitions may then be merged out of order.
+	// OutOfBudget is true if the scan stopped early because it reached Query.BudgetBytes. Records of
+	// different partitions may then be out of order.
 	OutOfBudget bool
 }
 
@@ -69,7 +72,7 @@ type scanner struct {
 	spentBytes int64
 }
 
-// partitionCursor is the progress in one partition.
+// partitionCursor tracks how far a scan has read in one partition.
 type partitionCursor struct {
 	unread      Range
 	matches     []Record // Read but not yet on the page, in the order of the page.
@@ -130,7 +133,8 @@ func (s *scanner) findMatchInEachPartition(ctx context.Context, cursors []*parti
 	return false, nil
 }
 
-// pickNextPartition returns the partition whose first match comes next on the page, or nil.
+// pickNextPartition returns the partition whose next matching record is the oldest, or the newest
+// if NewestFirst is set. It returns nil if no partition has a matching record buffered.
 func (s *scanner) pickNextPartition(cursors []*partitionCursor) (best *partitionCursor) {
 	wantedOrder := -1
 	if s.NewestFirst {
@@ -153,7 +157,8 @@ func (s *scanner) fetchAndCharge(ctx context.Context, c *partitionCursor, offset
 	return batches, sizeBytes, err
 }
 
-// readForward reads from the start of the unread range, and always shortens that range.
+// readForward fetches a partition's next unread batches and collects the matching records. Every
+// call advances the cursor.
 func (s *scanner) readForward(ctx context.Context, c *partitionCursor) error {
 	batches, _, err := s.fetchAndCharge(ctx, c, c.unread.Start)
 	if len(batches) == 0 {
@@ -175,7 +180,8 @@ func (s *scanner) readForward(ctx context.Context, c *partitionCursor) error {
 	return nil
 }
 
-// readBackward reads from the end of the unread range, and always shortens that range.
+// readBackward collects matching records from the end of the partition's unread offsets, newest
+// first. Every successful call makes progress.
 func (s *scanner) readBackward(ctx context.Context, c *partitionCursor) error {
 	batches, from, err := s.fetchLastBatches(ctx, c)
 	if err != nil {
@@ -203,8 +209,9 @@ func (s *scanner) readBackward(ctx context.Context, c *partitionCursor) error {
 	return nil
 }
 
-// fetchLastBatches returns all batches between some offset and the end of the unread range. Kafka reads
-// only forward, so it guesses that offset, and tries a later one if the response does not reach the end.
+// fetchLastBatches returns the last batches of the unread range, and the offset that it fetched
+// from. Kafka can only read forward, so the function guesses a start offset. If the response stops
+// before the end of the range, it retries with a later offset.
 func (s *scanner) fetchLastBatches(ctx context.Context, c *partitionCursor) (_ []Batch, from int64, _ error) {
 	end := c.unread.End
 	from = end - min(c.stepOffsets, c.unread.Len())

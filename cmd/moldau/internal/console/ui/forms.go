@@ -18,7 +18,7 @@ func TextArea(label, name, placeholder string) g.Node {
 	return h.Label(h.Span(g.Text(label)), h.Textarea(h.Name(name), h.Rows("4"), h.Placeholder(placeholder), g.Attr("spellcheck", "false")))
 }
 
-// Select is a labeled choice. Each option is also its own label.
+// Select renders a drop-down list with a label. The value of each option is also its visible text.
 func Select[T ~string](label, name string, selected T, options ...T) g.Node {
 	return h.Label(h.Span(g.Text(label)), h.Select(h.Name(name), g.Map(options, func(option T) g.Node {
 		return h.Option(g.If(option == selected, h.Selected()), g.Text(string(option)))

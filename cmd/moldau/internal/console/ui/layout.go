@@ -54,7 +54,7 @@ type Page struct {
 	Content g.Group
 }
 
-// NavLink is an entry of a navigation.
+// NavLink is a link in a navigation menu.
 type NavLink struct {
 	Label, URL string
 	Current    bool
@@ -100,7 +100,7 @@ func Document(p Page, sections []NavLink, status g.Node) g.Node {
 	))
 }
 
-// Tabs links the views of one object.
+// Tabs renders a row of tabs, which link to the different pages about one object.
 func Tabs(links []NavLink) g.Node {
 	return h.Nav(h.Class("tabs"), h.Aria("label", "Views"), g.Map(links, NavLink.render))
 }
@@ -150,7 +150,8 @@ func Footer(summary string, buttons ...g.Node) g.Node {
 // Stats is a row of cards, each made by Stat.
 func Stats(cards ...g.Node) g.Node { return h.Dl(h.Class("stats"), g.Group(cards)) }
 
-// Stat is one labeled figure. The value has one of the types that Table.AddRow accepts.
+// Stat renders a card with one value and its label. The value may have any type that Table.AddRow
+// accepts.
 func Stat(label string, value any, extras ...g.Node) g.Node {
 	node, _ := renderValue(value)
 	return h.Div(h.Class("card"), h.Dt(g.Text(label)), h.Dd(node, g.Group(extras)))

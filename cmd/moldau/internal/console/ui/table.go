@@ -11,7 +11,7 @@ import (
 // maxTableRows bounds the size of tables that have no pages.
 const maxTableRows = 500
 
-// Table is a node that collects rows. It aligns columns with numbers to the right.
+// Table is an HTML table that is built row by row. Numeric columns are right-aligned.
 type Table struct {
 	label, emptyText string
 	columns          []string
@@ -52,7 +52,7 @@ func (t *Table) Render(w io.Writer) error {
 		return g.Group{h.Tr(row), g.Text("\n")} // One row per line helps people who use curl and grep.
 	}
 	return g.Group{
-		// The box can get the focus, so that the keyboard can scroll it.
+		// Make the table's container focusable, so that users can scroll it with the keyboard.
 		h.Div(h.Class("card table"), h.TabIndex("0"), h.Role("group"), h.Aria("label", t.label), h.Table(
 			h.THead(renderRow("th", g.Map(t.columns, g.Text))),
 			h.TBody(g.Map(t.rows, func(cells []g.Node) g.Node { return renderRow("td", cells) })),

@@ -14,7 +14,8 @@ import (
 // maxTextBytes bounds names and messages. A client may choose a group id of 32 KiB.
 const maxTextBytes = 600
 
-// Text is a name or a message that a client may have chosen.
+// Text renders untrusted text, such as a name chosen by a client. It truncates long text and
+// replaces unsafe characters.
 func Text(text string) g.Node {
 	if len(text) > maxTextBytes {
 		text = text[:maxTextBytes] + "…"
