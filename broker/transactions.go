@@ -31,7 +31,7 @@ const (
 // markers and allocates producer ids for the shards.
 type txnCoordinator struct {
 	*shardedCoordinator
-	loadTime instrument.Durations
+	loadTime instrument.RecentDurations
 
 	// ids allocates a range of unused producer ids.
 	ids     func(ctx context.Context, count int32) (first int64, n int32, err error)

@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// checkExposure returns an error if a listener is not on loopback, unless InContainer or
+// rejectPublicListeners returns an error if a listener is not on loopback, unless InContainer or
 // AllowRemote is set. Such a broker may have real users, and the test API can delete all data.
-func (cfg Config) checkExposure(adminAddress string, listeners []broker.ClientListener) error {
+func (cfg Config) rejectPublicListeners(adminAddress string, listeners []broker.ClientListener) error {
 	adminHost, _, err := net.SplitHostPort(adminAddress)
 	if err != nil {
 		return fmt.Errorf("setting %s must be HOST:PORT: %w", config.AdminListener, err)

@@ -51,18 +51,18 @@ func (c *servedCluster) describe() clusterState {
 	return clusterState{c.name, c.ClusterID(), strings.Join(addresses, ","), nodes, string(c.CACertificate())}
 }
 
-// stateAfter returns the cluster's current state together with err. Operations that change the
+// clusterStateResult returns the cluster's current state together with err. Operations that change the
 // cluster use it as their result.
-func (c call) stateAfter(err error) (clusterState, error) { return c.cluster.describe(), err }
+func (c call) clusterStateResult(err error) (clusterState, error) { return c.cluster.describe(), err }
 
-func (c call) describeCluster(empty) (clusterState, error) { return c.stateAfter(nil) }
+func (c call) describeCluster(empty) (clusterState, error) { return c.clusterStateResult(nil) }
 
 type advertiseInput struct {
 	Advertise []string `json:"advertise,omitzero" doc:"For each node, the HOST:PORT that clients are told from now on, such as a mapped port of a container."`
 }
 
 func (c call) resetCluster(in advertiseInput) (clusterState, error) {
-	return c.stateAfter(c.cluster.Reset(in.Advertise...))
+	return c.clusterStateResult(c.cluster.Reset(in.Advertise...))
 }
 
 type cutInput struct {

@@ -44,14 +44,14 @@ func (op *Operation) describeForOpenAPI() jsonObject {
 	}
 	parameters := []jsonObject{}
 	for _, name := range slices.Sorted(maps.Keys(op.Input.Properties)) {
-		if location := op.LocationOf(name); location != InBody {
+		if location := op.FieldLocation(name); location != InBody {
 			parameters = append(parameters, jsonObject{
 				"name": name, "in": location, "required": slices.Contains(op.Input.Required, name), "schema": op.Input.Properties[name],
 			})
 		}
 	}
 	described := jsonObject{"operationId": strings.ReplaceAll(op.Command, " ", "-"), "summary": op.Summary, "parameters": parameters, "responses": responses}
-	if body := op.Input.Select(func(name string) bool { return op.LocationOf(name) == InBody }); len(body.Properties) > 0 {
+	if body := op.Input.Select(func(name string) bool { return op.FieldLocation(name) == InBody }); len(body.Properties) > 0 {
 		described["requestBody"] = jsonObject{"required": len(body.Required) > 0, "content": content(body)}
 	}
 	return described

@@ -78,7 +78,7 @@ func Start(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	address := cluster.Settings[config.AdminListener]
-	if err := cfg.checkExposure(address, cluster.Listeners); err != nil {
+	if err := cfg.rejectPublicListeners(address, cluster.Listeners); err != nil {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, clientListener: cluster.Listeners[0]}

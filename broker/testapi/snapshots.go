@@ -56,7 +56,7 @@ func (c call) restoreSnapshot(in snapshotInput) (clusterState, error) {
 	if err != nil {
 		return clusterState{}, err
 	}
-	return c.stateAfter(c.cluster.Restore(snapshot))
+	return c.clusterStateResult(c.cluster.Restore(snapshot))
 }
 
 type forkInput struct {

@@ -123,5 +123,5 @@ func (c call) waitForController(in waitInput) (nodeNumber, error) {
 }
 
 func (c call) waitUntilSettled(in waitInput) (clusterState, error) {
-	return c.stateAfter(c.cluster.Settle(c.ctx, in.timeout()))
+	return c.clusterStateResult(c.cluster.Settle(c.ctx, in.timeout()))
 }

@@ -33,7 +33,7 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 	switch {
 	case g == nil:
 	case g.typed != nil:
-		if code := g.validateTypedCommit(s.describeOffsetCommit(req)); code != 0 {
+		if code := g.validateCommitByGroupType(s.describeOffsetCommit(req)); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}

@@ -83,14 +83,14 @@ type Call struct {
 	typ Type
 }
 
-// typeTimerKey identifies a timer set by a group type, such as share or streams.
-type typeTimerKey struct {
+// groupTypeTimerKey identifies a timer set by a group type, such as share or streams.
+type groupTypeTimerKey struct {
 	typ Type
 	key any
 }
 
 // String returns the timer's name in test scripts.
-func (k typeTimerKey) String() string { return fmt.Sprint(k.typ.Name(), "/", k.key) }
+func (k groupTypeTimerKey) String() string { return fmt.Sprint(k.typ.Name(), "/", k.key) }
 
 // Now returns the current time.
 func (c Call) Now() time.Time { return c.s.now }
@@ -123,12 +123,12 @@ func (c Call) Send(message any) { c.s.eff.Sends = append(c.s.eff.Sends, message)
 
 // SetTimer sets or replaces a timer. The key must be comparable.
 func (c Call) SetTimer(key any, after time.Duration) {
-	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: typeTimerKey{c.typ, key}, At: c.s.now.Add(after)})
+	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: groupTypeTimerKey{c.typ, key}, At: c.s.now.Add(after)})
 }
 
 // CancelTimer cancels a timer, if it is set.
 func (c Call) CancelTimer(key any) {
-	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: typeTimerKey{c.typ, key}})
+	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: groupTypeTimerKey{c.typ, key}})
 }
 
 // OnRejected registers a function that runs if the log rejects the queued records. In that case,
@@ -172,18 +172,18 @@ func (g *group) canCommitOffsets() bool {
 	return ok || g.typed == nil
 }
 
-// validateTypedCommit lets the group's type (such as streams) validate an offset commit, and
+// validateCommitByGroupType lets the group's type (such as streams) validate an offset commit, and
 // returns the error code. Types without committed offsets give GROUP_ID_NOT_FOUND.
-func (g *group) validateTypedCommit(commit OffsetCommit) int16 {
+func (g *group) validateCommitByGroupType(commit OffsetCommit) int16 {
 	if owner, ok := g.typed.(OffsetOwner); ok {
 		return owner.ValidateOffsetCommit(commit)
 	}
 	return kerr.GroupIDNotFound.Code
 }
 
-// passToTypes passes a request or event to the group type that handles it, such as share or
+// dispatchToGroupType passes a request or event to the group type that handles it, such as share or
 // streams.
-func (s *Shard) passToTypes(t coordinator.RequestID, in any) {
+func (s *Shard) dispatchToGroupType(t coordinator.RequestID, in any) {
 	s.undo = func(int16, error) {} // If the append fails, the timers stay as they were.
 	for _, typ := range s.types {
 		if typ.Handle(Call{s, typ}, t, in) {
@@ -193,7 +193,7 @@ func (s *Shard) passToTypes(t coordinator.RequestID, in any) {
 	panic(fmt.Sprintf("BUG: group shard was given %#v", in))
 }
 
-func (s *Shard) handleTypeTimer(k typeTimerKey) {
+func (s *Shard) handleTypeTimer(k groupTypeTimerKey) {
 	c := Call{s, k.typ}
 	c.OnRejected(func(int16) { c.SetTimer(k.key, fenceRetry) })
 	k.typ.OnTimer(c, k.key)

@@ -120,7 +120,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 	case ResolveRegexResult:
 		s.storeResolvedRegexes(t, in)
 	default:
-		s.passToTypes(t, in)
+		s.dispatchToGroupType(t, in)
 	}
 	return s.finishInputHandling()
 }
@@ -155,7 +155,7 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq Request) {
 	case *kmsg.DeleteGroupsRequest:
 		s.deleteGroups(t, req)
 	default:
-		s.passToTypes(t, rq)
+		s.dispatchToGroupType(t, rq)
 	}
 }
 
@@ -228,7 +228,7 @@ func (k timerKey) String() string {
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
 	s.beginInputHandling(m)
-	if k, ok := key.(typeTimerKey); ok {
+	if k, ok := key.(groupTypeTimerKey); ok {
 		s.handleTypeTimer(k)
 		return s.finishInputHandling()
 	}

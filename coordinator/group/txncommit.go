@@ -21,7 +21,7 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 	code := kerr.IllegalGeneration.Code
 	switch {
 	case g != nil && g.typed != nil:
-		code = g.validateTypedCommit(s.describeTxnOffsetCommit(req))
+		code = g.validateCommitByGroupType(s.describeTxnOffsetCommit(req))
 	case g != nil && g.consumers != nil:
 		code = g.consumers.validateOffsetCommit(s.describeTxnOffsetCommit(req))
 	case g != nil:

@@ -138,7 +138,7 @@ func (s *Shard) executeRequest(req Request, nowMs int64) (reply State, records [
 			records = append(records, s.recordForChange(req.Key, change, nowMs))
 		}
 	case Write:
-		records = append(records, s.recordForChange(req.Key, changeForWrite(stored.State, req.State), nowMs))
+		records = append(records, s.recordForChange(req.Key, stateUpdateForWrite(stored.State, req.State), nowMs))
 	case Delete:
 		if stored != nil {
 			records = append(records, tombstone(req.Key))
@@ -164,10 +164,10 @@ func initialSnapshotRecord(req Request, replaced *storedState, nowMs int64) coor
 	return snapshotRecord(req.Key, initial)
 }
 
-// changeForWrite returns the new start offset and DeliveryCompleteCount after a write, together
+// stateUpdateForWrite returns the new start offset and DeliveryCompleteCount after a write, together
 // with the batches of this write only. It ignores an outdated offset or count, because a leader's
 // writes can arrive out of order.
-func changeForWrite(stored, written State) State {
+func stateUpdateForWrite(stored, written State) State {
 	switch {
 	case written.StartOffset > stored.StartOffset:
 		stored.StartOffset, stored.DeliveryCompleteCount = written.StartOffset, written.DeliveryCompleteCount

@@ -14,21 +14,21 @@ func CloneAll(originals ...*Mem) []*Mem {
 	clones := make([]*Mem, len(originals))
 	for i, m := range originals {
 		clones[i] = NewMemFS()
-		clones[i].mu.now, clones[i].mu.root = m.mu.now, shareTree(m.mu.root)
+		clones[i].mu.now, clones[i].mu.root = m.mu.now, cloneTreeSharingData(m.mu.root)
 		m.mu.Unlock()
 	}
 	return clones
 }
 
-// shareTree copies a file or directory tree without copying the bytes of files.
-func shareTree(n *inode) *inode {
+// cloneTreeSharingData copies a file or directory tree without copying the bytes of files.
+func cloneTreeSharingData(n *inode) *inode {
 	if !n.isDir() {
 		n.shared = true
 		return &inode{data: n.data, durable: n.data, shared: true, modTime: n.modTime}
 	}
 	dir := newDir(n.modTime)
 	for name, child := range n.entries {
-		dir.entries[name] = shareTree(child)
+		dir.entries[name] = cloneTreeSharingData(child)
 		dir.synced[name] = dir.entries[name]
 	}
 	return dir

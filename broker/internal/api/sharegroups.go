@@ -91,7 +91,7 @@ func shareGroupErrorResult(id string, errorCode int16) kmsg.ShareGroupDescribeRe
 // DeleteShareGroupState (86) and ReadShareGroupStateSummary (87).
 func serveShareGroupState(ctx context.Context, env *Env, call *Call, req kmsg.Request) (kmsg.Response, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
-		return sharestate.Reject(req, kerr.ClusterAuthorizationFailed.Code, *authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
+		return sharestate.NewErrorResponse(req, kerr.ClusterAuthorizationFailed.Code, *authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
 	}
 	return env.ShareState.Serve(ctx, req), nil
 }

@@ -16,7 +16,7 @@ var periodStart = time.Unix(1000*periodSeconds, 0)
 func TestQuantilesAreCloseToExactValues(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		values := rapid.SliceOfN(rapid.Int64Range(0, int64(15*time.Minute)), 1, 200).Draw(t, "values")
-		var d Durations
+		var d RecentDurations
 		for _, v := range values {
 			d.Observe(periodStart, time.Duration(v))
 		}
@@ -41,7 +41,7 @@ func TestOldValuesExpire(t *testing.T) {
 		"after the clock was changed": {-time.Hour, 0},
 	} {
 		var r Rate
-		var d Durations
+		var d RecentDurations
 		r.Add(periodStart, 600)
 		d.Observe(periodStart, time.Hour)
 		now := periodStart.Add(tc.after)

@@ -39,7 +39,7 @@ type RequestTiming struct {
 // Requests measures the requests of a node by API. It is safe for concurrent use. A nil *Requests
 // records nothing.
 type Requests struct {
-	apis [followerFetchIndex + 1]atomic.Pointer[apiRequests] // By API key; created on first use.
+	apis [followerFetchIndex + 1]atomic.Pointer[apiRequestStats] // By API key; created on first use.
 
 	mu struct {
 		sync.Mutex
@@ -50,11 +50,11 @@ type Requests struct {
 
 const followerFetchIndex = kmsg.MaxKey + 1
 
-// apiRequests holds a latency histogram for each request phase of one API. One lock guards all
+// apiRequestStats holds a latency histogram for each request phase of one API. One lock guards all
 // histograms, which is cheaper than atomic updates.
-type apiRequests struct {
+type apiRequestStats struct {
 	sync.Mutex
-	window[[phaseCount]Histogram]
+	rollingWindow[[phaseCount]Histogram]
 
 	count int64
 }
@@ -76,7 +76,7 @@ func (r *Requests) Observe(key int16, received time.Time, total time.Duration, t
 		key = followerFetchIndex
 	}
 	if r.apis[key].Load() == nil {
-		r.apis[key].CompareAndSwap(nil, new(apiRequests))
+		r.apis[key].CompareAndSwap(nil, new(apiRequestStats))
 	}
 	api := r.apis[key].Load()
 	api.Lock()
@@ -119,9 +119,9 @@ func (r *Requests) Stats(now time.Time) []RequestStats {
 	return all
 }
 
-func (api *apiRequests) stats(now time.Time, name string) RequestStats {
+func (api *apiRequestStats) stats(now time.Time, name string) RequestStats {
 	if api == nil {
-		api = new(apiRequests)
+		api = new(apiRequestStats)
 	}
 	api.Lock()
 	defer api.Unlock()

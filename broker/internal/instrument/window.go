@@ -14,15 +14,15 @@ import (
 
 const periodSeconds = 30
 
-// window holds one value for the current period, and one for the period before it.
-type window[T any] struct {
+// rollingWindow holds one value for the current period, and one for the period before it.
+type rollingWindow[T any] struct {
 	period            int64
 	current, previous T
 }
 
 // advance makes the period of the given time the current one, and drops expired values. It ignores
 // a time in the previous period, because concurrent callers may arrive slightly out of order.
-func (w *window[T]) advance(now time.Time) {
+func (w *rollingWindow[T]) advance(now time.Time) {
 	period := now.Unix() / periodSeconds
 	if period == w.period || period == w.period-1 {
 		return
@@ -39,7 +39,7 @@ func (w *window[T]) advance(now time.Time) {
 type Rate struct {
 	mu struct {
 		sync.Mutex
-		window[int64]
+		rollingWindow[int64]
 	}
 }
 
@@ -60,16 +60,16 @@ func (r *Rate) PerSecond(now time.Time) float64 {
 	return float64(r.mu.current+r.mu.previous) / max(elapsed.Seconds(), periodSeconds)
 }
 
-// Durations measures the distribution of recent durations. It is safe for concurrent use.
-type Durations struct {
+// RecentDurations measures the distribution of recent durations. It is safe for concurrent use.
+type RecentDurations struct {
 	mu struct {
 		sync.Mutex
-		window[Histogram]
+		rollingWindow[Histogram]
 	}
 }
 
 // Observe records one duration.
-func (d *Durations) Observe(now time.Time, took time.Duration) {
+func (d *RecentDurations) Observe(now time.Time, took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.advance(now)
@@ -77,7 +77,7 @@ func (d *Durations) Observe(now time.Time, took time.Duration) {
 }
 
 // Recent returns the distribution of the recent durations.
-func (d *Durations) Recent(now time.Time) *Histogram {
+func (d *RecentDurations) Recent(now time.Time) *Histogram {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.advance(now)

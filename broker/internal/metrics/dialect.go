@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// family is a Prometheus metric family: a measurement with the name, labels and unit that one
+// metricFamily is a Prometheus metric family: a measurement with the name, labels and unit that one
 // metrics endpoint uses for it.
-type family struct {
+type metricFamily struct {
 	*measurement
 	name       string
 	labelNames []string
@@ -27,7 +27,7 @@ type dialect struct {
 	withClusterName       bool
 }
 
-func jmxColumn(m *measurement) string { return m.jmx }
+func jmxMetricName(m *measurement) string { return m.jmx }
 
 // strimziLabelRules maps lower-case label names to the camel-case names that Strimzi uses.
 var strimziLabelRules = []string{
@@ -41,14 +41,14 @@ var ownDialect = dialect{column: func(m *measurement) string { return m.own }, b
 func findPageDialects(name string) []dialect {
 	switch name {
 	case "jmx": // Prometheus's jmx_exporter with Strimzi's rules.
-		return []dialect{{column: jmxColumn, labelRules: strimziLabelRules, nameRules: []string{
+		return []dialect{{column: jmxMetricName, labelRules: strimziLabelRules, nameRules: []string{
 			"persec", "_total", "raft_metrics", "raftmetrics", "raft_channel_metrics", "raftchannelmetrics",
 			"_connections", "_connections_software", "blockedpercent", "blockedpercent_count",
 		}}}
 	case "confluent": // jmx_exporter with Confluent's rules, which Grafana's mixin also uses.
-		return []dialect{{column: jmxColumn, nameRules: []string{"socket_server_metrics", "socketservermetrics"}}}
+		return []dialect{{column: jmxMetricName, nameRules: []string{"socket_server_metrics", "socketservermetrics"}}}
 	case "strimzi": // Strimzi's metrics reporter.
-		return []dialect{{column: jmxColumn, labelRules: strimziLabelRules, nameRules: []string{
+		return []dialect{{column: jmxMetricName, labelRules: strimziLabelRules, nameRules: []string{
 			"persec", "persec_total", "blockedpercent", "blockedpercent_total", "current_state", "current_state_info",
 			"_byte_total", "_byte", "_request_total", "_request", "_response_total", "_response",
 		}}}
@@ -62,13 +62,13 @@ func findPageDialects(name string) []dialect {
 }
 
 // listFamilies returns a metric family for each metric that has a name in this naming scheme.
-func (d dialect) listFamilies() (families []family) {
+func (d dialect) listFamilies() (families []metricFamily) {
 	renamer := strings.NewReplacer(d.nameRules...)
 	for _, m := range table() {
 		if d.column(m) == "" {
 			continue
 		}
-		f := family{m, renamer.Replace(d.column(m)), slices.Clone(m.from.labelNames), 1, d.withClusterName}
+		f := metricFamily{m, renamer.Replace(d.column(m)), slices.Clone(m.from.labelNames), 1, d.withClusterName}
 		if !d.baseUnits {
 			f.scale = cmp.Or(m.kafkaUnit, 1)
 		}

@@ -17,7 +17,7 @@ func committedOffset(p *lag.Position) float64 {
 func lagRecords(p *lag.Position) float64 { return p.Records }
 func lagSeconds(p *lag.Position) float64 { return p.Seconds }
 
-func perPosition(value func(*lag.Position) float64) source {
+func perGroupPartition(value func(*lag.Position) float64) seriesSource {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for _, g := range s.lags().groups {
 			for i := range g.positions {
@@ -30,7 +30,7 @@ func perPosition(value func(*lag.Position) float64) source {
 
 // sumPerGroupAndTopic sums a value over the partitions of each group and topic. If the value of any
 // partition is unknown, that sum is not reported, because a partial sum would look like progress.
-func sumPerGroupAndTopic(value func(*lag.Position) float64) source {
+func sumPerGroupAndTopic(value func(*lag.Position) float64) seriesSource {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for _, g := range s.lags().groups {
 			sum := 0.0
@@ -47,7 +47,7 @@ func sumPerGroupAndTopic(value func(*lag.Position) float64) source {
 
 // combinePerGroup returns a metric with one series per group, which combines the values of the
 // group's partitions. Groups without partitions are omitted.
-func combinePerGroup(combine func(a, b float64) float64, value func(*lag.Position) float64) source {
+func combinePerGroup(combine func(a, b float64) float64, value func(*lag.Position) float64) seriesSource {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for _, g := range s.lags().groups {
 			if len(g.positions) == 0 {
@@ -64,9 +64,9 @@ func combinePerGroup(combine func(a, b float64) float64, value func(*lag.Positio
 
 func addValues(a, b float64) float64 { return a + b }
 
-// maxOfKnown returns the larger value. It ignores NaN (unknown), so that one offline partition does
+// maxIgnoringNaN returns the larger value. It ignores NaN (unknown), so that one offline partition does
 // not hide the values of the other partitions from an alert.
-func maxOfKnown(a, b float64) float64 {
+func maxIgnoringNaN(a, b float64) float64 {
 	if math.IsNaN(a) || b > a {
 		return b
 	}
@@ -98,7 +98,7 @@ func (s *scrape) countGroups(groupType, state string) (n int) {
 	return n
 }
 
-func classicGroups(state string) source {
+func classicGroupCount(state string) seriesSource {
 	return brokerValue(func(s *scrape) int { return s.countGroups("classic", state) })
 }
 
@@ -126,7 +126,7 @@ func readUnavailableShards(s *scrape, emit emitFunc) {
 	emit(float64(s.shareShards().unavailable), labels{"share"})
 }
 
-func overTransactionShards[N number](combine func(a, b float64) float64, value func(txn.Summary) N) source {
+func combineTransactionSummaries[N number](combine func(a, b float64) float64, value func(txn.Summary) N) seriesSource {
 	return brokerValue(func(s *scrape) (result float64) {
 		for _, summary := range s.transactions().replies {
 			result = combine(result, float64(value(summary)))

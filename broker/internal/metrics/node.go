@@ -52,7 +52,7 @@ type Broker struct {
 	Fetchers             *replication.Fetchers
 	FetchSessions        func() session.CacheStats
 	Groups, Transactions *coordinator.Runtime
-	TransactionLoadTime  *instrument.Durations
+	TransactionLoadTime  *instrument.RecentDurations
 	ShareCoordinator     *coordinator.Runtime
 	ShareState           *sharestate.Client
 	Lag                  lag.Meter
@@ -61,7 +61,7 @@ type Broker struct {
 // MetadataActivity measures the controller, and how the node follows the metadata log. It is safe for
 // concurrent use.
 type MetadataActivity struct {
-	QueueTime, ProcessingTime instrument.Durations // Of the controller's inputs.
+	QueueTime, ProcessingTime instrument.RecentDurations // Of the controller's inputs.
 
 	uncleanElections atomic.Int64
 	applyDelayMs     atomic.Int64

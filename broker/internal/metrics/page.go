@@ -40,7 +40,7 @@ func (n *Node) Gather() ([]*dto.MetricFamily, error) {
 
 // forEachSeries calls emit for each series of the metric. It skips values that could not be
 // measured.
-func (f *family) forEachSeries(s *scrape, emit emitFunc) {
+func (f *metricFamily) forEachSeries(s *scrape, emit emitFunc) {
 	if f.from.needsBroker && s.Broker == nil {
 		return
 	}
@@ -71,7 +71,7 @@ func (n *Node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = out.Flush() // An error means that the client is gone.
 }
 
-func (f *family) writeText(out *bufio.Writer, s *scrape) {
+func (f *metricFamily) writeText(out *bufio.Writer, s *scrape) {
 	// The header goes out with the first series, so that a family without series is left out.
 	text := []byte("# HELP " + f.name + " " + f.help + "\n# TYPE " + f.name + " " + strings.ToLower(f.metricType().String()) + "\n")
 	f.forEachSeries(s, func(value float64, l labels) {

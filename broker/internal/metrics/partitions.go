@@ -13,7 +13,7 @@ func isHostedHere(p partition) bool   { return p.replica != nil }
 func isReportedHere(p partition) bool { return p.reported }
 func isLedHere(p partition) bool      { return p.reported && p.Leader >= 0 && p.replica != nil }
 
-func perPartition[N number](selected func(partition) bool, value func(partition) N) source {
+func perPartition[N number](selected func(partition) bool, value func(partition) N) seriesSource {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for _, p := range s.partitions() {
 			if selected(p) {
@@ -23,7 +23,7 @@ func perPartition[N number](selected func(partition) bool, value func(partition)
 	}, "partition", "topic")
 }
 
-func sumOverPartitions[N number](selected func(partition) bool, value func(partition) N) source {
+func sumOverPartitions[N number](selected func(partition) bool, value func(partition) N) seriesSource {
 	return brokerValue(func(s *scrape) (sum N) {
 		for _, p := range s.partitions() {
 			if selected(p) {
@@ -34,7 +34,7 @@ func sumOverPartitions[N number](selected func(partition) bool, value func(parti
 	})
 }
 
-func countPartitions(selected func(partition) bool) source {
+func countPartitions(selected func(partition) bool) seriesSource {
 	return sumOverPartitions(selected, func(partition) int { return 1 })
 }
 
@@ -62,13 +62,13 @@ func maxFollowerLag(s *scrape) (records int64) {
 	return records
 }
 
-// fetcherValue returns a metric with the label clientid="Replica", which Kafka uses for replica
+// replicaFetcherMetric returns a metric with the label clientid="Replica", which Kafka uses for replica
 // fetcher metrics.
-func fetcherValue[N number](value func(*scrape) N) source {
+func replicaFetcherMetric[N number](value func(*scrape) N) seriesSource {
 	return brokerSeries(func(s *scrape, emit emitFunc) { emit(float64(value(s)), labels{"Replica"}) }, "clientid")
 }
 
-func countClusterPartitions(selected func(*controller.Partition) bool) source {
+func countClusterPartitions(selected func(*controller.Partition) bool) seriesSource {
 	return clusterValue(func(s *scrape) (n int) {
 		for t := range s.image.Topics() {
 			for _, p := range t.Partitions {
@@ -87,7 +87,7 @@ func readPartitionCounts(s *scrape, emit emitFunc) {
 
 // topicTraffic returns a metric with one series per topic. Unlike Kafka, it has no extra series for
 // the total, because dashboards that sum all series would count the traffic twice.
-func topicTraffic(counter replica.TrafficCounter) source {
+func topicTraffic(counter replica.TrafficCounter) seriesSource {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		for topic, traffic := range s.Broker.Replicas.TopicTraffic() {
 			emit(float64(traffic[counter].Load()), labels{topic})
@@ -95,11 +95,11 @@ func topicTraffic(counter replica.TrafficCounter) source {
 	}, "topic")
 }
 
-func brokerTraffic(counter replica.TrafficCounter) source {
+func brokerTraffic(counter replica.TrafficCounter) seriesSource {
 	return brokerValue(func(s *scrape) int64 { return s.Broker.Replicas.Traffic()[counter].Load() })
 }
 
-func diskBytes(value func(replica.LogDir) int64) source {
+func diskBytes(value func(replica.LogDir) int64) seriesSource {
 	return brokerSeries(func(s *scrape, emit emitFunc) {
 		if bytes := value(s.Broker.Replicas.LogDir()); bytes >= 0 {
 			emit(float64(bytes), labels{})

@@ -25,8 +25,8 @@ type labels [3]string
 // emitFunc receives one series. The value NaN means that it could not be measured.
 type emitFunc func(value float64, l labels)
 
-// source produces the series of one measurement.
-type source struct {
+// seriesSource produces the series of one measurement.
+type seriesSource struct {
 	labelNames  []string
 	read        func(*scrape, emitFunc)
 	needsBroker bool
@@ -43,23 +43,25 @@ func oneIf(condition bool) int {
 	return 0
 }
 
-func nodeSeries(read func(*scrape, emitFunc), labelNames ...string) source {
-	return source{labelNames: labelNames, read: read}
+func nodeSeries(read func(*scrape, emitFunc), labelNames ...string) seriesSource {
+	return seriesSource{labelNames: labelNames, read: read}
 }
 
-func brokerSeries(read func(*scrape, emitFunc), labelNames ...string) source {
-	return source{labelNames: labelNames, read: read, needsBroker: true}
+func brokerSeries(read func(*scrape, emitFunc), labelNames ...string) seriesSource {
+	return seriesSource{labelNames: labelNames, read: read, needsBroker: true}
 }
 
-func nodeValue[N number](value func(*scrape) N) source {
+func nodeValue[N number](value func(*scrape) N) seriesSource {
 	return nodeSeries(func(s *scrape, emit emitFunc) { emit(float64(value(s)), labels{}) })
 }
 
-func brokerValue[N number](value func(*scrape) N) source { return brokerSeries(nodeValue(value).read) }
+func brokerValue[N number](value func(*scrape) N) seriesSource {
+	return brokerSeries(nodeValue(value).read)
+}
 
 // onlyOnNodesWhere wraps a metric source so that it reports values only if this node meets the
 // condition.
-func onlyOnNodesWhere(condition func(*scrape) bool, src source) source {
+func onlyOnNodesWhere(condition func(*scrape) bool, src seriesSource) seriesSource {
 	read := src.read
 	src.read = func(s *scrape, emit emitFunc) {
 		if condition(s) {
@@ -69,10 +71,10 @@ func onlyOnNodesWhere(condition func(*scrape) bool, src source) source {
 	return src
 }
 
-func isActiveController(s *scrape) bool { return s.status.Leadership != nil }
-func reportsCluster(s *scrape) bool     { return s.reportsCluster }
+func isActiveController(s *scrape) bool    { return s.status.Leadership != nil }
+func reportsClusterMetrics(s *scrape) bool { return s.reportsCluster }
 
-func clusterValue(value func(*scrape) int) source {
+func clusterValue(value func(*scrape) int) seriesSource {
 	return onlyOnNodesWhere(isActiveController, nodeValue(value))
 }
 
@@ -92,12 +94,12 @@ func (s *scrape) readRegisteredMetric(name, labelValue string) float64 {
 	return math.NaN()
 }
 
-func registeredValue(name string) source {
+func registeredMetricSource(name string) seriesSource {
 	return nodeValue(func(s *scrape) float64 { return s.readRegisteredMetric(name, "") })
 }
 
 // procFileValue reads a line "key: number" of a file in Linux's /proc/self.
-func procFileValue(file, key string, unitBytes float64) source {
+func procFileValue(file, key string, unitBytes float64) seriesSource {
 	return nodeValue(func(*scrape) float64 {
 		text, _ := os.ReadFile("/proc/self/" + file) // Other systems have no such file, and get no series.
 		fields := strings.Fields(string(text))
@@ -146,14 +148,14 @@ func emitQuantiles(emit emitFunc, h *instrument.Histogram, secondLabel string) {
 	}
 }
 
-func recentQuantiles(durations func(*scrape) *instrument.Durations) source {
+func recentQuantiles(durations func(*scrape) *instrument.RecentDurations) seriesSource {
 	return nodeSeries(func(s *scrape, emit emitFunc) { emitQuantiles(emit, durations(s).Recent(s.now), "") }, "quantile")
 }
 
 // kafkaSpelling turns kmsg's name of an API into Kafka's.
 var kafkaSpelling = strings.NewReplacer("ID", "Id", "SASL", "Sasl", "SCRAM", "Scram", "ACL", "Acl", "PartitionAssignments", "PartitionReassignments")
 
-func requestPhase(phase instrument.Phase) source {
+func requestPhaseQuantiles(phase instrument.Phase) seriesSource {
 	return nodeSeries(func(s *scrape, emit emitFunc) {
 		for _, api := range s.requests() {
 			emitQuantiles(emit, api.Recent[phase], kafkaSpelling.Replace(api.Name))
@@ -180,7 +182,7 @@ func readResponseErrors(s *scrape, emit emitFunc) {
 	}
 }
 
-func perListener[N number](value func(*scrape, *server.ListenerActivity) N) source {
+func perListener[N number](value func(*scrape, *server.ListenerActivity) N) seriesSource {
 	return nodeSeries(func(s *scrape, emit emitFunc) {
 		for name, activity := range s.Server.Listeners() {
 			emit(float64(value(s, activity)), labels{name})
@@ -218,7 +220,7 @@ func readClientSoftware(s *scrape, emit emitFunc) {
 	}
 }
 
-func perQuotaAccount(quotaName string, value func(quota.Usage) float64) source {
+func perQuotaAccount(quotaName string, value func(quota.Usage) float64) seriesSource {
 	return nodeSeries(func(s *scrape, emit emitFunc) {
 		for account, usage := range s.quotaUsage() {
 			if account.Quota == quotaName {
@@ -228,5 +230,5 @@ func perQuotaAccount(quotaName string, value func(quota.Usage) float64) source {
 	}, "client_id", "user")
 }
 
-func usedRate(u quota.Usage) float64            { return u.Rate }
+func quotaUsageRate(u quota.Usage) float64      { return u.Rate }
 func meanThrottleSeconds(u quota.Usage) float64 { return u.MeanThrottleSeconds }

@@ -27,7 +27,7 @@ type measurement struct {
 	// published under its JMX or exporter name. 0 means no conversion.
 	kafkaUnit float64
 	help      string
-	from      source
+	from      seriesSource
 }
 
 const millis = 1000
@@ -77,7 +77,7 @@ func topicMeasurements() []*measurement {
 		},
 		{
 			exporter: "kafka_topic_partitions", help: "Partitions of the topic.",
-			from: onlyOnNodesWhere(reportsCluster, brokerSeries(readPartitionCounts, "topic")),
+			from: onlyOnNodesWhere(reportsClusterMetrics, brokerSeries(readPartitionCounts, "topic")),
 		},
 	}
 }
@@ -140,14 +140,14 @@ func replicationMeasurements() []*measurement {
 			jmx: prefix + "atminisrpartitioncount", help: "Partitions led by this broker with exactly min.insync.replicas in-sync replicas.",
 			from: sumOverPartitions(isLedHere, atMinISR),
 		},
-		{jmx: prefix + "offlinereplicacount", help: "Replicas whose log has failed.", from: registeredValue("moldau_replica_offline")},
+		{jmx: prefix + "offlinereplicacount", help: "Replicas whose log has failed.", from: registeredMetricSource("moldau_replica_offline")},
 		{
 			jmx: prefix + "isrshrinkspersec", help: "Times that a partition lost in-sync replicas.",
-			from: registeredValue("moldau_replica_isr_shrinks_total"),
+			from: registeredMetricSource("moldau_replica_isr_shrinks_total"),
 		},
 		{
 			jmx: prefix + "isrexpandspersec", help: "Times that a partition gained in-sync replicas.",
-			from: registeredValue("moldau_replica_isr_expands_total"),
+			from: registeredMetricSource("moldau_replica_isr_expands_total"),
 		},
 		{
 			own: "moldau_replica_max_follower_lag_records", help: "Most committed records that a follower here lacks.",
@@ -155,11 +155,11 @@ func replicationMeasurements() []*measurement {
 		},
 		{
 			jmx: "kafka_server_replicafetchermanager_maxlag", help: "Most committed records that a follower here lacks.",
-			from: fetcherValue(maxFollowerLag),
+			from: replicaFetcherMetric(maxFollowerLag),
 		},
 		{
 			jmx: "kafka_server_replicafetchermanager_minfetchrate", help: "Recent fetches per second from the leader that answers least often.",
-			from: fetcherValue(func(s *scrape) float64 { return s.Broker.Fetchers.MinFetchRate(s.now) }),
+			from: replicaFetcherMetric(func(s *scrape) float64 { return s.Broker.Fetchers.MinFetchRate(s.now) }),
 		},
 		{
 			jmx: "kafka_log_logmanager_offlinelogdirectorycount", help: "1 if a log in the data directory has failed.",
@@ -180,13 +180,13 @@ func replicationMeasurements() []*measurement {
 func lagMeasurements() []*measurement {
 	const prefix = "kafka_consumergroup_"
 	return []*measurement{
-		{exporter: prefix + "current_offset", lagExporter: prefix + "group_offset", help: "Committed offset.", from: perPosition(committedOffset)},
-		{exporter: prefix + "lag", lagExporter: prefix + "group_lag", help: "High watermark minus committed offset.", from: perPosition(lagRecords)},
-		{exporter: prefix + "uncommitted_offsets", help: "The same as kafka_consumergroup_lag, for Grafana's mixin.", from: perPosition(lagRecords)},
+		{exporter: prefix + "current_offset", lagExporter: prefix + "group_offset", help: "Committed offset.", from: perGroupPartition(committedOffset)},
+		{exporter: prefix + "lag", lagExporter: prefix + "group_lag", help: "High watermark minus committed offset.", from: perGroupPartition(lagRecords)},
+		{exporter: prefix + "uncommitted_offsets", help: "The same as kafka_consumergroup_lag, for Grafana's mixin.", from: perGroupPartition(lagRecords)},
 		{
 			exporter: "kafka_consumer_lag_millis", lagExporter: prefix + "group_lag_seconds", kafkaUnit: millis,
 			help: "Age of the first record that the group has not consumed.",
-			from: perPosition(lagSeconds),
+			from: perGroupPartition(lagSeconds),
 		},
 		{exporter: prefix + "current_offset_sum", help: "Sum of the committed offsets in a topic.", from: sumPerGroupAndTopic(committedOffset)},
 		{exporter: prefix + "lag_sum", help: "Records that the group has not consumed in a topic.", from: sumPerGroupAndTopic(lagRecords)},
@@ -196,12 +196,12 @@ func lagMeasurements() []*measurement {
 		},
 		{
 			lagExporter: prefix + "group_max_lag", help: "Most records that the group has not consumed in one partition.",
-			from: combinePerGroup(maxOfKnown, lagRecords),
+			from: combinePerGroup(maxIgnoringNaN, lagRecords),
 		},
 		{
 			own: "moldau_group_lag_seconds", lagExporter: prefix + "group_max_lag_seconds",
 			help: "Highest age of the first unconsumed record in any partition of the group.",
-			from: combinePerGroup(maxOfKnown, lagSeconds),
+			from: combinePerGroup(maxIgnoringNaN, lagSeconds),
 		},
 		{own: "moldau_group_members", exporter: prefix + "members", help: "Members of the group.", from: brokerSeries(readGroupMembers, "group")},
 		{
@@ -223,11 +223,11 @@ func groupMeasurements() []*measurement {
 			jmx: "kafka_server_group_coordinator_metrics_group_count", help: "Groups that this broker coordinates.",
 			from: brokerSeries(readGroupsByType, "protocol"),
 		},
-		{jmx: prefix + "numgroups", help: "Classic groups.", from: classicGroups("")},
-		{jmx: prefix + "numgroupsstable", help: "Stable classic groups.", from: classicGroups("Stable")},
-		{jmx: prefix + "numgroupsempty", help: "Classic groups without members.", from: classicGroups("Empty")},
-		{jmx: prefix + "numgroupspreparingrebalance", help: "Classic groups that wait for JoinGroup.", from: classicGroups("PreparingRebalance")},
-		{jmx: prefix + "numgroupscompletingrebalance", help: "Classic groups that wait for SyncGroup.", from: classicGroups("CompletingRebalance")},
+		{jmx: prefix + "numgroups", help: "Classic groups.", from: classicGroupCount("")},
+		{jmx: prefix + "numgroupsstable", help: "Stable classic groups.", from: classicGroupCount("Stable")},
+		{jmx: prefix + "numgroupsempty", help: "Classic groups without members.", from: classicGroupCount("Empty")},
+		{jmx: prefix + "numgroupspreparingrebalance", help: "Classic groups that wait for JoinGroup.", from: classicGroupCount("PreparingRebalance")},
+		{jmx: prefix + "numgroupscompletingrebalance", help: "Classic groups that wait for SyncGroup.", from: classicGroupCount("CompletingRebalance")},
 		{
 			own: "moldau_coordinator_unavailable_shards", help: "Partitions of a coordinator that did not answer this scrape.",
 			from: brokerSeries(readUnavailableShards, "coordinator"),
@@ -240,16 +240,16 @@ func transactionMeasurements() []*measurement {
 	return []*measurement{
 		{
 			own: "moldau_txn_transactional_ids", jmx: prefix + "transactional_id_count", help: "Transactional ids that this broker coordinates.",
-			from: overTransactionShards(addValues, func(t txn.Summary) int { return t.TransactionalIDs }),
+			from: combineTransactionSummaries(addValues, func(t txn.Summary) int { return t.TransactionalIDs }),
 		},
 		{
 			own: "moldau_txn_open_transactions", help: "Open transactions.",
-			from: overTransactionShards(addValues, func(t txn.Summary) int { return t.Open }),
+			from: combineTransactionSummaries(addValues, func(t txn.Summary) int { return t.Open }),
 		},
 		{
 			own: "moldau_txn_oldest_open_seconds", jmx: prefix + "active_transaction_total_time_max", kafkaUnit: millis,
 			help: "Age of the oldest open transaction.",
-			from: overTransactionShards(maxOfKnown, func(t txn.Summary) float64 { return t.OldestOpenAge.Seconds() }),
+			from: combineTransactionSummaries(maxIgnoringNaN, func(t txn.Summary) float64 { return t.OldestOpenAge.Seconds() }),
 		},
 		{
 			jmx: prefix + "partitions_total_size", help: "Bytes in the partitions of __transaction_state that this broker leads.",
@@ -281,10 +281,10 @@ func controllerMeasurements() []*measurement {
 			own: "moldau_controller_fenced_brokers", jmx: prefix + "fencedbrokercount", help: "Fenced brokers.",
 			from: clusterValue(countBrokers(true)),
 		},
-		{exporter: "kafka_brokers", help: "Unfenced brokers.", from: onlyOnNodesWhere(reportsCluster, brokerValue(countBrokers(false)))},
+		{exporter: "kafka_brokers", help: "Unfenced brokers.", from: onlyOnNodesWhere(reportsClusterMetrics, brokerValue(countBrokers(false)))},
 		{
 			exporter: "kafka_broker_info", help: "1 for each unfenced broker.",
-			from: onlyOnNodesWhere(reportsCluster, brokerSeries(readBrokerAddresses, "address", "id")),
+			from: onlyOnNodesWhere(reportsClusterMetrics, brokerSeries(readBrokerAddresses, "address", "id")),
 		},
 		{
 			own: "moldau_controller_topics", jmx: prefix + "globaltopiccount", help: "Topics in the cluster.",
@@ -321,12 +321,12 @@ func controllerMeasurements() []*measurement {
 		{
 			jmx: "kafka_controller_controllereventmanager_eventqueuetimems", kafkaUnit: millis,
 			help: "Recent time that requests waited for the controller.",
-			from: recentQuantiles(func(s *scrape) *instrument.Durations { return &s.Metadata.QueueTime }),
+			from: recentQuantiles(func(s *scrape) *instrument.RecentDurations { return &s.Metadata.QueueTime }),
 		},
 		{
 			jmx: "kafka_controller_controllereventmanager_eventqueueprocessingtimems", kafkaUnit: millis,
 			help: "Recent time that the controller worked on a request.",
-			from: recentQuantiles(func(s *scrape) *instrument.Durations { return &s.Metadata.ProcessingTime }),
+			from: recentQuantiles(func(s *scrape) *instrument.RecentDurations { return &s.Metadata.ProcessingTime }),
 		},
 	}
 }
@@ -400,25 +400,25 @@ func requestMeasurements() []*measurement {
 		},
 		{
 			jmx: prefix + "requestqueuetimems", kafkaUnit: millis, help: "Recent wait for earlier requests of the connection, and for memory.",
-			from: requestPhase(instrument.RequestQueueTime),
+			from: requestPhaseQuantiles(instrument.RequestQueueTime),
 		},
 		{
 			jmx: prefix + "localtimems", kafkaUnit: millis, help: "Recent time of work on a Produce or Fetch.",
-			from: requestPhase(instrument.LocalTime),
+			from: requestPhaseQuantiles(instrument.LocalTime),
 		},
 		{
 			jmx: prefix + "remotetimems", kafkaUnit: millis, help: "Recent wait of a Produce for replicas, or of a Fetch for records.",
-			from: requestPhase(instrument.RemoteTime),
+			from: requestPhaseQuantiles(instrument.RemoteTime),
 		},
 		{
 			jmx: prefix + "responsequeuetimems", kafkaUnit: millis, help: "Recent wait for earlier responses of the connection.",
-			from: requestPhase(instrument.ResponseQueueTime),
+			from: requestPhaseQuantiles(instrument.ResponseQueueTime),
 		},
 		{
 			jmx: prefix + "responsesendtimems", kafkaUnit: millis, help: "Recent time to write a response.",
-			from: requestPhase(instrument.ResponseSendTime),
+			from: requestPhaseQuantiles(instrument.ResponseSendTime),
 		},
-		{jmx: prefix + "totaltimems", kafkaUnit: millis, help: "Recent time from request to response.", from: requestPhase(instrument.TotalTime)},
+		{jmx: prefix + "totaltimems", kafkaUnit: millis, help: "Recent time from request to response.", from: requestPhaseQuantiles(instrument.TotalTime)},
 		{
 			jmx: "kafka_server_fetchsessioncache_numincrementalfetchsessions", help: "Fetch sessions.",
 			from: brokerValue(func(s *scrape) int { return s.Broker.FetchSessions().Sessions }),
@@ -456,9 +456,9 @@ func connectionMeasurements() []*measurement {
 func quotaMeasurements() []*measurement {
 	const prefix = "kafka_server_"
 	return []*measurement{
-		{jmx: prefix + "produce_byte_rate", help: "Usage of producer_byte_rate.", from: perQuotaAccount(metadata.QuotaProducerBytes, usedRate)},
-		{jmx: prefix + "fetch_byte_rate", help: "Usage of consumer_byte_rate.", from: perQuotaAccount(metadata.QuotaConsumerBytes, usedRate)},
-		{jmx: prefix + "request_request_time", help: "Usage of request_percentage.", from: perQuotaAccount(metadata.QuotaRequestPercent, usedRate)},
+		{jmx: prefix + "produce_byte_rate", help: "Usage of producer_byte_rate.", from: perQuotaAccount(metadata.QuotaProducerBytes, quotaUsageRate)},
+		{jmx: prefix + "fetch_byte_rate", help: "Usage of consumer_byte_rate.", from: perQuotaAccount(metadata.QuotaConsumerBytes, quotaUsageRate)},
+		{jmx: prefix + "request_request_time", help: "Usage of request_percentage.", from: perQuotaAccount(metadata.QuotaRequestPercent, quotaUsageRate)},
 		{
 			jmx: prefix + "produce_throttle_time", kafkaUnit: millis, help: "Mean throttle time because of producer_byte_rate.",
 			from: perQuotaAccount(metadata.QuotaProducerBytes, meanThrottleSeconds),
@@ -503,10 +503,10 @@ func processMeasurements() []*measurement {
 			own: "moldau_node_anonymous_memory_bytes", help: "Resident memory without mapped files (Linux).",
 			from: procFileValue("status", "RssAnon", 1024),
 		},
-		{jmx: "process_cpu_seconds_total", help: "CPU time of the process.", from: registeredValue("process_cpu_seconds_total")},
-		{jmx: "process_resident_memory_bytes", help: "Resident memory.", from: registeredValue("process_resident_memory_bytes")},
-		{jmx: "process_start_time_seconds", help: "Unix time of the start.", from: registeredValue("process_start_time_seconds")},
-		{jmx: "process_open_fds", help: "Open files and sockets.", from: registeredValue("process_open_fds")},
-		{jmx: "process_max_fds", help: "Limit of open files and sockets.", from: registeredValue("process_max_fds")},
+		{jmx: "process_cpu_seconds_total", help: "CPU time of the process.", from: registeredMetricSource("process_cpu_seconds_total")},
+		{jmx: "process_resident_memory_bytes", help: "Resident memory.", from: registeredMetricSource("process_resident_memory_bytes")},
+		{jmx: "process_start_time_seconds", help: "Unix time of the start.", from: registeredMetricSource("process_start_time_seconds")},
+		{jmx: "process_open_fds", help: "Open files and sockets.", from: registeredMetricSource("process_open_fds")},
+		{jmx: "process_max_fds", help: "Limit of open files and sockets.", from: registeredMetricSource("process_max_fds")},
 	}
 }

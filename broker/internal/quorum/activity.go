@@ -14,9 +14,9 @@ import (
 type Activity struct {
 	AppendedRecords, FetchedRecords instrument.Rate
 	// CommitLatency is the time from an append by this leader to its commit.
-	CommitLatency instrument.Durations
+	CommitLatency instrument.RecentDurations
 	// ElectionLatency is the time from asking for votes until this node leads or follows.
-	ElectionLatency instrument.Durations
+	ElectionLatency instrument.RecentDurations
 	Traffic         peer.Traffic
 
 	// Only the event loop uses these fields.

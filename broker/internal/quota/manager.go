@@ -41,9 +41,9 @@ type Manager struct {
 // quotaUsage is the usage of the clients that share a quota.
 type quotaUsage struct {
 	rate    sampledRate
-	bucket  tokenBucket    // Only for mutations.
-	expires time.Time      // From then on the account equals a new one.
-	report  *accountReport // Nil if the metrics do not show the account.
+	bucket  tokenBucket     // Only for mutations.
+	expires time.Time       // From then on the account equals a new one.
+	report  *accountMetrics // Nil if the metrics do not show the account.
 }
 
 // NewManager returns a Manager with no quotas set. The arguments are the time windows over which

@@ -24,9 +24,9 @@ type Usage struct {
 	MeanThrottleSeconds float64 // For each request.
 }
 
-// accountReport holds the request rate and throttle time of the clients that share a quota. Only
+// accountMetrics holds the request rate and throttle time of the clients that share a quota. Only
 // the metrics use it.
-type accountReport struct {
+type accountMetrics struct {
 	account                   Account
 	requests, throttleSeconds sampledRate
 }
@@ -36,11 +36,11 @@ type accountReport struct {
 func (m *Manager) startReportLocked(a *quotaUsage, key limitKey) {
 	if m.mu.reported < maxReportedAccounts && key.quota != metadata.QuotaConnections && key.quota != metadata.QuotaMutations {
 		m.mu.reported++
-		a.report = &accountReport{account: Account{key.quota, Client{instrument.LabelValue(key.user.name), instrument.LabelValue(key.client.name)}}}
+		a.report = &accountMetrics{account: Account{key.quota, Client{instrument.LabelValue(key.user.name), instrument.LabelValue(key.client.name)}}}
 	}
 }
 
-func (r *accountReport) countRequest(w SamplingWindow, now time.Time, throttle time.Duration) {
+func (r *accountMetrics) countRequest(w SamplingWindow, now time.Time, throttle time.Duration) {
 	if r != nil {
 		r.requests.add(w, now, 1)
 		r.throttleSeconds.add(w, now, throttle.Seconds())

@@ -52,7 +52,7 @@ type FetchResult struct {
 type fetch struct {
 	FetchRequest
 	session *Session
-	sources []fetchSource
+	sources []partitionFetchState
 	wakeup  chan struct{}
 
 	// wokenBy is the partition that has woken this fetch since the fetch last tried to acquire
@@ -63,8 +63,8 @@ type fetch struct {
 	mayDecline bool
 }
 
-// fetchSource is the state of one partition in a fetch.
-type fetchSource struct {
+// partitionFetchState is the state of one partition in a fetch.
+type partitionFetchState struct {
 	FetchResult
 	inSession           *sessionPartition
 	partition           *partition
@@ -78,7 +78,7 @@ type fetchSource struct {
 func (s *Session) Fetch(req FetchRequest) ([]FetchResult, error) {
 	f := &fetch{FetchRequest: req, session: s, wakeup: make(chan struct{}, 1), mayDecline: req.MinBytes > 1}
 	f.Demand.Member = s.member
-	f.listSources()
+	f.selectPartitionsToFetch()
 	var err error
 	if req.Demand.MaxRecords > 0 && req.MaxBytes > 0 && f.attachPartitions() {
 		for last := req.MaxWait <= 0; err == nil && !f.tryToAcquire(last) && !last; {
@@ -88,19 +88,19 @@ func (s *Session) Fetch(req FetchRequest) ([]FetchResult, error) {
 	return f.finish(), err
 }
 
-// listSources fills f.sources with the partitions to read. It applies the request's added and
+// selectPartitionsToFetch fills f.sources with the partitions to read. It applies the request's added and
 // forgotten partitions to the session, and checks the client's access to each partition.
-func (f *fetch) listSources() {
+func (f *fetch) selectPartitionsToFetch() {
 	s, g := f.session, f.session.group
 	g.mu.Lock()
 	s.updatePartitionsLocked(f.Added, f.Forgotten)
 	if s.isOpenLocked() {
 		s.replaceFetchLocked(f)
 	}
-	f.sources = make([]fetchSource, len(s.order))
+	f.sources = make([]partitionFetchState, len(s.order))
 	for i := range f.sources {
 		p := s.order[(s.cursor+i)%len(s.order)]
-		f.sources[i] = fetchSource{FetchResult: FetchResult{PartitionID: p.id}, inSession: p, partition: p.lastUsed}
+		f.sources[i] = partitionFetchState{FetchResult: FetchResult{PartitionID: p.id}, inSession: p, partition: p.lastUsed}
 	}
 	g.mu.Unlock()
 

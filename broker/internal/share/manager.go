@@ -178,7 +178,7 @@ func (g *group) isUnusedLocked() bool { return len(g.mu.sessions) == 0 && len(g.
 
 func (g *group) signalIfUnusedLocked() {
 	if g.isUnusedLocked() {
-		signal(g.unused)
+		notifyWithoutBlocking(g.unused)
 	}
 }
 
@@ -204,8 +204,8 @@ func (g *group) dropAllState() {
 	}
 }
 
-// signal sends to a channel of capacity one, unless the channel is full.
-func signal(c chan<- struct{}) {
+// notifyWithoutBlocking sends to a channel of capacity one, unless the channel is full.
+func notifyWithoutBlocking(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

@@ -166,7 +166,7 @@ func (p *partition) wakeNextFetchLocked() {
 	for _, f := range p.group.mu.fetches {
 		if (f.wokenBy == nil || f.wokenBy == p) && f.session.hasPartitionLocked(p.id) {
 			f.wokenBy = p
-			signal(f.wakeup)
+			notifyWithoutBlocking(f.wakeup)
 			if !f.mayDecline {
 				return
 			}
@@ -177,7 +177,7 @@ func (p *partition) wakeNextFetchLocked() {
 func (p *partition) wakeAllFetchesLocked() {
 	for _, f := range p.group.mu.fetches {
 		if f.session.hasPartitionLocked(p.id) {
-			signal(f.wakeup)
+			notifyWithoutBlocking(f.wakeup)
 		}
 	}
 }
@@ -222,7 +222,7 @@ func (p *partition) acquireRecords(f *fetch, demand inflight.Demand, read replic
 
 	if len(deliveries) == 0 {
 		span.Release()
-		signal(f.wakeup) // The batches may have been aborted, and other records may follow them.
+		notifyWithoutBlocking(f.wakeup) // The batches may have been aborted, and other records may follow them.
 		return nil, logstore.Span{}, nil
 	}
 	first := headers[inflight.BatchIndexOf(batches, deliveries[0].First)]

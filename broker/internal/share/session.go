@@ -121,7 +121,7 @@ func (s *Session) removeLocked() {
 // member no longer waits for that response.
 func (s *Session) replaceFetchLocked(next *fetch) {
 	if s.fetch != nil {
-		signal(s.fetch.wakeup)
+		notifyWithoutBlocking(s.fetch.wakeup)
 	}
 	s.fetch = next
 }

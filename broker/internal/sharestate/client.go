@@ -117,9 +117,9 @@ func removeRepeatedPartitions(requests []share.Request) []share.Request {
 	})
 }
 
-// Reject builds the response to a share coordinator request, such as ReadShareGroupState, with the
+// NewErrorResponse builds the response to a share coordinator request, such as ReadShareGroupState, with the
 // same error for all partitions.
-func Reject(req kmsg.Request, code int16, message string) kmsg.Response {
+func NewErrorResponse(req kmsg.Request, code int16, message string) kmsg.Response {
 	requests := splitRequest(req)
 	results := make([]share.Result, len(requests))
 	for i := range results {

@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// executeForTopics executes requests. It returns an error code for each topic in which a partition has failed.
-func (c *Client) executeForTopics(ctx context.Context, requests []share.Request) map[[16]byte]int16 {
+// executeAndCollectTopicErrors executes requests. It returns an error code for each topic in which a partition has failed.
+func (c *Client) executeAndCollectTopicErrors(ctx context.Context, requests []share.Request) map[[16]byte]int16 {
 	codes := map[[16]byte]int16{}
 	for i, result := range c.executeAll(ctx, requests) {
 		if result.ErrorCode == 0 {
@@ -43,7 +43,7 @@ func (c *Client) Initialize(ctx context.Context, in sharegroup.Initialization) (
 			})
 		}
 	}
-	codes := c.executeForTopics(ctx, requests)
+	codes := c.executeAndCollectTopicErrors(ctx, requests)
 	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializationResult{Initialization: in, Errors: codes})
 	if err == nil && !current.(bool) {
 		err = coordinator.ErrUnavailable
@@ -63,7 +63,7 @@ func (c *Client) deleteStates(ctx context.Context, in sharegroup.Deletion) (code
 			requests = append(requests, share.Request{Operation: share.Delete, Key: share.Key{Group: in.Group, TopicID: topicID, Partition: partition}})
 		}
 	}
-	codes = c.executeForTopics(ctx, requests)
+	codes = c.executeAndCollectTopicErrors(ctx, requests)
 	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeletionResult{Deletion: in, Errors: codes})
 	return codes, err
 }

@@ -30,9 +30,9 @@ func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Re
 	return c.sendRequest(ctx, node, req, true)
 }
 
-// ask sends a request directly to a node and returns the response as type R. It ignores the version
+// sendTypedRequest sends a request directly to a node and returns the response as type R. It ignores the version
 // limits in Config.MaxVersions.
-func ask[R kmsg.Response](ctx context.Context, c *Cluster, node int, req kmsg.Request) (R, error) {
+func sendTypedRequest[R kmsg.Response](ctx context.Context, c *Cluster, node int, req kmsg.Request) (R, error) {
 	resp, err := c.sendRequest(ctx, node, req, false)
 	typed, _ := resp.(R) // It is nil after an error.
 	return typed, err
@@ -135,7 +135,7 @@ func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, 
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, entry)
-	resp, err := ask[*kmsg.CreateTopicsResponse](ctx, c, c.chooseNode(), req)
+	resp, err := sendTypedRequest[*kmsg.CreateTopicsResponse](ctx, c, c.chooseNode(), req)
 	if err == nil {
 		err = errorWithMessage(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
 	}
@@ -149,7 +149,7 @@ func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, 
 func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}
-	resp, err := ask[*kmsg.DeleteTopicsResponse](ctx, c, c.chooseNode(), req)
+	resp, err := sendTypedRequest[*kmsg.DeleteTopicsResponse](ctx, c, c.chooseNode(), req)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	}

@@ -52,7 +52,7 @@ func (s *skippedTime) skippedSince(t time.Time) (skipped time.Duration) {
 // Advance moves the clock of groups, transactions and retention forward immediately. The cluster
 // behaves as if all clients were idle during the skipped time.
 func (c *Cluster) Advance(ctx context.Context, d time.Duration) error {
-	return c.changeNodes(nil, func(nodes []*node) (err error) {
+	return c.withNodesLocked(nil, func(nodes []*node) (err error) {
 		at, earlier, total := time.Now(), slices.Clip(c.clock.list()), c.clock.skippedSince(time.Time{})
 		if d < 0 || d > maxSkippedTime-total || len(earlier) >= maxTimeSkips {
 			return fmt.Errorf("cannot skip %v: between two resets, time can only go forward, at most %d times and by 100 years", d, maxTimeSkips)

@@ -76,9 +76,9 @@ func startCluster(cfg Config, from *Snapshot) (*Cluster, error) {
 // midnight of 2000-01-01.
 func inSynctestBubble() bool { return time.Now().Year() < 2020 }
 
-// changeNodes takes the lock c.nodesLock and calls change with the given nodes, or with all nodes if ids is
+// withNodesLocked takes the lock c.nodesLock and calls change with the given nodes, or with all nodes if ids is
 // empty.
-func (c *Cluster) changeNodes(ids []int, change func([]*node) error) error {
+func (c *Cluster) withNodesLocked(ids []int, change func([]*node) error) error {
 	if err := c.cfg.checkNodeIDs(ids...); err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ type Config struct {
 	Nodes        int
 	Settings     map[string]string
 	NodeSettings map[int]map[string]string // They override Settings.
-	// Listeners are the client listeners of node 1. The other nodes get higher ports; see portStep.
+	// Listeners are the client listeners of node 1. The other nodes get higher ports; see portDistanceBetweenNodes.
 	// Default: one listener on a free port of 127.0.0.1.
 	Listeners []broker.ClientListener
 	// Advertise holds one HOST:PORT for each node: the advertised address of its first listener. It
@@ -112,9 +112,9 @@ func (cfg *Config) checkNodeIDs(ids ...int) error {
 	return nil
 }
 
-// portStep returns the distance between the ports of two consecutive nodes. It is the smallest distance
+// portDistanceBetweenNodes returns the distance between the ports of two consecutive nodes. It is the smallest distance
 // at which no two listeners get the same port.
-func (cfg *Config) portStep() int {
+func (cfg *Config) portDistanceBetweenNodes() int {
 	for step := 1; ; step++ {
 		collides := false
 		for _, a := range cfg.Listeners {

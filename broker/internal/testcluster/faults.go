@@ -29,7 +29,7 @@ func (c *Cluster) isInMemory() bool { return !c.cfg.Disk && c.cfg.Dir == "" }
 // crash. It breaks the connections first, so that a node cannot acknowledge data that is
 // missing from the copy.
 func (c *Cluster) crash(ids []int, mode vfs.CrashMode) error {
-	return c.changeNodes(ids, func(nodes []*node) error {
+	return c.withNodesLocked(ids, func(nodes []*node) error {
 		for _, n := range nodes {
 			c.isolateNode(n)
 		}
@@ -43,12 +43,12 @@ func (c *Cluster) crash(ids []int, mode vfs.CrashMode) error {
 
 // Stop shuts nodes down as SIGTERM would.
 func (c *Cluster) Stop(ids ...int) error {
-	return c.changeNodes(ids, func(nodes []*node) error { return c.stop(nodes, nil) })
+	return c.withNodesLocked(ids, func(nodes []*node) error { return c.stop(nodes, nil) })
 }
 
 // Restart starts nodes with their data. It first shuts down those that are running.
 func (c *Cluster) Restart(ids ...int) error {
-	return c.changeNodes(ids, func(nodes []*node) error {
+	return c.withNodesLocked(ids, func(nodes []*node) error {
 		if err := c.stop(nodes, nil); err != nil {
 			return err
 		}

@@ -93,7 +93,7 @@ func (c *Cluster) DescribeNodes() []NodeState {
 
 // ListTopics returns the sorted names of all topics except the internal ones.
 func (c *Cluster) ListTopics(ctx context.Context) ([]string, error) {
-	resp, err := ask[*kmsg.MetadataResponse](ctx, c, c.chooseNode(), kmsg.NewPtrMetadataRequest())
+	resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, c.chooseNode(), kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (c *Cluster) DescribeTopic(ctx context.Context, topic string) (TopicState, 
 func (c *Cluster) DescribeGroup(ctx context.Context, group string) (GroupState, error) {
 	var failure error
 	for _, node := range c.servingNodesOrFirst() {
-		resp, err := ask[*kmsg.ListGroupsResponse](ctx, c, node, kmsg.NewPtrListGroupsRequest())
+		resp, err := sendTypedRequest[*kmsg.ListGroupsResponse](ctx, c, node, kmsg.NewPtrListGroupsRequest())
 		if err != nil || resp.ErrorCode != 0 {
 			if failure = err; err == nil {
 				failure = kerr.ErrorForCode(resp.ErrorCode)
@@ -163,7 +163,7 @@ func (c *Cluster) readGroupMembers(ctx context.Context, node int, g *GroupState)
 	case "streams":
 		req = &kmsg.StreamsGroupDescribeRequest{Groups: ids}
 	}
-	resp, err := ask[kmsg.Response](ctx, c, node, req)
+	resp, err := sendTypedRequest[kmsg.Response](ctx, c, node, req)
 	var code int16
 	switch r := resp.(type) {
 	case *kmsg.DescribeGroupsResponse:
@@ -183,11 +183,11 @@ func (c *Cluster) readGroupOffsets(ctx context.Context, node int, g *GroupState)
 		return c.readShareGroupOffsets(ctx, node, g)
 	}
 	req := &kmsg.OffsetFetchRequest{Groups: []kmsg.OffsetFetchRequestGroup{{Group: g.Group, MemberEpoch: -1}}}
-	resp, err := ask[*kmsg.OffsetFetchResponse](ctx, c, node, req)
+	resp, err := sendTypedRequest[*kmsg.OffsetFetchResponse](ctx, c, node, req)
 	if err != nil {
 		return err
 	}
-	metadata, err := ask[*kmsg.MetadataResponse](ctx, c, node, kmsg.NewPtrMetadataRequest())
+	metadata, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, node, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (c *Cluster) readGroupOffsets(ctx context.Context, node int, g *GroupState)
 
 func (c *Cluster) readShareGroupOffsets(ctx context.Context, node int, g *GroupState) error {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: g.Group}}}
-	resp, err := ask[*kmsg.DescribeShareGroupOffsetsResponse](ctx, c, node, req)
+	resp, err := sendTypedRequest[*kmsg.DescribeShareGroupOffsetsResponse](ctx, c, node, req)
 	if err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (c *Cluster) readShareGroupOffsets(ctx context.Context, node int, g *GroupS
 func (c *Cluster) DescribeTransaction(ctx context.Context, id string) (TransactionState, error) {
 	var failure error = NotFoundError("no node knows the transactional id " + id)
 	for _, node := range c.servingNodesOrFirst() {
-		resp, err := ask[*kmsg.DescribeTransactionsResponse](ctx, c, node, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}})
+		resp, err := sendTypedRequest[*kmsg.DescribeTransactionsResponse](ctx, c, node, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}})
 		if err != nil {
 			failure = err
 		} else if t := resp.TransactionStates[0]; t.ErrorCode == 0 {

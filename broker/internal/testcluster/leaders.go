@@ -99,7 +99,7 @@ func (c *Cluster) Controller(ctx context.Context, timeout time.Duration) (id int
 		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
 	}}
 	err = retryUntilSuccess(ctx, timeout, func(ctx context.Context) error {
-		resp, err := ask[*kmsg.DescribeQuorumResponse](ctx, c, c.chooseNode(), req)
+		resp, err := sendTypedRequest[*kmsg.DescribeQuorumResponse](ctx, c, c.chooseNode(), req)
 		if err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 	}
 	var previous map[string]int32
 	for _, id := range alive {
-		resp, err := ask[*kmsg.MetadataResponse](ctx, c, int(id), kmsg.NewPtrMetadataRequest())
+		resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, int(id), kmsg.NewPtrMetadataRequest())
 		if err != nil {
 			return err
 		}

@@ -101,7 +101,7 @@ func (m *memoryNetwork) close() { m.blockConnections() }
 // while the broker is down. While the broker is down, it resets new connections.
 type tcpNetwork struct {
 	listener  *net.TCPListener
-	accepting gate
+	accepting pauseGate
 	done      chan struct{}
 
 	mu struct {

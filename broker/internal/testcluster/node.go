@@ -27,7 +27,7 @@ type node struct {
 	ports   []clientPort // One for each of Config.Listeners.
 	storage nodeStorage  // Guarded by Cluster.nodesLock.
 	admin   atomic.Pointer[http.Handler]
-	pause   gate // Shut while the node is paused.
+	pause   pauseGate // Shut while the node is paused.
 }
 
 // clientPort is a client listener of one node. Its ports are already chosen, so none of them is 0.
@@ -50,7 +50,7 @@ func (c *Cluster) createNodes() error {
 		n := &node{id: i + 1}
 		c.nodes = append(c.nodes, n)
 		for _, l := range c.cfg.Listeners {
-			port, err := openClientPort(l, i*c.cfg.portStep(), c.cfg.MemoryNetwork || inSynctestBubble())
+			port, err := openClientPort(l, i*c.cfg.portDistanceBetweenNodes(), c.cfg.MemoryNetwork || inSynctestBubble())
 			if err != nil {
 				return fmt.Errorf("listener %s of node %d: %w", l.Name, n.id, err)
 			}

@@ -9,23 +9,23 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
-// gate lets goroutines wait while it is shut. The zero value is open. It is safe for concurrent use.
-type gate struct {
+// pauseGate lets goroutines wait while it is shut. The zero value is open. It is safe for concurrent use.
+type pauseGate struct {
 	opened atomic.Pointer[chan struct{}] // Nil while the gate is open.
 }
 
-func (g *gate) shut() { g.opened.CompareAndSwap(nil, new(make(chan struct{}))) }
+func (g *pauseGate) shut() { g.opened.CompareAndSwap(nil, new(make(chan struct{}))) }
 
-func (g *gate) isShut() bool { return g.opened.Load() != nil }
+func (g *pauseGate) isShut() bool { return g.opened.Load() != nil }
 
-func (g *gate) open() {
+func (g *pauseGate) open() {
 	if opened := g.opened.Swap(nil); opened != nil {
 		close(*opened)
 	}
 }
 
 // wait returns true when the gate is open, or false if ctx ends or abort is closed first.
-func (g *gate) wait(ctx context.Context, abort <-chan struct{}) bool {
+func (g *pauseGate) wait(ctx context.Context, abort <-chan struct{}) bool {
 	opened := g.opened.Load()
 	if opened == nil {
 		return true
@@ -42,7 +42,7 @@ func (g *gate) wait(ctx context.Context, abort <-chan struct{}) bool {
 // pausableHandler holds the requests of clients and their responses while a node is paused.
 type pausableHandler struct {
 	next  server.Handler
-	pause *gate
+	pause *pauseGate
 }
 
 // Serve implements server.Handler.
@@ -81,7 +81,7 @@ func (c *Cluster) Resume(ids ...int) error {
 }
 
 func (c *Cluster) changeRunningNodes(ids []int, change func(*node)) error {
-	return c.changeNodes(ids, func(nodes []*node) error {
+	return c.withNodesLocked(ids, func(nodes []*node) error {
 		for _, n := range nodes {
 			if c.runningBrokerOfNode(n.id) != nil {
 				change(n)

@@ -77,7 +77,7 @@ func (c *Cluster) writeBatch(ctx context.Context, topic string, id [16]byte, par
 	req.Topics = []kmsg.ProduceRequestTopic{{
 		Topic: topic, TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: records}},
 	}}
-	resp, err := ask[*kmsg.ProduceResponse](ctx, c, leader, req)
+	resp, err := sendTypedRequest[*kmsg.ProduceResponse](ctx, c, leader, req)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (c *Cluster) readTopicMetadataOnNode(ctx context.Context, node int, topic s
 	rt := kmsg.NewMetadataRequestTopic()
 	rt.Topic = &topic
 	req.Topics = append(req.Topics, rt)
-	resp, err := ask[*kmsg.MetadataResponse](ctx, c, node, req)
+	resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, node, req)
 	if err != nil {
 		return kmsg.MetadataResponseTopic{}, err
 	}
@@ -192,7 +192,7 @@ func (c *Cluster) listOffset(ctx context.Context, node int, topic string, partit
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	for {
-		resp, err := ask[*kmsg.ListOffsetsResponse](ctx, c, node, req)
+		resp, err := sendTypedRequest[*kmsg.ListOffsetsResponse](ctx, c, node, req)
 		if err != nil {
 			return 0, err
 		}
@@ -222,7 +222,7 @@ func (c *Cluster) fetch(ctx context.Context, node int, q RecordQuery, id [16]byt
 	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes, rp.CurrentLeaderEpoch = partition, from, 16<<20, -1
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
-	r, err := ask[*kmsg.FetchResponse](ctx, c, node, req)
+	r, err := sendTypedRequest[*kmsg.FetchResponse](ctx, c, node, req)
 	if err != nil {
 		return kmsg.FetchResponseTopicPartition{}, err
 	}

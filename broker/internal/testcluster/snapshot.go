@@ -30,7 +30,7 @@ func (c *Cluster) Snapshot() (s *Snapshot, err error) {
 	if !c.isInMemory() {
 		return nil, errors.New("snapshots need a cluster with data in memory")
 	}
-	err = c.changeNodes(nil, func(nodes []*node) error {
+	err = c.withNodesLocked(nil, func(nodes []*node) error {
 		var disks []*vfs.Mem
 		for _, n := range nodes {
 			disks = append(disks, n.storage.mem)
@@ -74,7 +74,7 @@ func (c *Cluster) Reset(advertise ...string) error {
 	if err := c.setAdvertisedAddresses(advertise); err != nil {
 		return err
 	}
-	return c.changeNodes(nil, func([]*node) error { return c.startWithData(nil) })
+	return c.withNodesLocked(nil, func([]*node) error { return c.startWithData(nil) })
 }
 
 // Restore is like Reset, but the nodes get the data of a snapshot.
@@ -82,7 +82,7 @@ func (c *Cluster) Restore(s *Snapshot) error {
 	if !c.isInMemory() || s.cfg.ClusterID != c.cfg.ClusterID || s.cfg.Nodes != c.cfg.Nodes {
 		return errors.New("the snapshot is from another cluster; fork it instead")
 	}
-	return c.changeNodes(nil, func([]*node) error { return c.startWithData(s) })
+	return c.withNodesLocked(nil, func([]*node) error { return c.startWithData(s) })
 }
 
 // startWithData replaces the running brokers with new ones. They start with the snapshot's data, or

@@ -21,9 +21,9 @@ var lockScenarios = []scenario.Scenario{
 	{ID: "share.renew.disabled", Says: "A group can forbid renewals.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testRenewalDisabled},
 }
 
-// shortLock returns a short lock duration that the broker allows, and the group setting for it.
+// shortLockDuration returns a short lock duration that the broker allows, and the group setting for it.
 // The lock is long enough that a slow machine can answer a request before it expires.
-func shortLock(t *scenario.T) (time.Duration, string) {
+func shortLockDuration(t *scenario.T) (time.Duration, string) {
 	millis, err := strconv.Atoi(t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "group.share.min.record.lock.duration.ms"))
 	if err != nil {
 		millis = 15_000 // Kafka's default.
@@ -33,7 +33,7 @@ func shortLock(t *scenario.T) (time.Duration, string) {
 }
 
 func testLockExpires(t *scenario.T) {
-	duration, setting := shortLock(t)
+	duration, setting := shortLockDuration(t)
 	first := newQueue(t, 1, setting).produce(3).join()
 	began, second := time.Now(), first.newMember()
 	first.acquire("0-2#1")
@@ -45,7 +45,7 @@ func testLockExpires(t *scenario.T) {
 }
 
 func testLockOfLastDeliveryExpires(t *scenario.T) {
-	_, setting := shortLock(t)
+	_, setting := shortLockDuration(t)
 	m := newMemberWithRecords(t, 1, setting, "share.delivery.count.limit=2")
 	m.acknowledge(ack(0, 0, release))
 	m.acquire("0#2")
@@ -54,7 +54,7 @@ func testLockOfLastDeliveryExpires(t *scenario.T) {
 }
 
 func testRenewalExtendsLock(t *scenario.T) {
-	duration, setting := shortLock(t)
+	duration, setting := shortLockDuration(t)
 	m := newMemberWithRecords(t, 1, setting)
 	t.Sleep(500 * time.Millisecond)
 	renewed := time.Now()

@@ -86,7 +86,7 @@ func testTopicDeletedDuringSession(t *scenario.T) {
 // records that it acquires. Like a real client, it then accepts those records and acknowledges all
 // other acquired offsets as gaps.
 func (m *member) requireDeliveredOffsets(want ...int64) {
-	p := m.acquireThrough(slices.Max(want))
+	p := m.acquireUpToOffset(slices.Max(want))
 	var stored, delivered []int64
 	for _, batch := range m.t.DecodeBatches(p.Records) {
 		if batch.Attrs&scenario.AttrControl == 0 {

@@ -176,9 +176,9 @@ func (m *member) acquire(want string, options ...fetchOption) fetchedPartition {
 	return p
 }
 
-// acquireThrough fetches until the member has acquired the given offset, and returns the records of
+// acquireUpToOffset fetches until the member has acquired the given offset, and returns the records of
 // all these fetches.
-func (m *member) acquireThrough(offset int64) (sum fetchedPartition) {
+func (m *member) acquireUpToOffset(offset int64) (sum fetchedPartition) {
 	for !containsOffset(sum.AcquiredRecords, offset) {
 		p := m.fetchUntilAcquired()
 		sum.AcquiredRecords, sum.Records = append(sum.AcquiredRecords, p.AcquiredRecords...), append(sum.Records, p.Records...)

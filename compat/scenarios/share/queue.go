@@ -33,14 +33,14 @@ func newQueueOnTopic(t *scenario.T, topic string, groupSettings ...string) *queu
 	}
 	q := &queue{t: t, group: t.NewGroupID(), topic: topic, partitions: int32(len(t.PartitionMetadata(topic)))}
 	defaults := []string{"share.auto.offset.reset=earliest"}
-	if q.setting("share.assignment.interval.ms") != "" { // Newer releases wait a second between two assignments.
+	if q.readGroupSetting("share.assignment.interval.ms") != "" { // Newer releases wait a second between two assignments.
 		defaults = append(defaults, "share.assignment.interval.ms=0")
 	}
 	q.configure(append(defaults, groupSettings...)...)
 	return q
 }
 
-func (q *queue) setting(name string) string {
+func (q *queue) readGroupSetting(name string) string {
 	return q.t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, q.group, name)
 }
 

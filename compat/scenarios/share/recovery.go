@@ -58,7 +58,7 @@ func testNoOffsetResetAfterRestart(t *scenario.T) {
 	m.newMember().acquire("2-3#1")
 }
 
-func followerOrSkip(t *scenario.T) int32 {
+func findFollowerOrSkipTest(t *scenario.T) int32 {
 	if len(t.DefaultReplicas()) < 2 {
 		t.SkipNotApplicable("the cluster has only one broker")
 	}
@@ -66,7 +66,7 @@ func followerOrSkip(t *scenario.T) int32 {
 }
 
 func testShareFetchFromFollower(t *scenario.T) {
-	leader, follower := t.NodeID(), followerOrSkip(t)
+	leader, follower := t.NodeID(), findFollowerOrSkipTest(t)
 	q := newQueue(t, 1).join().queue
 	t.UseBroker(follower)
 	m := q.newMember()
@@ -78,7 +78,7 @@ func testShareFetchFromFollower(t *scenario.T) {
 }
 
 func testStatesFollowLeader(t *scenario.T) {
-	follower := followerOrSkip(t)
+	follower := findFollowerOrSkipTest(t)
 	m := newMemberWithMixedStates(t)
 	t.MoveLeaders(m.topic, follower)
 	t.RunOnBroker(follower, func() {

@@ -37,7 +37,7 @@ type (
 	stateRange = kmsg.WriteShareGroupStateRequestTopicPartitionStateBatch
 )
 
-func storedRange(first, last int64, deliveries int16, state int8) stateRange {
+func newStateRange(first, last int64, deliveries int16, state int8) stateRange {
 	return stateRange{FirstOffset: first, LastOffset: last, DeliveryCount: deliveries, DeliveryState: state}
 }
 
@@ -167,18 +167,18 @@ func testLifeOfState(t *scenario.T) {
 
 func testWrittenRangesAreMerged(t *scenario.T) {
 	s := newInitializedState(t)
-	s.write(0, 0, storedRange(5, 9, 2, stateAvailable), storedRange(0, 4, 2, stateAvailable))
+	s.write(0, 0, newStateRange(5, 9, 2, stateAvailable), newStateRange(0, 4, 2, stateAvailable))
 	s.requireState("start 0, 0-9#2 state 0")
-	s.write(0, 0, storedRange(2, 3, 2, stateArchived), storedRange(8, 11, 1, stateAcknowledged))
-	s.write(0, 0, storedRange(3, 4, 2, stateArchiving))
+	s.write(0, 0, newStateRange(2, 3, 2, stateArchived), newStateRange(8, 11, 1, stateAcknowledged))
+	s.write(0, 0, newStateRange(3, 4, 2, stateArchiving))
 	s.requireState("start 0, 0-1#2 state 0, 2-3#2 state 4, 4-4#2 state 3, 5-9#2 state 0, 10-11#1 state 2")
 }
 
 func testStartOffsetOnlyRises(t *scenario.T) {
 	s := newInitializedState(t)
-	s.write(0, 7, storedRange(1, 2, 1, stateArchived), storedRange(4, 8, 1, stateAcknowledged))
+	s.write(0, 7, newStateRange(1, 2, 1, stateArchived), newStateRange(4, 8, 1, stateAcknowledged))
 	s.write(6, 3)
-	s.write(2, 9, storedRange(3, 3, 1, stateAvailable))
+	s.write(2, 9, newStateRange(3, 3, 1, stateAvailable))
 	s.write(6, 1)
 	s.requireState("start 6, 6-8#1 state 2")
 	scenario.RequireEqual(t, "completed deliveries", s.readSummary().DeliveryCompleteCount, 3)
@@ -195,7 +195,7 @@ func testLeaderEpochFences(t *scenario.T) {
 
 func testStateEpochFences(t *scenario.T) {
 	s := newInitializedState(t)
-	s.write(5, 1, storedRange(7, 7, 1, stateArchived))
+	s.write(5, 1, newStateRange(7, 7, 1, stateArchived))
 	t.RequireNoErrorCode("initialize again", s.initialize(4, 2))
 	t.RequireErrorCode("an older initialization", s.initialize(3, 9), kerr.FencedStateEpoch)
 	t.RequireErrorCode("an older write", s.tryWrite(stateWrite{StateEpoch: 3, StartOffset: 9}), kerr.FencedStateEpoch)

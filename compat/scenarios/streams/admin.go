@@ -138,7 +138,7 @@ func testRestartDuringRevocation(t *scenario.T) {
 	t.WaitUntil("the loaded group", func() bool { return !scenario.IsCoordinatorBusy(describeGroup(t, app.group).ErrorCode) })
 	b.heartbeat()
 	b.requireTaskCounts(0, 0)
-	app.stabilize(a, b)
+	app.heartbeatUntilStable(a, b)
 	b.requireTaskCounts(1, 0)
 	scenario.RequireEqual(t, "epoch", a.MemberEpoch, epoch)
 }

@@ -92,8 +92,8 @@ func (a *application) requireState(want string) {
 	scenario.RequireEqual(a.t, "state", a.describe().State, want)
 }
 
-// stabilize sends heartbeats until all members of the group have their target assignment.
-func (a *application) stabilize(members ...*member) {
+// heartbeatUntilStable sends heartbeats until all members of the group have their target assignment.
+func (a *application) heartbeatUntilStable(members ...*member) {
 	a.t.WaitUntil("a stable group", func() bool {
 		for _, m := range members {
 			m.heartbeat()
@@ -124,7 +124,7 @@ func (a *application) newMember(id string) *member {
 // start adds a member to a group that has the given members, and waits until the group is stable.
 func (a *application) start(id string, others ...*member) *member {
 	m := a.newMember(id)
-	a.stabilize(append(others, m)...)
+	a.heartbeatUntilStable(append(others, m)...)
 	return m
 }
 

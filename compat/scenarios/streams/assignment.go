@@ -79,7 +79,7 @@ func testAssignmentInterval(t *scenario.T) {
 	b.waitForStatus(assignmentDelayed, "Assignment delayed due to the configured assignment interval.")
 	scenario.RequireEqual(t, "epoch of the new member", b.MemberEpoch, a.MemberEpoch)
 	app.configure("streams.assignment.interval.ms=100")
-	app.stabilize(a, b)
+	app.heartbeatUntilStable(a, b)
 	b.requireTaskCounts(1, 0)
 }
 
@@ -90,9 +90,9 @@ func testStateOnDiskAttractsTask(t *scenario.T) {
 	b := app.start("b", a)
 	c := app.start("c", a, b)
 	b.TaskOffsets, c.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "0", Offset: 5}}, []kmsg.TaskOffset{{SubtopologyID: "0", Offset: 9}}
-	app.stabilize(a, b, c)
+	app.heartbeatUntilStable(a, b, c)
 	a.leave()
-	app.stabilize(b, c)
+	app.heartbeatUntilStable(b, c)
 	c.requireTaskCounts(1, 0)
 	c.TaskOffsets = slices.Repeat(c.TaskOffsets, 2)
 	c.requireError(kerr.InvalidRequest, "duplicate entry for subtopology 0 and partition 0")
@@ -104,7 +104,7 @@ func testNoWarmupTasks(t *scenario.T) {
 	a, b := app.start("a"), app.newMember("b")
 	a.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "0", Offset: 1e9}, {SubtopologyID: "0", Partition: 1, Offset: 1e9}}
 	a.TaskEndOffsets = a.TaskOffsets
-	app.stabilize(a, b)
+	app.heartbeatUntilStable(a, b)
 	b.requireTaskCounts(1, 0)
 }
 

@@ -141,7 +141,7 @@ func testRebalanceTimeout(t *scenario.T) {
 	app := newApplication(t, 2)
 	a, b := app.newMember("a"), app.newMember("b")
 	a.RebalanceTimeoutMillis = 200
-	app.stabilize(a)
+	app.heartbeatUntilStable(a)
 	b.heartbeat()
 	a.heartbeat()
 	b.waitForActiveTasks("0_0", "0_1")
@@ -180,7 +180,7 @@ func testShutdownWhileLeaving(t *scenario.T) {
 func startStaticMember(app *application) (running, successor *member) {
 	running, successor = app.newMember("old"), app.newMember("new")
 	running.InstanceID, successor.InstanceID, successor.ProcessID = new("instance"), new("instance"), running.ProcessID
-	app.stabilize(running)
+	app.heartbeatUntilStable(running)
 	return running, successor
 }
 

@@ -55,7 +55,7 @@ func testCommitWithOldEpoch(t *scenario.T) {
 	t.RequireErrorCode("lost task", a.commit(9, app.input, moved, old), kerr.StaleMemberEpoch)
 	t.RequireErrorCode("other topic", a.commit(9, t.NewTopic(1), 0, old), kerr.StaleMemberEpoch)
 	b.leave()
-	app.stabilize(a)
+	app.heartbeatUntilStable(a)
 	t.RequireErrorCode("task that came back", a.commit(9, app.input, moved, old), kerr.StaleMemberEpoch)
 }
 
@@ -126,7 +126,7 @@ func testMigrationFromClassic(t *scenario.T) {
 	t.RequireNoErrorCode("commit", classic.CommitOffset(8, app.input, 5))
 	m.requireError(kerr.GroupIDNotFound, "is not a streams group.")
 	t.RequireNoErrorCode("LeaveGroup", classic.Leave())
-	app.stabilize(m)
+	app.heartbeatUntilStable(m)
 	app.requireOffset(5)
 }
 

@@ -86,7 +86,7 @@ func testStaleTopology(t *scenario.T) {
 	app := newApplication(t, 1)
 	a := app.newMember("a")
 	a.Topology.Epoch = 2
-	app.stabilize(a)
+	app.heartbeatUntilStable(a)
 	app.newMember("b").waitForStatus(staleTopology, "The member's topology epoch 0 is behind the group's topology epoch 2.")
 }
 

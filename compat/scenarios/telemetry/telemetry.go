@@ -17,7 +17,7 @@ import (
 // All lists all scenarios of this package.
 var All = []scenario.Scenario{
 	{ID: "telemetry.instance.new-id", Says: "The broker gives each new client an instance id, and tells it how to push.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testNewInstanceID},
-	{ID: "telemetry.instance.own-id", Says: "A client keeps an instance id that the broker has not seen before.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testOwnInstanceID},
+	{ID: "telemetry.instance.own-id", Says: "A client keeps an instance id that the broker has not seen before.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testClientChosenInstanceID},
 	{ID: "telemetry.instance.throttled", Says: "A client that asks for its subscription twice within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscribeTooEarly},
 	{ID: "telemetry.push.throttled", Says: "The first push may come at any time, but a second one within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushTooEarly},
 	{ID: "telemetry.push.terminating", Says: "The final push of a client is not throttled, and no push may follow it.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testTerminatingPush},
@@ -35,8 +35,8 @@ var All = []scenario.Scenario{
 // emptyMetrics is a valid OpenTelemetry MetricsData message with one empty resource.
 var emptyMetrics = []byte{0x0a, 0}
 
-// instance is a client that has asked for its subscription.
-type instance struct {
+// clientInstance is a client that has asked for its subscription.
+type clientInstance struct {
 	t            *scenario.T
 	conn         *scenario.Conn
 	subscription *kmsg.GetTelemetrySubscriptionsResponse
@@ -46,18 +46,18 @@ func getSubscription(t *scenario.T, conn *scenario.Conn, id [16]byte) *kmsg.GetT
 	return scenario.RoundTripOnConn[*kmsg.GetTelemetrySubscriptionsResponse](t, conn, 0, &kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: id})
 }
 
-func newInstance(t *scenario.T, conn *scenario.Conn) *instance {
-	in := &instance{t, conn, getSubscription(t, conn, [16]byte{})}
+func newInstance(t *scenario.T, conn *scenario.Conn) *clientInstance {
+	in := &clientInstance{t, conn, getSubscription(t, conn, [16]byte{})}
 	t.RequireNoErrorCode("GetTelemetrySubscriptions", in.subscription.ErrorCode)
 	return in
 }
 
-func (in *instance) subscribeAgain() *kmsg.GetTelemetrySubscriptionsResponse {
+func (in *clientInstance) subscribeAgain() *kmsg.GetTelemetrySubscriptionsResponse {
 	return getSubscription(in.t, in.conn, in.subscription.ClientInstanceID)
 }
 
 // push sends metrics and returns the error code.
-func (in *instance) push(changes ...func(*kmsg.PushTelemetryRequest)) int16 {
+func (in *clientInstance) push(changes ...func(*kmsg.PushTelemetryRequest)) int16 {
 	req := &kmsg.PushTelemetryRequest{ClientInstanceID: in.subscription.ClientInstanceID, SubscriptionID: in.subscription.SubscriptionID, Metrics: emptyMetrics}
 	for _, change := range changes {
 		change(req)
@@ -73,7 +73,7 @@ func addSubscription(t *scenario.T, clientIDPattern string, settings ...string) 
 
 // waitForRequestedMetrics creates client instances until the broker requests exactly the given
 // metric prefixes, and returns the last instance. The prefixes must be sorted.
-func waitForRequestedMetrics(t *scenario.T, clientID string, prefixes ...string) (in *instance) {
+func waitForRequestedMetrics(t *scenario.T, clientID string, prefixes ...string) (in *clientInstance) {
 	conn := t.DialWithClientID(clientID)
 	t.WaitUntil(fmt.Sprintf("a subscription to %v", prefixes), func() bool {
 		in = newInstance(t, conn)
@@ -89,7 +89,7 @@ func testNewInstanceID(t *scenario.T) {
 	scenario.RequireEqualLists(t, "compression types", first.AcceptedCompressionTypes, []int8{scenario.CodecZstd, scenario.CodecLz4, scenario.CodecGzip, scenario.CodecSnappy})
 }
 
-func testOwnInstanceID(t *scenario.T) {
+func testClientChosenInstanceID(t *scenario.T) {
 	id := [16]byte([]byte(rand.Text()))
 	resp := getSubscription(t, t.Conn(), id)
 	t.RequireNoErrorCode("GetTelemetrySubscriptions", resp.ErrorCode)

@@ -23,18 +23,18 @@ func Simple(g Group, assignable PartitionSet) map[string]PartitionSet {
 		}
 	}
 	if len(subscribed) > 0 && g.allSubscribeToSameTopics() {
-		sharePartitions(members, subscribed, target)
+		assignSharedPartitions(members, subscribed, target)
 		return target
 	}
 	for topic, partitions := range subscribed {
-		sharePartitions(subscribers[topic], PartitionSet{topic: partitions}, target)
+		assignSharedPartitions(subscribers[topic], PartitionSet{topic: partitions}, target)
 	}
 	return target
 }
 
-// partitionSharing holds the working state while partitions are assigned to members that all
+// shareAssignmentBuilder holds the working state while partitions are assigned to members that all
 // subscribe to the same topics.
-type partitionSharing struct {
+type shareAssignmentBuilder struct {
 	members             []Member
 	partitions          PartitionSet
 	topics              []TopicID // The topics of partitions, sorted.
@@ -48,11 +48,11 @@ type sharedPartition struct {
 	number int32
 }
 
-// sharePartitions distributes the partitions among the members and adds the result to the target
+// assignSharedPartitions distributes the partitions among the members and adds the result to the target
 // map. There must be at least one member and one partition.
-func sharePartitions(members []Member, partitions PartitionSet, target map[string]PartitionSet) {
+func assignSharedPartitions(members []Member, partitions PartitionSet, target map[string]PartitionSet) {
 	count := partitions.Len()
-	s := partitionSharing{
+	s := shareAssignmentBuilder{
 		members: members, partitions: partitions, topics: partitions.Topics(),
 		membersPerPartition: (len(members) + count - 1) / count,
 		readers:             map[sharedPartition][]int{}, loads: make([]int, len(members)),
@@ -80,13 +80,13 @@ func sharePartitions(members []Member, partitions PartitionSet, target map[strin
 	}
 }
 
-func (s *partitionSharing) addReader(p sharedPartition, member int) {
+func (s *shareAssignmentBuilder) addReader(p sharedPartition, member int) {
 	s.readers[p] = append(s.readers[p], member)
 	s.loads[member]++
 }
 
 // keepPreviousPartitions gives a member its previous partitions, until it has maxLoad partitions.
-func (s *partitionSharing) keepPreviousPartitions(member, maxLoad int) {
+func (s *shareAssignmentBuilder) keepPreviousPartitions(member, maxLoad int) {
 	for _, topic := range s.topics {
 		for _, n := range s.members[member].Assigned[topic] {
 			p := sharedPartition{topic, n}
@@ -98,7 +98,7 @@ func (s *partitionSharing) keepPreviousPartitions(member, maxLoad int) {
 	}
 }
 
-func (s *partitionSharing) findLeastLoadedMember(except []int) int {
+func (s *shareAssignmentBuilder) findLeastLoadedMember(except []int) int {
 	best := -1
 	for i, load := range s.loads {
 		if (best < 0 || load < s.loads[best]) && !slices.Contains(except, i) {

@@ -50,7 +50,7 @@ type InitializedPartitionsRequest struct{ Group string }
 
 func (gs *Groups) listInitializedPartitions(id string) assign.PartitionSet {
 	if g := gs.groups[id]; g != nil {
-		return g.partitions.initializedSet()
+		return g.partitions.initializedPartitions()
 	}
 	return nil
 }
@@ -165,5 +165,5 @@ func (gs *Groups) beginGroupDeletion(c group.Call, id string) Deletion {
 		// state would fence a new group with the same id.
 		return Deletion{ErrorCode: kerr.NonEmptyGroup.Code}
 	}
-	return gs.beginDeletion(c, g, g.partitions.sortedTopicIDs(func(stateTopic) bool { return true }))
+	return gs.beginDeletion(c, g, g.partitions.sortedTopicIDs(func(topicInitState) bool { return true }))
 }

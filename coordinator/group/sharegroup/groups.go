@@ -50,12 +50,12 @@ type shareGroup struct {
 	topicsHash             int64
 	members                map[string]member
 	target                 map[string]assign.PartitionSet // By member id.
-	partitions             statePartitions
+	partitions             partitionsWithState
 
 	// The remaining fields are not in the log.
 
 	// calls holds the last call to the share coordinator for each topic.
-	calls map[assign.TopicID]stateCall
+	calls map[assign.TopicID]shareCoordinatorCall
 	// settledMetadataVersion is the cluster metadata version at which the group was last found up to
 	// date. Heartbeats skip the group-wide checks while this version is current. Every log record of
 	// the group resets it to 0.
@@ -77,7 +77,7 @@ type member struct {
 func newShareGroup(id string) *shareGroup {
 	return &shareGroup{
 		id: id, epoch: 1, assignmentEpoch: 1, members: map[string]member{}, target: map[string]assign.PartitionSet{},
-		partitions: statePartitions{}, calls: map[assign.TopicID]stateCall{},
+		partitions: partitionsWithState{}, calls: map[assign.TopicID]shareCoordinatorCall{},
 	}
 }
 
@@ -108,8 +108,8 @@ func (g *shareGroup) subscribedTopicNames() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// newDraft returns a copy in which a request can compute the group's next state.
-func (g *shareGroup) newDraft() *shareGroup {
+// cloneForUpdate returns a copy in which a request can compute the group's next state.
+func (g *shareGroup) cloneForUpdate() *shareGroup {
 	draft := *g
 	draft.members = maps.Clone(g.members)
 	return &draft

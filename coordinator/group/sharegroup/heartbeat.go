@@ -120,7 +120,7 @@ func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, re
 	}
 	next, newSubscription := g, !slices.Equal(m.topics, old.topics)
 	if version := c.Cluster().Version(); newSubscription || g.settledMetadataVersion != version {
-		next = g.newDraft()
+		next = g.cloneForUpdate()
 		next.members[id] = m
 		if gs.updateGroup(c, next, newSubscription) {
 			g.settledMetadataVersion = version
@@ -202,7 +202,7 @@ func (g *shareGroup) computeTargetAssignment(c group.Call) {
 		}
 		input.Members = append(input.Members, m)
 	}
-	g.target, g.assignmentEpoch = assign.Simple(input, g.partitions.initializedSet()), g.epoch
+	g.target, g.assignmentEpoch = assign.Simple(input, g.partitions.initializedPartitions()), g.epoch
 	for _, m := range input.Members {
 		if m.Assigned == nil || !m.Assigned.Equal(g.target[m.ID]) {
 			c.Write(targetAssignmentRecord(g.id, m.ID, g.target[m.ID]))
@@ -215,7 +215,7 @@ func (g *shareGroup) computeTargetAssignment(c group.Call) {
 
 // removeMember removes a member. The next heartbeat of another member computes a new assignment.
 func (g *shareGroup) removeMember(c group.Call, id string) {
-	draft := g.newDraft()
+	draft := g.cloneForUpdate()
 	delete(draft.members, id)
 	c.Write(memberTombstones(g.id, id)...)
 	c.Write(groupEpochRecord(g.id, g.epoch+1, c.TopicsHash(draft.subscribedTopicNames())))

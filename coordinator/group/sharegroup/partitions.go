@@ -14,21 +14,21 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// statePartitions lists, by topic, the partitions for which the share coordinator may have stored
+// partitionsWithState lists, by topic, the partitions for which the share coordinator may have stored
 // this group's progress.
-type statePartitions map[assign.TopicID]stateTopic
+type partitionsWithState map[assign.TopicID]topicInitState
 
-// stateTopic records which partitions of a topic have state at the share coordinator. Its lists are
+// topicInitState records which partitions of a topic have state at the share coordinator. Its lists are
 // sorted and never modified in place. While a partition's start offset is being altered, it is
 // listed as both initializing and initialized.
-type stateTopic struct {
+type topicInitState struct {
 	name                      string
 	initializing, initialized []int32
 	deleting                  bool
 }
 
 // sortedTopicIDs returns the ids of the topics for which wanted is true.
-func (p statePartitions) sortedTopicIDs(wanted func(stateTopic) bool) (ids []assign.TopicID) {
+func (p partitionsWithState) sortedTopicIDs(wanted func(topicInitState) bool) (ids []assign.TopicID) {
 	for id, topic := range p {
 		if wanted(topic) {
 			ids = append(ids, id)
@@ -38,7 +38,7 @@ func (p statePartitions) sortedTopicIDs(wanted func(stateTopic) bool) (ids []ass
 	return ids
 }
 
-func (p statePartitions) initializedSet() assign.PartitionSet {
+func (p partitionsWithState) initializedPartitions() assign.PartitionSet {
 	set := assign.PartitionSet{}
 	for id, topic := range p {
 		if len(topic.initialized) > 0 {
@@ -52,15 +52,15 @@ func sortedUnion(a, b []int32) []int32 {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
-// stateCall is a call to the share coordinator that initializes or deletes states of one topic.
-type stateCall struct {
+// shareCoordinatorCall is a call to the share coordinator that initializes or deletes states of one topic.
+type shareCoordinatorCall struct {
 	epoch    int32     // The group epoch at which the call began.
 	deadline time.Time // Until then, heartbeats begin no other call. It is zero after the call has ended.
 }
 
 func (gs *Groups) markStateCallRunning(c group.Call, g *shareGroup, topic assign.TopicID) {
 	earlier := g.calls[topic]
-	g.calls[topic] = stateCall{epoch: g.epoch, deadline: c.Now().Add(gs.cfg.RetryInterval)}
+	g.calls[topic] = shareCoordinatorCall{epoch: g.epoch, deadline: c.Now().Add(gs.cfg.RetryInterval)}
 	c.OnRejected(func(int16) { g.calls[topic] = earlier })
 }
 
@@ -121,7 +121,7 @@ func (gs *Groups) beginInitialization(c group.Call, g *shareGroup, offsets Start
 	next := maps.Clone(g.partitions)
 	for id, partitions := range offsets {
 		topic, _ := c.Cluster().TopicByID(id)
-		next[id] = stateTopic{
+		next[id] = topicInitState{
 			name: topic.Name, initialized: next[id].initialized,
 			initializing: sortedUnion(next[id].initializing, slices.Collect(maps.Keys(partitions))),
 		}
@@ -155,7 +155,7 @@ func (gs *Groups) finishInitialization(c group.Call, result InitializationResult
 			next[id], changed = topic, true
 		}
 		if failed || len(topic.initializing) == 0 {
-			g.calls[id] = stateCall{epoch: result.StateEpoch}
+			g.calls[id] = shareCoordinatorCall{epoch: result.StateEpoch}
 		}
 	}
 	if changed {
@@ -196,7 +196,7 @@ func (gs *Groups) beginDeletion(c group.Call, g *shareGroup, topics []assign.Top
 	}
 	next := maps.Clone(g.partitions)
 	for _, id := range topics {
-		next[id] = stateTopic{name: next[id].name, deleting: true}
+		next[id] = topicInitState{name: next[id].name, deleting: true}
 		gs.markStateCallRunning(c, g, id)
 	}
 	if len(topics) > 0 {

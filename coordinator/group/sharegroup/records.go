@@ -53,9 +53,9 @@ func currentAssignmentRecord(groupID, memberID string, m member) coordinator.Rec
 	return coordinator.Record{Key: flex.Key(keyCurrentAssignment, groupID, memberID), Value: flex.EndStruct(v)}
 }
 
-func statePartitionsRecord(groupID string, p statePartitions) coordinator.Record {
+func statePartitionsRecord(groupID string, p partitionsWithState) coordinator.Record {
 	v := flex.NewValue()
-	appendTopics := func(wanted func(stateTopic) bool, appendRest func(stateTopic)) {
+	appendTopics := func(wanted func(topicInitState) bool, appendRest func(topicInitState)) {
 		ids := p.sortedTopicIDs(wanted)
 		v = kbin.AppendCompactArrayLen(v, len(ids))
 		for _, id := range ids {
@@ -64,15 +64,15 @@ func statePartitionsRecord(groupID string, p statePartitions) coordinator.Record
 			v = flex.EndStruct(v)
 		}
 	}
-	appendTopics(func(t stateTopic) bool { return len(t.initializing) > 0 }, func(t stateTopic) { v = flex.AppendInt32s(v, t.initializing) })
-	appendTopics(func(t stateTopic) bool { return len(t.initialized) > 0 }, func(t stateTopic) { v = flex.AppendInt32s(v, t.initialized) })
-	appendTopics(func(t stateTopic) bool { return t.deleting }, func(stateTopic) {})
+	appendTopics(func(t topicInitState) bool { return len(t.initializing) > 0 }, func(t topicInitState) { v = flex.AppendInt32s(v, t.initializing) })
+	appendTopics(func(t topicInitState) bool { return len(t.initialized) > 0 }, func(t topicInitState) { v = flex.AppendInt32s(v, t.initialized) })
+	appendTopics(func(t topicInitState) bool { return t.deleting }, func(topicInitState) {})
 	return coordinator.Record{Key: flex.Key(keyStatePartitions, groupID), Value: flex.EndStruct(v)}
 }
 
-func readStatePartitions(v *flex.Reader) statePartitions {
-	p := statePartitions{}
-	readTopics := func(readRest func(*stateTopic)) {
+func readStatePartitions(v *flex.Reader) partitionsWithState {
+	p := partitionsWithState{}
+	readTopics := func(readRest func(*topicInitState)) {
 		v.ReadArray(func() {
 			id := v.Uuid()
 			topic := p[id]
@@ -86,9 +86,9 @@ func readStatePartitions(v *flex.Reader) statePartitions {
 		v.ReadArray(func() { list = append(list, v.Int32()) })
 		return sortedUnion(list, nil)
 	}
-	readTopics(func(t *stateTopic) { t.initializing = readNumbers() })
-	readTopics(func(t *stateTopic) { t.initialized = readNumbers() })
-	readTopics(func(t *stateTopic) { t.deleting = true })
+	readTopics(func(t *topicInitState) { t.initializing = readNumbers() })
+	readTopics(func(t *topicInitState) { t.initialized = readNumbers() })
+	readTopics(func(t *topicInitState) { t.deleting = true })
 	return p
 }
 
@@ -152,7 +152,7 @@ func (g *shareGroup) replayValue(recordType int16, memberID string, v *flex.Read
 		g.members[memberID] = m
 	case keyStatePartitions:
 		g.partitions = readStatePartitions(v)
-		maps.DeleteFunc(g.calls, func(id assign.TopicID, _ stateCall) bool {
+		maps.DeleteFunc(g.calls, func(id assign.TopicID, _ shareCoordinatorCall) bool {
 			_, known := g.partitions[id]
 			return !known
 		})
@@ -179,6 +179,6 @@ func (gs *Groups) replayTombstone(recordType int16, groupID, memberID string) {
 		delete(g.target, memberID)
 	case keyCurrentAssignment: // The member's tombstone follows, or a new assignment.
 	case keyStatePartitions:
-		g.partitions = statePartitions{}
+		g.partitions = partitionsWithState{}
 	}
 }

@@ -78,7 +78,7 @@ func (c *Coordinator) OnTimer(call group.Call, key any) {
 	u := c.beginUpdate(call, g)
 	if timer.kind == initialDelayTimer {
 		if u.inInitialDelay = false; u.plan != nil && !u.IsEmpty() {
-			u.updateTargets()
+			u.updateTargetAssignment()
 		}
 	} else if m, ok := g.members[timer.member]; ok {
 		u.removeMember(m, string(timer.kind)+" timeout")

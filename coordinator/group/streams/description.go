@@ -25,9 +25,9 @@ const (
 	sinkNode      = 3
 )
 
-// descriptionState holds the graph of an application's processors, which tools show (KIP-1331).
+// topologyDescriptionState holds the graph of an application's processors, which tools show (KIP-1331).
 // Kafka has no record for it, so a new coordinator asks a member to upload it again.
-type descriptionState struct {
+type topologyDescriptionState struct {
 	// upload is the request in which a member sent the topology description, or nil. It is stored in
 	// encoded form, because the decoded form can use much more memory.
 	upload      []byte
@@ -38,7 +38,7 @@ type descriptionState struct {
 // tryRequestUpload reports whether to ask a member for the topology description now. After
 // returning true it returns false for a while, so that other members do not upload the same
 // description.
-func (d *descriptionState) tryRequestUpload(now time.Time) bool {
+func (d *topologyDescriptionState) tryRequestUpload(now time.Time) bool {
 	if d.upload != nil || now.Before(d.nextRequest) {
 		return false
 	}
@@ -48,7 +48,7 @@ func (d *descriptionState) tryRequestUpload(now time.Time) bool {
 }
 
 // decodeUpload returns the description, or nil if no member has uploaded it.
-func (d *descriptionState) decodeUpload() *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription {
+func (d *topologyDescriptionState) decodeUpload() *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription {
 	var req kmsg.StreamsGroupTopologyDescriptionUpdateRequest
 	if d.upload == nil || req.ReadFrom(d.upload) != nil {
 		return nil

@@ -67,7 +67,7 @@ type transientState struct {
 	shutdownRequester string // A member id. The request lasts until the group is empty.
 	endpointsEpoch    int32  // Changes whenever an endpoint or the tasks of its member change.
 	reportedOffsets   map[string]taskOffsets
-	description       descriptionState
+	description       topologyDescriptionState
 }
 
 // taskOffsets holds a member's positions in its changelogs, and the ends of these changelogs.

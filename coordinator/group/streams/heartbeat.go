@@ -133,7 +133,7 @@ func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req 
 	if err := u.acceptTopology(req.Topology); err != nil {
 		return err
 	}
-	if err := u.refreshPlan(); err != nil {
+	if err := u.refreshTopologyPlan(); err != nil {
 		return err
 	}
 	if err := validateReportedTasks(req, u.plan); err != nil {
@@ -151,7 +151,7 @@ func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req 
 		u.inInitialDelay = true
 		call.SetTimer(timerKey{kind: initialDelayTimer, group: u.id}, delay)
 	}
-	delayed := u.updateTargets()
+	delayed := u.updateTargetAssignment()
 	m = u.reconcileMember(m, owned)
 	u.noteShutdownRequest(req)
 	u.fillHeartbeatReply(reply, req, before, m, owned)

@@ -26,7 +26,7 @@ type simulation struct {
 	// compacted holds the newest record for each key, in the order of the log.
 	compacted []coordinator.Record
 	// lastRuns holds the last time that a client ran each active task.
-	lastRuns map[taskCopy]taskRun
+	lastRuns map[taskWithRole]taskRun
 	// finishedRuns holds the runs after which another client got the task.
 	finishedRuns []taskRun
 }
@@ -41,7 +41,7 @@ type taskRun struct {
 func TestGroupInvariants(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			s := &simulation{testShard: newTestShard(), t: t, rand: rand.New(rand.NewPCG(seed, 0)), lastRuns: map[taskCopy]taskRun{}}
+			s := &simulation{testShard: newTestShard(), t: t, rand: rand.New(rand.NewPCG(seed, 0)), lastRuns: map[taskWithRole]taskRun{}}
 			s.OnEvent = s.compactLog
 			for i := range 5 {
 				s.clients = append(s.clients, newTestClient(strconv.Itoa(i), strconv.Itoa(i/2)))
@@ -98,14 +98,14 @@ func (s *simulation) checkOwnership() {
 		clear(s.lastRuns)
 		return
 	}
-	owners := map[taskCopy][]*testClient{}
+	owners := map[taskWithRole][]*testClient{}
 	for _, c := range s.clients {
 		if _, ok := g.members[c.MemberID]; !ok {
 			continue // The client does not know yet that it was removed.
 		}
 		for task := range c.listOwnedTasks() {
 			for r := range roleCount {
-				for _, other := range owners[taskCopy{task.Task, r}] {
+				for _, other := range owners[taskWithRole{task.Task, r}] {
 					if *other.ProcessID == *c.ProcessID || r == active && task.role == active {
 						s.t.Fatalf("members %s and %s both own task %v", c.MemberID, other.MemberID, task)
 					}
@@ -123,7 +123,7 @@ func (s *simulation) checkOwnership() {
 	}
 }
 
-func (s *simulation) recordRun(g *streamsGroup, c *testClient, task taskCopy) {
+func (s *simulation) recordRun(g *streamsGroup, c *testClient, task taskWithRole) {
 	commit := group.OffsetCommit{MemberID: c.MemberID, Epoch: c.MemberEpoch, Version: 9, Partitions: map[string][]int32{"in": {task.Partition}}}
 	if code := g.ValidateOffsetCommit(commit); code != 0 {
 		s.t.Fatalf("the owner's commit %+v fails with error code %d", commit, code)

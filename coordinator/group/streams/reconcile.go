@@ -52,8 +52,8 @@ func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAss
 		case blocked.contains(wanted):
 			next.state = awaitingRelease
 		case wanted.role == active:
-			delete(next.assigned, taskCopy{wanted.Task, standby})
-			delete(next.assigned, taskCopy{wanted.Task, warmup})
+			delete(next.assigned, taskWithRole{wanted.Task, standby})
+			delete(next.assigned, taskWithRole{wanted.Task, warmup})
 			next.assigned[wanted] = g.targetEpoch
 		default:
 			next.assigned[wanted] = 0
@@ -68,7 +68,7 @@ func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAss
 func splitKeptAndRevokedTasks(assigned, target, blocked taskSet) (kept, revoked taskSet) {
 	kept, revoked = make(taskSet), make(taskSet)
 	for held, since := range assigned {
-		wanted, stays := target.findCopy(held.Task)
+		wanted, stays := target.findTaskInAnyRole(held.Task)
 		switch {
 		case stays && (wanted == held || wanted.role == active): // A copy stays as it is until it becomes active.
 			kept[held] = since
@@ -96,7 +96,7 @@ func (g *streamsGroup) findBlockedTasks(m member) taskSet {
 		}
 		for _, tasks := range []taskSet{other.assigned, other.revoking} {
 			for held := range tasks {
-				wanted, ok := target.findCopy(held.Task)
+				wanted, ok := target.findTaskInAnyRole(held.Task)
 				if ok && (other.processID == m.processID || held.role == active && wanted.role == active) {
 					blocked[wanted] = 0
 				}

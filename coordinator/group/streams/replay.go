@@ -120,11 +120,11 @@ func readTasks(r *flex.Reader, defaultEpoch int32) taskSet {
 	tasks := make(taskSet)
 	for taskRole := range roleCount {
 		r.ReadArray(func() {
-			subtopology, partitions := r.CompactString(), readValues(r, r.Int32)
+			subtopology, partitions := r.CompactString(), readValueArray(r, r.Int32)
 			var epochs []int32
 			r.ReadTaggedFields(func(tag uint32, field *flex.Reader) {
 				if tag == tagTaskEpochs {
-					epochs = readValues(field, field.Int32)
+					epochs = readValueArray(field, field.Int32)
 				}
 			})
 			for i, n := range partitions {
@@ -149,10 +149,10 @@ func readTopology(r *flex.Reader) *topology.Topology {
 func readSubtopology(r *flex.Reader) topology.Subtopology {
 	return topology.Subtopology{
 		SubtopologyID:           r.CompactString(),
-		SourceTopics:            readValues(r, r.CompactString),
-		SourceTopicRegex:        readValues(r, r.CompactString),
+		SourceTopics:            readValueArray(r, r.CompactString),
+		SourceTopicRegex:        readValueArray(r, r.CompactString),
 		StateChangelogTopics:    readStructs(r, readTopicInfo),
-		RepartitionSinkTopics:   readValues(r, r.CompactString),
+		RepartitionSinkTopics:   readValueArray(r, r.CompactString),
 		RepartitionSourceTopics: readStructs(r, readTopicInfo),
 		CopartitionGroups:       readStructs(r, readCopartitionGroup),
 	}
@@ -160,7 +160,7 @@ func readSubtopology(r *flex.Reader) topology.Subtopology {
 
 func readCopartitionGroup(r *flex.Reader) topology.CopartitionGroup {
 	return topology.CopartitionGroup{
-		SourceTopics: readValues(r, r.Int16), SourceTopicRegex: readValues(r, r.Int16), RepartitionSourceTopics: readValues(r, r.Int16),
+		SourceTopics: readValueArray(r, r.Int16), SourceTopicRegex: readValueArray(r, r.Int16), RepartitionSourceTopics: readValueArray(r, r.Int16),
 	}
 }
 
@@ -188,10 +188,10 @@ func readStruct[T any](r *flex.Reader, readFields func(*flex.Reader) T) T {
 }
 
 func readStructs[T any](r *flex.Reader, readFields func(*flex.Reader) T) []T {
-	return readValues(r, func() T { return readStruct(r, readFields) })
+	return readValueArray(r, func() T { return readStruct(r, readFields) })
 }
 
-func readValues[T any](r *flex.Reader, readElement func() T) (list []T) {
+func readValueArray[T any](r *flex.Reader, readElement func() T) (list []T) {
 	r.ReadArray(func() { list = append(list, readElement()) })
 	return list
 }

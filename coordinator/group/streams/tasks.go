@@ -18,8 +18,8 @@ const (
 	roleCount
 )
 
-// taskCopy is a task together with its role: active, standby or warm-up.
-type taskCopy struct {
+// taskWithRole is a task together with its role: active, standby or warm-up.
+type taskWithRole struct {
 	topology.Task
 
 	role role
@@ -28,7 +28,7 @@ type taskCopy struct {
 // taskSet is a set of tasks, each with its role: active, standby or warm-up. In a member's current
 // assignment, an active task maps to the epoch in which the member got it (KIP-1251). All other
 // values are 0.
-type taskSet map[taskCopy]int32
+type taskSet map[taskWithRole]int32
 
 // parseOwnedTasks returns the tasks that a member reports, or nil if the heartbeat has no report.
 func parseOwnedTasks(req *kmsg.StreamsGroupHeartbeatRequest) taskSet {
@@ -46,11 +46,11 @@ func parseOwnedTasks(req *kmsg.StreamsGroupHeartbeatRequest) taskSet {
 	return owned
 }
 
-func newTaskCopy(subtopology string, partition int32, r role) taskCopy {
-	return taskCopy{topology.Task{Subtopology: subtopology, Partition: partition}, r}
+func newTaskCopy(subtopology string, partition int32, r role) taskWithRole {
+	return taskWithRole{topology.Task{Subtopology: subtopology, Partition: partition}, r}
 }
 
-func (s taskSet) contains(c taskCopy) bool {
+func (s taskSet) contains(c taskWithRole) bool {
 	_, ok := s[c]
 	return ok
 }
@@ -68,14 +68,14 @@ func (s taskSet) isSubsetOf(other taskSet) bool { return s.countCommonTasks(othe
 
 func (s taskSet) hasSameTasks(other taskSet) bool { return len(s) == len(other) && s.isSubsetOf(other) }
 
-// findCopy looks up a task in the set and returns it with its role: active, standby or warm-up.
-func (s taskSet) findCopy(t topology.Task) (taskCopy, bool) {
+// findTaskInAnyRole looks up a task in the set and returns it with its role: active, standby or warm-up.
+func (s taskSet) findTaskInAnyRole(t topology.Task) (taskWithRole, bool) {
 	for r := range roleCount {
-		if c := (taskCopy{t, r}); s.contains(c) {
+		if c := (taskWithRole{t, r}); s.contains(c) {
 			return c, true
 		}
 	}
-	return taskCopy{}, false
+	return taskWithRole{}, false
 }
 
 // listTasks returns the sorted tasks that have one of the roles.

@@ -72,7 +72,7 @@ func (u *groupUpdate) writeCurrentAssignment(m member) {
 	u.members[m.id] = m
 }
 
-func (u *groupUpdate) writeTarget(memberID string, tasks taskSet) {
+func (u *groupUpdate) writeTargetAssignment(memberID string, tasks taskSet) {
 	u.addRecords(encodeTargetRecord(u.id, memberID, tasks))
 	u.targets[memberID] = tasks
 }
@@ -130,14 +130,14 @@ func (u *groupUpdate) replaceStaticMember(m member, newID string) member {
 	}
 	m.id, m.epoch, m.previousEpoch = newID, epochJoin, epochJoin
 	u.writeMemberMetadata(m)
-	u.writeTarget(m.id, target)
+	u.writeTargetAssignment(m.id, target)
 	u.writeCurrentAssignment(m)
 	return m
 }
 
-// refreshPlan recomputes the task counts and the missing internal topics if the topics that the
+// refreshTopologyPlan recomputes the task counts and the missing internal topics if the topics that the
 // topology uses have changed.
-func (u *groupUpdate) refreshPlan() *group.APIError {
+func (u *groupUpdate) refreshTopologyPlan() *group.APIError {
 	cluster := u.call.Cluster()
 	if u.plan != nil && u.planVersion == cluster.Version() {
 		return nil
@@ -163,9 +163,9 @@ func (u *groupUpdate) refreshPlan() *group.APIError {
 	return nil
 }
 
-// updateTargets computes a new target assignment if the group epoch has increased. If a configured
+// updateTargetAssignment computes a new target assignment if the group epoch has increased. If a configured
 // delay postpones the assignment, it returns a status with the reason.
-func (u *groupUpdate) updateTargets() *topology.Status {
+func (u *groupUpdate) updateTargetAssignment() *topology.Status {
 	nowMs := u.call.Now().UnixMilli()
 	switch ageMs := nowMs - u.targetTimeMs; { // The age is negative if the clock was set back.
 	case u.inInitialDelay:
@@ -179,13 +179,13 @@ func (u *groupUpdate) updateTargets() *topology.Status {
 	for i, assignment := range u.runAssignor(ids) {
 		target := make(taskSet)
 		for _, t := range assignment.Active {
-			target[taskCopy{t, active}] = 0
+			target[taskWithRole{t, active}] = 0
 		}
 		for _, t := range assignment.Standby {
-			target[taskCopy{t, standby}] = 0
+			target[taskWithRole{t, standby}] = 0
 		}
 		if old, ok := u.targets[ids[i]]; !ok || !old.hasSameTasks(target) {
-			u.writeTarget(ids[i], target)
+			u.writeTargetAssignment(ids[i], target)
 		}
 	}
 	u.writeTargetEpoch(nowMs)

@@ -81,12 +81,12 @@ func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks
 		}
 		next = a.Last + 1
 	}
-	w.modifyRanges(ranges, func(i int, e *entry) {
+	w.modifyRanges(ranges, func(i int, e *rangeWithStatus) {
 		if types[i] == Renew {
 			e.lockExpiry = now + rules.LockDuration
 			return
 		}
-		e.change = change{stage: changeQueued, target: rules.stateAfter(types[i], e.deliveries), byMember: true, rejected: types[i] == Reject}
+		e.change = pendingChange{stage: changeQueued, target: rules.stateAfterAck(types[i], e.deliveries), byMember: true, rejected: types[i] == Reject}
 		queued = true
 	})
 	w.compact()
@@ -102,15 +102,15 @@ func (w *Window) checkOwner(member string, a Acknowledgement) error {
 		return fmt.Errorf("%w: offset %d is past the acquired records", ErrInvalidAcknowledgement, a.Last)
 	}
 	for _, e := range findOverlappingEntries(w.entries, Range{a.First, a.Last + 1}) {
-		if !e.isSettledIn(Acquired) || e.owner != member {
+		if !e.hasStableState(Acquired) || e.owner != member {
 			return fmt.Errorf("%w: the member does not hold the lock of offset %d, which may have expired", ErrRecordState, max(e.First, a.First))
 		}
 	}
 	return nil
 }
 
-// stateAfter returns the state of a record after an acknowledgement that ends its lock.
-func (r Rules) stateAfter(ackType int8, deliveries int16) State {
+// stateAfterAck returns the state of a record after an acknowledgement that ends its lock.
+func (r Rules) stateAfterAck(ackType int8, deliveries int16) State {
 	switch {
 	case ackType == Accept:
 		return Acknowledged
@@ -124,19 +124,19 @@ func (r Rules) stateAfter(ackType int8, deliveries int16) State {
 
 // ReleaseMemberLocks queues the release of all records of a member, and reports whether there are any.
 func (w *Window) ReleaseMemberLocks(rules Rules, member string) bool {
-	return w.releaseLocks(rules, func(e *entry) bool { return e.owner == member })
+	return w.releaseLocks(rules, func(e *rangeWithStatus) bool { return e.owner == member })
 }
 
 // ReleaseExpiredLocks queues the release of all records with expired locks, and reports whether
 // there are any.
 func (w *Window) ReleaseExpiredLocks(now time.Duration, rules Rules) bool {
-	return w.releaseLocks(rules, func(e *entry) bool { return e.lockExpiry <= now })
+	return w.releaseLocks(rules, func(e *rangeWithStatus) bool { return e.lockExpiry <= now })
 }
 
-func (w *Window) releaseLocks(rules Rules, matches func(*entry) bool) (queued bool) {
+func (w *Window) releaseLocks(rules Rules, matches func(*rangeWithStatus) bool) (queued bool) {
 	for i := range w.entries {
-		if e := &w.entries[i]; e.isSettledIn(Acquired) && matches(e) {
-			e.change = change{stage: changeQueued, target: rules.stateAfter(Release, e.deliveries)}
+		if e := &w.entries[i]; e.hasStableState(Acquired) && matches(e) {
+			e.change = pendingChange{stage: changeQueued, target: rules.stateAfterAck(Release, e.deliveries)}
 			queued = true
 		}
 	}
@@ -147,7 +147,7 @@ func (w *Window) releaseLocks(rules Rules, matches func(*entry) bool) (queued bo
 // NextLockExpiry returns when ReleaseExpiredLocks must be called next, or false if there are no locks.
 func (w *Window) NextLockExpiry() (earliest time.Duration, found bool) {
 	for i := range w.entries {
-		if e := &w.entries[i]; e.isSettledIn(Acquired) && (!found || e.lockExpiry < earliest) {
+		if e := &w.entries[i]; e.hasStableState(Acquired) && (!found || e.lockExpiry < earliest) {
 			earliest, found = e.lockExpiry, true
 		}
 	}

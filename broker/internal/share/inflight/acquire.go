@@ -69,7 +69,7 @@ func (w *Window) OffsetsToRead(rules Rules, maxRecords int64) Range {
 // consecutive in the log, and there must be at least one. As in Kafka, the result includes control
 // records and compacted offsets between the batches, which the member acknowledges as gaps.
 func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches []Batch) []Delivery {
-	a := acquisition{Demand: demand, maxDeliveries: rules.MaxDeliveries, batches: batches, remaining: demand.MaxRecords}
+	a := acquisitionPlan{Demand: demand, maxDeliveries: rules.MaxDeliveries, batches: batches, remaining: demand.MaxRecords}
 	rest := Range{max(batches[0].First, w.start), batches[len(batches)-1].End}
 	if room := w.remainingCapacity(rules); room > 0 {
 		a.remaining = min(a.remaining, room)
@@ -95,9 +95,9 @@ func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches 
 	return w.lockPlannedRecords(now+rules.LockDuration, &a)
 }
 
-// acquisition lists the records that one call of Acquire will lock for a member. Acquire completes
+// acquisitionPlan lists the records that one call of Acquire will lock for a member. Acquire completes
 // the plan before it changes any state.
-type acquisition struct {
+type acquisitionPlan struct {
 	Demand
 	maxDeliveries int16
 	batches       []Batch
@@ -109,7 +109,7 @@ type acquisition struct {
 
 // planFirstDelivery chooses records for the member from the start of an offset range that has never
 // been delivered.
-func (a *acquisition) planFirstDelivery(free Range) {
+func (a *acquisitionPlan) planFirstDelivery(free Range) {
 	exact := Range{free.First, free.First + min(free.Len(), a.remaining)}
 	first, last := BatchIndexOf(a.batches, exact.First), BatchIndexOf(a.batches, exact.End-1)
 	chunk := Range{free.First, min(free.End, max(exact.End, a.batches[last].End))}
@@ -135,9 +135,9 @@ func (a *acquisition) planFirstDelivery(free Range) {
 // A record that crashes its consumer must not use up the delivery attempts of nearby records. So
 // once half of the attempts are used, the chunk is delivered separately, in smaller pieces each
 // time. In the last attempt, each record is delivered alone.
-func (a *acquisition) planRedelivery(part Range, entries []entry) {
+func (a *acquisitionPlan) planRedelivery(part Range, entries []rangeWithStatus) {
 	threshold := max(2, (a.maxDeliveries+1)/2)
-	hasFailedOften := func(e entry) bool { return e.state == Available && e.deliveries >= threshold }
+	hasFailedOften := func(e rangeWithStatus) bool { return e.state == Available && e.deliveries >= threshold }
 	if slices.ContainsFunc(entries, hasFailedOften) {
 		defer func() { a.remaining = 0 }()
 		if len(a.planned) > 0 {
@@ -167,17 +167,17 @@ func (a *acquisition) planRedelivery(part Range, entries []entry) {
 	}
 }
 
-func (a *acquisition) addToPlan(r Range) {
+func (a *acquisitionPlan) addToPlan(r Range) {
 	a.planned = append(a.planned, r)
 	a.remaining -= r.Len()
 }
 
 // lockPlannedRecords locks the records that were chosen for a member, and returns their offset
 // ranges. It archives the records of aborted transactions instead of delivering them.
-func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisition) (deliveries []Delivery) {
+func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisitionPlan) (deliveries []Delivery) {
 	if n := len(a.newChunks); n > 0 {
 		w.extendTo(a.newChunks[n-1].End)
-		w.modifyRanges(a.newChunks, func(i int, e *entry) { e.chunk = a.newChunks[i] })
+		w.modifyRanges(a.newChunks, func(i int, e *rangeWithStatus) { e.chunk = a.newChunks[i] })
 	}
 	var aborted []Range
 	for _, b := range a.batches {
@@ -186,7 +186,7 @@ func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisition) (deliv
 		}
 	}
 	w.modifyRanges(aborted, archiveIfAvailable)
-	w.modifyRanges(a.planned, func(_ int, e *entry) {
+	w.modifyRanges(a.planned, func(_ int, e *rangeWithStatus) {
 		if e.state == Available {
 			e.state, e.owner, e.lockExpiry = Acquired, a.Member, expiry
 			e.deliveries++
@@ -197,7 +197,7 @@ func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisition) (deliv
 	return deliveries
 }
 
-func archiveIfAvailable(_ int, e *entry) {
+func archiveIfAvailable(_ int, e *rangeWithStatus) {
 	if e.state == Available {
 		e.state = Archived
 	}

@@ -59,8 +59,8 @@ func (r Range) intersect(other Range) Range {
 	return Range{max(r.First, other.First), min(r.End, other.End)}
 }
 
-// entry is a range of offsets that have the same status.
-type entry struct {
+// rangeWithStatus is a range of offsets that have the same status.
+type rangeWithStatus struct {
 	Range
 	status
 }
@@ -74,11 +74,13 @@ type status struct {
 	deliveries int16
 	state      State
 	rejected   bool // In the state Archiving: a member rejected the record.
-	change     change
+	change     pendingChange
 }
 
-// isSettledIn reports whether the offsets have the given state and no change is under way.
-func (s *status) isSettledIn(state State) bool { return s.state == state && s.change.stage == noChange }
+// hasStableState reports whether the offsets have the given state and no change is under way.
+func (s *status) hasStableState(state State) bool {
+	return s.state == state && s.change.stage == noChange
+}
 
 // Window is the delivery state of one partition for one share group. It is not safe for concurrent
 // use.
@@ -89,7 +91,7 @@ func (s *status) isSettledIn(state State) bool { return s.state == state && s.ch
 // the number of records.
 type Window struct {
 	start, end int64
-	entries    []entry
+	entries    []rangeWithStatus
 }
 
 // Restore rebuilds a Window from the state that the share coordinator has stored. The ranges must
@@ -107,7 +109,7 @@ func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
 		// The stored state does not say why a record goes to the dead-letter topic. As Kafka does, assume
 		// that a consumer rejected the record if it has not reached the delivery limit.
 		rejected := s.State == Archiving && s.Deliveries < rules.MaxDeliveries
-		w.entries = append(w.entries, entry{s.Range, status{chunk: s.Range, deliveries: s.Deliveries, state: s.State, rejected: rejected}})
+		w.entries = append(w.entries, rangeWithStatus{s.Range, status{chunk: s.Range, deliveries: s.Deliveries, state: s.State, rejected: rejected}})
 		w.end = s.End
 	}
 	w.compact()
@@ -117,15 +119,15 @@ func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
 // IsIdle reports whether no record is locked by a member or waits to be copied to the dead-letter
 // topic. An idle Window may be discarded.
 func (w *Window) IsIdle() bool {
-	return !slices.ContainsFunc(w.entries, func(e entry) bool { return e.state == Acquired || e.state == Archiving })
+	return !slices.ContainsFunc(w.entries, func(e rangeWithStatus) bool { return e.state == Acquired || e.state == Archiving })
 }
 
 // SkipDeletedOffsets archives the offsets before the start of the log, even if a member has
 // acquired them. Deleted records cannot be redelivered, so they would keep the group's start offset
 // from advancing.
 func (w *Window) SkipDeletedOffsets(logStart int64) {
-	w.skipOffsets(Range{0, logStart}, func(_ int, e *entry) {
-		if e.state == Available || e.isSettledIn(Acquired) {
+	w.skipOffsets(Range{0, logStart}, func(_ int, e *rangeWithStatus) {
+		if e.state == Available || e.hasStableState(Acquired) {
 			e.state = Archived
 		}
 	})
@@ -136,7 +138,7 @@ func (w *Window) SkipCompactedOffsets(gap Range) { w.skipOffsets(gap, archiveIfA
 
 // skipOffsets archives a range of offsets that has no records. The change is not sent to the share
 // coordinator, because the next leader will see the same gap in the log.
-func (w *Window) skipOffsets(gap Range, archive func(int, *entry)) {
+func (w *Window) skipOffsets(gap Range, archive func(int, *rangeWithStatus)) {
 	if gap.End <= max(gap.First, w.start) {
 		return
 	}
@@ -148,20 +150,20 @@ func (w *Window) skipOffsets(gap Range, archive func(int, *entry)) {
 // extendTo adds offsets that were never delivered to the end of the window.
 func (w *Window) extendTo(end int64) {
 	if end > w.end {
-		w.entries = append(w.entries, entry{Range: Range{w.end, end}})
+		w.entries = append(w.entries, rangeWithStatus{Range: Range{w.end, end}})
 		w.end = end
 	}
 }
 
 // findOverlappingEntries returns the part of the sorted entries that has offsets in r.
-func findOverlappingEntries(entries []entry, r Range) []entry {
+func findOverlappingEntries(entries []rangeWithStatus, r Range) []rangeWithStatus {
 	entries = entries[sort.Search(len(entries), func(i int) bool { return entries[i].End > r.First }):]
 	return entries[:sort.Search(len(entries), func(i int) bool { return entries[i].First >= r.End })]
 }
 
 // modifyRanges splits entries at the bounds of the ranges, which must be sorted and disjoint. It then
 // calls modify for each entry within a range, with the index of that range.
-func (w *Window) modifyRanges(ranges []Range, modify func(int, *entry)) {
+func (w *Window) modifyRanges(ranges []Range, modify func(int, *rangeWithStatus)) {
 	// New entries are appended and sorted once, because inserting each would take quadratic time.
 	sorted := len(w.entries)
 	for _, r := range slices.Backward(ranges) {
@@ -174,7 +176,7 @@ func (w *Window) modifyRanges(ranges []Range, modify func(int, *entry)) {
 		}
 	}
 	if len(w.entries) > sorted {
-		slices.SortFunc(w.entries, func(a, b entry) int { return cmp.Compare(a.First, b.First) })
+		slices.SortFunc(w.entries, func(a, b rangeWithStatus) int { return cmp.Compare(a.First, b.First) })
 	}
 	for i, r := range ranges {
 		within := findOverlappingEntries(w.entries, r)
@@ -206,7 +208,7 @@ func (w *Window) compact() {
 		}
 	}
 	if cap(kept) > 16+4*len(kept) {
-		kept = append([]entry(nil), kept...) // Free the memory of a window that was fragmented.
+		kept = append([]rangeWithStatus(nil), kept...) // Free the memory of a window that was fragmented.
 	}
 	w.entries = kept
 }

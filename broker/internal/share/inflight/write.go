@@ -2,8 +2,8 @@ package inflight
 
 import "math"
 
-// change is a change of state that is not stored yet.
-type change struct {
+// pendingChange is a change of state that is not stored yet.
+type pendingChange struct {
 	stage    changeStage
 	target   State
 	byMember bool // An acknowledgement asked for the change.
@@ -64,7 +64,7 @@ func (w *Window) FinishWrite(stored bool) {
 		case stored || !e.change.byMember:
 			e.status = status{chunk: e.chunk, deliveries: e.deliveries, state: e.change.target, rejected: e.change.rejected}
 		default:
-			e.change = change{}
+			e.change = pendingChange{}
 		}
 	}
 	w.compact()
@@ -80,7 +80,7 @@ type DeadLetter struct {
 // DeadLetters returns the records that wait for the dead-letter topic, sorted by offset.
 func (w *Window) DeadLetters() (letters []DeadLetter) {
 	for i := range w.entries {
-		if e := &w.entries[i]; e.isSettledIn(Archiving) {
+		if e := &w.entries[i]; e.hasStableState(Archiving) {
 			letters = append(letters, DeadLetter{e.Range, e.deliveries, e.rejected})
 		}
 	}
@@ -96,6 +96,6 @@ func (w *Window) ArchiveDeadLetters(letters []DeadLetter, end int64) {
 			written = append(written, Range{l.First, min(l.End, end)})
 		}
 	}
-	w.modifyRanges(written, func(_ int, e *entry) { e.change = change{stage: changeQueued, target: Archived} })
+	w.modifyRanges(written, func(_ int, e *rangeWithStatus) { e.change = pendingChange{stage: changeQueued, target: Archived} })
 	w.compact()
 }

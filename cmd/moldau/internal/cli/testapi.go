@@ -174,7 +174,7 @@ func (f *inputField) Set(text string) error {
 func buildOperationRequest(ctx context.Context, address string, op *testapi.Operation, input map[string]any) (*http.Request, error) {
 	path, query, fields := op.Path, url.Values{}, map[string]any{}
 	for name, value := range input {
-		switch op.LocationOf(name) {
+		switch op.FieldLocation(name) {
 		case testapi.InPath:
 			path = strings.Replace(path, "{"+name+"}", url.PathEscape(fmt.Sprint(value)), 1)
 		case testapi.InQuery:

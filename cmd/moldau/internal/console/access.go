@@ -51,7 +51,7 @@ func (s *server) checkRemoteAccess(r *http.Request) error {
 	if allowed || s.node.IsLocalRequest(r) {
 		return nil
 	}
-	return refuse(http.StatusForbidden, "The console answers only at localhost on the broker's machine. "+
+	return newRefusal(http.StatusForbidden, "The console answers only at localhost on the broker's machine. "+
 		"To use it from another machine, through a proxy or from outside a container, set %s.", remedy)
 }
 
@@ -72,7 +72,7 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 // logIn checks credentials. To slow down password guessing, a failed login counts against the limit
 // of concurrent logins for failedLoginDelay, even if the client disconnects.
 func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
-	err = s.logins.run(ctx, func() (err error) {
+	err = s.logins.runWhenFree(ctx, func() (err error) {
 		if user, err = s.checkCredentials(ctx, name, password); err != nil {
 			// The Kafka listener sees only the broker's address, so the client's address is logged here.
 			s.node.Logger.Info("a console login failed", slog.String("user", fmt.Sprintf("%.100s", name)), slog.String("client", clientAddress), slog.Any("err", err))
@@ -94,7 +94,7 @@ func (s *server) checkCredentials(ctx context.Context, name, password string) (*
 	if name == "" || password == "" {
 		return nil, errWrongCredentials
 	}
-	failure := refuse(http.StatusUnauthorized, "The console needs a listener with SCRAM or PLAIN. Name one in %s.", config.ConsoleListener)
+	failure := newRefusal(http.StatusUnauthorized, "The console needs a listener with SCRAM or PLAIN. Name one in %s.", config.ConsoleListener)
 	// Try each mechanism, because a user may have a password for only one of them.
 	auth := scram.Auth{User: name, Pass: password}
 	for _, mechanism := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: name, Pass: password}.AsMechanism()} {
@@ -156,9 +156,9 @@ func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next str
 	_, failure := explainError(reason)
 	page := ui.Page{Title: "Log in", Content: g.Group{
 		g.If(!errors.Is(reason, errNotLoggedIn), failure),
-		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.Hidden("next", next),
+		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.HiddenInput("next", next),
 			g.If(s.usesSASL(), g.Group{
-				ui.Muted("Use your Kafka credentials. The console shows what your ACLs allow."),
+				ui.MutedText("Use your Kafka credentials. The console shows what your ACLs allow."),
 				ui.Input("User", "user", "", h.Required(), h.AutoFocus(), h.AutoComplete("username")),
 			}),
 			ui.Input("Password", "password", "", h.Type("password"), h.Required(), g.If(!s.usesSASL(), h.AutoFocus()), h.AutoComplete("current-password")),

@@ -24,7 +24,7 @@ type aclRow struct {
 	searchText string
 }
 
-func aclsPage(v *visit) (ui.Page, error) {
+func aclsPage(v *userRequest) (ui.Page, error) {
 	resp, err := cluster.SendRequest[*kmsg.DescribeACLsResponse](v.ctx, v.kafka, &kmsg.DescribeACLsRequest{
 		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
 		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
@@ -33,7 +33,7 @@ func aclsPage(v *visit) (ui.Page, error) {
 	case err != nil:
 		return ui.Page{}, err
 	case resp.ErrorCode == kerr.SecurityDisabled.Code:
-		return ui.Page{Title: "ACLs", Content: g.Group{ui.Empty("ACLs are off, so every client may do everything. Set authorizer.class.name to turn them on.")}}, nil
+		return ui.Page{Title: "ACLs", Content: g.Group{ui.EmptyState("ACLs are off, so every client may do everything. Set authorizer.class.name to turn them on.")}}, nil
 	case resp.ErrorCode != 0:
 		return ui.Page{}, cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
 	}
@@ -52,9 +52,9 @@ func aclsPage(v *visit) (ui.Page, error) {
 		kind, name, pattern := lower(a.resource.ResourceType), a.resource.ResourceName, lower(a.resource.ResourcePatternType)
 		url := actionURL("delete-acl", "principal", a.Principal, "permission", permission, "operation", operation, "type", kind, "name", name, "pattern", pattern, "host", a.Host)
 		table.AddRow(a.Principal, stateBadge(permission), operation, kind, ui.Code(name), pattern, a.Host,
-			v.dialog(ui.Bad, "Delete", url, h.P(ui.Text(fmt.Sprintf("This deletes the ACL: %s %s on %s %s for %s.", permission, operation, kind, name, a.Principal)))))
+			v.dialogUnlessReadOnly(ui.Bad, "Delete", url, h.P(ui.Text(fmt.Sprintf("This deletes the ACL: %s %s on %s %s for %s.", permission, operation, kind, name, a.Principal)))))
 	}
-	create := v.dialog(ui.Neutral, "Create ACL", actionURL("create-acl"),
+	create := v.dialogUnlessReadOnly(ui.Neutral, "Create ACL", actionURL("create-acl"),
 		ui.Input("Principal", "principal", "", h.Required(), h.Placeholder("User:alice")),
 		ui.Select("Permission", "permission", "", "allow", "deny"),
 		ui.Select("Operation", "operation", "", "read", "write", "create", "delete", "alter", "describe", "describe_configs", "alter_configs",
@@ -66,18 +66,18 @@ func aclsPage(v *visit) (ui.Page, error) {
 	return ui.Page{Title: "ACLs", Badges: countBadge(len(all)), Actions: create, Content: g.Group{v.searchBar("Principal or resource"), table, pageLinks}}, nil
 }
 
-func (v *visit) parseACL() (kmsg.CreateACLsRequestCreation, error) {
+func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
 	a := kmsg.CreateACLsRequestCreation{Principal: v.param("principal"), ResourceName: v.param("name"), Host: v.param("host")}
 	if err := cmp.Or(
 		a.PermissionType.UnmarshalText([]byte(v.param("permission"))), a.Operation.UnmarshalText([]byte(v.param("operation"))),
 		a.ResourceType.UnmarshalText([]byte(v.param("type"))), a.ResourcePatternType.UnmarshalText([]byte(v.param("pattern"))),
 	); err != nil {
-		return a, refuse(http.StatusBadRequest, "The ACL is not valid: %v.", err)
+		return a, newRefusal(http.StatusBadRequest, "The ACL is not valid: %v.", err)
 	}
 	return a, nil
 }
 
-func createACL(v *visit) (string, error) {
+func createACL(v *userRequest) (string, error) {
 	a, err := v.parseACL()
 	if err != nil {
 		return "", err
@@ -89,7 +89,7 @@ func createACL(v *visit) (string, error) {
 	return aclsURL, cluster.ErrorFromCode(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)
 }
 
-func deleteACL(v *visit) (string, error) {
+func deleteACL(v *userRequest) (string, error) {
 	a, err := v.parseACL()
 	if err != nil {
 		return "", err
@@ -103,7 +103,7 @@ func deleteACL(v *visit) (string, error) {
 	}
 	result := resp.Results[0]
 	if result.ErrorCode == 0 && len(result.MatchingACLs) == 0 {
-		return "", refuse(http.StatusNotFound, "This ACL does not exist.")
+		return "", newRefusal(http.StatusNotFound, "This ACL does not exist.")
 	}
 	return aclsURL, cluster.ErrorFromCode(result.ErrorCode, result.ErrorMessage)
 }

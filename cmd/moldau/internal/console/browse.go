@@ -25,13 +25,13 @@ const (
 	detailFieldBytes                          = 64 << 10
 )
 
-func recordsPage(v *visit) (ui.Page, error) {
+func recordsPage(v *userRequest) (ui.Page, error) {
 	t, err := v.loadTopic()
 	if err != nil {
 		return ui.Page{}, err
 	}
 	if !v.showsRecords {
-		return v.topicPage(t, v.produceDialog(t), ui.Empty(hiddenRecordsMessage)), nil
+		return v.topicPage(t, v.produceDialog(t), ui.EmptyState(hiddenRecordsMessage)), nil
 	}
 	sel, err := v.selectRecords(t)
 	var page records.Page
@@ -46,7 +46,7 @@ func recordsPage(v *visit) (ui.Page, error) {
 	table := ui.NewTable("Records", "No records found.", "Offset", "Partition", "Time (UTC)", "Key", "Value", "Size")
 	for _, r := range page.Records {
 		table.AddRow(ui.Link(strconv.FormatInt(r.Offset, 10), v.recordURL(t.name, "record", r.Partition, r.Offset)), r.Partition, ui.Time(r.TimestampMs),
-			inlineField(r.Key.Cut(listKeyBytes), sel.Filter.KeyFormat), valueCell(r, sel.Filter.ValueFormat), ui.Bytes(max(r.Key.Size, 0)+max(r.Value.Size, 0)))
+			renderFieldInline(r.Key.Truncate(listKeyBytes), sel.Filter.KeyFormat), valueCell(r, sel.Filter.ValueFormat), ui.Bytes(max(r.Key.Size, 0)+max(r.Value.Size, 0)))
 	}
 	if v.param("tail") != "" && page.RemainingOffsets() > 0 {
 		table.AddRow(nil, nil, nil, nil, ui.Badge(ui.Warning, "The live tail skipped "+ui.Plural(page.RemainingOffsets(), "offset")), nil)
@@ -63,19 +63,21 @@ func recordsPage(v *visit) (ui.Page, error) {
 		h.Div(h.ID("records"), h.Data("tail", tailURL), table), v.recordsFooter(page, sel.NewestFirst)), nil
 }
 
-func (v *visit) recordsToolbar() g.Node {
+func (v *userRequest) recordsToolbar() g.Node {
 	return ui.Toolbar("Apply",
-		ui.Input("From offset or time", "from", v.param("from"), h.Placeholder("newest"), suggestions("starts")),
+		ui.Input("From offset or time", "from", v.param("from"), h.Placeholder("newest"), suggestionListAttrs("starts")),
 		suggestionList("starts", "newest", "beginning"),
 		ui.Input("Partition", "partition", v.param("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
 		ui.Input("Key contains", "key", v.param("key")),
 		ui.Input("Value contains", "value", v.param("value"), h.Type("search")),
 		ui.Input("Header", "header", v.param("header"), h.Placeholder("name=text")),
-		v.formatSelects(),
+		v.keyValueFormatDropdowns(),
 	)
 }
 
-func suggestions(listID string) g.Node { return g.Group{g.Attr("list", listID), h.AutoComplete("off")} }
+func suggestionListAttrs(listID string) g.Node {
+	return g.Group{g.Attr("list", listID), h.AutoComplete("off")}
+}
 
 // suggestionList returns an HTML datalist for an input field. It suggests the given log positions
 // and some example times.
@@ -84,7 +86,7 @@ func suggestionList(id string, positions ...string) g.Node {
 	return h.DataList(h.ID(id), g.Map(positions, func(p string) g.Node { return h.Option(h.Value(p)) }))
 }
 
-func (v *visit) formatSelects() g.Node {
+func (v *userRequest) keyValueFormatDropdowns() g.Node {
 	formats := []records.Format{records.Auto, records.Text, records.JSON, records.Integer, records.Float, records.Hex, records.Base64}
 	return g.Group{
 		ui.Select("Key as", "key-as", records.Format(v.param("key-as")), formats...),
@@ -92,7 +94,7 @@ func (v *visit) formatSelects() g.Node {
 	}
 }
 
-func (v *visit) recordsFooter(page records.Page, newestFirst bool) g.Node {
+func (v *userRequest) recordsFooter(page records.Page, newestFirst bool) g.Node {
 	first := g.If(v.param("start")+v.param("end") != "", ui.ButtonLink("First page", v.currentURL("start", "", "end", "")))
 	switch rest := page.RemainingOffsets(); {
 	case rest == 0:
@@ -104,20 +106,20 @@ func (v *visit) recordsFooter(page records.Page, newestFirst bool) g.Node {
 	}
 }
 
-func (v *visit) recordURL(topic, view string, partition int32, offset int64) string {
+func (v *userRequest) recordURL(topic, view string, partition int32, offset int64) string {
 	return withParams(topicURL(topic)+"/"+view, "partition", strconv.Itoa(int(partition)), "offset", strconv.FormatInt(offset, 10),
 		"key-as", v.param("key-as"), "value-as", v.param("value-as"))
 }
 
-func inlineField(f records.Field, format records.Format) g.Node {
+func renderFieldInline(f records.Field, format records.Format) g.Node {
 	switch f.Size {
 	case -1:
-		return ui.Muted("null")
+		return ui.MutedText("null")
 	case 0:
-		return ui.Muted("empty")
+		return ui.MutedText("empty")
 	}
 	text, used := f.Decode(format)
-	return h.Code(g.If(used == records.Hex, ui.Muted("0x")), ui.Text(text), g.If(f.IsCut(), ui.Muted("…")))
+	return h.Code(g.If(used == records.Hex, ui.MutedText("0x")), ui.Text(text), g.If(f.IsTruncated(), ui.MutedText("…")))
 }
 
 func valueCell(r records.Record, format records.Format) g.Node {
@@ -133,13 +135,13 @@ func valueCell(r records.Record, format records.Format) g.Node {
 		headers = append(headers, fmt.Sprintf("%d more", more))
 	}
 	return g.Group{
-		inlineField(r.Value, format), g.If(r.Outcome != records.Committed, stateBadge(string(r.Outcome))),
+		renderFieldInline(r.Value, format), g.If(r.Outcome != records.Committed, stateBadge(string(r.Outcome))),
 		g.If(headers != nil, h.Small(ui.Text(strings.Join(headers, " · ")))),
 	}
 }
 
 // loadRecord returns the record that the parameters "partition" and "offset" name.
-func (v *visit) loadRecord(keepBytes int) (t topic, r records.Record, err error) {
+func (v *userRequest) loadRecord(keepBytes int) (t topic, r records.Record, err error) {
 	if t, err = v.loadTopic(); err != nil {
 		return t, r, err
 	}
@@ -154,26 +156,26 @@ func (v *visit) loadRecord(keepBytes int) (t topic, r records.Record, err error)
 		page, err = records.Scan(v.ctx, sel.fetch, records.Query{Ranges: []records.Range{only}, Limit: 1, KeepBytes: keepBytes})
 	}
 	if len(page.Records) == 0 {
-		return t, r, cmp.Or(err, refuse(http.StatusNotFound, "There is no record at this offset. Retention or compaction may have removed it."))
+		return t, r, cmp.Or(err, newRefusal(http.StatusNotFound, "There is no record at this offset. Retention or compaction may have removed it."))
 	}
 	return t, page.Records[0], nil
 }
 
-func (sel selection) requireAllPartitions() error {
+func (sel recordSelection) requireAllPartitions() error {
 	if sel.unavailablePartitions > 0 {
-		return refuse(http.StatusServiceUnavailable, "No leader answers for %s.", ui.Plural(sel.unavailablePartitions, "partition"))
+		return newRefusal(http.StatusServiceUnavailable, "No leader answers for %s.", ui.Plural(sel.unavailablePartitions, "partition"))
 	}
 	return nil
 }
 
-func recordPage(v *visit) (ui.Page, error) {
+func recordPage(v *userRequest) (ui.Page, error) {
 	t, r, err := v.loadRecord(detailFieldBytes)
 	if err != nil {
 		return ui.Page{}, err
 	}
 	headers := ui.NewTable("Headers", "", "Name", "Value")
 	for _, header := range r.Headers {
-		headers.AddRow(inlineField(header.Key.Cut(listFieldBytes), records.Auto), inlineField(header.Value.Cut(4*listFieldBytes), records.Auto))
+		headers.AddRow(renderFieldInline(header.Key.Truncate(listFieldBytes), records.Auto), renderFieldInline(header.Value.Truncate(4*listFieldBytes), records.Auto))
 	}
 	downloadURL := v.recordURL(t.name, "download", r.Partition, r.Offset)
 	return ui.Page{
@@ -182,18 +184,18 @@ func recordPage(v *visit) (ui.Page, error) {
 		Actions: ui.ButtonLink("Read from here", withParams(topicURL(t.name), "partition", v.param("partition"), "from", v.param("offset"))),
 		Content: g.Group{
 			g.If(r.Problem != "", ui.Notice(ui.Warning, r.Problem)),
-			ui.Stats(ui.Stat("Time (UTC)", ui.Time(r.TimestampMs)), ui.Stat("Partition", r.Partition), ui.Stat("Compression", r.Codec.String())),
-			ui.Toolbar("Apply", ui.Hidden("partition", v.param("partition")), ui.Hidden("offset", v.param("offset")), v.formatSelects()),
-			fieldSection("Key", r.Key, records.Format(v.param("key-as")), withParams(downloadURL, "field", "key")),
-			fieldSection("Value", r.Value, records.Format(v.param("value-as")), downloadURL),
+			ui.Stats(ui.StatCard("Time (UTC)", ui.Time(r.TimestampMs)), ui.StatCard("Partition", r.Partition), ui.StatCard("Compression", r.Codec.String())),
+			ui.Toolbar("Apply", ui.HiddenInput("partition", v.param("partition")), ui.HiddenInput("offset", v.param("offset")), v.keyValueFormatDropdowns()),
+			keyOrValueSection("Key", r.Key, records.Format(v.param("key-as")), withParams(downloadURL, "field", "key")),
+			keyOrValueSection("Value", r.Value, records.Format(v.param("value-as")), downloadURL),
 			g.If(len(r.Headers) > 0, ui.Section("Headers", headers)),
 		},
 	}, nil
 }
 
-func fieldSection(title string, f records.Field, format records.Format, downloadURL string) g.Node {
+func keyOrValueSection(title string, f records.Field, format records.Format, downloadURL string) g.Node {
 	if f.Size <= 0 {
-		return ui.Section(title, h.Pre(h.Class("card"), inlineField(f, format)))
+		return ui.Section(title, h.Pre(h.Class("card"), renderFieldInline(f, format)))
 	}
 	text, used := f.Decode(format)
 	content, size := ui.LongText(text), ui.Bytes(f.Size)
@@ -203,36 +205,36 @@ func fieldSection(title string, f records.Field, format records.Format, download
 	case records.Hex:
 		content = g.Text(hex.Dump(f.Bytes))
 	}
-	if f.IsCut() {
+	if f.IsTruncated() {
 		size = "first " + ui.Bytes(len(f.Bytes)) + " of " + size
 	}
 	return ui.Section(title, h.Pre(h.Class("card "+string(used)), h.TabIndex("0"), content),
-		ui.Muted(fmt.Sprintf("%s, %s", used, size)), ui.ButtonLink("Download "+strings.ToLower(title), downloadURL))
+		ui.MutedText(fmt.Sprintf("%s, %s", used, size)), ui.ButtonLink("Download "+strings.ToLower(title), downloadURL))
 }
 
-func downloadField(v *visit) (download, error) {
+func downloadField(v *userRequest) (fileDownload, error) {
 	t, r, err := v.loadRecord(records.MaxBatchBytes)
 	if r.Problem != "" {
-		err = refuse(http.StatusUnprocessableEntity, "%s", r.Problem)
+		err = newRefusal(http.StatusUnprocessableEntity, "%s", r.Problem)
 	}
 	name, field := "value", r.Value
 	if v.param("field") == "key" {
 		name, field = "key", r.Key
 	}
-	return download{fmt.Sprintf("%s-%d-%d-%s.bin", t.name, r.Partition, r.Offset, name), func(w io.Writer) error {
+	return fileDownload{fmt.Sprintf("%s-%d-%d-%s.bin", t.name, r.Partition, r.Offset, name), func(w io.Writer) error {
 		_, err := w.Write(field.Bytes)
 		return err
 	}}, err
 }
 
-func exportRecords(v *visit) (download, error) {
+func exportRecords(v *userRequest) (fileDownload, error) {
 	t, err := v.loadTopic()
 	if err != nil {
-		return download{}, err
+		return fileDownload{}, err
 	}
 	sel, err := v.selectRecords(t)
 	if err = cmp.Or(err, sel.requireAllPartitions()); err != nil {
-		return download{}, err
+		return fileDownload{}, err
 	}
 	// Fetch once now, because an authorization error cannot be reported after the download has begun.
 	_, err = sel.fetch(v.ctx, sel.Ranges[0].Partition, sel.Ranges[0].End, 1)
@@ -240,19 +242,19 @@ func exportRecords(v *visit) (download, error) {
 	if v.param("format") == "csv" {
 		extension, newWriter = ".csv", records.NewCSVWriter
 	}
-	return download{t.name + extension, func(w io.Writer) error {
+	return fileDownload{t.name + extension, func(w io.Writer) error {
 		return records.Export(v.ctx, sel.fetch, sel.Ranges, sel.Filter, newWriter(w))
 	}}, err
 }
 
-func (v *visit) produceDialog(t topic) g.Node {
-	return g.If(!t.isInternal, v.dialog(ui.Neutral, "Produce", actionURL("produce", "topic", t.name),
+func (v *userRequest) produceDialog(t topic) g.Node {
+	return g.If(!t.isInternal, v.dialogUnlessReadOnly(ui.Neutral, "Produce", actionURL("produce", "topic", t.name),
 		ui.Input("Key", "key", "", h.Placeholder("null")), ui.TextArea("Value", "value", "null (a tombstone)"),
 		ui.TextArea("Headers, one per line", "headers", "name=value"),
 		ui.Input("Partition", "partition", "", h.Type("number"), h.Min("0"), h.Max(strconv.Itoa(len(t.partitions)-1)), h.Placeholder("Chosen by the key"))))
 }
 
-func produceRecord(v *visit) (string, error) {
+func produceRecord(v *userRequest) (string, error) {
 	partition, partitionErr := v.numberParam("partition", 32)
 	headers, err := parsePairs(v.param("headers"))
 	if err = cmp.Or(err, partitionErr); err != nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // configTable shows the settings of a topic or a broker. Settings that are not defaults come first.
-func (v *visit) configTable(kind kmsg.ConfigResourceType, name string) (g.Group, error) {
+func (v *userRequest) configTable(kind kmsg.ConfigResourceType, name string) (g.Group, error) {
 	type setting = kmsg.DescribeConfigsResponseResourceConfig
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}
@@ -33,31 +33,31 @@ func (v *visit) configTable(kind kmsg.ConfigResourceType, name string) (g.Group,
 	table := ui.NewTable("Settings", "No settings found.", columns...)
 	for _, s := range settings {
 		text := *cmp.Or(s.Value, new(string))
-		value, source := g.If(text != "", ui.Code(text)), ui.Muted("default")
+		value, source := g.If(text != "", ui.Code(text)), ui.MutedText("default")
 		if s.IsSensitive {
-			value = ui.Muted("hidden")
+			value = ui.MutedText("hidden")
 		}
 		if s.Source != kmsg.ConfigSourceDefaultConfig {
 			source = ui.Badge(ui.Good, strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(s.Source.String(), "_CONFIG"), "_", " ")))
 		}
-		table.AddRow(s.Name, value, source, v.dialog(ui.Neutral, "Change", actionURL("set-config", "topic", name, "setting", s.Name),
-			ui.Input(s.Name, "value", text), ui.Muted("An empty value restores the default.")))
+		table.AddRow(s.Name, value, source, v.dialogUnlessReadOnly(ui.Neutral, "Change", actionURL("set-config", "topic", name, "setting", s.Name),
+			ui.Input(s.Name, "value", text), ui.MutedText("An empty value restores the default.")))
 	}
 	return g.Group{v.searchBar("Setting"), table}, cluster.ErrorFromCode(resource.ErrorCode, resource.ErrorMessage)
 }
 
-func topicConfigPage(v *visit) (ui.Page, error) {
+func topicConfigPage(v *userRequest) (ui.Page, error) {
 	t, err := v.loadTopic()
 	if err != nil {
 		return ui.Page{}, err
 	}
 	settings, err := v.configTable(kmsg.ConfigResourceTypeTopic, t.name)
-	return v.topicPage(t, v.dialog(ui.Bad, "Delete topic", actionURL("delete-topic", "topic", t.name),
+	return v.topicPage(t, v.dialogUnlessReadOnly(ui.Bad, "Delete topic", actionURL("delete-topic", "topic", t.name),
 		h.P(ui.Text("This deletes all records of "+t.name+". It cannot be undone.")),
 		ui.Input("Type the name of the topic", "confirmation", "", h.Required(), h.AutoComplete("off"))), settings), err
 }
 
-func setTopicConfig(v *visit) (string, error) {
+func setTopicConfig(v *userRequest) (string, error) {
 	change := kadm.AlterConfig{Op: kadm.DeleteConfig, Name: v.param("setting")}
 	if value := v.param("value"); value != "" {
 		change.Op, change.Value = kadm.SetConfig, &value

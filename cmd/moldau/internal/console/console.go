@@ -54,7 +54,7 @@ type server struct {
 	mayChange, showsRecords  bool
 	password                 string
 	router                   func() http.Handler
-	pages, downloads, logins slots
+	pages, downloads, logins concurrencyLimiter
 	anonymous                session // Used if there is no login.
 	sessions                 sessionStore
 }
@@ -64,7 +64,7 @@ func New(node broker.ConsoleNode) http.Handler {
 	s := &server{
 		node: node, password: node.Settings(config.ConsolePassword),
 		mayChange: node.Settings(config.ConsoleMode) == "read-write", showsRecords: node.Settings.Bool(config.ConsoleRecords),
-		pages: make(slots, maxConcurrentPages), downloads: make(slots, maxConcurrentDownloads), logins: make(slots, maxConcurrentLogins),
+		pages: make(concurrencyLimiter, maxConcurrentPages), downloads: make(concurrencyLimiter, maxConcurrentDownloads), logins: make(concurrencyLimiter, maxConcurrentLogins),
 	}
 	s.router = sync.OnceValue(s.newRouter)
 	return s
@@ -84,15 +84,15 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.router().ServeHTTP(w, r)
 }
 
-// action is a console operation that changes the cluster. Its HTML form is posted to
+// formAction is a console operation that changes the cluster. Its HTML form is posted to
 // /console/actions/NAME.
-type action struct {
-	run         func(*visit) (nextURL string, err error)
+type formAction struct {
+	run         func(*userRequest) (nextURL string, err error)
 	doneMessage string
 }
 
-func actionsByName() map[string]action {
-	return map[string]action{
+func actionsByName() map[string]formAction {
+	return map[string]formAction{
 		"create-topic":   {createTopic, "The topic was created."},
 		"delete-topic":   {deleteTopic, "The topic was deleted."},
 		"add-partitions": {addPartitions, "The partitions were added."},
@@ -102,14 +102,14 @@ func actionsByName() map[string]action {
 		"delete-group":   {deleteGroup, "The group was deleted."},
 		"create-acl":     {createACL, "The ACL was created."},
 		"delete-acl":     {deleteACL, "The ACL was deleted."},
-		"set-user":       {setUser, "The password was set."},
+		"set-user":       {setUserPassword, "The password was set."},
 		"delete-user":    {deleteUser, "The user was deleted."},
 	}
 }
 
 func (s *server) newRouter() http.Handler {
 	mux := http.NewServeMux()
-	for path, build := range map[string]func(*visit) (ui.Page, error){
+	for path, build := range map[string]func(*userRequest) (ui.Page, error){
 		"{$}":                          overviewPage,
 		"nodes/{node}":                 nodePage,
 		"topics":                       topicsPage,
@@ -124,8 +124,8 @@ func (s *server) newRouter() http.Handler {
 		"transactions":                 transactionsPage,
 		"acls":                         aclsPage,
 		"users":                        usersPage,
-		"": func(*visit) (ui.Page, error) {
-			return ui.Page{}, refuse(http.StatusNotFound, "This page does not exist.")
+		"": func(*userRequest) (ui.Page, error) {
+			return ui.Page{}, newRefusal(http.StatusNotFound, "This page does not exist.")
 		},
 	} {
 		mux.Handle("GET "+ui.Root+path, s.servePage(build))
@@ -144,7 +144,7 @@ func (s *server) newRouter() http.Handler {
 
 // withVisit authenticates an HTTP request and calls the given function with a Kafka client for that
 // user. If either step fails, it writes the login page or an error page and returns nil.
-func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit slots, timeout time.Duration, work func(*visit) error) *visit {
+func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit concurrencyLimiter, timeout time.Duration, work func(*userRequest) error) *userRequest {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	user, err := s.authenticate(ctx, r)
@@ -152,10 +152,10 @@ func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit slots, 
 		s.writeLoginPage(w, r, r.URL.RequestURI(), err)
 		return nil
 	}
-	v := &visit{server: s, ctx: ctx, request: r, user: user}
-	err = limit.run(ctx, func() error {
+	v := &userRequest{server: s, ctx: ctx, request: r, user: user}
+	err = limit.runWhenFree(ctx, func() error {
 		if err := r.ParseForm(); err != nil {
-			return refuse(http.StatusBadRequest, "The form cannot be read: %v.", err)
+			return newRefusal(http.StatusBadRequest, "The form cannot be read: %v.", err)
 		}
 		return user.withClient(s.node, func(cl *cluster.Client) error {
 			v.kafka = cl
@@ -175,9 +175,9 @@ func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit slots, 
 	return nil
 }
 
-func (s *server) servePage(build func(*visit) (ui.Page, error)) http.HandlerFunc {
+func (s *server) servePage(build func(*userRequest) (ui.Page, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		v := s.withVisit(w, r, s.pages, pageTimeout, func(v *visit) (err error) {
+		v := s.withVisit(w, r, s.pages, pageTimeout, func(v *userRequest) (err error) {
 			if a, ok := actionsByName()[v.param("done")]; ok {
 				v.notices = append(v.notices, ui.Notice(ui.Good, a.doneMessage))
 			}
@@ -190,17 +190,17 @@ func (s *server) servePage(build func(*visit) (ui.Page, error)) http.HandlerFunc
 	}
 }
 
-func (s *server) serveAction(name string, a action) http.HandlerFunc {
+func (s *server) serveAction(name string, a formAction) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		s.withVisit(w, r, s.pages, pageTimeout, func(v *visit) error {
+		s.withVisit(w, r, s.pages, pageTimeout, func(v *userRequest) error {
 			if !s.mayChange {
-				return refuse(http.StatusForbidden, readOnlyMessage)
+				return newRefusal(http.StatusForbidden, readOnlyMessage)
 			}
 			next, err := a.run(v)
 			if err != nil {
 				return err
 			}
-			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.actionTarget()),
+			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.describeActionTarget()),
 				slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
 			http.Redirect(w, r, withParams(next, "done", name), http.StatusSeeOther)
 			return nil
@@ -208,15 +208,15 @@ func (s *server) serveAction(name string, a action) http.HandlerFunc {
 	}
 }
 
-// download is a file whose content is generated while it is streamed to the browser.
-type download struct {
+// fileDownload is a file whose content is generated while it is streamed to the browser.
+type fileDownload struct {
 	fileName string
 	write    func(io.Writer) error
 }
 
-func (s *server) serveDownload(prepare func(*visit) (download, error)) http.HandlerFunc {
+func (s *server) serveDownload(prepare func(*userRequest) (fileDownload, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		s.withVisit(w, r, s.downloads, downloadTimeout, func(v *visit) error {
+		s.withVisit(w, r, s.downloads, downloadTimeout, func(v *userRequest) error {
 			file, err := prepare(v)
 			if err != nil {
 				return err
@@ -262,15 +262,15 @@ func writeCompressed(w http.ResponseWriter, r *http.Request, status int, mediaTy
 	_ = out.Flush()
 }
 
-// slots limits how many functions run at the same time.
-type slots chan struct{}
+// concurrencyLimiter limits how many functions run at the same time.
+type concurrencyLimiter chan struct{}
 
-func (s slots) run(ctx context.Context, work func() error) error {
+func (s concurrencyLimiter) runWhenFree(ctx context.Context, work func() error) error {
 	select {
 	case s <- struct{}{}:
 		defer func() { <-s }()
 		return work()
 	case <-ctx.Done():
-		return refuse(http.StatusServiceUnavailable, "The console is busy. Try again later.")
+		return newRefusal(http.StatusServiceUnavailable, "The console is busy. Try again later.")
 	}
 }

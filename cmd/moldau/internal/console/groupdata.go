@@ -18,7 +18,7 @@ import (
 type group struct {
 	id, state string
 	kind      string // classic, consumer, share or streams.
-	// loadProgress fills these two. A share group has start offsets instead of committed offsets.
+	// loadOffsetsAndLags fills these two. A share group has start offsets instead of committed offsets.
 	offsets, lags partitionValues
 }
 
@@ -50,7 +50,7 @@ func (values partitionValues) topicNames() []string {
 }
 
 // loadGroups returns the groups that the user may describe. It fails only if no broker answers.
-func (v *visit) loadGroups() (groups []*group, _ error) {
+func (v *userRequest) loadGroups() (groups []*group, _ error) {
 	var failures []error
 	shards := v.kafka.Raw.RequestSharded(v.ctx, kmsg.NewPtrListGroupsRequest())
 	for _, shard := range shards {
@@ -72,7 +72,7 @@ func (v *visit) loadGroups() (groups []*group, _ error) {
 }
 
 // loadGroup returns the group that the parameter "id" names. Only ListGroups tells the type of a group.
-func (v *visit) loadGroup() (*group, error) {
+func (v *userRequest) loadGroup() (*group, error) {
 	groups, err := v.loadGroups()
 	i := slices.IndexFunc(groups, func(gr *group) bool { return gr.id == v.param("id") })
 	if i < 0 {
@@ -81,9 +81,9 @@ func (v *visit) loadGroup() (*group, error) {
 	return groups[i], nil
 }
 
-// loadProgress fills the offsets and lags of groups, and returns the end offsets of their partitions. After an
+// loadOffsetsAndLags fills the offsets and lags of groups, and returns the end offsets of their partitions. After an
 // error, some offsets are missing.
-func (v *visit) loadProgress(groups ...*group) (ends partitionValues, err error) {
+func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends partitionValues, err error) {
 	var consumerIDs, shareIDs []string
 	for _, gr := range groups {
 		if gr.isShare() {
@@ -115,7 +115,7 @@ func (v *visit) loadProgress(groups ...*group) (ends partitionValues, err error)
 	ends = v.loadOffsets(onlinePartitions(topics...), cluster.Latest)
 	for _, gr := range groups {
 		if !gr.isShare() {
-			gr.lags = gr.offsets.countUpTo(ends)
+			gr.lags = gr.offsets.countOffsetsUpTo(ends)
 		}
 	}
 	return ends, cmp.Or(err, topicsErr)
@@ -128,7 +128,7 @@ func (values partitionValues) setIfKnown(topic string, partition int32, value in
 }
 
 // describeGroup returns the members of a group, and their partitions.
-func (v *visit) describeGroup(gr *group) (cluster.Group, error) {
+func (v *userRequest) describeGroup(gr *group) (cluster.Group, error) {
 	switch gr.kind {
 	case "share":
 		return v.kafka.DescribeShareGroupMembers(v.ctx, gr.id)

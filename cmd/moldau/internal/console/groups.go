@@ -24,23 +24,23 @@ const (
 func groupURL(id string) string { return withParams(groupsURL+"/details", "id", id) }
 func groupID(gr *group) string  { return gr.id }
 
-func (gr *group) label() string { return cmp.Or(strings.TrimSpace(gr.id), strconv.Quote(gr.id)) }
+func (gr *group) displayName() string { return cmp.Or(strings.TrimSpace(gr.id), strconv.Quote(gr.id)) }
 
-func groupsPage(v *visit) (ui.Page, error) {
+func groupsPage(v *userRequest) (ui.Page, error) {
 	all, err := v.loadGroups()
 	if err != nil {
 		return ui.Page{}, err
 	}
 	all = searchAndSort(v, all, groupID)
 	shown, pageLinks := paginate(v, all)
-	_, err = v.loadProgress(shown...)
+	_, err = v.loadOffsetsAndLags(shown...)
 	v.warnIfFailed("Some offsets", err)
 	return ui.Page{Title: "Groups", Badges: countBadge(len(all)), Content: g.Group{
-		v.searchBar("Group id"), ui.Live(groupsTable(shown, "", "No groups found."), pageLinks),
+		v.searchBar("Group id"), ui.AutoRefresh(groupsTable(shown, "", "No groups found."), pageLinks),
 	}}, nil
 }
 
-func consumersPage(v *visit) (ui.Page, error) {
+func consumersPage(v *userRequest) (ui.Page, error) {
 	t, err := v.loadTopic()
 	if err != nil {
 		return ui.Page{}, err
@@ -53,7 +53,7 @@ func consumersPage(v *visit) (ui.Page, error) {
 		groups = groups[:maxSearchedGroups]
 		v.notices = append(v.notices, ui.Notice(ui.Warning, "Only the first "+ui.Plural(maxSearchedGroups, "group")+" were checked. Search to check others."))
 	}
-	_, err = v.loadProgress(groups...)
+	_, err = v.loadOffsetsAndLags(groups...)
 	v.warnIfFailed("Some offsets", err)
 	shown, pageLinks := paginate(v, slices.DeleteFunc(groups, func(gr *group) bool { return !slices.Contains(gr.offsets.topicNames(), t.name) }))
 	return v.topicPage(t, nil, v.searchBar("Group id"), groupsTable(shown, t.name, "No groups with offsets in this topic found."), pageLinks), nil
@@ -69,7 +69,7 @@ func groupsTable(groups []*group, topic, emptyText string) g.Node {
 	}
 	table := ui.NewTable("Groups", emptyText, "Group", "State", "Lag", "Type", "Topics")
 	for _, gr := range groups {
-		table.AddRow(ui.Link(gr.label(), groupURL(gr.id)), stateBadge(gr.state), lagBar(gr.totalLag(topic), largest), gr.kind, joinFirstNames(gr.offsets.topicNames()))
+		table.AddRow(ui.Link(gr.displayName(), groupURL(gr.id)), stateBadge(gr.state), lagBar(gr.totalLag(topic), largest), gr.kind, abbreviateNameList(gr.offsets.topicNames()))
 	}
 	return table
 }
@@ -81,7 +81,7 @@ func lagBar(lag *int64, largest int64) g.Node {
 	return ui.Bar(*lag, largest)
 }
 
-func joinFirstNames(names []string) string {
+func abbreviateNameList(names []string) string {
 	const maxNames = 3
 	if len(names) > maxNames {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
@@ -89,7 +89,7 @@ func joinFirstNames(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-func groupPage(v *visit) (ui.Page, error) {
+func groupPage(v *userRequest) (ui.Page, error) {
 	gr, err := v.loadGroup()
 	if err != nil {
 		return ui.Page{}, err
@@ -98,28 +98,28 @@ func groupPage(v *visit) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	ends, err := v.loadProgress(gr)
+	ends, err := v.loadOffsetsAndLags(gr)
 	v.warnIfFailed("Offsets", err)
 	members := ui.NewTable("Members", "This group has no members.", "Client", "Host", "Member id", "Instance id", "Partitions")
 	for _, m := range described.Members {
 		members.AddRow(m.Client, strings.TrimPrefix(m.Host, "/"), ui.Code(m.ID), m.Instance, len(m.Assigned))
 	}
 	return ui.Page{
-		Title: gr.label(), Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}}, Badges: ui.Badge(ui.Neutral, gr.kind),
+		Title: gr.displayName(), Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}}, Badges: ui.Badge(ui.Neutral, gr.kind),
 		Actions: g.If(v.mayChange, g.Group{
 			ui.ButtonLink("Reset offsets", withParams(groupsURL+"/reset", "id", gr.id)),
 			ui.Dialog(ui.Bad, "Delete group", actionURL("delete-group", "id", gr.id), h.P(g.Text("This deletes the group and its offsets. It cannot be undone."))),
 		}),
-		Content: g.Group{ui.Live(
-			ui.Stats(ui.Stat("State", described.State), ui.Stat("Lag", gr.totalLag("")), ui.Stat("Members", len(described.Members)),
-				ui.Stat("Assignor", described.Assignor), ui.Stat("Coordinator", fmt.Sprintf("Node %d", described.Coordinator.NodeID))),
+		Content: g.Group{ui.AutoRefresh(
+			ui.Stats(ui.StatCard("State", described.State), ui.StatCard("Lag", gr.totalLag("")), ui.StatCard("Members", len(described.Members)),
+				ui.StatCard("Assignor", described.Assignor), ui.StatCard("Coordinator", fmt.Sprintf("Node %d", described.Coordinator.NodeID))),
 			ui.Section("Offsets", v.groupOffsetsTable(gr, described.Members, ends)), ui.Section("Members", members),
 		)},
 	}, nil
 }
 
 // groupOffsetsTable shows the partitions that have an offset or a member.
-func (v *visit) groupOffsetsTable(gr *group, members []cluster.Member, ends partitionValues) g.Node {
+func (v *userRequest) groupOffsetsTable(gr *group, members []cluster.Member, ends partitionValues) g.Node {
 	var largestLag int64
 	clients := map[cluster.Partition][]string{}
 	for p := range gr.offsets {
@@ -138,12 +138,12 @@ func (v *visit) groupOffsetsTable(gr *group, members []cluster.Member, ends part
 	shown, pageLinks := paginate(v, slices.SortedFunc(maps.Keys(clients), cluster.Partition.Compare))
 	for _, p := range shown {
 		unread := withParams(topicURL(p.Topic), "partition", strconv.Itoa(int(p.Partition)), "from", strconv.FormatInt(gr.offsets[p], 10))
-		table.AddRow(ui.Link(p.Topic, unread), p.Partition, joinFirstNames(clients[p]), gr.offsets.find(p), ends.find(p), lagBar(gr.lags.find(p), largestLag))
+		table.AddRow(ui.Link(p.Topic, unread), p.Partition, abbreviateNameList(clients[p]), gr.offsets.find(p), ends.find(p), lagBar(gr.lags.find(p), largestLag))
 	}
 	return g.Group{table, pageLinks}
 }
 
-func deleteGroup(v *visit) (string, error) {
+func deleteGroup(v *userRequest) (string, error) {
 	result, err := v.kafka.DeleteGroup(v.ctx, v.param("id"))
 	return groupsURL, cmp.Or(err, result.Err)
 }

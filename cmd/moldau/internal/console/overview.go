@@ -14,7 +14,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
 )
 
-func overviewPage(v *visit) (ui.Page, error) {
+func overviewPage(v *userRequest) (ui.Page, error) {
 	health, err := v.kafka.Health(v.ctx)
 	if err != nil {
 		return ui.Page{}, err
@@ -38,10 +38,10 @@ func overviewPage(v *visit) (ui.Page, error) {
 		problems.AddRow(ui.Link(p.Topic, topicURL(p.Topic)+"/partitions"), p.Partition,
 			stateBadge(partitionState(p.Leader, p.Replicas, p.ISR)), replicaBadges(p.Replicas, p.ISR))
 	}
-	return ui.Page{Title: "Overview", Actions: ui.Muted("Cluster " + health.ID), Content: g.Group{ui.Live(
+	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefresh(
 		healthNotices(health, mayDescribeCluster),
-		ui.Stats(ui.Stat("Brokers", health.Brokers), ui.Stat("Topics", health.Topics), ui.Stat("Partitions", partitions),
-			ui.Stat("Under-replicated", health.UnderReplicated), ui.Stat("Offline", health.Offline)),
+		ui.Stats(ui.StatCard("Brokers", health.Brokers), ui.StatCard("Topics", health.Topics), ui.StatCard("Partitions", partitions),
+			ui.StatCard("Under-replicated", health.UnderReplicated), ui.StatCard("Offline", health.Offline)),
 		g.Iff(mayDescribeCluster, func() g.Node {
 			return ui.Section(fmt.Sprintf("Throughput of node %d", v.node.ID), throughputCharts(v.node.Traffic()))
 		}),
@@ -51,7 +51,7 @@ func overviewPage(v *visit) (ui.Page, error) {
 	)}}, nil
 }
 
-func (v *visit) mayDescribeCluster() bool {
+func (v *userRequest) mayDescribeCluster() bool {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
 	resp, err := req.RequestWith(v.ctx, v.kafka.Raw.SeedBrokers()[0])
@@ -86,7 +86,7 @@ func quorumSection(q *kmsg.DescribeQuorumResponseTopicPartition) g.Node {
 		end := max(r.LogEndOffset, 0)
 		t.AddRow(fmt.Sprintf("Node %d", r.ReplicaID), ui.Time(r.LastCaughtUpTimestamp), end, max(q.HighWatermark-end, 0))
 	}
-	return ui.Section("Metadata quorum", t, ui.Muted(fmt.Sprintf("Node %d leads in epoch %d", q.LeaderID, q.LeaderEpoch)))
+	return ui.Section("Metadata quorum", t, ui.MutedText(fmt.Sprintf("Node %d leads in epoch %d", q.LeaderID, q.LeaderEpoch)))
 }
 
 // stateBadge shows the state of a node, partition, group, transaction or ACL. It returns nil for an empty state.
@@ -104,10 +104,10 @@ func stateBadge(state string) g.Node {
 	return ui.Badge(ui.Warning, state)
 }
 
-func nodePage(v *visit) (ui.Page, error) {
+func nodePage(v *userRequest) (ui.Page, error) {
 	id, err := strconv.ParseInt(v.request.PathValue("node"), 10, 32)
 	if err != nil || id < 0 {
-		return ui.Page{}, refuse(http.StatusNotFound, "This node does not exist.")
+		return ui.Page{}, newRefusal(http.StatusNotFound, "This node does not exist.")
 	}
 	settings, err := v.configTable(kmsg.ConfigResourceTypeBroker, strconv.FormatInt(id, 10))
 	return ui.Page{Title: fmt.Sprintf("Node %d", id), Parents: []ui.NavLink{{Label: "Overview", URL: ui.Root}}, Content: settings}, err

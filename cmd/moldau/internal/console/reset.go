@@ -26,25 +26,25 @@ const (
 
 // resetPage shows the preview of an offset reset. Its form carries the offsets themselves, so the reset does
 // exactly what the preview shows, even if records arrive in between.
-func resetPage(v *visit) (ui.Page, error) {
+func resetPage(v *userRequest) (ui.Page, error) {
 	gr, err := v.loadGroup()
 	if err != nil {
 		return ui.Page{}, err
 	}
-	if _, err := v.loadProgress(gr); err != nil {
+	if _, err := v.loadOffsetsAndLags(gr); err != nil {
 		return ui.Page{}, err
 	}
-	page := ui.Page{Title: "Reset offsets", Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}, {Label: gr.label(), URL: groupURL(gr.id)}}}
+	page := ui.Page{Title: "Reset offsets", Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}, {Label: gr.displayName(), URL: groupURL(gr.id)}}}
 	page.Content = g.Group{
 		g.If(!v.mayChange, ui.Notice(ui.Neutral, readOnlyMessage)), g.If(gr.state != "Empty", ui.Notice(ui.Warning, activeGroupMessage)),
-		ui.Toolbar("Preview", ui.Hidden("id", gr.id),
+		ui.Toolbar("Preview", ui.HiddenInput("id", gr.id),
 			ui.Select("Topic", "topic", v.param("topic"), append([]string{allTopics}, gr.offsets.topicNames()...)...),
 			ui.Input("Partition", "partition", v.param("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
-			ui.Input("Reset to", "to", v.param("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), suggestions("targets")),
+			ui.Input("Reset to", "to", v.param("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), suggestionListAttrs("targets")),
 			suggestionList("targets", "beginning", "end")),
 	}
 	if v.param("to") == "" {
-		page.Content = append(page.Content, ui.Empty("Choose where the group continues. Nothing changes until you apply the preview."))
+		page.Content = append(page.Content, ui.EmptyState("Choose where the group continues. Nothing changes until you apply the preview."))
 		return page, nil
 	}
 	plan, err := v.planReset(gr)
@@ -55,15 +55,15 @@ func resetPage(v *visit) (ui.Page, error) {
 	var planned strings.Builder
 	for _, change := range plan {
 		p := change.Partition
-		table.AddRow(p.Topic, p.Partition, gr.offsets.find(p), change.To, resetEffect(change))
+		table.AddRow(p.Topic, p.Partition, gr.offsets.find(p), change.To, describeOffsetChange(change))
 		fmt.Fprintf(&planned, plannedOffsetFormat, p.Topic, p.Partition, change.To)
 	}
-	apply := ui.PostForm(actionURL("reset-offsets", "id", gr.id), ui.Hidden("offsets", planned.String()), ui.Submit("Apply these offsets"))
+	apply := ui.PostForm(actionURL("reset-offsets", "id", gr.id), ui.HiddenInput("offsets", planned.String()), ui.Submit("Apply these offsets"))
 	page.Content = append(page.Content, table, ui.Footer("Nothing has changed yet.", g.If(v.mayChange && len(plan) > 0, apply)))
 	return page, nil
 }
 
-func (v *visit) planReset(gr *group) ([]cluster.OffsetChange, error) {
+func (v *userRequest) planReset(gr *group) ([]cluster.OffsetChange, error) {
 	topics := gr.offsets.topicNames()
 	if name := cmp.Or(v.param("topic"), allTopics); name != allTopics {
 		topics = []string{name}
@@ -78,24 +78,24 @@ func (v *visit) planReset(gr *group) ([]cluster.OffsetChange, error) {
 	}
 	plan, err := v.kafka.PlanOffsetReset(v.ctx, topics, gr.offsets, target)
 	if errors.Is(err, cluster.ErrInvalidResetTarget) {
-		return nil, refuse(http.StatusBadRequest, "Offsets cannot be reset to %q. Use beginning, end, an offset, +N, -N, or %s.", target, timeExamples)
+		return nil, newRefusal(http.StatusBadRequest, "Offsets cannot be reset to %q. Use beginning, end, an offset, +N, -N, or %s.", target, timeExamples)
 	}
 	return slices.DeleteFunc(plan, func(c cluster.OffsetChange) bool { return partition >= 0 && int64(c.Partition.Partition) != partition }), err
 }
 
-func resetEffect(c cluster.OffsetChange) g.Node {
+func describeOffsetChange(c cluster.OffsetChange) g.Node {
 	switch {
 	case c.From < 0:
-		return ui.Muted("first offset of this group")
+		return ui.MutedText("first offset of this group")
 	case c.To < c.From:
 		return ui.Badge(ui.Warning, "reads "+ui.Plural(c.From-c.To, "record")+" again")
 	case c.To > c.From:
 		return ui.Badge(ui.Bad, "skips "+ui.Plural(c.To-c.From, "record"))
 	}
-	return ui.Muted("no change")
+	return ui.MutedText("no change")
 }
 
-func resetOffsets(v *visit) (string, error) {
+func resetOffsets(v *userRequest) (string, error) {
 	gr, err := v.loadGroup()
 	if err != nil {
 		return "", err
@@ -104,7 +104,7 @@ func resetOffsets(v *visit) (string, error) {
 	for line := range strings.SplitSeq(strings.TrimSpace(v.param("offsets")), "\n") {
 		o := kadm.Offset{LeaderEpoch: -1}
 		if _, err := fmt.Sscanf(line, plannedOffsetFormat, &o.Topic, &o.Partition, &o.At); err != nil || o.At < 0 {
-			return "", refuse(http.StatusBadRequest, "The offsets in the form are not valid. Open the preview again.")
+			return "", newRefusal(http.StatusBadRequest, "The offsets in the form are not valid. Open the preview again.")
 		}
 		offsets.Add(o)
 	}

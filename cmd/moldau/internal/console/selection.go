@@ -19,8 +19,8 @@ import (
 
 const hiddenRecordsMessage = "Records are hidden, because " + config.ConsoleRecords + " is false."
 
-// selection describes which records of a topic an HTTP request asks for.
-type selection struct {
+// recordSelection describes which records of a topic an HTTP request asks for.
+type recordSelection struct {
 	records.Query
 
 	fetch records.FetchFunc
@@ -31,9 +31,9 @@ type selection struct {
 
 // selectRecords determines which records of a topic the request asks for. It fails if the console
 // is configured to hide records. All pages get records through it, so no other check is needed.
-func (v *visit) selectRecords(t topic) (sel selection, _ error) {
+func (v *userRequest) selectRecords(t topic) (sel recordSelection, _ error) {
 	if !v.showsRecords {
-		return sel, refuse(http.StatusForbidden, hiddenRecordsMessage)
+		return sel, newRefusal(http.StatusForbidden, hiddenRecordsMessage)
 	}
 	sel.fetch = records.FetchFromLeaders(v.kafka.Raw, kmsg.MetadataResponseTopic{Topic: &t.name, TopicID: t.id, Partitions: t.partitions})
 	switch number, err := v.numberParam("partition", 32); {
@@ -47,11 +47,11 @@ func (v *visit) selectRecords(t topic) (sel selection, _ error) {
 	partitions := onlinePartitions(t)
 	starts, ends := v.loadOffsets(partitions, cluster.Earliest), v.loadOffsets(partitions, cluster.Latest)
 	from := strings.TrimSpace(v.param("from"))
-	wanted, err := v.resolveStart(from, partitions)
+	wanted, err := v.resolveStartOffsets(from, partitions)
 	if err != nil {
 		return sel, err
 	}
-	counts := wanted.countUpTo(ends)
+	counts := wanted.countOffsetsUpTo(ends)
 	for _, p := range partitions {
 		if starts.find(p) != nil && counts.find(p) != nil {
 			sel.Ranges = append(sel.Ranges, records.Range{Partition: p.Partition, Start: max(starts[p], ends[p]-counts[p]), End: ends[p]})
@@ -66,14 +66,14 @@ func (v *visit) selectRecords(t topic) (sel selection, _ error) {
 	return sel, nil
 }
 
-// resolveStart converts the parameter "from" to the lowest selected offset of each partition.
-func (v *visit) resolveStart(from string, partitions []cluster.Partition) (partitionValues, error) {
+// resolveStartOffsets converts the parameter "from" to the lowest selected offset of each partition.
+func (v *userRequest) resolveStartOffsets(from string, partitions []cluster.Partition) (partitionValues, error) {
 	if at, ok := parseTime(from, time.Now()); ok {
 		return v.loadOffsets(partitions, at.UnixMilli()), nil
 	}
 	offset, err := strconv.ParseUint(strings.ReplaceAll(from, ",", ""), 10, 63)
 	if err != nil && !slices.Contains([]string{"", "newest", "beginning"}, from) {
-		return nil, refuse(http.StatusBadRequest, "Records cannot begin at %q. Use newest, beginning, an offset, or %s.", from, timeExamples)
+		return nil, newRefusal(http.StatusBadRequest, "Records cannot begin at %q. Use newest, beginning, an offset, or %s.", from, timeExamples)
 	}
 	offsets := partitionValues{}
 	for _, p := range partitions {
@@ -133,7 +133,7 @@ func parseCursor(text string) map[int32]int64 {
 
 // narrowToPage limits the selected offsets to the request's paging parameters "start" and "end". It
 // shows a warning if the page omits partitions.
-func (v *visit) narrowToPage(sel *selection) {
+func (v *userRequest) narrowToPage(sel *recordSelection) {
 	if sel.unavailablePartitions > 0 {
 		v.notices = append(v.notices, ui.Notice(ui.Warning, "This page leaves out "+ui.Plural(sel.unavailablePartitions, "unavailable partition")+"."))
 	}

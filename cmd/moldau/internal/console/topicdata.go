@@ -22,7 +22,7 @@ type topic struct {
 
 // loadTopics returns the named topics, or all topics that the user may describe. It asks this node, which is
 // known to be up, and does not use the client's metadata cache.
-func (v *visit) loadTopics(names ...string) ([]topic, error) {
+func (v *userRequest) loadTopics(names ...string) ([]topic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
@@ -40,7 +40,7 @@ func (v *visit) loadTopics(names ...string) ([]topic, error) {
 }
 
 // loadTopic returns the topic that the path names.
-func (v *visit) loadTopic() (topic, error) {
+func (v *userRequest) loadTopic() (topic, error) {
 	topics, err := v.loadTopics(v.request.PathValue("topic"))
 	if err != nil {
 		return topic{}, err
@@ -87,9 +87,9 @@ func (values partitionValues) sum(t topic) *int64 {
 	return &total
 }
 
-// countUpTo returns, for each partition, the end offset minus the offset in the receiver. An offset
+// countOffsetsUpTo returns, for each partition, the end offset minus the offset in the receiver. An offset
 // of -1 means the end of the partition, and gives 0.
-func (values partitionValues) countUpTo(ends partitionValues) partitionValues {
+func (values partitionValues) countOffsetsUpTo(ends partitionValues) partitionValues {
 	counts := partitionValues{}
 	for p, start := range values {
 		if end, ok := ends[p]; ok && start >= 0 {
@@ -103,7 +103,7 @@ func (values partitionValues) countUpTo(ends partitionValues) partitionValues {
 
 // loadOffsets returns each partition's offset at a timestamp, which may also be cluster.Earliest or
 // cluster.Latest. If the request fails, the page shows a warning.
-func (v *visit) loadOffsets(partitions []cluster.Partition, timestampMs int64) partitionValues {
+func (v *userRequest) loadOffsets(partitions []cluster.Partition, timestampMs int64) partitionValues {
 	offsets := make(partitionValues, len(partitions))
 	if len(partitions) == 0 || v.offsetsFailed {
 		return offsets
@@ -119,9 +119,9 @@ func (v *visit) loadOffsets(partitions []cluster.Partition, timestampMs int64) p
 	return offsets
 }
 
-// loadSizes returns the size in bytes of each partition's leader replica. The user needs permission
+// loadPartitionSizes returns the size in bytes of each partition's leader replica. The user needs permission
 // to describe the cluster.
-func (v *visit) loadSizes(topics ...topic) partitionValues {
+func (v *userRequest) loadPartitionSizes(topics ...topic) partitionValues {
 	requests := map[int32]*kmsg.DescribeLogDirsRequest{}
 	for _, t := range topics {
 		for _, p := range t.partitions {
@@ -161,7 +161,7 @@ const maxTimeLookups = 500
 
 // loadRateHistory returns a topic's records per second during the given time before now, oldest first. It
 // looks up offsets by time, so it needs no stored samples, but relies on the timestamps of the records.
-func (v *visit) loadRateHistory(t topic, ends partitionValues, window time.Duration) []float64 {
+func (v *userRequest) loadRateHistory(t topic, ends partitionValues, window time.Duration) []float64 {
 	const maxPeriods = 30
 	rates := make([]float64, min(maxPeriods, maxTimeLookups/len(t.partitions)))
 	if len(rates) < 2 || ends.sum(t) == nil {

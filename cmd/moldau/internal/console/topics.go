@@ -24,7 +24,7 @@ const (
 
 func topicURL(name string) string { return topicsURL + "/" + url.PathEscape(name) }
 
-func topicsPage(v *visit) (ui.Page, error) {
+func topicsPage(v *userRequest) (ui.Page, error) {
 	all, err := v.loadTopics()
 	if err != nil {
 		return ui.Page{}, err
@@ -33,16 +33,16 @@ func topicsPage(v *visit) (ui.Page, error) {
 	all = searchAndSort(v, all, func(t topic) string { return t.name })
 	if v.param("sort") == "size" {
 		sizes := make(map[string]int64, len(all))
-		for p, size := range v.loadSizes(all...) {
+		for p, size := range v.loadPartitionSizes(all...) {
 			sizes[p.Topic] += size
 		}
 		slices.SortStableFunc(all, func(a, b topic) int { return cmp.Compare(sizes[b.name], sizes[a.name]) })
 	}
 	shown, pageLinks := paginate(v, all)
 	partitions := onlinePartitions(shown...)
-	ends, sizes := v.loadOffsets(partitions, cluster.Latest), v.loadSizes(shown...)
-	counts := v.loadOffsets(partitions, cluster.Earliest).countUpTo(ends)
-	recent := v.loadOffsets(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).countUpTo(ends)
+	ends, sizes := v.loadOffsets(partitions, cluster.Latest), v.loadPartitionSizes(shown...)
+	counts := v.loadOffsets(partitions, cluster.Earliest).countOffsetsUpTo(ends)
+	recent := v.loadOffsets(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).countOffsetsUpTo(ends)
 	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Records", "Size", "Rate (5 min)")
 	for _, t := range shown {
 		var rate any
@@ -55,7 +55,7 @@ func topicsPage(v *visit) (ui.Page, error) {
 	positiveNumber := g.Group{h.Type("number"), h.Min("1"), h.Placeholder("The broker's default")}
 	return ui.Page{
 		Title: "Topics", Badges: countBadge(len(all)),
-		Actions: v.dialog(ui.Neutral, "Create topic", actionURL("create-topic"), ui.Input("Name", "topic", "", h.Required()),
+		Actions: v.dialogUnlessReadOnly(ui.Neutral, "Create topic", actionURL("create-topic"), ui.Input("Name", "topic", "", h.Required()),
 			ui.Input("Partitions", "partitions", "", positiveNumber), ui.Input("Replicas", "replicas", "", positiveNumber),
 			ui.TextArea("Settings, one per line", "settings", "cleanup.policy=compact")),
 		Content: g.Group{
@@ -105,7 +105,7 @@ func replicaBadges(replicas, inSync []int32) g.Node {
 }
 
 // topicPage returns a page with the tabs of a topic.
-func (v *visit) topicPage(t topic, actions g.Node, content ...g.Node) ui.Page {
+func (v *userRequest) topicPage(t topic, actions g.Node, content ...g.Node) ui.Page {
 	tab := func(label, path string) ui.NavLink {
 		return ui.NavLink{Label: label, URL: topicURL(t.name) + path, Current: v.request.URL.Path == topicURL(t.name)+path}
 	}
@@ -116,13 +116,13 @@ func (v *visit) topicPage(t topic, actions g.Node, content ...g.Node) ui.Page {
 	}
 }
 
-func partitionsPage(v *visit) (ui.Page, error) {
+func partitionsPage(v *userRequest) (ui.Page, error) {
 	t, err := v.loadTopic()
 	if err != nil {
 		return ui.Page{}, err
 	}
 	starts, ends := v.loadOffsets(onlinePartitions(t), cluster.Earliest), v.loadOffsets(onlinePartitions(t), cluster.Latest)
-	counts, sizes := starts.countUpTo(ends), v.loadSizes(t)
+	counts, sizes := starts.countOffsetsUpTo(ends), v.loadPartitionSizes(t)
 	table := ui.NewTable("Partitions", "", "Partition", "Leader", "Replicas", "First offset", "End offset", "Records", "Size")
 	shown, pageLinks := paginate(v, t.partitions)
 	for _, p := range shown {
@@ -135,13 +135,13 @@ func partitionsPage(v *visit) (ui.Page, error) {
 	}
 	var chart g.Node
 	if rates := v.loadRateHistory(t, ends, time.Hour); rates != nil {
-		chart = ui.Stats(ui.Stat("Records in", ui.Rate(rates[len(rates)-1]), ui.Sparkline(rates, "last hour, by record timestamps", ui.Rate)))
+		chart = ui.Stats(ui.StatCard("Records in", ui.Rate(rates[len(rates)-1]), ui.Sparkline(rates, "last hour, by record timestamps", ui.Rate)))
 	}
-	add := v.dialog(ui.Neutral, "Add partitions", actionURL("add-partitions", "topic", t.name),
-		ui.Muted("Keys then map to other partitions. Partitions cannot be removed."),
+	add := v.dialogUnlessReadOnly(ui.Neutral, "Add partitions", actionURL("add-partitions", "topic", t.name),
+		ui.MutedText("Keys then map to other partitions. Partitions cannot be removed."),
 		ui.Input("New total", "partitions", "", h.Type("number"), h.Min(strconv.Itoa(len(t.partitions)+1)), h.Required()))
 	return v.topicPage(t, add,
-		ui.Stats(ui.Stat("Partitions", len(t.partitions)), ui.Stat("Records", counts.sum(t)), ui.Stat("Size", optionalBytes(sizes.sum(t)))),
+		ui.Stats(ui.StatCard("Partitions", len(t.partitions)), ui.StatCard("Records", counts.sum(t)), ui.StatCard("Size", optionalBytes(sizes.sum(t)))),
 		chart, table, pageLinks), nil
 }
 
@@ -151,13 +151,13 @@ func parsePairs(text string) (pairs [][2]string, _ error) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
 			pairs = append(pairs, [2]string{strings.TrimSpace(name), strings.TrimSpace(value)})
 		} else if name != "" {
-			return nil, refuse(http.StatusBadRequest, "Write %q as name=value.", name)
+			return nil, newRefusal(http.StatusBadRequest, "Write %q as name=value.", name)
 		}
 	}
 	return pairs, nil
 }
 
-func createTopic(v *visit) (string, error) {
+func createTopic(v *userRequest) (string, error) {
 	partitions, partitionsErr := v.numberParam("partitions", 32)
 	replicas, replicasErr := v.numberParam("replicas", 16)
 	pairs, settingsErr := parsePairs(v.param("settings"))
@@ -173,15 +173,15 @@ func createTopic(v *visit) (string, error) {
 	return withParams(topicsURL, "search", v.param("topic")), withBrokerMessage(err, result.ErrMessage)
 }
 
-func deleteTopic(v *visit) (string, error) {
+func deleteTopic(v *userRequest) (string, error) {
 	if v.param("confirmation") != v.param("topic") {
-		return "", refuse(http.StatusBadRequest, "The topic was not deleted, because the typed name is not the name of the topic.")
+		return "", newRefusal(http.StatusBadRequest, "The topic was not deleted, because the typed name is not the name of the topic.")
 	}
 	result, err := v.kafka.DeleteTopic(v.ctx, v.param("topic"))
 	return topicsURL, withBrokerMessage(err, result.ErrMessage)
 }
 
-func addPartitions(v *visit) (string, error) {
+func addPartitions(v *userRequest) (string, error) {
 	total, err := v.numberParam("partitions", 32)
 	if err != nil {
 		return "", err

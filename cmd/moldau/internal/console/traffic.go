@@ -19,10 +19,10 @@ func throughputCharts(samples []broker.TrafficSample) g.Node {
 			}
 		}
 		if len(rates) < 2 {
-			return ui.Stat(label, nil, ui.Sparkline([]float64{0, 0}, "measuring…", format))
+			return ui.StatCard(label, nil, ui.Sparkline([]float64{0, 0}, "measuring…", format))
 		}
 		period := fmt.Sprintf("last %.0f min", math.Ceil(samples[len(samples)-1].At.Sub(samples[1].At).Minutes()))
-		return ui.Stat(label, format(rates[len(rates)-1]), ui.Sparkline(rates, period, format))
+		return ui.StatCard(label, format(rates[len(rates)-1]), ui.Sparkline(rates, period, format))
 	}
 	byteRate := func(perSecond float64) ui.Number { return ui.Bytes(perSecond) + "/s" }
 	return ui.Stats(

@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
 )
 
-func transactionsPage(v *visit) (ui.Page, error) {
+func transactionsPage(v *userRequest) (ui.Page, error) {
 	openStates := []string{"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"}
 	var wantedStates []string
 	if v.param("state") == "open" {
@@ -39,9 +39,9 @@ func transactionsPage(v *visit) (ui.Page, error) {
 			age = time.Since(time.UnixMilli(t.StartTimestamp)).Round(time.Second).String()
 		}
 		table.AddRow(t.TxnID, stateBadge(t.State), age, (time.Duration(t.TimeoutMillis) * time.Millisecond).String(),
-			joinFirstNames(slices.Sorted(slices.Values(t.Topics.Topics()))), ui.Number(strconv.FormatInt(t.ProducerID, 10)), int(t.ProducerEpoch))
+			abbreviateNameList(slices.Sorted(slices.Values(t.Topics.Topics()))), ui.Number(strconv.FormatInt(t.ProducerID, 10)), int(t.ProducerEpoch))
 	}
 	return ui.Page{Title: "Transactions", Badges: countBadge(len(all)), Content: g.Group{
-		v.searchBar("Transactional id", ui.Select("State", "state", v.param("state"), "all", "open")), ui.Live(table, pageLinks),
+		v.searchBar("Transactional id", ui.Select("State", "state", v.param("state"), "all", "open")), ui.AutoRefresh(table, pageLinks),
 	}}, nil
 }

@@ -12,7 +12,7 @@ import (
 
 const usersURL = ui.Root + "users"
 
-func usersPage(v *visit) (ui.Page, error) {
+func usersPage(v *userRequest) (ui.Page, error) {
 	users, err := v.kafka.DescribeUserSCRAMs(v.ctx)
 	if err != nil {
 		return ui.Page{}, err
@@ -23,26 +23,26 @@ func usersPage(v *visit) (ui.Page, error) {
 	for _, u := range shown {
 		table.AddRow(u.User, g.Map(u.CredInfos, func(c kadm.CredInfo) g.Node { return ui.Badge(ui.Neutral, c.Mechanism.String()) }),
 			ui.Link("ACLs", withParams(aclsURL, "search", "User:"+u.User)),
-			v.dialog(ui.Bad, "Delete", actionURL("delete-user", "user", u.User),
+			v.dialogUnlessReadOnly(ui.Bad, "Delete", actionURL("delete-user", "user", u.User),
 				h.P(ui.Text("This deletes the user "+u.User+". Its ACLs, tokens and open connections remain."))))
 	}
-	set := v.dialog(ui.Neutral, "Set user", actionURL("set-user"), ui.Muted("This creates a user, or changes the password of a user."),
+	set := v.dialogUnlessReadOnly(ui.Neutral, "Set user", actionURL("set-user"), ui.MutedText("This creates a user, or changes the password of a user."),
 		ui.Input("User", "user", "", h.Required(), h.AutoComplete("off")),
 		ui.Input("Password", "password", "", h.Type("password"), h.Required(), h.AutoComplete("new-password")))
 	return ui.Page{Title: "Users", Badges: countBadge(len(all)), Actions: set, Content: g.Group{v.searchBar("Name"), table, pageLinks}}, nil
 }
 
-func setUser(v *visit) (string, error) {
+func setUserPassword(v *userRequest) (string, error) {
 	if v.param("password") == "" {
-		return "", refuse(http.StatusBadRequest, "The password must not be empty.")
+		return "", newRefusal(http.StatusBadRequest, "The password must not be empty.")
 	}
 	return usersURL, v.kafka.SetUserPassword(v.ctx, v.param("user"), v.param("password"))
 }
 
-func deleteUser(v *visit) (string, error) {
+func deleteUser(v *userRequest) (string, error) {
 	found, err := v.kafka.DeleteUser(v.ctx, v.param("user"))
 	if err == nil && !found {
-		err = refuse(http.StatusNotFound, "This user does not exist.")
+		err = newRefusal(http.StatusNotFound, "This user does not exist.")
 	}
 	return usersURL, err
 }

@@ -22,8 +22,8 @@ import (
 
 const rowsPerPage = 50
 
-// visit is one request of an authenticated user. Only the request's goroutine may use it.
-type visit struct {
+// userRequest is one request of an authenticated user. Only the request's goroutine may use it.
+type userRequest struct {
 	*server
 
 	ctx     context.Context
@@ -38,24 +38,24 @@ type visit struct {
 }
 
 // param returns a query parameter or a form field.
-func (v *visit) param(name string) string { return v.request.Form.Get(name) }
+func (v *userRequest) param(name string) string { return v.request.Form.Get(name) }
 
 // numberParam parses a request parameter as a non-negative integer of the given bit size. It
 // returns -1 if the parameter is empty.
-func (v *visit) numberParam(name string, bits int) (int64, error) {
+func (v *userRequest) numberParam(name string, bits int) (int64, error) {
 	if v.param(name) == "" {
 		return -1, nil
 	}
 	n, err := strconv.ParseInt(v.param(name), 10, bits)
 	if err != nil || n < 0 {
-		return 0, refuse(http.StatusBadRequest, "%q is not a valid number for %s.", v.param(name), name)
+		return 0, newRefusal(http.StatusBadRequest, "%q is not a valid number for %s.", v.param(name), name)
 	}
 	return n, nil
 }
 
-// actionTarget returns text for the log that names what a user's action changes. It leaves out
+// describeActionTarget returns text for the log that names what a user's action changes. It leaves out
 // passwords, records and values of settings.
-func (v *visit) actionTarget() string {
+func (v *userRequest) describeActionTarget() string {
 	var parts []string
 	for _, name := range []string{"topic", "id", "user", "setting", "principal", "permission", "operation", "type", "name"} {
 		if v.param(name) != "" {
@@ -66,19 +66,19 @@ func (v *visit) actionTarget() string {
 }
 
 // warnIfFailed adds a notice that a part of the page is missing. A part that the user may not see needs no notice.
-func (v *visit) warnIfFailed(part string, err error) {
+func (v *userRequest) warnIfFailed(part string, err error) {
 	if err != nil && !isAuthorizationError(err) {
 		v.notices = append(v.notices, ui.Notice(ui.Warning, fmt.Sprintf("%s could not be loaded: %v", part, err)))
 	}
 }
 
-// dialog returns a ui.Dialog, or nil if the console is read-only.
-func (v *visit) dialog(tone ui.Tone, label, url string, fields ...g.Node) g.Node {
+// dialogUnlessReadOnly returns a ui.Dialog, or nil if the console is read-only.
+func (v *userRequest) dialogUnlessReadOnly(tone ui.Tone, label, url string, fields ...g.Node) g.Node {
 	return g.If(v.mayChange, ui.Dialog(tone, label, url, fields...))
 }
 
 // withActionColumn adds a column for buttons, unless the console is read-only.
-func (v *visit) withActionColumn(columns ...string) []string {
+func (v *userRequest) withActionColumn(columns ...string) []string {
 	if v.mayChange {
 		return append(columns, "Action")
 	}
@@ -98,7 +98,7 @@ func withParams(address string, pairs ...string) string {
 }
 
 // currentURL returns the URL of this page with changed parameters.
-func (v *visit) currentURL(pairs ...string) string {
+func (v *userRequest) currentURL(pairs ...string) string {
 	return withParams(v.request.URL.RequestURI(), append(pairs, "done", "")...)
 }
 
@@ -106,12 +106,12 @@ func actionURL(name string, pairs ...string) string {
 	return withParams(ui.Root+"actions/"+name, pairs...)
 }
 
-func (v *visit) searchBar(label string, moreFields ...g.Node) g.Node {
+func (v *userRequest) searchBar(label string, moreFields ...g.Node) g.Node {
 	return ui.Toolbar("Search", ui.Input(label, "search", v.param("search"), h.Type("search"), h.Placeholder("Press / to search")), g.Group(moreFields))
 }
 
 // searchAndSort keeps the items whose name contains the search text, and sorts them by name. It changes items.
-func searchAndSort[T any](v *visit, items []T, name func(T) string) []T {
+func searchAndSort[T any](v *userRequest, items []T, name func(T) string) []T {
 	wanted := strings.ToLower(strings.TrimSpace(v.param("search")))
 	items = slices.DeleteFunc(items, func(item T) bool { return !strings.Contains(strings.ToLower(name(item)), wanted) })
 	slices.SortFunc(items, func(a, b T) int { return strings.Compare(name(a), name(b)) })
@@ -119,7 +119,7 @@ func searchAndSort[T any](v *visit, items []T, name func(T) string) []T {
 }
 
 // paginate returns the items of the requested page, and links to its neighbors.
-func paginate[T any](v *visit, items []T) (shown []T, links g.Node) {
+func paginate[T any](v *userRequest, items []T) (shown []T, links g.Node) {
 	if len(items) <= rowsPerPage {
 		return items, nil
 	}
@@ -132,7 +132,7 @@ func paginate[T any](v *visit, items []T) (shown []T, links g.Node) {
 	)
 }
 
-func (v *visit) writePage(w http.ResponseWriter, status int) {
+func (v *userRequest) writePage(w http.ResponseWriter, status int) {
 	sections := []ui.NavLink{
 		{Label: "Overview", URL: ui.Root, IconPath: "M3 12h4l3-8 4 16 3-8h4"},
 		{Label: "Topics", URL: topicsURL, IconPath: "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"},
@@ -158,7 +158,7 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.message }
 
-func refuse(status int, format string, args ...any) error {
+func newRefusal(status int, format string, args ...any) error {
 	return &refusal{status, fmt.Sprintf(format, args...)}
 }
 
@@ -177,7 +177,7 @@ func withBrokerMessage(err error, message string) error {
 
 // keepPartialResult handles the error of a request to several brokers. If only some of them failed,
 // it adds a warning to the page and returns nil. It returns any other error.
-func (v *visit) keepPartialResult(part string, err error) error {
+func (v *userRequest) keepPartialResult(part string, err error) error {
 	shards, ok := errors.AsType[*kadm.ShardErrors](err)
 	if !ok {
 		return err

@@ -57,12 +57,12 @@ func compareProcessLoad(a, b *process) int {
 	return cmp.Or(compareMemberLoad(a.members[0], b.members[0]), len(a.tasks)*len(b.members)-len(b.tasks)*len(a.members))
 }
 
-// stateKind says why a member has a local copy of a task's state, for example because it ran the
+// taskStateOrigin says why a member has a local copy of a task's state, for example because it ran the
 // active task. A lower value means a more recent copy.
-type stateKind int
+type taskStateOrigin int
 
 const (
-	stateOfActiveTask stateKind = iota
+	stateOfActiveTask taskStateOrigin = iota
 	stateOfStandbyTask
 	stateOnDisk
 )
@@ -71,7 +71,7 @@ const (
 type stateHolder struct {
 	*member
 
-	kind   stateKind
+	kind   taskStateOrigin
 	offset int64
 }
 
@@ -169,19 +169,19 @@ func (a *assignor) placeTasks(tasks []topology.Task, add func(*member, topology.
 	}
 }
 
-// quota limits how many tasks a member gets when the assignor prefers members that already have a
+// stickyTaskQuota limits how many tasks a member gets when the assignor prefers members that already have a
 // task's local state.
-type quota struct {
+type stickyTaskQuota struct {
 	perMember int
 	remainder int // How many members may still get one task more than perMember.
 }
 
-func (a *assignor) computeQuota(newTasks int) quota {
+func (a *assignor) computeQuota(newTasks int) stickyTaskQuota {
 	total := newTasks
 	for _, m := range a.members {
 		total += m.countTasks()
 	}
-	q := quota{total / len(a.members), total % len(a.members)}
+	q := stickyTaskQuota{total / len(a.members), total % len(a.members)}
 	for _, m := range a.members {
 		if m.countTasks() > q.perMember {
 			q.remainder--
@@ -190,7 +190,7 @@ func (a *assignor) computeQuota(newTasks int) quota {
 	return q
 }
 
-func (q *quota) tryReserveTask(m *member) bool {
+func (q *stickyTaskQuota) tryReserveTask(m *member) bool {
 	if m.countTasks() == q.perMember && q.remainder > 0 {
 		q.remainder--
 		return true

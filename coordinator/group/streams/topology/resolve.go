@@ -130,7 +130,7 @@ func (r *resolver) sizeRepartitionTopics() error {
 	r.wanted = maps.Clone(r.fixed)
 	for waiting := slices.Clone(r.subtopologies); len(waiting) > 0; {
 		before := len(waiting)
-		if waiting = slices.DeleteFunc(waiting, r.trySizeSinkTopics); len(waiting) == before {
+		if waiting = slices.DeleteFunc(waiting, r.trySetSinkPartitionCounts); len(waiting) == before {
 			return newInvalidError("Failed to compute number of partitions for all repartition topics. " +
 				"There may be loops in the topology that cannot be resolved.")
 		}
@@ -147,10 +147,10 @@ func (r *resolver) sizeRepartitionTopics() error {
 	return nil
 }
 
-// trySizeSinkTopics chooses the partition counts of the repartition topics that a subtopology
+// trySetSinkPartitionCounts chooses the partition counts of the repartition topics that a subtopology
 // writes. It returns false if it needs the partition count of an input topic, and none is known
 // yet.
-func (r *resolver) trySizeSinkTopics(s Subtopology) bool {
+func (r *resolver) trySetSinkPartitionCounts(s Subtopology) bool {
 	var largest int32
 	for _, topic := range s.SourceTopics {
 		largest = max(largest, r.existing[topic])
@@ -184,7 +184,7 @@ func (r *resolver) alignCopartitionGroup(s Subtopology, g CopartitionGroup) *Sta
 	}
 	for _, topic := range deciding {
 		if size = r.countPartitions(topic); size != r.countPartitions(deciding[0]) {
-			return NewStatus(StatusIncorrectlyPartitioned, "Following topics do not have the same number of partitions: [{%s}]", r.formatSizes(deciding))
+			return NewStatus(StatusIncorrectlyPartitioned, "Following topics do not have the same number of partitions: [{%s}]", r.formatPartitionCounts(deciding))
 		}
 	}
 	for _, topic := range repartitioned {
@@ -198,7 +198,7 @@ func (r *resolver) alignCopartitionGroup(s Subtopology, g CopartitionGroup) *Sta
 	return nil
 }
 
-func (r *resolver) formatSizes(topics []string) string {
+func (r *resolver) formatPartitionCounts(topics []string) string {
 	var sizes []string
 	for _, topic := range sortUniqueNames(topics) {
 		sizes = append(sizes, fmt.Sprintf("%s=%d", topic, r.countPartitions(topic)))

@@ -34,11 +34,11 @@ type Field struct {
 	Size  int    // The size of the whole field, or -1 for null.
 }
 
-// IsCut reports whether Bytes is only a part of the field.
-func (f Field) IsCut() bool { return len(f.Bytes) < f.Size }
+// IsTruncated reports whether Bytes is only a part of the field.
+func (f Field) IsTruncated() bool { return len(f.Bytes) < f.Size }
 
-// Cut returns a copy of the field, truncated to at most maxBytes bytes.
-func (f Field) Cut(maxBytes int) Field {
+// Truncate returns a copy of the field, truncated to at most maxBytes bytes.
+func (f Field) Truncate(maxBytes int) Field {
 	return Field{bytes.Clone(f.Bytes[:min(len(f.Bytes), maxBytes)]), f.Size}
 }
 
@@ -52,16 +52,16 @@ type Record struct {
 	Key, Value          Field
 	Headers             []Header
 	Codec               codec.Codec
-	Outcome             Outcome
+	Outcome             TransactionOutcome
 	// Problem says which data could not be read. If it is set, the record matches every filter, so
 	// that the user sees the problem.
 	Problem string
 }
 
 func (r Record) cutFields(maxBytes int) Record {
-	r.Key, r.Value, r.Headers = r.Key.Cut(maxBytes), r.Value.Cut(maxBytes), slices.Clone(r.Headers)
+	r.Key, r.Value, r.Headers = r.Key.Truncate(maxBytes), r.Value.Truncate(maxBytes), slices.Clone(r.Headers)
 	for i, h := range r.Headers {
-		r.Headers[i] = Header{h.Key.Cut(maxBytes), h.Value.Cut(maxBytes)}
+		r.Headers[i] = Header{h.Key.Truncate(maxBytes), h.Value.Truncate(maxBytes)}
 	}
 	return r
 }

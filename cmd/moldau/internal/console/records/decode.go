@@ -48,14 +48,14 @@ func (f Field) Decode(wanted Format) (string, Format) {
 	case wanted == Text:
 		return string(b), Text
 	}
-	for i := 1; f.IsCut() && i < utf8.UTFMax && !utf8.Valid(b); i++ {
+	for i := 1; f.IsTruncated() && i < utf8.UTFMax && !utf8.Valid(b); i++ {
 		b = b[:len(b)-1] // The cut may have split a character.
 	}
 	isContainer := len(b) > 0 && (b[0] == '{' || b[0] == '[')
 	switch {
 	case wanted == Hex || !isText(b):
 		return hex.EncodeToString(f.Bytes), Hex
-	case wanted == JSON && f.IsCut(), (wanted == JSON || isContainer) && json.Valid(b):
+	case wanted == JSON && f.IsTruncated(), (wanted == JSON || isContainer) && json.Valid(b):
 		return string(b), JSON
 	}
 	return string(b), Text
@@ -89,7 +89,7 @@ func (f Field) matches(wanted string, format Format) bool {
 	case wanted == "":
 		return true
 	case format == Integer || format == Float:
-		text, used := f.Cut(9).Decode(format) // No number has more than 8 bytes.
+		text, used := f.Truncate(9).Decode(format) // No number has more than 8 bytes.
 		return used == format && text == wanted
 	case format == Hex || format == Base64:
 		text, _ := f.Decode(format)

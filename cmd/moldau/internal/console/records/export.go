@@ -35,15 +35,15 @@ type ExportedRecord struct {
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 	Timestamp string `json:"timestamp"`
-	exportedPair
-	Headers     []exportedPair `json:"headers"`
-	Transaction Outcome        `json:"transaction,omitempty"`
-	Problem     string         `json:"problem,omitempty"`
+	exportedKeyValue
+	Headers     []exportedKeyValue `json:"headers"`
+	Transaction TransactionOutcome `json:"transaction,omitempty"`
+	Problem     string             `json:"problem,omitempty"`
 }
 
-// exportedPair is the key and value of a record or a header. The encoding fields are empty for
+// exportedKeyValue is the key and value of a record or a header. The encoding fields are empty for
 // plain text.
-type exportedPair struct {
+type exportedKeyValue struct {
 	Key           *string `json:"key"`
 	KeyEncoding   Format  `json:"key_encoding,omitempty"`
 	Value         *string `json:"value"`
@@ -53,7 +53,7 @@ type exportedPair struct {
 func newExportedRecord(r Record, formats Filter) ExportedRecord {
 	out := ExportedRecord{
 		Partition: r.Partition, Offset: r.Offset, Timestamp: time.UnixMilli(r.TimestampMs).UTC().Format("2006-01-02T15:04:05.000Z"),
-		exportedPair: newExportedPair(r.Key, r.Value, formats), Headers: []exportedPair{}, Transaction: r.Outcome, Problem: r.Problem,
+		exportedKeyValue: newExportedPair(r.Key, r.Value, formats), Headers: []exportedKeyValue{}, Transaction: r.Outcome, Problem: r.Problem,
 	}
 	for _, h := range r.Headers {
 		out.Headers = append(out.Headers, newExportedPair(h.Key, h.Value, Filter{}))
@@ -61,7 +61,7 @@ func newExportedRecord(r Record, formats Filter) ExportedRecord {
 	return out
 }
 
-func newExportedPair(key, value Field, formats Filter) (p exportedPair) {
+func newExportedPair(key, value Field, formats Filter) (p exportedKeyValue) {
 	p.Key, p.KeyEncoding = key.encodeForExport(formats.KeyFormat)
 	p.Value, p.ValueEncoding = value.encodeForExport(formats.ValueFormat)
 	return p

@@ -13,21 +13,21 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Outcome is the state of the transaction that wrote a record. It is empty without a transaction.
-type Outcome string
+// TransactionOutcome is the state of the transaction that wrote a record. It is empty without a transaction.
+type TransactionOutcome string
 
 // The outcomes of a transaction.
 const (
-	Committed Outcome = "committed"
-	Aborted   Outcome = "aborted"
-	Pending   Outcome = "pending" // At or after the last stable offset.
+	Committed TransactionOutcome = "committed"
+	Aborted   TransactionOutcome = "aborted"
+	Pending   TransactionOutcome = "pending" // At or after the last stable offset.
 )
 
 // Batch is a fetched record batch.
 type Batch struct {
 	batch.Batch
 
-	Outcome Outcome
+	Outcome TransactionOutcome
 }
 
 // FetchFunc returns consecutive batches, beginning with the first batch that ends after offset. Only that
@@ -75,7 +75,7 @@ func sendFetch(ctx context.Context, leader *kgo.Broker, req *kmsg.FetchRequest) 
 
 // splitBatches returns the complete batches that end after offset. Transactional batches get the given
 // outcome, unless the response lists their transaction as aborted.
-func splitBatches(got *kmsg.FetchResponseTopicPartition, offset int64, outcome Outcome) (batches []Batch, _ error) {
+func splitBatches(got *kmsg.FetchResponseTopicPartition, offset int64, outcome TransactionOutcome) (batches []Batch, _ error) {
 	aborted := got.AbortedTransactions
 	slices.SortFunc(aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
 		return cmp.Compare(a.FirstOffset, b.FirstOffset)

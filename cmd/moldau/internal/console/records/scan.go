@@ -148,7 +148,7 @@ func (s *scanner) pickNextPartition(cursors []*partitionCursor) (best *partition
 	return best
 }
 
-func (s *scanner) fetchAndCharge(ctx context.Context, c *partitionCursor, offset int64) (batches []Batch, sizeBytes int64, err error) {
+func (s *scanner) fetchAndCountBytes(ctx context.Context, c *partitionCursor, offset int64) (batches []Batch, sizeBytes int64, err error) {
 	batches, err = s.fetch(ctx, c.unread.Partition, offset, c.fetchBytes)
 	for _, b := range batches {
 		sizeBytes += int64(b.Size())
@@ -160,7 +160,7 @@ func (s *scanner) fetchAndCharge(ctx context.Context, c *partitionCursor, offset
 // readForward fetches a partition's next unread batches and collects the matching records. Every
 // call advances the cursor.
 func (s *scanner) readForward(ctx context.Context, c *partitionCursor) error {
-	batches, _, err := s.fetchAndCharge(ctx, c, c.unread.Start)
+	batches, _, err := s.fetchAndCountBytes(ctx, c, c.unread.Start)
 	if len(batches) == 0 {
 		c.unread.Start = c.unread.End
 		return err
@@ -216,7 +216,7 @@ func (s *scanner) fetchLastBatches(ctx context.Context, c *partitionCursor) (_ [
 	end := c.unread.End
 	from = end - min(c.stepOffsets, c.unread.Len())
 	for {
-		batches, sizeBytes, err := s.fetchAndCharge(ctx, c, from)
+		batches, sizeBytes, err := s.fetchAndCountBytes(ctx, c, from)
 		if err != nil {
 			return nil, 0, err
 		}

@@ -26,7 +26,7 @@ func Sparkline(values []float64, period string, format func(float64) Number) g.N
 			g.El("polygon", g.Attr("points", points.String()+"100,100 0,100")),
 			g.El("polyline", g.Attr("points", points.String())),
 		),
-		h.Small(Muted(period), Muted("peak "+string(format(peak)))),
+		h.Small(MutedText(period), MutedText("peak "+string(format(peak)))),
 	}
 }
 

@@ -25,8 +25,8 @@ func Select[T ~string](label, name string, selected T, options ...T) g.Node {
 	})))
 }
 
-// Hidden is a field that the user does not see.
-func Hidden(name, value string) g.Node {
+// HiddenInput is a field that the user does not see.
+func HiddenInput(name, value string) g.Node {
 	return h.Input(h.Type("hidden"), h.Name(name), h.Value(value))
 }
 

@@ -105,8 +105,8 @@ func Tabs(links []NavLink) g.Node {
 	return h.Nav(h.Class("tabs"), h.Aria("label", "Views"), g.Map(links, NavLink.render))
 }
 
-// Live marks content that the script reloads every few seconds. A page may have one such part.
-func Live(content ...g.Node) g.Node { return h.Div(h.ID("live"), g.Group(content)) }
+// AutoRefresh marks content that the script reloads every few seconds. A page may have one such part.
+func AutoRefresh(content ...g.Node) g.Node { return h.Div(h.ID("live"), g.Group(content)) }
 
 // Section is content with a heading. Extras appear beside the heading.
 func Section(title string, content g.Node, extras ...g.Node) g.Node {
@@ -130,11 +130,11 @@ func Badge(tone Tone, text string) g.Node { return h.Span(h.Class("badge "+strin
 // Notice is a message in a box.
 func Notice(tone Tone, text string) g.Node { return h.P(h.Class("notice "+string(tone)), Text(text)) }
 
-// Muted is text of less importance.
-func Muted(text string) g.Node { return h.Span(h.Class("muted"), Text(text)) }
+// MutedText is text of less importance.
+func MutedText(text string) g.Node { return h.Span(h.Class("muted"), Text(text)) }
 
-// Empty explains why there is nothing to show.
-func Empty(text string) g.Node { return h.P(h.Class("card empty"), g.Text(text)) }
+// EmptyState explains why there is nothing to show.
+func EmptyState(text string) g.Node { return h.P(h.Class("card empty"), g.Text(text)) }
 
 // Link is a link within the console.
 func Link(label, url string) g.Node { return h.A(h.Href(url), Text(label)) }
@@ -144,15 +144,15 @@ func ButtonLink(label, url string) g.Node { return h.A(h.Class("button"), h.Href
 
 // Footer is a line below a table, with a summary and buttons.
 func Footer(summary string, buttons ...g.Node) g.Node {
-	return h.Div(h.Class("footer"), Muted(summary), h.Div(h.Class("actions"), g.Group(buttons)))
+	return h.Div(h.Class("footer"), MutedText(summary), h.Div(h.Class("actions"), g.Group(buttons)))
 }
 
 // Stats is a row of cards, each made by Stat.
 func Stats(cards ...g.Node) g.Node { return h.Dl(h.Class("stats"), g.Group(cards)) }
 
-// Stat renders a card with one value and its label. The value may have any type that Table.AddRow
+// StatCard renders a card with one value and its label. The value may have any type that Table.AddRow
 // accepts.
-func Stat(label string, value any, extras ...g.Node) g.Node {
+func StatCard(label string, value any, extras ...g.Node) g.Node {
 	node, _ := renderValue(value)
 	return h.Div(h.Class("card"), h.Dt(g.Text(label)), h.Dd(node, g.Group(extras)))
 }

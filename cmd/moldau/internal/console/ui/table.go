@@ -42,7 +42,7 @@ func (t *Table) AddRow(values ...any) {
 // Render implements gomponents.Node.
 func (t *Table) Render(w io.Writer) error {
 	if len(t.rows) == 0 {
-		return Empty(t.emptyText).Render(w)
+		return EmptyState(t.emptyText).Render(w)
 	}
 	renderRow := func(element string, cells []g.Node) g.Node {
 		row := make(g.Group, len(cells))
@@ -85,5 +85,5 @@ func renderValue(value any) (node g.Node, isNumeric bool) {
 	default:
 		panic(fmt.Sprintf("BUG: a table cannot show a %T", value))
 	}
-	return Muted("–"), false
+	return MutedText("–"), false
 }
