@@ -92,6 +92,18 @@ func TestSessionsAreBounded(t *testing.T) {
 	}
 }
 
+func TestOneUserCannotEvictOtherUsers(t *testing.T) {
+	var store sessionStore
+	start := time.Unix(0, 0)
+	alice, now := store.add(&session{name: "alice"}, start), start.Add(time.Second)
+	for range maxSessions {
+		store.add(&session{name: "bob"}, now)
+	}
+	if store.find(alice, now) == nil {
+		t.Error("bob's logins ended alice's session")
+	}
+}
+
 func TestUsersHaveOnlyTheirOwnRights(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
 		produceOrders(c)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"maps"
@@ -96,7 +97,8 @@ type sessionStore struct {
 	}
 }
 
-// add stores a session and returns its secret token. If the store is full, the oldest session ends.
+// add stores a session and returns its secret token. If the store is full, the user with the most
+// sessions loses the oldest one, so that one user cannot log out all others.
 func (st *sessionStore) add(s *session, now time.Time) (token string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -106,7 +108,13 @@ func (st *sessionStore) add(s *session, now time.Time) (token string) {
 	all := st.mu.byToken
 	maps.DeleteFunc(all, func(_ string, s *session) bool { return !now.Before(s.expiresAt) })
 	if len(all) >= maxSessions {
-		delete(all, slices.MinFunc(slices.Collect(maps.Keys(all)), func(a, b string) int { return all[a].expiresAt.Compare(all[b].expiresAt) }))
+		countByUser := map[string]int{s.name: 1}
+		for _, stored := range all {
+			countByUser[stored.name]++
+		}
+		delete(all, slices.MinFunc(slices.Collect(maps.Keys(all)), func(a, b string) int {
+			return cmp.Or(cmp.Compare(countByUser[all[b].name], countByUser[all[a].name]), all[a].expiresAt.Compare(all[b].expiresAt))
+		}))
 	}
 	token, s.expiresAt = rand.Text(), now.Add(sessionLifetime)
 	all[token] = s
