@@ -3,6 +3,7 @@ package brokertest_test
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -468,4 +469,24 @@ func TestDefectsOfHooks(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestThrottleKeepsLaterCloseAfter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mb := brokertest.Start(t)
+		mb.On(kmsg.ApiVersions).Throttle(time.Second)
+		mb.On(kmsg.ApiVersions).CloseAfter()
+		conn, err := mb.Dial(t.Context(), "tcp", mb.Addrs()[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)); err != nil {
+			t.Fatal(err)
+		}
+		conn.SetReadDeadline(time.Now().Add(5 * time.Second))
+		if response, err := io.ReadAll(conn); err != nil || len(response) == 0 {
+			t.Errorf("read %d bytes and error %v, want a response and then the end of the connection", len(response), err)
+		}
+	})
 }

@@ -116,7 +116,12 @@ func (x *interceptedCall) callHookHandler(ctx context.Context, h Handler, rest i
 	case err != nil:
 		return api.EncodedResponse{}, fmt.Errorf("a test's hook closed the connection: %w", err)
 	case resp != nil:
-		return x.buildEncodedResponse(resp), nil
+		a := x.buildEncodedResponse(resp)
+		if passed != nil { // Keep what later hooks and the broker decided about the connection.
+			a.Close = a.Close || passed.answer.Close && !passed.answer.None
+			a.LoginError = passed.answer.LoginError
+		}
+		return a, nil
 	case passed != nil:
 		return passed.answer, passed.err
 	}
