@@ -29,6 +29,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/admin"
 	"github.com/moldau-broker/moldau/broker/internal/api"
 	"github.com/moldau-broker/moldau/broker/internal/lifecycle"
+	"github.com/moldau-broker/moldau/broker/internal/metrics"
 	"github.com/moldau-broker/moldau/broker/internal/quorum"
 	"github.com/moldau-broker/moldau/broker/internal/replica"
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -192,6 +193,7 @@ type runningNode struct {
 	proposals  *replication.ISRChangeSender
 
 	adminRouter      *admin.Router // Nil without an admin listener.
+	metricsNode      *metrics.Node // Nil until the admin listener serves metrics.
 	replicasCaughtUp atomic.Bool   // A health check has seen all replicas in sync since the start.
 
 	sharePartitions *share.Manager

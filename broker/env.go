@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -208,10 +207,8 @@ func (r *runningNode) serveMetricsAndConsole() {
 	if r.adminRouter == nil {
 		return
 	}
-	node := r.newMetricsNode()
-	metrics := prometheus.Gatherer(node)
-	if r.telemetry != nil {
-		metrics = r.telemetry.GathererWithClientMetrics(metrics)
-	}
-	r.adminRouter.SetStartedHandler(admin.Handler(admin.Options{Metrics: metrics, KafkaMetrics: node, CACertificate: r.CACertificate(), Console: r.newConsole()}))
+	r.metricsNode = r.newMetricsNode()
+	r.adminRouter.SetStartedHandler(admin.Handler(admin.Options{
+		NewGatherer: r.newGatherer, KafkaMetrics: r.metricsNode, CACertificate: r.CACertificate(), Console: r.newConsole(),
+	}))
 }

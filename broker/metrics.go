@@ -1,6 +1,11 @@
 package broker
 
 import (
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
 	"github.com/moldau-broker/moldau/broker/internal/lag"
 	"github.com/moldau-broker/moldau/broker/internal/metrics"
 )
@@ -25,4 +30,13 @@ func (r *runningNode) newMetricsNode() *metrics.Node {
 		Lag: lag.Meter{NodeID: r.meta.NodeID, Replicas: r.replicas, Send: r.lagClients.Do},
 	}
 	return node
+}
+
+// newGatherer returns the gatherer for one request for /metrics.
+func (r *runningNode) newGatherer(ctx context.Context) prometheus.Gatherer {
+	own := prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return r.metricsNode.Gather(ctx) })
+	if r.telemetry == nil {
+		return own
+	}
+	return r.telemetry.GathererWithClientMetrics(own)
 }

@@ -31,6 +31,9 @@ func (r *runningNode) close(failure error) error {
 		r.shutdownServer(r.mu.server)
 	}
 	r.closeAdminListener()
+	if r.metricsNode != nil {
+		r.metricsNode.Close()
+	}
 	if r.sharePartitions != nil {
 		r.sharePartitions.Close()
 		r.deadLetterClients.close()

@@ -29,7 +29,8 @@ import (
 
 // Options configures the handler.
 type Options struct {
-	Metrics prometheus.Gatherer
+	// NewGatherer returns the gatherer for one request for /metrics. It gets the context of the request.
+	NewGatherer func(context.Context) prometheus.Gatherer
 	// KafkaMetrics serves the paths below /metrics. It may be nil.
 	KafkaMetrics http.Handler
 	// CACertificate is the generated certificate authority as PEM, or nil.
@@ -44,7 +45,9 @@ const maxConcurrentScrapes = 4
 // Handler returns the handler for the paths that need a started node. Router serves the health checks.
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Metrics, promhttp.HandlerOpts{MaxRequestsInFlight: maxConcurrentScrapes}))
+	mux.Handle("GET /metrics", limitConcurrentScrapes(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		promhttp.HandlerFor(o.NewGatherer(r.Context()), promhttp.HandlerOpts{}).ServeHTTP(w, r)
+	})))
 	if o.KafkaMetrics != nil {
 		mux.Handle("GET /metrics/{page}", limitConcurrentScrapes(o.KafkaMetrics))
 	}

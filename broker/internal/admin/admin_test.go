@@ -19,6 +19,25 @@ import (
 
 const address = "127.0.0.1:9644"
 
+func gatherFrom(g prometheus.Gatherer) func(context.Context) prometheus.Gatherer {
+	return func(context.Context) prometheus.Gatherer { return g }
+}
+
+func TestScrapeIsCanceledWithItsRequest(t *testing.T) {
+	ctx, cancelRequest := context.WithCancel(t.Context())
+	defer cancelRequest()
+	canceled := false
+	handler := admin.Handler(admin.Options{NewGatherer: func(scrape context.Context) prometheus.Gatherer {
+		cancelRequest()
+		canceled = scrape.Err() != nil
+		return prometheus.NewRegistry()
+	}})
+	handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil))
+	if !canceled {
+		t.Error("the scrape continues after its request was canceled")
+	}
+}
+
 func TestHandler(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "moldau_test_total", Help: "A count."})
@@ -26,7 +45,7 @@ func TestHandler(t *testing.T) {
 	c.Inc()
 	health := admin.Health{State: admin.Recovery, NotReadyReason: "recovering logs", LogsToLoad: 7}
 	router := admin.NewRouter(func() admin.Health { return health })
-	router.SetStartedHandler(admin.Handler(admin.Options{Metrics: reg, CACertificate: []byte("the certificate")}))
+	router.SetStartedHandler(admin.Handler(admin.Options{NewGatherer: gatherFrom(reg), CACertificate: []byte("the certificate")}))
 	s := httptest.NewServer(router)
 	defer s.Close()
 
@@ -60,7 +79,7 @@ func TestHandler(t *testing.T) {
 }
 
 func TestRemoteClientsGetNoProfiles(t *testing.T) {
-	handler := admin.Handler(admin.Options{Metrics: prometheus.NewRegistry(), CACertificate: []byte("the certificate")})
+	handler := admin.Handler(admin.Options{NewGatherer: gatherFrom(prometheus.NewRegistry()), CACertificate: []byte("the certificate")})
 	for path, want := range map[string]int{
 		"/metrics": 200, "/ca.pem": 200,
 		"/debug/pprof/heap": 403, "/debug/pprof/profile": 403, "/debug/pprof/symbol": 403, "/debug/pprof/trace": 403,
@@ -129,7 +148,6 @@ func TestStalledClientsAreDisconnected(t *testing.T) {
 					t.Fatal(err)
 				}
 				go admin.Serve(t.Context(), l, admin.Handler(admin.Options{
-					Metrics:       prometheus.NewRegistry(),
 					CACertificate: make([]byte, 1<<20), // More than the connection buffers.
 				}), slog.New(slog.DiscardHandler))
 				conn, err := network.Dial(t.Context(), "tcp", address)

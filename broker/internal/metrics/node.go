@@ -14,6 +14,8 @@
 package metrics
 
 import (
+	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +45,50 @@ type Node struct {
 	Metadata *MetadataActivity
 	Quotas   *quota.Manager
 	Broker   *Broker // Nil if the node is only a controller.
+
+	logReaders sync.WaitGroup
+	mu         struct {
+		sync.Mutex
+
+		closed         bool
+		cancelByReader map[context.Context]context.CancelFunc
+	}
+}
+
+// Close cancels the log reads of running scrapes and waits for them. Later scrapes read no log. Call it
+// before the logs are closed, because a read may open a segment file.
+func (n *Node) Close() {
+	n.mu.Lock()
+	n.mu.closed = true
+	for _, cancel := range n.mu.cancelByReader {
+		cancel()
+	}
+	n.mu.Unlock()
+	n.logReaders.Wait()
+}
+
+// runUnlessClosed calls readLogs with a context that Close cancels. After Close, it does nothing.
+func (n *Node) runUnlessClosed(ctx context.Context, readLogs func(context.Context)) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	n.mu.Lock()
+	if n.mu.closed {
+		n.mu.Unlock()
+		return
+	}
+	if n.mu.cancelByReader == nil {
+		n.mu.cancelByReader = map[context.Context]context.CancelFunc{}
+	}
+	n.mu.cancelByReader[ctx] = cancel
+	n.logReaders.Add(1)
+	n.mu.Unlock()
+	defer func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		delete(n.mu.cancelByReader, ctx)
+		n.logReaders.Done()
+	}()
+	readLogs(ctx)
 }
 
 // Broker gives access to the parts that only a broker has.

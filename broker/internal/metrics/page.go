@@ -12,10 +12,11 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Gather implements prometheus.Gatherer. It returns the metrics of the Prometheus registry, plus
-// the metrics computed at scrape time that have a native Moldau name.
-func (n *Node) Gather() ([]*dto.MetricFamily, error) {
-	s := newScrape(context.Background(), n)
+// Gather returns the metrics of the Prometheus registry, plus
+// the metrics computed at scrape time that have a native Moldau name. When ctx ends, it leaves out
+// the values that it would have to wait for.
+func (n *Node) Gather(ctx context.Context) ([]*dto.MetricFamily, error) {
+	s := newScrape(ctx, n)
 	families, err := s.registered()
 	for _, f := range ownDialect.listFamilies() {
 		gathered := &dto.MetricFamily{Name: &f.name, Help: &f.help, Type: f.metricType().Enum()}

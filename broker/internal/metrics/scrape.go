@@ -192,7 +192,7 @@ func (s *scrape) measureLags(ctx context.Context) groupLags {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	s.Broker.Lag.Measure(ctx, all)
+	s.runUnlessClosed(ctx, func(ctx context.Context) { s.Broker.Lag.Measure(ctx, all) })
 	return lags
 }
 

@@ -1,8 +1,11 @@
 package metrics
 
 import (
+	"context"
 	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
@@ -19,4 +22,22 @@ func TestSelectGroupsKeepsLimitsAndPrefersActiveGroups(t *testing.T) {
 	if len(selected) != maxGroups || omitted != 2 || selected[0].ID != "x" || selected[1].ID != "0" {
 		t.Errorf("%d groups are selected and %d omitted; the first are %s and %s", len(selected), omitted, selected[0].ID, selected[1].ID)
 	}
+}
+
+func TestNoLogIsReadAfterClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var node Node
+		finished := false
+		go node.runUnlessClosed(t.Context(), func(ctx context.Context) {
+			<-ctx.Done()
+			time.Sleep(time.Second) // A disk read cannot be interrupted.
+			finished = true
+		})
+		synctest.Wait()
+		node.Close()
+		if !finished {
+			t.Error("Close returned during a read")
+		}
+		node.runUnlessClosed(t.Context(), func(context.Context) { t.Error("a read began after Close") })
+	})
 }
