@@ -52,6 +52,9 @@ func run(stream io.Reader, out io.Writer, all bool, judge testResultsCheckFunc) 
 			fmt.Fprintf(out, "%-4s %7.2fs %s\n", results[name].action, results[name].seconds, name)
 		}
 	}
+	if len(wrong) > 0 {
+		printFailedTestOutput(out, results)
+	}
 	for _, w := range wrong {
 		fmt.Fprintln(out, "WRONG:", w)
 	}
@@ -61,10 +64,26 @@ func run(stream io.Reader, out io.Writer, all bool, judge testResultsCheckFunc) 
 	return nil
 }
 
+// printFailedTestOutput prints the last output lines of each test that failed or never finished.
+func printFailedTestOutput(out io.Writer, results map[string]testResult) {
+	for _, name := range slices.Sorted(maps.Keys(results)) {
+		if r := results[name]; r.action == "fail" || r.action == "run" {
+			fmt.Fprintf(out, "last output of %s:\n", name)
+			for _, line := range r.lastLines {
+				fmt.Fprintf(out, "\t%s\n", line)
+			}
+		}
+	}
+}
+
+// maxOutputLines is the number of output lines that are kept for each test.
+const maxOutputLines = 40
+
 // testResult is the result of a test or subtest.
 type testResult struct {
-	action  string // "pass", "fail" or "skip"; "run" if the test never finished.
-	seconds float64
+	action    string // "pass", "fail" or "skip"; "run" if the test never finished.
+	seconds   float64
+	lastLines []string
 }
 
 // readTestResults reads results from the output of "go test -json".
@@ -83,9 +102,15 @@ func readTestResults(stream io.Reader) (map[string]testResult, error) {
 		if event.Test == "" {
 			continue
 		}
+		r, known := results[event.Test]
 		switch event.Action {
 		case "run", "pass", "fail", "skip":
-			results[event.Test] = testResult{event.Action, event.Elapsed}
+			results[event.Test] = testResult{event.Action, event.Elapsed, r.lastLines}
+		case "output":
+			if known {
+				lines := r.lastLines[max(len(r.lastLines)+1-maxOutputLines, 0):]
+				results[event.Test] = testResult{r.action, r.seconds, append(lines, strings.TrimSuffix(event.Output, "\n"))}
+			}
 		}
 	}
 	return results, in.Err()

@@ -64,3 +64,23 @@ func TestJudgeExcluded(t *testing.T) {
 		})
 	}
 }
+
+func TestLastOutputOfFailedTestsIsPrinted(t *testing.T) {
+	event := func(action, test, line string) string {
+		return `{"Action":"` + action + `","Test":"` + test + `","Output":"` + line + `\n"}` + "\n"
+	}
+	results, err := readTestResults(strings.NewReader(
+		event("run", "TestFails", "") + event("output", "TestFails", "early") +
+			strings.Repeat(event("output", "TestFails", "late"), maxOutputLines) + event("fail", "TestFails", "") +
+			event("run", "TestHangs", "") + event("output", "TestHangs", "waiting") +
+			event("run", "TestPasses", "") + event("output", "TestPasses", "fine") + event("pass", "TestPasses", "")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	printFailedTestOutput(&out, results)
+	want := "last output of TestFails:\n" + strings.Repeat("\tlate\n", maxOutputLines) + "last output of TestHangs:\n\twaiting\n"
+	if out.String() != want {
+		t.Errorf("printed %q, want %q", out.String(), want)
+	}
+}
