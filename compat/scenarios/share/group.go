@@ -220,7 +220,8 @@ func testDescribeGroup(t *scenario.T) {
 func testListGroups(t *scenario.T) {
 	m := newQueue(t, 1).join()
 	list := func(groupType string) string {
-		for _, g := range scenario.RoundTrip[*kmsg.ListGroupsResponse](t, 5, &kmsg.ListGroupsRequest{TypesFilter: []string{groupType}}).Groups {
+		req := &kmsg.ListGroupsRequest{TypesFilter: []string{groupType}}
+		for _, g := range scenario.RetryWhileCoordinatorBusy(t, 5, req, func(r *kmsg.ListGroupsResponse) []int16 { return []int16{r.ErrorCode} }).Groups {
 			if g.Group == m.group {
 				return g.GroupType + " " + g.ProtocolType + " " + g.GroupState
 			}

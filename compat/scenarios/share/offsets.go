@@ -110,6 +110,11 @@ func testRewindGroup(t *scenario.T) {
 	m := newMemberWithRecords(t, 3)
 	m.acknowledge(ack(0, 2, accept))
 	_ = m.conn.Close() // The leader keeps the old state in memory until the last member has disconnected.
+	m.conn = t.Dial()
+	t.WaitUntil("the end of the session", func() bool {
+		wrongEpoch := withSessionEpoch(m.sessionEpoch + 1) // With it, the request cannot change the session.
+		return m.tryFetch(wrongEpoch).ErrorCode == kerr.ShareSessionNotFound.Code
+	})
 	m.leave()
 	m.alterOffset(1)
 	m.join().acquire("1-2#1")
