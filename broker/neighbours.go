@@ -18,7 +18,7 @@ import (
 )
 
 // interBrokerClients sends requests to the other brokers of the cluster, over one connection to
-// each. It is safe for concurrent use.
+// each by default. It is safe for concurrent use.
 type interBrokerClients struct {
 	opts     peer.Options
 	listener string // Name of the inter-broker listener.
@@ -27,23 +27,34 @@ type interBrokerClients struct {
 	mu struct {
 		sync.Mutex
 
-		clients map[int32]*peer.Client // Nil after close.
+		clients map[brokerConnection]*peer.Client // Nil after close.
 	}
 }
 
+// brokerConnection identifies one of the connections to a broker.
+type brokerConnection struct{ nodeID, shard int32 }
+
+// noShard selects the default connection to a broker.
+const noShard = -1
+
 func newInterBrokerClients(opts peer.Options, listener string, image func() *controller.Image) *interBrokerClients {
 	n := &interBrokerClients{opts: opts, listener: listener, image: image}
-	n.mu.clients = map[int32]*peer.Client{}
+	n.mu.clients = map[brokerConnection]*peer.Client{}
 	return n
 }
 
 // Do sends a request to a broker and returns its response. It does not try again.
 func (n *interBrokerClients) Do(ctx context.Context, id int32, req kmsg.Request) (kmsg.Response, error) {
+	return n.sendToShard(ctx, id, noShard, req)
+}
+
+// sendToShard is like Do, but uses a connection that serves only one shard of a coordinator.
+func (n *interBrokerClients) sendToShard(ctx context.Context, id, shard int32, req kmsg.Request) (kmsg.Response, error) {
 	at, ok := brokerListenerAddress(n.image(), id, n.listener)
 	if !ok {
 		return nil, fmt.Errorf("broker %d has no listener %s", id, n.listener)
 	}
-	c, err := n.clientForBroker(id, at)
+	c, err := n.clientForBroker(brokerConnection{id, shard}, at)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +62,7 @@ func (n *interBrokerClients) Do(ctx context.Context, id int32, req kmsg.Request)
 }
 
 // clientForBroker returns the client that connects to a broker's current address.
-func (n *interBrokerClients) clientForBroker(id int32, at peer.Endpoint) (*peer.Client, error) {
+func (n *interBrokerClients) clientForBroker(id brokerConnection, at peer.Endpoint) (*peer.Client, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.mu.clients == nil {

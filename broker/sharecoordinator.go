@@ -85,6 +85,7 @@ func (r *runningNode) setUpShareCoordinator() {
 	r.shareState = sharestate.NewClient(sharestate.Options{
 		NodeID: r.meta.NodeID, Logger: r.log, Shares: r.shareCoordinator, Groups: r.groups, ErrorCode: api.CoordinatorErrorCode,
 		Image: r.control.image.Load, Send: r.shareCoordinator.peers.Do, HighWatermark: r.readLeaderHighWatermark,
+		SendToShard: r.shareCoordinator.peers.sendToShard, ShardForKey: r.shareCoordinator.partitionForKey,
 	})
 	r.groups.shareState = r.shareState
 }

@@ -1,7 +1,7 @@
 // Package sharestate connects a broker with the share coordinators of its cluster (KIP-932).
 //
 // Client (client.go) sends each request to the coordinator of its share partition, which may be on this
-// broker, and retries while coordinators move. Requests for another broker wait in a queue and travel
+// broker, and retries while coordinators move. Requests for the same remote shard queue up and travel
 // together (remote.go). wire.go converts between share.Request and Kafka's five state APIs.
 //
 // groups.go and offsets.go hold the operations that need both the group coordinator and the share
@@ -42,6 +42,10 @@ type Options struct {
 	Image func() *controller.Image
 	// Send sends a request to another broker once. It must fail after a time limit, and when the broker stops.
 	Send func(ctx context.Context, nodeID int32, req kmsg.Request) (kmsg.Response, error)
+	// SendToShard is like Send, but uses a separate connection for each shard.
+	SendToShard func(ctx context.Context, nodeID, shard int32, req kmsg.Request) (kmsg.Response, error)
+	// ShardForKey returns the partition of __share_group_state that stores a key.
+	ShardForKey func(key string) int32
 	// HighWatermark returns the high watermark of a partition that this broker leads.
 	HighWatermark func(topic string, partition int32) (int64, error)
 }
@@ -53,16 +57,16 @@ type Client struct {
 	mu struct {
 		sync.Mutex
 
-		// queues holds the unsent requests for each other broker. A broker is in the map while a
+		// queues holds the unsent requests for each remote shard. A shard is in the map while a
 		// goroutine sends to it.
-		queues map[int32][]*remoteCall
+		queues map[remoteShard][]*remoteCall
 	}
 }
 
 // NewClient returns a client. It has no goroutine while it is unused.
 func NewClient(opts Options) *Client {
 	c := &Client{opts: opts}
-	c.mu.queues = map[int32][]*remoteCall{}
+	c.mu.queues = map[remoteShard][]*remoteCall{}
 	return c
 }
 
@@ -180,7 +184,7 @@ func (c *Client) executeOnce(ctx context.Context, req share.Request, deadline ti
 	default:
 		ctx, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
-		return c.callRemoteShard(ctx, nodeID, req)
+		return c.callRemoteShard(ctx, remoteShard{nodeID, c.opts.ShardForKey(key)}, req)
 	}
 }
 

@@ -31,7 +31,8 @@ func newRemoteClient(shard shardOnNode2, network func(kmsg.Request) error) *Clie
 	server := NewClient(Options{NodeID: 2, Shares: shard})
 	return NewClient(Options{
 		NodeID: 1, Shares: shard, ErrorCode: func(error) int16 { return kerr.CoordinatorNotAvailable.Code },
-		Send: func(ctx context.Context, _ int32, req kmsg.Request) (kmsg.Response, error) {
+		ShardForKey: func(string) int32 { return 0 },
+		SendToShard: func(ctx context.Context, _, _ int32, req kmsg.Request) (kmsg.Response, error) {
 			received, resp := kmsg.RequestForKey(req.Key()), req.ResponseKind()
 			received.SetVersion(req.GetVersion())
 			if err := errors.Join(network(req), received.ReadFrom(req.AppendTo(nil))); err != nil {
@@ -111,4 +112,27 @@ func TestRepeatedPartitionIsReadOnce(t *testing.T) {
 	if got := c.Serve(t.Context(), req).(*kmsg.ReadShareGroupStateResponse).Topics[0].Partitions; len(got) != 1 {
 		t.Errorf("the response has %d partitions, want 1", len(got))
 	}
+}
+
+func TestStuckShardDoesNotDelayOtherShards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		commit := make(chan struct{})
+		defer close(commit)
+		c := newRemoteClient(func(r share.Request) share.Result {
+			if r.Partition == 0 {
+				<-commit
+			}
+			return share.Result{}
+		}, func(kmsg.Request) error { return nil })
+		c.opts.ShardForKey = func(key string) int32 { k, _ := share.ParseKey(key); return k.Partition }
+		write := func(partition int32) share.Result {
+			return c.executeAll(t.Context(), []share.Request{{Operation: share.Write, Key: share.Key{Group: "g", Partition: partition}}})[0]
+		}
+		go write(0)
+		synctest.Wait()
+		began := time.Now()
+		if got := write(1); got.ErrorCode != 0 || time.Since(began) > 0 {
+			t.Errorf("the other shard answered %+v after %v", got, time.Since(began))
+		}
+	})
 }

@@ -19,6 +19,11 @@ const (
 
 var errMissingResult = errors.New("the share coordinator's response lacks the partition")
 
+// remoteShard is one partition of __share_group_state on another broker. Each has its own queue and
+// connection, because a broker answers the requests of a connection in order. Otherwise a shard that
+// cannot commit would delay the others.
+type remoteShard struct{ nodeID, partition int32 }
+
 // remoteCall is a request to the share coordinator on another broker, with a channel for the
 // result.
 type remoteCall struct {
@@ -28,17 +33,17 @@ type remoteCall struct {
 
 // callRemoteShard queues a request for another broker and waits for the result. The queue is bounded
 // because it holds only requests whose callers still wait.
-func (c *Client) callRemoteShard(ctx context.Context, nodeID int32, req share.Request) share.Result {
+func (c *Client) callRemoteShard(ctx context.Context, shard remoteShard, req share.Request) share.Result {
 	if err := ctx.Err(); err != nil {
 		return c.resultForError(err)
 	}
 	call := &remoteCall{req, make(chan share.Result, 1)}
 	c.mu.Lock()
-	queue, sending := c.mu.queues[nodeID]
-	c.mu.queues[nodeID] = append(queue, call)
+	queue, sending := c.mu.queues[shard]
+	c.mu.queues[shard] = append(queue, call)
 	c.mu.Unlock()
 	if !sending {
-		go c.sendQueuedCalls(context.WithoutCancel(ctx), nodeID)
+		go c.sendQueuedCalls(context.WithoutCancel(ctx), shard)
 	}
 	select {
 	case result := <-call.result:
@@ -47,21 +52,21 @@ func (c *Client) callRemoteShard(ctx context.Context, nodeID int32, req share.Re
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if i := slices.Index(c.mu.queues[nodeID], call); i >= 0 {
-		c.mu.queues[nodeID] = slices.Delete(c.mu.queues[nodeID], i, i+1)
+	if i := slices.Index(c.mu.queues[shard], call); i >= 0 {
+		c.mu.queues[shard] = slices.Delete(c.mu.queues[shard], i, i+1)
 	}
 	return c.resultForError(ctx.Err())
 }
 
-// sendQueuedCalls sends one message after the other, until the queue of a broker is empty.
-func (c *Client) sendQueuedCalls(ctx context.Context, nodeID int32) {
-	for calls := c.takeBatch(nodeID); len(calls) > 0; calls = c.takeBatch(nodeID) {
+// sendQueuedCalls sends one message after the other, until the queue of a shard is empty.
+func (c *Client) sendQueuedCalls(ctx context.Context, shard remoteShard) {
+	for calls := c.takeBatch(shard); len(calls) > 0; calls = c.takeBatch(shard) {
 		requests := make([]share.Request, len(calls))
 		for i, call := range calls {
 			requests[i] = call.request
 		}
 		sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
-		resp, err := c.opts.Send(sendCtx, nodeID, buildRequest(requests))
+		resp, err := c.opts.SendToShard(sendCtx, shard.nodeID, shard.partition, buildRequest(requests))
 		cancel()
 		var results map[share.Key]share.Result
 		if err == nil {
@@ -79,12 +84,12 @@ func (c *Client) sendQueuedCalls(ctx context.Context, nodeID int32) {
 
 // takeBatch takes the oldest call from a queue, and the calls that fit into the same message. A message
 // has one operation and one group, and names each partition once.
-func (c *Client) takeBatch(nodeID int32) (batch []*remoteCall) {
+func (c *Client) takeBatch(shard remoteShard) (batch []*remoteCall) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	queue := c.mu.queues[nodeID]
+	queue := c.mu.queues[shard]
 	if len(queue) == 0 {
-		delete(c.mu.queues, nodeID)
+		delete(c.mu.queues, shard)
 		return nil
 	}
 	var rest []*remoteCall
@@ -98,6 +103,6 @@ func (c *Client) takeBatch(nodeID int32) (batch []*remoteCall) {
 		}
 		seen[r.Key] = true
 	}
-	c.mu.queues[nodeID] = rest
+	c.mu.queues[shard] = rest
 	return batch
 }
