@@ -87,11 +87,11 @@ func (p *partition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int
 	m.deadLetterSlots <- struct{}{}
 	defer func() { <-m.deadLetterSlots }()
 	settings := p.group.settings()
-	topic, maxBytes, err := m.findOrCreateDeadLetterTopic(settings.deadLetterTopic)
+	topic, rules, err := m.findOrCreateDeadLetterTopic(settings.deadLetterTopic)
 	if err != nil {
 		return letters[len(letters)-1].End, err
 	}
-	records, end, err := p.buildDeadLetterBatch(letters, settings.copyDeadLetters, maxBytes)
+	records, end, err := p.buildDeadLetterBatch(letters, settings.copyDeadLetters, rules)
 	if err != nil {
 		return 0, err
 	}
@@ -102,44 +102,45 @@ func (p *partition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int
 	return end, nil
 }
 
-// findOrCreateDeadLetterTopic returns a topic that may receive dead letters, and its max.message.bytes.
-func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, int, error) {
+// findOrCreateDeadLetterTopic returns a topic that may receive dead letters, and its rules for batches.
+func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *batch.ValidationRules, error) {
 	im := m.cfg.Image()
 	layers := m.cfg.Layers(im)
 	if prefix := layers.BrokerValues()("errors.deadletterqueue.topic.name.prefix"); name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix) {
-		return nil, 0, fmt.Errorf("the name %q must begin with errors.deadletterqueue.topic.name.prefix, which is %q: %w", name, prefix, kerr.InvalidConfig)
+		return nil, nil, fmt.Errorf("the name %q must begin with errors.deadletterqueue.topic.name.prefix, which is %q: %w", name, prefix, kerr.InvalidConfig)
 	}
 	if _, ok := im.Topic(name); !ok {
 		if !layers.BrokerValues().Bool("errors.deadletterqueue.auto.create.topics.enable") {
-			return nil, 0, fmt.Errorf("the topic %s does not exist: %w", name, kerr.InvalidConfig)
+			return nil, nil, fmt.Errorf("the topic %s does not exist: %w", name, kerr.InvalidConfig)
 		}
 		err := m.cfg.CreateTopic(m.lifetime, kmsg.CreateTopicsRequestTopic{
 			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
 			Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: deadLetterOptInSetting, Value: new("true")}, {Name: "message.timestamp.type", Value: new("CreateTime")}},
 		})
 		if err != nil {
-			return nil, 0, err
+			return nil, nil, err
 		}
 		im = m.cfg.Image()
 	}
 	topic, ok := im.Topic(name)
 	if !ok || len(topic.Partitions) == 0 {
-		return nil, 0, fmt.Errorf("this broker does not know the new topic %s yet", name)
+		return nil, nil, fmt.Errorf("this broker does not know the new topic %s yet", name)
 	}
 	layers.Topic = im.Config(controller.KindTopic, name)
 	if !layers.TopicValues().Bool(deadLetterOptInSetting) {
-		return nil, 0, fmt.Errorf("the topic %s needs %s=true: %w", name, deadLetterOptInSetting, kerr.InvalidConfig)
+		return nil, nil, fmt.Errorf("the topic %s needs %s=true: %w", name, deadLetterOptInSetting, kerr.InvalidConfig)
 	}
-	return topic, int(layers.TopicValues().Int("max.message.bytes")), nil
+	return topic, new(replica.NewTopicConfig(layers.TopicValues()).Rules), nil
 }
 
 // buildDeadLetterBatch puts as many dead letters as fit into one batch. It also returns the offset
 // after the last one included. A dead letter has no key and value if the original record is gone or
 // is too large for the dead-letter topic.
-func (p *partition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, maxBytes int) (records batch.Batch, end int64, err error) {
+func (p *partition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, rules *batch.ValidationRules) (records batch.Batch, end int64, err error) {
 	builder, nowMs := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
-	originals := recordFinder{replica: p.replica, maxRecordBytes: int64(max(maxBytes, p.replica.Config().Rules.MaxBytes))}
+	originals := recordFinder{replica: p.replica, maxRecordBytes: int64(max(rules.MaxBytes, p.replica.Config().Rules.MaxBytes))}
 	defer originals.close()
+	batchHasKeys := false
 	for _, l := range letters {
 		for end = l.First; end < l.End; end++ {
 			var key, value []byte
@@ -149,13 +150,17 @@ func (p *partition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyReco
 				}
 			}
 			headers, overheadBytes := p.deadLetterHeaders(l, end)
-			if batch.HeaderLen+overheadBytes+len(key)+len(value) > maxBytes {
+			if batch.HeaderLen+overheadBytes+len(key)+len(value) > rules.MaxBytes {
 				key, value = nil, nil
 			}
-			if builder.RecordCount() > 0 && builder.Len()+overheadBytes+len(key)+len(value) > min(maxBytes, deadLetterBatchBytes) {
+			isFull := builder.Len()+overheadBytes+len(key)+len(value) > min(rules.MaxBytes, deadLetterBatchBytes)
+			// A compacted topic refuses a whole batch if one record has no key, so such records go separately.
+			needsOtherBatch := rules.Compacted && batchHasKeys != (key != nil)
+			if builder.RecordCount() > 0 && (isFull || needsOtherBatch) {
 				return builder.Build(), end, nil
 			}
 			builder.Append(nowMs, key, value, headers...)
+			batchHasKeys = key != nil
 		}
 	}
 	return builder.Build(), end, nil

@@ -164,17 +164,16 @@ func TestOversizedCompressedRecordDoesNotEmptyLaterDeadLetters(t *testing.T) {
 	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "max.message.bytes=1000"))
 }
 
-func TestRefusedBatchDoesNotDropLaterDeadLetters(t *testing.T) {
+func TestCompactedTopicDropsOnlyDeadLettersWithoutKey(t *testing.T) {
 	runWithQueue(t, 1, func(q *queue) {
 		q.configureGroup(deadLetterSettings...)
-		// Each dead letter fills a batch. A compacted topic refuses the first, because it has no key.
-		q.Produce(topic, brokertest.Record{Value: make([]byte, 500)}, brokertest.Record{Key: []byte("k"), Value: make([]byte, 500)})
+		q.Produce(topic, brokertest.Record{Key: []byte("a")}, brokertest.Record{Value: []byte("no key")}, brokertest.Record{Key: []byte("b")})
 		a := q.newMember("a")
 		a.fetch(9)
-		q.expect(a.acknowledge(0, inflight.Reject, inflight.Reject), "")
+		q.expect(a.acknowledge(0, inflight.Reject, inflight.Reject, inflight.Reject), "")
 		synctest.Wait()
-		q.expect(q.deadLetters(), "500 bytes jobs 0 1 workers 1 Offset rejected by client.\n")
-	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "max.message.bytes=1000", "cleanup.policy=compact"))
+		q.expect(q.deadLetters(), "0 bytes jobs 0 0 workers 1 Offset rejected by client.\n0 bytes jobs 0 2 workers 1 Offset rejected by client.\n")
+	}, brokertest.Topic("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true", "cleanup.policy=compact"))
 }
 
 func TestDeadLetterTopicIsCreated(t *testing.T) {
