@@ -189,3 +189,24 @@ func TestOffsetResetFencesLoadedPartition(t *testing.T) {
 		q.expect(a.fetch(9), "z#1")
 	})
 }
+
+func TestFetchObeysConsumerByteRate(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		_, err := q.admin.Request(q.t.Context(), &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
+			Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "client-id"}},
+			Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "consumer_byte_rate", Value: 100}},
+		}}})
+		q.require(err)
+		value := strings.Repeat(".", 1500) // More than the quota of a whole window.
+		q.produce(0, value)
+		q.produce(0, value)
+		synctest.Wait()
+		a := q.newMember("a")
+		a.request.MaxRecords = 9
+		resp, err := a.request.RequestWith(q.t.Context(), a.leader)
+		q.require(err)
+		if size := len(resp.Topics[0].Partitions[0].Records); size/len(value) != 1 || resp.ThrottleMillis == 0 {
+			q.t.Errorf("got %d bytes and a throttle time of %d ms, want one batch and a throttle time", size, resp.ThrottleMillis)
+		}
+	})
+}

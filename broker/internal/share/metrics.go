@@ -36,12 +36,17 @@ func (m *Manager) registerMetrics() *metrics {
 	return all
 }
 
-func (m *metrics) countAcknowledgements(acks []inflight.Acknowledgement) {
+// countAcknowledgements counts the acknowledged offsets from startOffset on. Earlier ones were already finished.
+func (m *metrics) countAcknowledgements(acks []inflight.Acknowledgement, startOffset int64) {
 	var counts [len(m.acknowledged)]float64
 	for _, a := range acks {
-		recordsPerType := float64(a.Last-a.First+1) / float64(len(a.Types))
-		for _, t := range a.Types {
-			counts[t] += recordsPerType
+		unfinished := max(0, a.Last+1-max(a.First, startOffset))
+		if len(a.Types) == 1 {
+			counts[a.Types[0]] += float64(unfinished)
+			continue
+		}
+		for _, t := range a.Types[len(a.Types)-int(unfinished):] {
+			counts[t]++
 		}
 	}
 	for t, n := range counts {

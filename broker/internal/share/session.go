@@ -179,7 +179,7 @@ type PartitionAcks struct {
 // that failed. It skips the partitions for which Err is already set.
 func (s *Session) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
 	g, rules := s.group, s.group.settings().Rules
-	writes := make([]*stateWrite, len(partitions))
+	writes, startOffsets := make([]*stateWrite, len(partitions)), make([]int64, len(partitions))
 	var changed []*partition
 	g.mu.Lock()
 	for i := range partitions {
@@ -192,6 +192,7 @@ func (s *Session) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
 			a.Err = kerr.UnknownTopicOrPartition // As in Kafka, also if the leader has changed.
 			continue
 		}
+		startOffsets[i] = p.window.StartOffset()
 		var queued bool
 		if queued, a.Err = p.window.Acknowledge(g.manager.now(), rules, s.member, a.Acks); queued {
 			writes[i], changed = p.queueWriteLocked(), append(changed, p)
@@ -205,7 +206,7 @@ func (s *Session) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
 			partitions[i].Err = w.wait(ctx)
 		}
 		if partitions[i].Err == nil {
-			g.manager.metrics().countAcknowledgements(partitions[i].Acks)
+			g.manager.metrics().countAcknowledgements(partitions[i].Acks, startOffsets[i])
 		}
 	}
 }

@@ -116,6 +116,9 @@ func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
 	return w, nil
 }
 
+// StartOffset returns the offset below which all records are finished.
+func (w *Window) StartOffset() int64 { return w.start }
+
 // IsIdle reports whether no record is locked by a member or waits to be copied to the dead-letter
 // topic. An idle Window may be discarded.
 func (w *Window) IsIdle() bool {
