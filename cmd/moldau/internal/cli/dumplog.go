@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
@@ -29,8 +31,8 @@ func dumpLogCommand() *cobra.Command {
 		Short: "Print the contents of log files, of Moldau or Kafka",
 		Long: "Print the contents of files of Moldau or Kafka: segments (.log), indexes (.index,\n" +
 			".timeindex, .txnindex) and metadata snapshots (.checkpoint). It decodes records of the\n" +
-			"metadata log, committed offsets and transactions. It hides the passwords and SCRAM keys\n" +
-			"of the metadata log. It needs no broker.",
+			"metadata log, committed offsets, transactions and share group states. It hides the\n" +
+			"passwords and SCRAM keys of the metadata log. It needs no broker.",
 		Args: requireAtLeastOneArg("FILE"),
 		RunE: func(cmd *cobra.Command, files []string) error {
 			var errs []error
@@ -105,6 +107,8 @@ func decoderForLogFile(name string) recordDecoder {
 		return decodeConsumerOffsetsRecord
 	case strings.HasPrefix(dir, "__transaction_state-"):
 		return decodeTransactionRecord
+	case strings.HasPrefix(dir, "__share_group_state-"):
+		return decodeShareStateRecord
 	}
 	return nil
 }
@@ -275,4 +279,55 @@ func decodeTransactionRecord(key, value []byte) string {
 		return ""
 	}
 	return fmt.Sprintf("transactional id %s: producer %d/%d, %v, started %d", k.TransactionalID, v.ProducerID, v.ProducerEpoch, v.State, v.StartTimestamp)
+}
+
+// decodeShareStateRecord decodes a record of __share_group_state; see docs/format/share-records.md.
+func decodeShareStateRecord(key, value []byte) string {
+	const snapshotType, updateType = 0, 1
+	k, v := kbin.Reader{Src: key}, kbin.Reader{Src: value}
+	typ, group, topicID, partition := k.Int16(), k.String(), k.Uuid(), k.Int32()
+	if !k.Ok() || typ != snapshotType && typ != updateType {
+		return ""
+	}
+	name := fmt.Sprintf("state of share group %s for %s:%d", group, base64.RawURLEncoding.EncodeToString(topicID[:]), partition)
+	var fields []string
+	switch version := v.Int16(); {
+	case value == nil:
+		return name + " deleted"
+	case version != 0:
+		return ""
+	case typ == snapshotType:
+		fields = append(fields, fmt.Sprintf("snapshot %d, state epoch %d, leader epoch %d, start offset %d, created %d, written %d",
+			v.Int32(), v.Int32(), v.Int32(), v.Int64(), v.Int64(), v.Int64()))
+	default:
+		fields = append(fields, fmt.Sprintf("update of snapshot %d, leader epoch %d, start offset %d", v.Int32(), v.Int32(), v.Int64()))
+	}
+	for n := v.CompactArrayLen(); n > 0 && v.Ok(); n-- {
+		fields = append(fields, fmt.Sprintf("%d to %d %s (delivery count %d)", v.Int64(), v.Int64(), formatDeliveryState(v.Int8()), v.Int16()))
+		readTaggedFields(&v)
+	}
+	if count := readTaggedFields(&v)[0]; len(count) == 4 {
+		fields = append(fields, fmt.Sprintf("%d finished", int32(binary.BigEndian.Uint32(count))))
+	}
+	if !v.Ok() {
+		return ""
+	}
+	return name + ": " + strings.Join(fields, ", ")
+}
+
+// readTaggedFields returns the values of a structure's tagged fields, by tag.
+func readTaggedFields(r *kbin.Reader) map[uint32][]byte {
+	fields := map[uint32][]byte{}
+	for n := r.Uvarint(); n > 0 && r.Ok(); n-- {
+		tag := r.Uvarint()
+		fields[tag] = r.Span(int(r.Uvarint()))
+	}
+	return fields
+}
+
+func formatDeliveryState(state int8) string {
+	if names := [...]string{"available", "acquired", "acknowledged", "archiving", "archived"}; state >= 0 && int(state) < len(names) {
+		return names[state]
+	}
+	return fmt.Sprintf("state %d", state)
 }
