@@ -28,6 +28,9 @@ const (
 // id is reused, the partition drops the new producer's first batch as a duplicate. If a batch
 // has a lower epoch than the previous batch, recovery treats it as corruption.
 //
+// The leader epochs in __share_group_state are not read. If one is higher, its share partition stays
+// fenced. docs/share-groups.md describes the repair.
+//
 // restoreEpochsAndProducerID does nothing if the quorum has other voters, because their metadata is
 // authoritative.
 func (c *controlPlane) restoreEpochsAndProducerID(ctx context.Context, logs []*logstore.Log, meta logstore.MetaProperties) error {
