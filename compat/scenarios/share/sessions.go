@@ -105,8 +105,11 @@ func testCloseSessionByFetch(t *scenario.T) {
 
 func testDisconnectReleasesRecords(t *scenario.T) {
 	m := newMemberWithRecords(t, 3)
+	// Without a second session, Kafka unloads the partition and may load it again before the release is stored.
+	other := m.newMember()
+	other.requireNothingToAcquire()
 	_ = m.conn.Close()
-	m.newMember().acquire("0-2#2")
+	other.acquire("0-2#2")
 	m.conn = t.Dial()
 	t.RequireErrorCode("ShareFetch", m.tryFetch().ErrorCode, kerr.ShareSessionNotFound)
 }
