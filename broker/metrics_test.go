@@ -77,7 +77,7 @@ func TestAdminListenerEnablesTelemetry(t *testing.T) {
 	})
 }
 
-// A slow scrape can still run after the shutdown. Nobody would close a connection that it opens then.
+// A slow scrape can still run after the shutdown. A connection that it opens then would stay open.
 func TestClosedInterBrokerClientsOpenNoConnection(t *testing.T) {
 	clients := newInterBrokerClients(peer.Options{}, "PLAINTEXT", nil)
 	clients.close()

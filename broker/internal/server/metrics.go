@@ -29,7 +29,7 @@ type Metrics struct {
 
 	seconds [kmsg.MaxKey + 1]atomic.Pointer[prometheus.Observer] // The observers of Seconds, by API key.
 
-	// Requests measures the phases of requests. If nobody can read it, leave it nil to save the work.
+	// Requests measures the phases of requests. Leave it nil if the node does not serve metrics.
 	Requests *instrument.Requests
 
 	mu struct {
