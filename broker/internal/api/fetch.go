@@ -67,6 +67,8 @@ type fetchCall struct {
 	maxBytes  int
 	minBytes  int
 	waited    time.Duration // For new records.
+	// hadRefusal is set once a partition was refused, for example because its topic was not known yet.
+	hadRefusal bool
 
 	reads []partitionFetchState
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
@@ -79,7 +81,7 @@ type partitionFetchState struct {
 	partition *replica.Partition // Nil if this broker cannot read the partition.
 	out       fetchedPartition
 	span      logstore.Span
-	more      bool
+	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
 	refused   bool // Rejected before reading; the fetch still waits for other partitions.
 	included  bool
 }
@@ -215,6 +217,7 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 	for i := range f.reads {
 		r := &f.reads[i]
 		if r.refused {
+			f.hadRefusal = true
 			continue
 		}
 		readable++
@@ -309,7 +312,9 @@ func (f *fetchCall) readPartitionRecords(r *partitionFetchState, left int, minOn
 	if res.Diverging != nil {
 		r.out.diverging = &epochEndOffset{res.Diverging.Epoch, res.Diverging.End}
 	}
-	r.more = res.More
+	// The leader learns a follower's offset and broker epoch only from the first read of a fetch. It
+	// still needs them if that read was refused, or if the follower is not in the ISR.
+	r.readAgain = res.More || res.OutOfSync || f.isFromFollower() && f.hadRefusal
 	r.span = res.Span
 	if r.span.Len() > 0 {
 		r.out.records = r.span

@@ -155,7 +155,7 @@ func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionHandle, read
 		r := &reads[i]
 		r.included = poll.RecordReadResult(r.ask.CachedPartition, session.PartitionReadResult{
 			Bytes: r.out.size(), HighWatermark: r.out.highWatermark, LogStart: r.out.logStart,
-			Failed: r.out.code != 0, Diverging: r.out.diverging != nil, Preferred: r.out.preferred >= 0, More: r.more,
+			Failed: r.out.code != 0, Diverging: r.out.diverging != nil, Preferred: r.out.preferred >= 0, ReadAgain: r.readAgain,
 		})
 	}
 	id, err = poll.Finish(now, f.mu.rng)

@@ -271,3 +271,52 @@ func TestWatchesEndWithTheirSession(t *testing.T) {
 		})
 	}
 }
+
+// followerFetch is a request of broker 2 in a fetch session. It waits for records.
+func followerFetch(topic [16]byte, id, epoch int32, wants ...want1) *kmsg.FetchRequest {
+	req := fetchOf(17, "", topic, wants...)
+	req.SessionID, req.SessionEpoch = id, epoch
+	req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 11
+	return req
+}
+
+// A follower may learn of a topic before its leader does. The leader must still learn the
+// follower's offset, although the follower never lists the idle partition again.
+func TestFollowerFetchesBeforeLeaderKnowsTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2)
+		old, early := n.topic("old", 1, 1, 1, 2), [16]byte{2, 0xee}
+		id := askFetch(t, n, followerFetch(old, 0, 0, want1{0, 0})).SessionID
+		time.AfterFunc(100*time.Millisecond, func() { n.topic("early", 2, 1, 1, 2) })
+		if diff := cmp.Diff([]string{"0:"}, told(t, askFetch(t, n, followerFetch(early, id, 1, want1{0, 0})))); diff != "" {
+			t.Fatal(diff)
+		}
+		askFetch(t, n, followerFetch(early, id, 2))
+		if got := n.partition("early", 0).Followers()[0]; got.End != 0 || got.BrokerEpoch != 11 {
+			t.Errorf("the leader has not recorded the follower's fetch: %+v", got)
+		}
+	})
+}
+
+// The leader's view of an idle follower can be wrong: a cancelled fetch was handled late, or the
+// follower has a new broker epoch. The follower then leaves the ISR, and must be able to return.
+func TestIdleFollowerOutsideISRIsRecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2)
+		topic := n.topic("t", 1, 1, 1, 2)
+		n.fill("t", 0, "a")
+		id := askFetch(t, n, followerFetch(topic, 0, 0, want1{0, 1})).SessionID
+		askFetch(t, n, followerFetch(topic, id, 1))
+		askFetch(t, n, followerFetch(topic, 0, -1, want1{0, 0})) // The cancelled fetch.
+		shrink := record.NewPartitionChange(topic, 0)
+		shrink.ISR = []int32{1}
+		time.AfterFunc(100*time.Millisecond, func() { n.commit(shrink) })
+		askFetch(t, n, followerFetch(topic, id, 2))
+		req := followerFetch(topic, id, 3)
+		req.ReplicaState.Epoch = 12
+		askFetch(t, n, req)
+		if got := n.partition("t", 0).Followers()[0]; got.End != 1 || got.BrokerEpoch != 12 {
+			t.Errorf("the leader has not recorded the follower's fetch: %+v", got)
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -163,6 +164,9 @@ func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
 		p.opt.Metrics.countISRChange(was, v)
 		if v.Role != was.Role || v.Leader != was.Leader || v.LeaderEpoch != was.LeaderEpoch {
 			what |= changedRole
+		}
+		if !slices.Equal(v.ISR, was.ISR) {
+			what |= changedISR
 		}
 		if off := p.offline.Load(); off != nil {
 			p.reportWriteFailure(off.Err) // If the partition is idle, an offline replica can still be elected leader.

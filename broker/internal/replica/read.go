@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
@@ -50,6 +51,8 @@ type ReadResult struct {
 	Diverging *state.EpochEndOffset
 	// More is set if more records were readable than the size limit allowed.
 	More bool
+	// OutOfSync is set if the reader is a follower that is not in the ISR.
+	OutOfSync bool
 }
 
 // Read returns records for a consumer or a follower without waiting for new ones.
@@ -90,6 +93,7 @@ func (p *Partition) Read(now time.Time, q ReadRequest) (_ ReadResult, err error)
 	}
 	r.Span = span
 	r.More = q.Offset < upTo.Offset
+	r.OutOfSync = q.Follower != nil && !slices.Contains(p.view.Load().ISR, q.Follower.ID)
 	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.More // If the first batch does not fit, Kafka lists no aborted transactions.
 	if q.Isolation == Committed && !tooLong {
 		if r.Aborted, err = p.abortedTxns(q.Offset, span, upTo); err != nil {

@@ -149,6 +149,7 @@ const (
 	changedWatermark
 	changedStable
 	changedStart
+	changedISR
 	changedRole // The leader, leader epoch or offline status changed.
 )
 
@@ -159,9 +160,10 @@ var wakingChanges = [...]partitionChangeFlags{
 	LogEnd:      changedEnd | changedRole,
 }
 
-// responseChanges lists the partition changes that the next Fetch response must always report: a
-// new high watermark, log start offset or leader.
-const responseChanges = changedWatermark | changedStart | changedRole
+// rereadChanges lists the changes after which a fetch session must read the partition again. The next
+// response reports a new high watermark, log start offset or leader. A follower that has left the ISR
+// needs the read to join it again.
+const rereadChanges = changedWatermark | changedStart | changedRole | changedISR
 
 func (ws *watchList) markChanged(what partitionChangeFlags) {
 	ws.Lock()
@@ -170,7 +172,7 @@ func (ws *watchList) markChanged(what partitionChangeFlags) {
 		return
 	}
 	for c := ws.root.next; c != &ws.root; c = c.next {
-		if wake := what&wakingChanges[c.isolation] != 0; wake || what&responseChanges != 0 {
+		if wake := what&wakingChanges[c.isolation] != 0; wake || what&rereadChanges != 0 {
 			c.waiter.markChanged(c, wake)
 		}
 	}

@@ -31,7 +31,7 @@ func (w *world) read(n int32, offset int64, limit int) PartitionReadResult {
 		return PartitionReadResult{HighWatermark: -1, LogStart: -1, Failed: true}
 	}
 	have := int(max(0, w.end[n]-offset))
-	return PartitionReadResult{Bytes: min(have, limit), HighWatermark: w.end[n], LogStart: w.start[n], More: have > limit}
+	return PartitionReadResult{Bytes: min(have, limit), HighWatermark: w.end[n], LogStart: w.start[n], ReadAgain: have > limit}
 }
 
 // poll reads all in order, up to limit bytes in total, and returns what the

@@ -57,8 +57,9 @@ type PartitionReadResult struct {
 	Failed        bool  // The response has an error code.
 	Diverging     bool  // The response has a diverging epoch.
 	Preferred     bool  // The response names a preferred read replica.
-	// More is set if more records were available than the size limit allowed.
-	More bool
+	// ReadAgain makes the next fetch read the partition even if it has not changed. For example, more
+	// records were available than the size limit allowed.
+	ReadAgain bool
 }
 
 // RecordReadResult records the result of reading a partition, and reports whether the response must
@@ -81,7 +82,7 @@ func (p *FetchContext) RecordReadResult(e *CachedPartition, r PartitionReadResul
 		if p.kind == incremental {
 			p.Session.movePartitionToEnd(e)
 		}
-	case !r.Failed && !r.Diverging && !r.Preferred && !r.More:
+	case !r.Failed && !r.Diverging && !r.Preferred && !r.ReadAgain:
 		e.ready = false
 	}
 	return include

@@ -196,7 +196,7 @@ func TestWhatAnAnswerContains(t *testing.T) {
 		"error":             {PartitionReadResult{HighWatermark: -1, LogStart: -1, Failed: true}, true, true},
 		"diverging":         {PartitionReadResult{HighWatermark: 10, LogStart: 2, Diverging: true}, true, true},
 		"preferred replica": {PartitionReadResult{HighWatermark: 10, LogStart: 2, Preferred: true}, true, true},
-		"records held back": {PartitionReadResult{HighWatermark: 10, LogStart: 2, More: true}, false, true},
+		"records held back": {PartitionReadResult{HighWatermark: 10, LogStart: 2, ReadAgain: true}, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := NewCache(Config{})
