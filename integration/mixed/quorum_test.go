@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -124,10 +123,14 @@ func (q quorumWatch) awaitFollowers() (leader *node) {
 	return leader
 }
 
+// createdTopic identifies one creation of a topic. The name is not enough. A CreateTopics request
+// that has timed out and was repeated may still be executed, even after the deletion.
+type createdTopic struct{ name, id string }
+
 // churnTopics creates topics and deletes every second one. stop returns whether each topic must
 // exist, and the number of acknowledged changes. Topics with an unknown outcome are left out.
-func (c *cluster) churnTopics() (stop func() (exists map[string]bool, changes int)) {
-	exists, changes := map[string]bool{}, 0
+func (c *cluster) churnTopics() (stop func() (exists map[createdTopic]bool, changes int)) {
+	exists, changes := map[createdTopic]bool{}, 0
 	var stopped atomic.Bool
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -141,18 +144,20 @@ func (c *cluster) churnTopics() (stop func() (exists map[string]bool, changes in
 			if i%2 == 0 {
 				settings = map[string]*string{"retention.ms": new("1000")}
 			}
-			if _, err := c.admin.CreateTopic(c.Context(), 1, 1, settings, topic); err != nil {
+			resp, err := c.admin.CreateTopic(c.Context(), 1, 1, settings, topic)
+			if err != nil {
 				continue
 			}
+			created := createdTopic{topic, base64URL(resp.ID[:])}
 			if changes++; i%2 == 0 {
-				exists[topic] = true
+				exists[created] = true
 			} else if _, err := c.admin.DeleteTopic(c.Context(), topic); err == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
-				exists[topic] = false
+				exists[created] = false
 				changes++
 			}
 		}
 	})
-	return func() (map[string]bool, int) {
+	return func() (map[createdTopic]bool, int) {
 		stopped.Store(true)
 		running.Wait()
 		return exists, changes
@@ -161,7 +166,7 @@ func (c *cluster) churnTopics() (stop func() (exists map[string]bool, changes in
 
 // compareSnapshots waits until all nodes have a snapshot of the final state, compares the snapshots
 // with each other and with the topics, and returns the number of records.
-func (c *cluster) compareSnapshots(exists map[string]bool) int {
+func (c *cluster) compareSnapshots(exists map[createdTopic]bool) int {
 	c.Helper()
 	const mark = "123456789"
 	var snapshots [][]string
@@ -191,9 +196,13 @@ func (c *cluster) compareSnapshots(exists map[string]bool) int {
 		}
 	}
 	all := strings.Join(snapshots[0], "")
-	for _, topic := range slices.Sorted(maps.Keys(exists)) {
-		if got := strings.Contains(all, `{"name":"`+topic+`","topicId"`); got != exists[topic] {
-			c.Errorf("topic %s exists: %v, want %v", topic, got, exists[topic])
+	for topic, want := range exists {
+		named := `{"name":"` + topic.name + `","topicId":"`
+		switch got := strings.Contains(all, named+topic.id); {
+		case got != want:
+			c.Errorf("topic %v exists: %v, want %v", topic, got, want)
+		case !got && strings.Contains(all, named):
+			c.Logf("topic %v was deleted, and a late request created it again with another id", topic)
 		}
 	}
 	if len(exists) == 0 {
