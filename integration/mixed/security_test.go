@@ -138,12 +138,16 @@ var intendedDifferences = map[string]struct{ reason, moldauSays string }{
 // unimplementedInApache matches the cases of deviations.md#describe-on-controller.
 var unimplementedInApache = regexp.MustCompile(`^Describe(DelegationToken|UserSCRAMCredentials)\(.* on the controller$`)
 
+// shareFetchOfUnknownTopic matches the cases of deviations.md#share-unknown-topic-id.
+var shareFetchOfUnknownTopic = regexp.MustCompile(`^ShareFetch\(\) v\d+ unknown `)
+
 const secondMessageFails = "SASLAuthenticate {}; SASLAuthenticate {ErrorCode=SASL_AUTHENTICATION_FAILED}"
 
 func (c *comparison) compare(name string, answers [2]string) {
 	c.count++
 	switch d, intended := intendedDifferences[name]; {
 	case unimplementedInApache.MatchString(name) && strings.Contains(answers[0], "UNKNOWN_SERVER_ERROR"):
+	case shareFetchOfUnknownTopic.MatchString(name) && strings.Contains(answers[0], "UNKNOWN_SERVER_ERROR") && strings.Contains(answers[1], "UNKNOWN_TOPIC_ID"):
 	case intended && (answers[0] == answers[1] || !strings.Contains(answers[1], d.moldauSays)):
 		c.differences[answers] = append(c.differences[answers], name+" (must differ as in "+d.reason+")")
 	case !intended && answers[0] != answers[1]:
