@@ -16,29 +16,30 @@ func UnknownServerErrorFields(resp kmsg.Response) []string {
 	if _, ok := mayBeUnknown[kmsg.Key(resp.Key())]; ok {
 		return nil
 	}
-	return findUnknownServerErrors(kmsg.NameForKey(resp.Key()), reflect.ValueOf(resp).Elem())
+	return findErrorCodeFields(kerr.UnknownServerError.Code, kmsg.NameForKey(resp.Key()), reflect.ValueOf(resp).Elem())
 }
 
-func findUnknownServerErrors(path string, v reflect.Value) (found []string) {
+// findErrorCodeFields returns the paths of the fields in v that hold the given error code.
+func findErrorCodeFields(code int16, path string, v reflect.Value) (found []string) {
 	switch v.Kind() {
 	case reflect.Int16:
-		if strings.HasSuffix(path, "ErrorCode") && v.Int() == int64(kerr.UnknownServerError.Code) {
+		if strings.HasSuffix(path, "ErrorCode") && v.Int() == int64(code) {
 			return []string{path}
 		}
 	case reflect.Pointer:
 		if !v.IsNil() {
-			return findUnknownServerErrors(path, v.Elem())
+			return findErrorCodeFields(code, path, v.Elem())
 		}
 	case reflect.Slice:
 		if hasNoPointers(v.Type().Elem()) {
 			return nil
 		}
 		for i := range v.Len() {
-			found = append(found, findUnknownServerErrors(fmt.Sprintf("%s[%d]", path, i), v.Index(i))...)
+			found = append(found, findErrorCodeFields(code, fmt.Sprintf("%s[%d]", path, i), v.Index(i))...)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			found = append(found, findUnknownServerErrors(path+"."+v.Type().Field(i).Name, v.Field(i))...)
+			found = append(found, findErrorCodeFields(code, path+"."+v.Type().Field(i).Name, v.Field(i))...)
 		}
 	}
 	return found

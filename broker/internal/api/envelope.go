@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"reflect"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -141,6 +142,20 @@ func serveEnvelope(ctx context.Context, env *Env, call *Call, req *kmsg.Envelope
 	if answer.Release != nil {
 		answer.Release()
 	}
+	if reportsLostLeadership(inner, frame) {
+		return refuse(kerr.NotController) // The broker then tries the next controller, so the client sees no error.
+	}
 	resp.ResponseData = slices.Clip(frame[4:])
 	return resp, nil
+}
+
+// reportsLostLeadership reports whether an encoded response says that this node is no longer the
+// active controller. Kafka checks the same error codes (Request.shouldReturnNotController).
+func reportsLostLeadership(call *Call, frame []byte) bool {
+	code := kerr.NotController.Code
+	if call.Key == int16(kmsg.DescribeQuorum) {
+		code = kerr.NotLeaderForPartition.Code
+	}
+	resp, err := decodeForwardedResponse(call, EncodedResponse{Parts: []ResponsePart{{Bytes: frame}}})
+	return err == nil && len(findErrorCodeFields(code, "", reflect.ValueOf(resp))) > 0
 }

@@ -74,6 +74,24 @@ func TestForwardedRequestHasTheClientsRights(t *testing.T) {
 	}
 }
 
+func TestEnvelopeFailsIfControllerResignsDuringRequest(t *testing.T) {
+	there := controllerNode(t, new(true), new(""))
+	there.Control = func(context.Context, controller.Request) (kmsg.Response, error) {
+		return nil, coordinator.ErrNotCoordinator
+	}
+	var got int16
+	here := &Env{Forward: func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+		resp := between(t, there, req).(*kmsg.EnvelopeResponse)
+		got = resp.ErrorCode
+		return resp, nil
+	}}
+	call := callOf(kmsg.NewPtrUpdateFeaturesRequest())
+	call.Conn.Principal = "User:alice"
+	if _, ok := here.forwardToController(t.Context(), call); ok || got != kerr.NotController.Code {
+		t.Errorf("the Envelope response has error code %d, want NOT_CONTROLLER", got)
+	}
+}
+
 func TestEnvelopeRefusals(t *testing.T) {
 	header := func(key kmsg.Key) []byte {
 		return protocol.AppendRequestHeader(nil, protocol.RequestHeader{Key: key.Int16()})
