@@ -171,7 +171,8 @@ func reportCPUPerRecord(namePrefix string, runs [][]Result) kafkaComparisonRow {
 
 func (b *shareBench) measureMemory(ctx context.Context) ([]kafkaComparisonRow, error) {
 	partitions := max(1, int(min(b.scale, 1)*1000))
-	load := shareLoad{members: 1, records: int64(partitions) * 2000, timeLimit: 50 * time.Second} // No lock expires in this time.
+	// No lock expires within the time limit. With only one member, Apache Kafka would need twice as long.
+	load := shareLoad{members: min(partitions, 50), records: int64(partitions) * 2000, timeLimit: 50 * time.Second}
 	// The producer's warm-up already writes one record to each partition, so subtract these records
 	// from the count.
 	targets, err := b.fillTopics(ctx, partitions, ProduceLoad{RecordBytes: 10, BatchBytes: 2 << 10, Acks: -1, Count: load.records - int64(partitions)})
