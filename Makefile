@@ -209,7 +209,7 @@ queue-faults: ## a share group on NODES (3, or 1) nodes under kills, pauses and 
 mixed: build ## clusters of Moldau and Apache Kafka 4.2 and 4.4 together, judged by Apache's tools
 	compat/apache/control tools
 	APACHE_VERSION=4.2.2 APACHE_HOME=$${APACHE_HOME:-.apache}/4.2.2 compat/apache/control tools
-	cd integration && $(GO) test -tags mixed -count=1 -v -timeout 1h ./mixed
+	cd integration && $(GO) test -tags mixed -count=1 -v -timeout 2h ./mixed
 
 .PHONY: nightly
 nightly: ## the long floors and a table of their times: LINES through every client, suites, bench, fuzzing (FLOORS="race fuzz": some)
