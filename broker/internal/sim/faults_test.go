@@ -15,16 +15,17 @@ var plant = flag.Bool("sim.faults", false, "build the simulation with planted fa
 const faultSeeds = 200
 
 // TestPlantedFaults measures what the simulation is worth. It builds the simulation once, from
-// copies of the sources that have all faults, and switches on one at a time.
+// copies of the sources that have all faults, and switches on one at a time. Without the flag, it
+// checks only that the faults still fit the sources.
 func TestPlantedFaults(t *testing.T) {
-	if !*plant {
-		t.Skip("takes minutes: make sim-faults")
-	}
 	sources := planted.NewSources(t, "../../..")
 	for _, f := range faults {
 		for _, e := range f.edits {
 			sources.Plant(f.name, e.file, e.code, e.replacement)
 		}
+	}
+	if !*plant || t.Failed() {
+		return
 	}
 	program := sources.BuildTests("broker/internal/sim")
 	violates := regexp.MustCompile(`seed (\d+) violates ([^:]+): .*`)
