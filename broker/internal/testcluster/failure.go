@@ -11,16 +11,16 @@ import (
 // code field, such as Metadata for all topics, carries no error.
 //
 // errorResponse works for all APIs, because kmsg uses the same field names in requests and
-// responses. The map sources lists the exceptions.
+// responses. requestFieldsByResponseField lists the exceptions.
 func errorResponse(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
 	fillErrorResponseEntry(reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem(), code)
 	return resp
 }
 
-// sources tells from which request lists a response list is built, if their field names can differ.
-// The key is the response field; the values are the possible request fields.
-var sources = map[string][]string{
+// requestFieldsByResponseField maps a list field of a response to the request fields that can hold its entries.
+// It is needed only if the field names can differ.
+var requestFieldsByResponseField = map[string][]string{
 	"Coordinators":      {"CoordinatorKeys"},
 	"Topics":            {"Topics", "TopicNames"},
 	"Groups":            {"Groups", "GroupIDs"},
@@ -68,7 +68,7 @@ func fillErrorResponseEntry(src, dst reflect.Value, code int16) {
 // matching list in the request struct src, and appends one entry with the error code for each
 // requested item, such as a topic.
 func fillErrorResponseList(src, dst reflect.Value, name string, code int16) {
-	from := sources[name]
+	from := requestFieldsByResponseField[name]
 	if from == nil {
 		from = []string{name}
 	}
