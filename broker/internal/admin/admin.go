@@ -83,8 +83,8 @@ func limitConcurrentScrapes(h http.Handler) http.HandlerFunc {
 	}
 }
 
-// requireLocalRequest refuses clients on other machines. Profiles reveal the broker's internals and slow it
-// down, but the listener often has to be reachable for metrics or /ca.pem.
+// requireLocalRequest refuses clients on other machines. It protects the pprof handlers, which reveal
+// the broker's internals and slow it down. Other machines may still need the listener for /metrics or /ca.pem.
 func requireLocalRequest(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !IsLocalRequest(r) {

@@ -22,8 +22,8 @@ func IsLocalRequest(r *http.Request) bool {
 		}
 	}
 	// Check the Host header too, because any web site can make its name resolve to 127.0.0.1 (DNS
-	// rebinding). Reject HTTP/1.0 to detect nginx: by default it rewrites Host and adds no proxy
-	// header, but most versions forward with HTTP/1.0.
+	// rebinding). A remote request that a local nginx forwards would pass all other checks. Most
+	// versions of nginx forward with HTTP/1.0 by default, so reject that version.
 	return isLoopbackAddress(r.RemoteAddr) && isLoopbackAddress(r.Host) && r.ProtoAtLeast(1, 1)
 }
 
