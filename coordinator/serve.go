@@ -48,7 +48,7 @@ func (a *shardActor) hasMoreWork() bool {
 
 // takeNextWorkItem returns the next commit notification, due timer or queued request. Commit
 // notifications come first, because they unblock the oldest requests. If there is no work, it
-// returns false, and the caller must stop using the state machine.
+// returns false. The caller must then return, because new work starts another goroutine for this shard.
 func (a *shardActor) takeNextWorkItem() (workItem, bool) {
 	a.mu.Lock()
 	if a.mu.phase == stopped {

@@ -29,7 +29,7 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 			continue
 		}
 		state, typ, protocol := g.stateTypeAndProtocol()
-		// Kafka's filter knows the state NotReady of streams groups only as not_ready, but its clients send NotReady.
+		// Accept both spellings of this streams group state. Kafka's broker expects not_ready, and its clients send NotReady.
 		if (wantsState(state) || state == "NotReady" && wantsState("not_ready")) && wantsType(typ) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: id, ProtocolType: protocol, GroupState: state, GroupType: typ,
