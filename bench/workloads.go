@@ -38,7 +38,7 @@ type workload struct {
 	except []string
 	// runs limits the number of runs of a slow workload. 0 means no limit.
 	runs int
-	// writes is the approximate number of bytes that one run of the workload writes, before scaling.
+	// writes is the approximate number of bytes that one run of the workload writes at workloadScale 1.
 	writes int64
 	// takes estimates how long a run takes on a quiet machine of two cores.
 	takes func(s workloadScale) time.Duration

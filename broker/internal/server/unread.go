@@ -51,8 +51,8 @@ func newUnreadResponseLimiter(total int64, gauge prometheus.Gauge) *unreadRespon
 	return u
 }
 
-// track adds the response that c is about to write to the memory used by unread responses. It
-// returns false for a small response, which is not tracked.
+// track counts the size of c's next response as unread memory. It returns false for a small
+// response, which is not counted.
 func (u *unreadResponseLimiter) track(c *conn, parts []api.ResponsePart) bool {
 	n := int64(0)
 	for _, p := range parts {
