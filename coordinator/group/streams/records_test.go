@@ -2,10 +2,13 @@ package streams
 
 import (
 	"bytes"
+	"encoding/hex"
 	"fmt"
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 
 	"github.com/moldau-broker/moldau/coordinator"
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
@@ -54,4 +57,41 @@ func TestRecordsOfApacheKafka(t *testing.T) {
 	if len(types) != 6 {
 		t.Errorf("the file has only the record types %v", types)
 	}
+}
+
+// TestWarmupTaskFromLogBecomesActive follows a warm-up task through records, responses and requests.
+// Kafka 4.4 assigns no such task, so the bytes here follow its record schemas.
+func TestWarmupTaskFromLogBecomesActive(t *testing.T) {
+	const none, firstTask, noTags = "01", "02" + "0230" + "0200000000" + "00", "00"
+	s, a, b := newTestShard(), newTestClient("a", "a"), newTestClient("b", "b")
+	s.cluster.partitions = 1
+	s.exchangeHeartbeat(a)
+	s.exchangeHeartbeat(b)
+	g := s.streams.groups["g"]
+	target, _ := hex.DecodeString("0000" + none + none + firstTask + noTags)
+	if _, err := s.streams.Replay(coordinator.RecordMetadata{}, keyTarget, coordinator.Record{Key: flex.Key(keyTarget, "g", "b"), Value: target}); err != nil {
+		t.Fatal(err)
+	}
+	g.epoch, g.targetEpoch = g.epoch+1, g.targetEpoch+1
+
+	requireTasks := func(want taskSet) {
+		t.Helper()
+		s.exchangeHeartbeat(b)
+		if diff := cmp.Diff(want, b.listOwnedTasks()); diff != "" {
+			t.Fatalf("the member's tasks differ (-want +got):\n%s", diff)
+		}
+	}
+	requireTasks(taskSet{newTaskCopy("0", 0, warmup): 0})
+	if got, want := hex.EncodeToString(encodeCurrentAssignmentRecord("g", g.members["b"]).Value), none+none+firstTask+none+none+none+noTags; !strings.HasSuffix(got, want) {
+		t.Errorf("the current assignment is %s, want the ending %s", got, want)
+	}
+	if got := s.describeGroup().Members[1]; len(got.Assignment.WarmupTasks) != 1 || len(got.TargetAssignment.WarmupTasks) != 1 {
+		t.Errorf("got %+v, want the warm-up task in both assignments", got)
+	}
+	if reply := s.exchangeHeartbeat(b); reply.ErrorCode != 0 || reply.WarmupTasks != nil {
+		t.Errorf("got %+v after the member reported its warm-up task, want no change", reply.StreamsGroupHeartbeatResponse)
+	}
+	a.dropTasks(epochLeave)
+	s.sendHeartbeat(a)
+	requireTasks(taskSet{newTaskCopy("0", 0, active): 0})
 }
