@@ -177,7 +177,7 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "transaction.two.phase.commit.enable", Type: Boolean, Default: "false", Class: Ignored,
-			Doc:     "Whether two-phase commit transactions are allowed; they are not served yet.",
+			Doc:     "Whether two-phase commit transactions are allowed. They need InitProducerId version 6, which is not stable in Kafka 4.4.",
 			Instead: "a producer that asks for a two-phase commit is refused, other transactions work",
 		},
 		{

@@ -88,6 +88,9 @@ func remark(k advertised, r route) string {
 	if _, ok := routesWithoutTelemetry[k.key]; !ok {
 		all = append(all, "only with an admin listener, see [telemetry.md](telemetry.md)")
 	}
+	if k.key == kmsg.InitProducerID.Int16() {
+		all = append(all, "two-phase commit (KIP-939) needs version 6, which is not stable in Kafka 4.4")
+	}
 	if r.max < k.max {
 		all = append(all, "newest versions are missing")
 	}
