@@ -79,7 +79,7 @@ func (m *topicMetadataBuilder) describeRequested(ctx context.Context) []kmsg.Met
 
 // rejectAll returns INVALID_REQUEST for every requested topic. It is used if a topic has neither
 // a name nor an id, or has an id in a version that does not support ids. From version 12 on,
-// Kafka 4.2 returns UNKNOWN_SERVER_ERROR for a missing name instead.
+// Kafka 4.4 returns UNKNOWN_SERVER_ERROR for a missing name instead.
 func (m *topicMetadataBuilder) rejectAll() []kmsg.MetadataResponseTopic {
 	out := make([]kmsg.MetadataResponseTopic, 0, len(m.req.Topics))
 	for _, t := range m.req.Topics {

@@ -6,7 +6,7 @@
 // Uniform, Kafka's default.
 //
 // Package group decides when a group gets a new assignment, and how the members move to that
-// assignment. No assignor of Kafka 4.2 uses racks; a change of racks only makes the group
+// assignment. No assignor of Kafka 4.4 uses racks; a change of racks only makes the group
 // compute a new assignment.
 package assign
 
