@@ -36,7 +36,7 @@ type shareCall struct {
 }
 
 // shareFetch serves ShareFetch (78), versions 1 and 2 (KIP-932). It applies the acknowledgements in
-// the request and then acquires records. Version 2 adds acquire modes and renewals.
+// the request and acquires records. Version 2 adds acquire modes and renewals.
 func shareFetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
@@ -54,10 +54,12 @@ func shareFetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, err
 		}
 		return env.serializeResponse(call, call.Version, &kmsg.ShareFetchResponse{ErrorCode: errorCodeOf(refusal)}), nil
 	}
-	c.applyAcknowledgements(req.IsRenewAck)
+	c.validateAcknowledgements(req.IsRenewAck)
+	fetchRequest.Acks = c.acks
 	if req.ShareSessionEpoch == share.ClosingEpoch {
+		c.session.Acknowledge(ctx, c.acks)
 		c.session.Close(ctx)
-	} else if c.fetched, err = c.session.Fetch(fetchRequest); err != nil {
+	} else if c.fetched, err = c.session.Fetch(ctx, fetchRequest); err != nil {
 		return EncodedResponse{}, err
 	}
 	return c.encodeFetchResponse(), nil
@@ -133,7 +135,8 @@ func shareAcknowledge(ctx context.Context, env *Env, call *Call, req *kmsg.Share
 			c.acks = append(c.acks, a)
 		}
 	}
-	c.applyAcknowledgements(req.IsRenewAck)
+	c.validateAcknowledgements(req.IsRenewAck)
+	c.session.Acknowledge(ctx, c.acks)
 	if req.ShareSessionEpoch == share.ClosingEpoch {
 		c.session.Close(ctx)
 	}
@@ -153,18 +156,16 @@ func (c *shareCall) checkGroupAndMember(group, member *string) error {
 	return nil
 }
 
-// applyAcknowledgements validates and applies the request's acknowledgements. It stores the result
-// for each partition in c.acks.
-func (c *shareCall) applyAcknowledgements(announcesRenewal bool) {
+// validateAcknowledgements sets Err for each partition in c.acks whose acknowledgements are invalid or
+// not authorized.
+func (c *shareCall) validateAcknowledgements(announcesRenewal bool) {
 	for i := range c.acks {
 		a := &c.acks[i]
 		if a.Err = c.CheckPartition(a.PartitionID); !errors.Is(a.Err, kerr.UnknownTopicID) {
 			a.Err = cmp.Or(inflight.ValidateAcknowledgements(a.Acks, announcesRenewal), a.Err)
 		}
 	}
-	if slices.ContainsFunc(c.acks, hasValidAcks) {
-		c.session.Acknowledge(c.ctx, c.acks)
-	} else { // Kafka then lists only the errors.
+	if !slices.ContainsFunc(c.acks, hasValidAcks) { // Kafka then lists only the errors.
 		c.acks = slices.DeleteFunc(c.acks, func(a share.PartitionAcks) bool { return a.Err == nil })
 	}
 }

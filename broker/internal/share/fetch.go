@@ -1,6 +1,7 @@
 package share
 
 import (
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -33,6 +34,8 @@ type Client interface {
 // FetchRequest asks for records from the partitions of a session.
 type FetchRequest struct {
 	Client Client
+	// Acks are the acknowledgements that came with the request. Fetch treats them as Acknowledge does.
+	Acks []PartitionAcks
 	// Added and Forgotten change the partitions of the session.
 	Added, Forgotten   []PartitionID
 	Demand             inflight.Demand
@@ -75,7 +78,11 @@ type partitionFetchState struct {
 
 // Fetch acquires records for the member, and waits if there are too few. It returns only the
 // partitions that the response must list.
-func (s *Session) Fetch(req FetchRequest) ([]FetchResult, error) {
+//
+// As in Kafka, the fetch runs while its acknowledgements are being stored. If it waited for them, a
+// member would get its released records straight back, and use up their delivery attempts.
+func (s *Session) Fetch(ctx context.Context, req FetchRequest) ([]FetchResult, error) {
+	waitUntilStored := s.startAcknowledgements(req.Acks)
 	f := &fetch{FetchRequest: req, session: s, wakeup: make(chan struct{}, 1), mayDecline: req.MinBytes > 1}
 	f.Demand.Member = s.member
 	f.selectPartitionsToFetch()
@@ -85,7 +92,9 @@ func (s *Session) Fetch(req FetchRequest) ([]FetchResult, error) {
 			last, err = req.Client.Wait(f.wakeup)
 		}
 	}
-	return f.finish(), err
+	f.leaveQueue()
+	waitUntilStored(ctx)
+	return f.collectResults(), err
 }
 
 // selectPartitionsToFetch fills f.sources with the partitions to read. It applies the request's added and
@@ -226,9 +235,9 @@ func (f *fetch) hasMinBytes() bool {
 	return missing <= 0
 }
 
-// finish removes the fetch from the group's queue and returns the results. Each partition that woke
-// this fetch now wakes the next waiting fetch.
-func (f *fetch) finish() (results []FetchResult) {
+// leaveQueue removes the fetch from the group's queue. Each partition that woke this fetch now wakes
+// the next waiting fetch.
+func (f *fetch) leaveQueue() {
 	s, g := f.session, f.session.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -241,11 +250,25 @@ func (f *fetch) finish() (results []FetchResult) {
 	if f.wokenBy != nil {
 		f.wokenBy.wakeNextFetchLocked()
 	}
+	for i := range f.sources {
+		if src := &f.sources[i]; src.hasWokenFetch {
+			src.partition.wakeNextFetchLocked()
+		}
+	}
+}
+
+// collectResults returns the partitions that the response must list.
+func (f *fetch) collectResults() (results []FetchResult) {
+	s, g := f.session, f.session.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	began := s.cursor
 	for i := range f.sources {
 		src := &f.sources[i]
-		if src.hasWokenFetch {
-			src.partition.wakeNextFetchLocked()
+		if len(src.Deliveries) > 0 && src.partition.evicted != nil {
+			// The member's locks are gone, and another leader may already have delivered these records.
+			src.Records.Release()
+			src.FetchResult = FetchResult{PartitionID: src.PartitionID, Err: src.partition.evicted}
 		}
 		if len(src.Deliveries) > 0 {
 			s.cursor = (began + i + 1) % len(f.sources)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -29,6 +30,42 @@ func TestWaitingMembersGetRecordsInOrderOfArrival(t *testing.T) {
 		q.expect(resultNow(large), "waiting")
 		q.produce(0, "z", strings.Repeat(".", 1000))
 		q.expect(resultNow(large), "z#1")
+	})
+}
+
+func TestMemberDoesNotGetBackWhatItsFetchReleases(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		q.produce(0, "x", "y", "z")
+		a, b := q.newMember("a"), q.newMember("b")
+		q.expect(a.fetch(1), "x#1")
+		q.expect(b.fetch(0), "") // The client connects before the pause.
+		other := q.Leader(topic, 0)%3 + 1
+		q.Pause(other) // The release cannot be committed without this replica.
+		a.acknowledgeWithNextFetch(0, inflight.Release)
+		releasing := a.startFetch(1)
+		q.expect(b.fetch(1), "z#1")
+		q.expect(resultNow(releasing), "waiting")
+		q.Resume(other)
+		q.expect(<-releasing, "y#1")
+		q.expect(b.fetch(1), "x#2")
+	}, brokertest.Nodes(3))
+}
+
+func TestFetchWithFencedAcknowledgementDeliversNoStaleRecords(t *testing.T) {
+	runWithQueue(t, 1, func(q *queue) {
+		q.produce(0, "x", "skipped", "z")
+		a := q.newMember("a")
+		q.expect(a.fetch(1), "x#1")
+		altered, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+			Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 2}},
+		}}}).RequestWith(q.t.Context(), q.admin)
+		q.require(err)
+		q.require(kerr.ErrorForCode(altered.Topics[0].Partitions[0].ErrorCode))
+		a.acknowledgeWithNextFetch(0, inflight.Accept)
+		// If the write fails before the fetch begins, the fetch loads the new state and gets z.
+		if got := a.fetch(1); got != "NOT_LEADER_FOR_PARTITION" && got != "z#1" {
+			q.t.Errorf("got %q, want an error or the record at the new start offset", got)
+		}
 	})
 }
 

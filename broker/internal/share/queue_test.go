@@ -146,6 +146,13 @@ func (m *member) fetch(maxRecords int32) string {
 	return strings.Join(words, " ")
 }
 
+// acknowledgeWithNextFetch adds the acknowledgement of one offset of partition 0 to the member's fetch request.
+func (m *member) acknowledgeWithNextFetch(offset int64, ackType int8) {
+	m.request.Topics[0].Partitions[0].AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+		{FirstOffset: offset, LastOffset: offset, AcknowledgeTypes: []int8{ackType}},
+	}
+}
+
 // startFetch returns when the fetch waits at the broker.
 func (m *member) startFetch(maxRecords int32) <-chan string {
 	result := make(chan string, 1)

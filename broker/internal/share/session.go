@@ -178,6 +178,12 @@ type PartitionAcks struct {
 // Acknowledge applies acknowledgements, waits until they are stored, and sets Err for the partitions
 // that failed. It skips the partitions for which Err is already set.
 func (s *Session) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
+	s.startAcknowledgements(partitions)(ctx)
+}
+
+// startAcknowledgements does the first half of Acknowledge, up to the start of the writes. The
+// returned function does the second half.
+func (s *Session) startAcknowledgements(partitions []PartitionAcks) (waitUntilStored func(context.Context)) {
 	g, rules := s.group, s.group.settings().Rules
 	writes, startOffsets := make([]*stateWrite, len(partitions)), make([]int64, len(partitions))
 	var changed []*partition
@@ -201,12 +207,14 @@ func (s *Session) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
 	}
 	g.startWritesLocked(changed...)
 	g.mu.Unlock()
-	for i, w := range writes {
-		if w != nil {
-			partitions[i].Err = w.wait(ctx)
-		}
-		if partitions[i].Err == nil {
-			g.manager.metrics().countAcknowledgements(partitions[i].Acks, startOffsets[i])
+	return func(ctx context.Context) {
+		for i, w := range writes {
+			if w != nil {
+				partitions[i].Err = w.wait(ctx)
+			}
+			if partitions[i].Err == nil {
+				g.manager.metrics().countAcknowledgements(partitions[i].Acks, startOffsets[i])
+			}
 		}
 	}
 }
