@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/moldau-broker/moldau/broker"
 	"github.com/moldau-broker/moldau/broker/brokertest"
@@ -184,6 +185,30 @@ func TestWaitSaysWhatItSaw(t *testing.T) {
 	})
 	if want := "topic orders has 1 of 2 records"; !strings.Contains(r.output(), want) {
 		t.Errorf("got %q, want %q", r.output(), want)
+	}
+}
+
+// A client that sees transaction.version 2 relies on Produce version 12 to add partitions to a transaction.
+func TestTransactionsWorkWithOlderVersions(t *testing.T) {
+	for release, wantFeature := range map[string]bool{"2.8": false, "3.9": false, "4.0": true} {
+		t.Run(release, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mb := brokertest.Start(t, brokertest.Topic("orders", 1), brokertest.MaxVersions(kversion.FromString(release).LookupMaxKeyVersion))
+				writer := client(t, mb, kgo.TransactionalID("till"))
+				failOnError(t, writer.BeginTransaction())
+				produce(t, writer, "orders", "tea")
+				failOnError(t, writer.EndTransaction(t.Context(), kgo.TryCommit))
+				mb.WaitForTransactionEnd("till")
+				if got := mb.CommittedRecords("orders"); len(got) != 1 {
+					t.Errorf("the committed records are %v", got)
+				}
+				resp, err := mb.Do(t.Context(), &kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1"})
+				failOnError(t, err)
+				if features := fmt.Sprint(resp.(*kmsg.ApiVersionsResponse).FinalizedFeatures); strings.Contains(features, "transaction.version") != wantFeature {
+					t.Errorf("the features are %s", features)
+				}
+			})
+		})
 	}
 }
 

@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -79,7 +80,7 @@ func (l apiVersionLimiter) Serve(ctx context.Context, call *api.Call) (api.Encod
 	return encodeResponse(call, resp), nil
 }
 
-// removeUnsupportedVersions removes unsupported APIs and versions from a response.
+// removeUnsupportedVersions removes unsupported APIs, versions and features from a response.
 func (l apiVersionLimiter) removeUnsupportedVersions(resp *kmsg.ApiVersionsResponse) {
 	var kept []kmsg.ApiVersionsResponseApiKey
 	for _, k := range resp.ApiKeys {
@@ -89,4 +90,17 @@ func (l apiVersionLimiter) removeUnsupportedVersions(resp *kmsg.ApiVersionsRespo
 		}
 	}
 	resp.ApiKeys = kept
+	// Kafka 4.0 added the feature transaction.version together with these versions (KIP-890). A client that
+	// sees the feature does not add partitions to its transactions, and with older versions the broker
+	// does not add them either.
+	if !l.allows(kmsg.Produce, 12) || !l.allows(kmsg.TxnOffsetCommit, 5) || !l.allows(kmsg.EndTxn, 5) {
+		const name = "transaction.version"
+		resp.SupportedFeatures = slices.DeleteFunc(resp.SupportedFeatures, func(f kmsg.ApiVersionsResponseSupportedFeature) bool { return f.Name == name })
+		resp.FinalizedFeatures = slices.DeleteFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool { return f.Name == name })
+	}
+}
+
+func (l apiVersionLimiter) allows(key kmsg.Key, version int16) bool {
+	top, ok := l.highest(key.Int16())
+	return ok && top >= version
 }
