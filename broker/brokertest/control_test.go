@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -185,6 +186,28 @@ func TestWaitSaysWhatItSaw(t *testing.T) {
 	})
 	if want := "topic orders has 1 of 2 records"; !strings.Contains(r.output(), want) {
 		t.Errorf("got %q, want %q", r.output(), want)
+	}
+}
+
+func TestCutDoesNotBlockNodesThatStart(t *testing.T) {
+	for name, start := range map[string]func(*brokertest.Cluster){
+		"restart": func(mb *brokertest.Cluster) { mb.Restart() },
+		"restore": func(mb *brokertest.Cluster) { mb.Restore(mb.Snapshot()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mb := brokertest.Start(t, brokertest.Nodes(3))
+				mb.Kill()
+				var cut sync.WaitGroup
+				defer cut.Wait()
+				cut.Go(func() {
+					time.Sleep(time.Second) // The nodes still wait until their old sessions expire.
+					mb.Cut(1)
+					mb.Cut(2)
+				})
+				start(mb) // It fails the test if it waits in vain for a node.
+			})
+		})
 	}
 }
 

@@ -59,16 +59,17 @@ func (c *Cluster) Restart(ids ...int) error {
 // Cut separates the first given node from the other given nodes, or from all nodes if only one is given.
 // Without ids, it separates the clients from all nodes.
 func (c *Cluster) Cut(ids ...int) error {
-	if err := c.cfg.checkNodeIDs(ids...); err != nil {
-		return err
-	}
 	if len(ids) > 0 {
-		for _, other := range c.selectNodes(ids[1:]) {
-			if other.id != ids[0] {
-				c.links.disconnectNodePair(ids[0], other.id)
+		// Wait for a running restart or reset. It would otherwise wait for a node that can no longer
+		// start, and hold the lock meanwhile.
+		return c.withNodesLocked(ids, func([]*node) error {
+			for _, other := range c.selectNodes(ids[1:]) {
+				if other.id != ids[0] {
+					c.links.disconnectNodePair(ids[0], other.id)
+				}
 			}
-		}
-		return nil
+			return nil
+		})
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
