@@ -189,6 +189,20 @@ func TestWaitSaysWhatItSaw(t *testing.T) {
 	}
 }
 
+// Reading records waits for the leader, so one wait runs inside another.
+func TestWaitNamesOnlyItsOwnTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := watch(t, func(t testing.TB) {
+			mb := brokertest.Start(t, brokertest.Nodes(3), brokertest.Topic("orders", 1))
+			mb.Crash(mb.Leader("orders", 0))
+			mb.Within(time.Second).WaitForRecords("orders", 1)
+		})
+		if want := "gave up waiting after 1s: topic orders: partition 0: LEADER_NOT_AVAILABLE"; !strings.Contains(r.output(), want) {
+			t.Errorf("got %q, want %q", r.said, want)
+		}
+	})
+}
+
 func TestCutDoesNotBlockNodesThatStart(t *testing.T) {
 	for name, start := range map[string]func(*brokertest.Cluster){
 		"restart": func(mb *brokertest.Cluster) { mb.Restart() },

@@ -44,8 +44,11 @@ func waitForState[T any](ctx context.Context, timeout time.Duration, read func(c
 			}
 		}
 		left := time.Until(deadline)
-		if left <= 0 || ctx.Err() != nil {
+		if left <= 0 {
 			return state, &TimeoutError{timeout, err, seen}
+		}
+		if ctx.Err() != nil {
+			return state, err // The caller has given up. It may be another wait, which reports its own timeout.
 		}
 		select {
 		case <-time.After(min(pause, left)):
