@@ -40,6 +40,33 @@ func TestDocumentedCodeRuns(t *testing.T) {
 	}
 }
 
+// docs/test-api.md says for each function and method how a test does the same over HTTP.
+func TestManualOfTestAPINamesEveryFunction(t *testing.T) {
+	manual, err := os.ReadFile(filepath.FromSlash("../../docs/test-api.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := filepath.Glob("*.go")
+	if err != nil || len(files) == 0 {
+		t.Fatal(files, err)
+	}
+	function := regexp.MustCompile(`(?m)^func (?:\(\w \*?[A-Z]\w*\) )?([A-Z]\w*)\(`)
+	for _, file := range append(files, filepath.FromSlash("../internal/testcluster/hooks.go")) { // Rule, Hook and Request are there.
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		code, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, match := range function.FindAllStringSubmatch(string(code), -1) {
+			if !regexp.MustCompile("[`.]" + match[1] + "`").Match(manual) {
+				t.Errorf("the manual does not name %s of %s", match[1], file)
+			}
+		}
+	}
+}
+
 // squeeze takes the indentation and the empty lines out of code.
 func squeeze(code string) string {
 	var b strings.Builder
