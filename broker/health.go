@@ -75,8 +75,8 @@ func (r *runningNode) checkHealth() admin.Health {
 func (r *runningNode) findClusterProblem() string {
 	const advice = "; a majority of the controllers must run and be reachable"
 	if !r.settings.roles.Broker {
-		if r.control.node.Status().LeaderID < 0 {
-			return "the metadata quorum has no leader" + advice
+		if !r.control.node.HasLiveLeader() {
+			return "no leader of the metadata quorum answers" + advice
 		}
 		return ""
 	}

@@ -16,6 +16,19 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
+func (n *nodes) expectAdminResponse(id int, path string, status int, text string) {
+	n.t.Helper()
+	web := &http.Client{Transport: &http.Transport{DialContext: n.net.Dial, DisableKeepAlives: true}}
+	resp, err := web.Get(fmt.Sprintf("http://node-%d:9464%s", id, path))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if body, _ := io.ReadAll(resp.Body); resp.StatusCode != status || !strings.Contains(string(body), text) {
+		n.t.Fatalf("%s of node %d: %d %q, want %d and %q", path, id, resp.StatusCode, body, status, text)
+	}
+}
+
 func TestHealthChecksFollowTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNodes(t)
@@ -23,17 +36,9 @@ func TestHealthChecksFollowTheCluster(t *testing.T) {
 			n.extra[config.AdminListener] = fmt.Sprintf("node-%d:9464", id)
 			n.launch(id, "broker,controller")
 		}
-		web := &http.Client{Transport: &http.Transport{DialContext: n.net.Dial, DisableKeepAlives: true}}
 		expect := func(path string, status int, text string) {
 			t.Helper()
-			resp, err := web.Get("http://node-1:9464" + path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer resp.Body.Close()
-			if body, _ := io.ReadAll(resp.Body); resp.StatusCode != status || !strings.Contains(string(body), text) {
-				t.Fatalf("%s: %d %q, want %d and %q", path, resp.StatusCode, body, status, text)
-			}
+			n.expectAdminResponse(1, path, status, text)
 		}
 
 		launch(1)
@@ -76,5 +81,53 @@ func TestHealthChecksFollowTheCluster(t *testing.T) {
 		launch(2)
 		time.Sleep(30 * time.Second)
 		expect("/readyz", 200, "ok")
+	})
+}
+
+// breakableConn fails to write while broken is true.
+type breakableConn struct {
+	net.Conn
+
+	broken *atomic.Bool
+}
+
+func (c breakableConn) Write(p []byte) (int, error) {
+	if c.broken.Load() {
+		return 0, errors.New("unreachable")
+	}
+	return c.Conn.Write(p)
+}
+
+// Without a majority no new epoch begins, so the followers still know the id of their last leader.
+func TestControllersWithoutMajorityAreNotReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodes(t)
+		var cutOff atomic.Bool
+		n.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := n.net.Dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return breakableConn{conn, &cutOff}, nil
+		}
+		for id := 1; id <= 3; id++ {
+			n.extra[config.AdminListener] = fmt.Sprintf("node-%d:9464", id)
+			n.launch(id, "controller")
+		}
+		n.await(1, 2, 3)
+		// Ask many times, because a node without a leader keeps changing its role.
+		expectOfAllNodes := func(status int, text string) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			for i := range 90 {
+				n.expectAdminResponse(1+i%3, "/readyz", status, text)
+				time.Sleep(70 * time.Millisecond)
+			}
+		}
+		expectOfAllNodes(200, "ok")
+		cutOff.Store(true)
+		expectOfAllNodes(503, "a majority of the controllers must run")
+		cutOff.Store(false)
+		expectOfAllNodes(200, "ok")
 	})
 }

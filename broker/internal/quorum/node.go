@@ -94,6 +94,8 @@ type Node struct {
 
 		status  Status
 		changed chan struct{} // Closed and renewed when status changes.
+		// fetchedAt is the time at which a leader last answered a fetch of this node without an error.
+		fetchedAt time.Time
 	}
 }
 
@@ -440,6 +442,15 @@ func (n *Node) Status() Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.mu.status
+}
+
+// HasLiveLeader reports whether this node leads, or a leader has answered it recently. Status.LeaderID
+// does not tell this, because a node remembers a lost leader until a majority begins a new epoch.
+func (n *Node) HasLiveLeader() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	// One fetch timeout passes before an election begins. The second one leaves time for the election.
+	return n.mu.status.Role == kraft.Leader || time.Since(n.mu.fetchedAt) < 2*n.opts.Quorum.FetchTimeout
 }
 
 // Describe returns the quorum status and the replication progress of voters and observers (see

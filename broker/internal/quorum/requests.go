@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"syscall"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -65,11 +66,24 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 		if err != nil {
 			n.opts.Logger.Debug("a controller did not answer", slog.Int("node", int(s.To.ID)), slog.Any("err", err))
 		}
+		n.recordSuccessfulFetch(resp)
 		n.postToEventLoop(func() {
 			n.checkClusterID(s.To, resp)
 			n.step(kraft.RequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
 	})
+}
+
+// recordSuccessfulFetch stores the current time if resp is a leader's answer to a fetch. resp may be nil.
+func (n *Node) recordSuccessfulFetch(resp kraft.Response) {
+	switch resp.(type) {
+	case *kraft.FetchResponse, *kraft.FetchSnapshotResponse:
+		if kraft.ResponseError(resp) == nil { // Nodes that do not lead answer with an error.
+			n.mu.Lock()
+			n.mu.fetchedAt = time.Now()
+			n.mu.Unlock()
+		}
+	}
 }
 
 // ClusterIDMismatchError means that every known controller has a different cluster id than this
