@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cli"
 )
@@ -155,8 +156,14 @@ func writeAttr(b *strings.Builder, group string, a slog.Attr) {
 	} else {
 		text = v.String()
 	}
-	if text == "" || strings.ContainsAny(text, " \"\n") {
+	if text == "" || strings.ContainsFunc(text, needsQuotes) {
 		text = strconv.Quote(text)
 	}
 	b.WriteString(" " + group + a.Key + "=" + text)
+}
+
+// needsQuotes includes control characters and invalid bytes, because clients choose values such as
+// group ids, and could otherwise forge a line or send commands to the operator's terminal.
+func needsQuotes(r rune) bool {
+	return r == ' ' || r == '"' || r == utf8.RuneError || !strconv.IsPrint(r)
 }

@@ -25,6 +25,19 @@ $`)
 	}
 }
 
+// A client chooses values such as a group id. They must not move the cursor of a terminal or begin a line.
+func TestKafkaLayoutQuotesUnprintableValues(t *testing.T) {
+	for value, want := range map[string]string{
+		"a\rb": `"a\rb"`, "a\tb": `"a\tb"`, "a\x1b[2K": `"a\x1b[2K"`, "a\u2028b": `"a\u2028b"`, "a\x9b": `"a\x9b"`, "účty": "účty",
+	} {
+		var out bytes.Buffer
+		slog.New(newKafkaLogHandler(&out, slog.LevelInfo)).Info("joined", slog.String("group", value))
+		if !bytes.HasSuffix(out.Bytes(), []byte(" joined group="+want+"\n")) {
+			t.Errorf("wrote %q, want the value %s", &out, want)
+		}
+	}
+}
+
 // A root level chosen by a variable of an image leaves Kafka's own lines, which
 // harnesses wait for.
 func TestImageLevel(t *testing.T) {
