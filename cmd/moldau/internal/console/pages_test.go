@@ -59,6 +59,7 @@ func TestBrowseRecords(t *testing.T) {
 		if rows := strings.Count(newest.click("Export CSV").Body.String(), "\n"); rows != 121 {
 			t.Errorf("the export has %d rows", rows)
 		}
+		b.get("topics/orders/export?format=csv&value=absent").shows("partition,offset,", "!order-")
 		c.Produce("orders", brokertest.Record{Value: []byte("fresh")})
 		tail := b.get(newest.attribute("data-tail=", "")).shows("fresh", "!order-119")
 		produceOrders(c)

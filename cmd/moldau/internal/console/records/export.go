@@ -92,11 +92,12 @@ func NewJSONLinesWriter(w io.Writer) func(ExportedRecord) error {
 	return func(r ExportedRecord) error { return out.Encode(r) }
 }
 
-// NewCSVWriter returns a function that writes a record as one row of CSV. The column names precede the first row.
+// NewCSVWriter returns a function that writes a record as one row of CSV. It writes the column names
+// at once, so that an export without records has them, too.
 func NewCSVWriter(w io.Writer) func(ExportedRecord) error {
 	out := csv.NewWriter(w)
-	// This only fills the buffer, and WriteAll reports errors.
-	_ = out.Write([]string{"partition", "offset", "timestamp", "key", "key_encoding", "value", "value_encoding", "headers", "transaction", "problem"})
+	// The writer remembers an error, and returns it for the first record.
+	_ = out.WriteAll([][]string{{"partition", "offset", "timestamp", "key", "key_encoding", "value", "value_encoding", "headers", "transaction", "problem"}})
 	return func(r ExportedRecord) error {
 		headers, err := json.Marshal(r.Headers)
 		if err != nil {
