@@ -25,3 +25,13 @@ scrape_configs:
     static_configs: *nodes
     relabel_configs:
       - {target_label: env, replacement: production}
+
+  # Confluent's dashboards read the controllers' metrics from a second job. List the nodes that are
+  # controllers. The job keeps only these metrics, because a panel would count others twice.
+  - job_name: kafka-controller
+    metrics_path: /metrics/confluent
+    static_configs: *nodes
+    relabel_configs:
+      - {target_label: env, replacement: production}
+    metric_relabel_configs:
+      - {source_labels: [__name__], regex: "(kafka_controller|kafka_server_raft|process)_.*", action: keep}

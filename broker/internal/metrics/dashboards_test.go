@@ -107,6 +107,23 @@ func TestPublicDashboards(t *testing.T) {
 	}
 }
 
+// Confluent's dashboards read the metrics of controllers only from the job kafka-controller.
+func TestExampleScrapesControllersForConfluentsDashboards(t *testing.T) {
+	example := readFile(t, repositoryRoot+"deploy/monitoring/prometheus.yml")
+	rule := regexp.MustCompile(`(?s)job_name: kafka-controller\n\s+metrics_path: /metrics/confluent\n.*?regex: "(.*?)", action: keep`).FindStringSubmatch(example)
+	if rule == nil {
+		t.Fatal("prometheus.yml has no job kafka-controller with a list of metrics to keep")
+	}
+	kept := regexp.MustCompile("^(" + rule[1] + ")$")
+	_, section, _ := strings.Cut(readFile(t, "testdata/dashboards.txt"), "/kraft.json confluent\n")
+	selectors, _, _ := strings.Cut(section, "\n\n")
+	for selector := range strings.SplitSeq(selectors, "\n") {
+		if name, _, _ := strings.Cut(selector, "{"); !kept.MatchString(name) && !strings.HasPrefix(name, "jvm_") {
+			t.Errorf("the job drops %q", name)
+		}
+	}
+}
+
 // TestOwnDashboardsAndAlerts checks the metrics of each query, and the labels that it filters, groups or shows.
 func TestOwnDashboardsAndAlerts(t *testing.T) {
 	queries := strings.Split(readFile(t, repositoryRoot+"deploy/monitoring/alerts.yml"), "- alert:")[1:]
