@@ -74,6 +74,16 @@ var known = []KnownDifference{
 		ends: true,
 	},
 	{
+		Name:      "Kafka raises the epoch of a group whose members prefer two assignors equally often",
+		Reference: deviations + "assignor-tie", // ConsumerGroup.preferredServerAssignor and computePreferredServerAssignor break the tie differently.
+		is: func(d *Difference) bool {
+			here, _ := strconv.Atoi(d.Here)
+			there, _ := strconv.Atoi(d.There)
+			return strings.HasSuffix(d.Path, "Epoch") && 0 < here && here < there && d.membersPreferred("range") && d.membersPreferred("uniform")
+		},
+		ends: true,
+	},
+	{
 		Name:      "Kafka never answers a waiting JoinGroup or SyncGroup after the same member has sent another one",
 		Reference: deviations + "overtaken-join", // ClassicGroupMember has room for one waiting request; a second one replaces it.
 		is: func(d *Difference) bool {
@@ -219,6 +229,14 @@ func (d *Difference) usesServerSideAssignment() bool {
 	return slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return i < d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "MemberEpoch:") && !strings.Contains(l.Answer, "ErrorCode:")
+	})
+}
+
+// membersPreferred reports whether an earlier, successful heartbeat to the group has named the assignor.
+func (d *Difference) membersPreferred(assignor string) bool {
+	return slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+		l := d.Lines[i]
+		return i < d.line && strings.Contains(l.Request, "ServerAssignor:"+strconv.Quote(assignor)) && !strings.Contains(l.Answer, "ErrorCode:")
 	})
 }
 

@@ -56,6 +56,10 @@ func TestKnownIsNarrow(t *testing.T) {
 
 		join         = `JoinGroup v9 {Group:"g0" Protocols:[{Name:"range"}]}`
 		inconsistent = "INCONSISTENT_GROUP_PROTOCOL"
+
+		tie          = "Kafka raises the epoch of a group whose members prefer two assignors equally often"
+		wantsRange   = `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:"m1" ServerAssignor:"range"}`
+		wantsUniform = `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:"m2" ServerAssignor:"uniform"}`
 	)
 	answered := func(request, answer string) TranscriptEntry {
 		return TranscriptEntry{Request: request, Answer: answer, Answered: true}
@@ -68,6 +72,10 @@ func TestKnownIsNarrow(t *testing.T) {
 	}{
 		"sizes, compressed here":        {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(squeezed, "{}"), answered(dirs, "{}")}, size},
 		"sizes, as they came":           {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(kept, "{}"), answered(dirs, "{}")}, ""},
+		"a higher epoch after a tie":    {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beat, "{}")}, tie},
+		"a lower epoch after a tie":     {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "4", "3", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beat, "{}")}, ""},
+		"a higher epoch without a tie":  {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(beat, "{}")}, ""},
+		"a tie in another group":        {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beatC1, "{}")}, ""},
 		"an unanswered join":            {kmsg.JoinGroup, "", "{}", noAnswer, []TranscriptEntry{answered(doubled, noAnswer)}, twice},
 		"a failed join":                 {kmsg.JoinGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_SERVER_ERROR}")}, twice},
 		"what comes after it":           {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{{Request: doubled}, answered(leave, "{}")}, twice},

@@ -309,7 +309,7 @@ func (c *consumerGroup) allSubscribedTopics() []string {
 // preferredAssignor returns the assignor that most members prefer, or the given default if no
 // member has a preference. In a tie, "uniform" wins over "range", regardless of the order in
 // group.consumer.assignors. Kafka gives the same result because of its hash table order
-// (ConsumerGroup.preferredServerAssignor).
+// (ConsumerGroup.preferredServerAssignor), but not in every case (deviation assignor-tie).
 func (c *consumerGroup) preferredAssignor(unset string) string {
 	best, most := unset, 0
 	for name, n := range c.votes {
