@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -76,7 +77,11 @@ func (t *T) InitTransactions(version int16, txnID string, timeoutMs int32) *kmsg
 
 // InitProducerID gets a new epoch for the transactional id.
 func (p *TxnProducer) InitProducerID() {
-	resp := p.T.InitTransactions(p.T.NewestAPIVersion(kmsg.InitProducerID, 4), p.TxnID, 60000)
+	timeout := time.Minute
+	if p.T.restarts != nil {
+		timeout = RestartLimit // A slow restart must not abort the open transaction.
+	}
+	resp := p.T.InitTransactions(p.T.NewestAPIVersion(kmsg.InitProducerID, 4), p.TxnID, int32(timeout.Milliseconds()))
 	p.T.RequireNoErrorCode("InitProducerId", resp.ErrorCode)
 	p.ID, p.Epoch = resp.ProducerID, resp.ProducerEpoch
 	p.Next, p.Added = map[int32]int32{}, map[string]bool{}
