@@ -15,6 +15,7 @@ import (
 
 	"github.com/moldau-broker/moldau/broker/brokertest"
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
+	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
 func runOnOneAndThreeNodes(t *testing.T, partitions int, test func(*queue)) {
@@ -70,6 +71,47 @@ func TestChosenStartOffsetSurvivesKill(t *testing.T) {
 			q.expect(q.newMember("b").fetch(9), "new#1")
 		})
 	}
+}
+
+// findShareCoordinator returns the node that stores the group's state for a partition.
+func (q *queue) findShareCoordinator(partition int32) int {
+	const shareCoordinatorType = 2
+	key := share.Key{Group: group, TopicID: q.topicID, Partition: partition}
+	req := &kmsg.FindCoordinatorRequest{CoordinatorType: shareCoordinatorType, CoordinatorKeys: []string{key.String()}}
+	resp, err := req.RequestWith(q.t.Context(), q.admin)
+	q.require(err)
+	q.require(kerr.ErrorForCode(resp.Coordinators[0].ErrorCode))
+	return int(resp.Coordinators[0].NodeID)
+}
+
+func TestStoppedCoordinatorDoesNotDelayOtherPartitions(t *testing.T) {
+	const partitions = 60 // Enough that the partitions of one leader have different coordinators.
+	runWithQueue(t, partitions, func(q *queue) {
+		leader := q.Leader(topic, 0)
+		stopped := leader%3 + 1
+		var healthy, stuck []kmsg.ShareFetchRequestTopicPartition
+		for n := range int32(partitions) {
+			switch p := []kmsg.ShareFetchRequestTopicPartition{{Partition: n}}; {
+			case q.Leader(topic, n) != leader:
+			case q.findShareCoordinator(n) == stopped:
+				stuck = p
+			default:
+				healthy = p
+			}
+		}
+		q.produce(healthy[0].Partition, "healthy")
+		q.produce(stuck[0].Partition, "stuck")
+		a, b := q.newMember("a"), q.newMember("b")
+		a.request.Topics[0].Partitions = healthy
+		q.expect(a.fetch(1), "healthy#1")
+		a.request.Topics[0].Partitions = stuck
+		q.expect(a.fetch(1), "stuck#1")
+		q.Stop(stopped)
+		a.client.Close() // The leader releases the records of both partitions.
+		b.request.Topics[0].Partitions = healthy
+		q.expect(b.fetch(1), "healthy#2")
+	}, brokertest.Nodes(3), brokertest.Config("share.coordinator.state.topic.num.partitions=3",
+		"share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1"))
 }
 
 // TestConsumersFinishQueueDespiteKills uses franz-go's share consumer. It must get every record, and

@@ -45,32 +45,26 @@ func (p *partition) queueWriteLocked() *stateWrite {
 	return p.nextWrite
 }
 
-// startWritesLocked sends the queued changes of the partitions to the share coordinator, in one
-// background request. If a partition already has a write in progress, its changes are sent after
-// that write.
+// startWritesLocked sends the queued changes of the partitions to their share coordinators, in the
+// background. Each partition has its own call, so that an unavailable coordinator does not delay the
+// partitions of other coordinators. If a partition already has a write in progress, its changes are
+// sent after that write.
 func (g *group) startWritesLocked(partitions ...*partition) {
-	sortByTopic(partitions)
-	req := &kmsg.WriteShareGroupStateRequest{GroupID: g.id}
-	var started []*partition
 	for _, p := range partitions {
-		if p.nextWrite != nil && p.runningWrite == nil {
-			p.runningWrite, p.nextWrite = p.nextWrite, nil
-			p.appendUpdateLocked(req, p.window.BeginWrite())
-			started = append(started, p)
+		if p.nextWrite == nil || p.runningWrite != nil {
+			continue
 		}
+		p.runningWrite, p.nextWrite = p.nextWrite, nil
+		req := &kmsg.WriteShareGroupStateRequest{GroupID: g.id}
+		p.appendUpdateLocked(req, p.window.BeginWrite())
+		g.manager.goroutines.Go(func() {
+			errs := g.writeStates(req, []*partition{p})
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			p.finishWriteLocked(errs[0])
+			g.startWritesLocked(p)
+		})
 	}
-	if len(started) == 0 {
-		return
-	}
-	g.manager.goroutines.Go(func() {
-		errs := g.writeStates(req, started)
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		for i, p := range started {
-			p.finishWriteLocked(errs[i])
-		}
-		g.startWritesLocked(started...)
-	})
 }
 
 func sortByTopic(partitions []*partition) {
