@@ -51,8 +51,8 @@ func ValidateAcknowledgements(acks []Acknowledgement, announcesRenewal bool) err
 }
 
 // Acknowledge applies all of a member's acknowledgements, or none. They must already be validated.
-// As in Kafka, offsets below the start offset are ignored. If queued is true, the response must
-// wait for the next write to the share coordinator.
+// As in Kafka, deleted records and offsets below the start offset are ignored. If queued is true, the
+// response must wait for the next write to the share coordinator.
 func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks []Acknowledgement) (queued bool, err error) {
 	var ranges []Range
 	var types []int8
@@ -82,6 +82,9 @@ func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks
 		next = a.Last + 1
 	}
 	w.modifyRanges(ranges, func(i int, e *rangeWithStatus) {
+		if e.state.isFinal() {
+			return // The records were deleted.
+		}
 		if types[i] == Renew {
 			e.lockExpiry = now + rules.LockDuration
 			return
@@ -93,7 +96,8 @@ func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks
 	return queued, nil
 }
 
-// checkOwner returns an error unless the member holds the locks of all acknowledged offsets.
+// checkOwner returns an error unless the member holds the locks of all acknowledged offsets
+// that SkipDeletedOffsets has not archived.
 func (w *Window) checkOwner(member string, a Acknowledgement) error {
 	if len(w.entries) == 0 {
 		return fmt.Errorf("%w: no record of the partition is acquired", ErrRecordState)
@@ -102,7 +106,8 @@ func (w *Window) checkOwner(member string, a Acknowledgement) error {
 		return fmt.Errorf("%w: offset %d is past the acquired records", ErrInvalidAcknowledgement, a.Last)
 	}
 	for _, e := range findOverlappingEntries(w.entries, Range{a.First, a.Last + 1}) {
-		if !e.hasStableState(Acquired) || e.owner != member {
+		deleted := e.state.isFinal() && min(e.End, a.Last+1) <= w.logStart
+		if !deleted && (!e.hasStableState(Acquired) || e.owner != member) {
 			return fmt.Errorf("%w: the member does not hold the lock of offset %d, which may have expired", ErrRecordState, max(e.First, a.First))
 		}
 	}

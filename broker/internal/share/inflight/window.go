@@ -92,6 +92,9 @@ func (s *status) hasStableState(state State) bool {
 type Window struct {
 	start, end int64
 	entries    []rangeWithStatus
+	// logStart is the start of the log. It is above start while deleted records wait for a write or for
+	// the dead-letter topic.
+	logStart int64
 }
 
 // Restore rebuilds a Window from the state that the share coordinator has stored. The ranges must
@@ -129,6 +132,7 @@ func (w *Window) IsIdle() bool {
 // acquired them. Deleted records cannot be redelivered, so they would keep the group's start offset
 // from advancing.
 func (w *Window) SkipDeletedOffsets(logStart int64) {
+	w.logStart = logStart
 	w.skipOffsets(Range{0, logStart}, func(_ int, e *rangeWithStatus) {
 		if e.state == Available || e.hasStableState(Acquired) {
 			e.state = Archived

@@ -98,6 +98,39 @@ func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 	}
 }
 
+// A write for earlier records keeps the start offset below the deleted records.
+func TestDeletedRecordsDoNotFailAnAcknowledgement(t *testing.T) {
+	for name, c := range map[string]struct {
+		ack     Acknowledgement
+		want    []StoredRange
+		wantErr error
+	}{
+		"some records are deleted":   {Acknowledgement{10, 19, []int8{Accept}}, []StoredRange{{Range{15, 20}, Acknowledged, 1}}, nil},
+		"all records are deleted":    {Acknowledgement{10, 14, []int8{Release}}, nil, nil},
+		"a type for each offset":     {Acknowledgement{14, 15, []int8{Release, Accept}}, []StoredRange{{Range{15, 16}, Acknowledged, 1}}, nil},
+		"another member has records": {Acknowledgement{10, 20, []int8{Accept}}, nil, ErrRecordState},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var w Window
+			for _, member := range []string{"a", "b", "c"} {
+				w.Acquire(0, defaultRules, Demand{Member: member, MaxRecords: 1}, equalBatches(3, 10))
+			}
+			if _, err := w.Acknowledge(0, defaultRules, "a", []Acknowledgement{{0, 9, []int8{Accept}}}); err != nil {
+				t.Fatal(err)
+			}
+			w.BeginWrite()
+			w.SkipDeletedOffsets(15)
+			if _, err := w.Acknowledge(0, defaultRules, "b", []Acknowledgement{c.ack}); !errors.Is(err, c.wantErr) {
+				t.Errorf("got %v, want %v", err, c.wantErr)
+			}
+			w.FinishWrite(true)
+			if diff := cmp.Diff(c.want, w.BeginWrite().Ranges); diff != "" {
+				t.Error(diff)
+			}
+		})
+	}
+}
+
 func TestRestoreRejectsOverlappingRanges(t *testing.T) {
 	if _, err := Restore(0, []StoredRange{{Range: Range{0, 2}}, {Range: Range{1, 3}}}, defaultRules); err == nil {
 		t.Error("the ranges were accepted")
