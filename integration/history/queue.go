@@ -120,6 +120,11 @@ func (h *QueueHistory) conflictBetween(first, second sessionDelivery) string {
 	}
 	sameLeader := first.session.LeaderEpoch == second.session.LeaderEpoch
 	afterAck := first.AckOutcome == Committed && first.AckAnswered < second.FetchSent
+	// A fetch that was already waiting can also get the record after the acknowledgement. The higher count
+	// shows the order, if the lock cannot have ended before the acknowledgement was confirmed.
+	ackedWithinLock := first.AckOutcome == Committed &&
+		first.AckAnswered < min(first.FetchSent+h.shortestLockDuration(), first.session.ConfirmedUntil)
+	afterAck = afterAck || sameLeader && ackedWithinLock && second.Count > first.Count
 	switch {
 	case sameLeader && second.FetchAnswered < min(h.earliestLockEnd(first), h.earliestLockEnd(second)):
 		return "double-lock"
@@ -131,10 +136,15 @@ func (h *QueueHistory) conflictBetween(first, second sessionDelivery) string {
 	return ""
 }
 
+// shortestLockDuration returns how long a lock lasts at least, by the clock of the history.
+func (h *QueueHistory) shortestLockDuration() time.Duration {
+	const timerPrecision = 10 * time.Millisecond
+	return h.LockDuration - timerPrecision
+}
+
 // earliestLockEnd returns the earliest time at which the lock on a delivered record may have ended.
 func (h *QueueHistory) earliestLockEnd(d sessionDelivery) time.Duration {
-	const timerPrecision = 10 * time.Millisecond
-	duration := h.LockDuration - timerPrecision
+	duration := h.shortestLockDuration()
 	end := d.FetchSent + duration
 	switch {
 	case d.Ack == Renew && d.AckOutcome == Committed && d.AckAnswered < end:

@@ -32,6 +32,12 @@ func (r redelivery) redeliverAt(at time.Duration) redelivery {
 	return r
 }
 
+// acceptDuringSecondFetch makes the first member accept the record while the second member's fetch waits.
+func (r redelivery) acceptDuringSecondFetch(at time.Duration) {
+	r.first.Ack, r.first.AckSent, r.first.AckAnswered = Accept, at, at+time.Second
+	r.second.FetchSent, r.second.FetchAnswered = at-time.Second, at+time.Second/2
+}
+
 func TestFindQueueAnomalies(t *testing.T) {
 	const early, late = 4 * time.Second, 9 * time.Second // Before and after the first acknowledgement.
 	for name, tc := range map[string]struct {
@@ -50,6 +56,8 @@ func TestFindQueueAnomalies(t *testing.T) {
 		"an acquisition is forgotten":          {func(r redelivery) { r.first.Ack, r.second.Count = Ignore, 1 }, ""},
 		"the value changes":                    {func(r redelivery) { r.first.Value = "w" }, "wrong-value"},
 		"an accepted record returns":           {func(r redelivery) { r.first.Ack = Accept }, "finished-redelivered"},
+		"a waiting fetch gets it after accept": {func(r redelivery) { r.acceptDuringSecondFetch(early) }, "finished-redelivered"},
+		"the lock expires during an accept":    {func(r redelivery) { r.acceptDuringSecondFetch(late) }, ""},
 		"a new leader forgets a reject":        {func(r redelivery) { r.first.Ack, r.Sessions[1].LeaderEpoch = Reject, 1 }, "finished-redelivered"},
 		"a deposed leader misses an accept":    {func(r redelivery) { r.first.Ack, r.Sessions[0].LeaderEpoch = Accept, 1 }, ""},
 		"an accept without an answer is lost":  {func(r redelivery) { r.first.Ack, r.first.AckOutcome = Accept, Unknown }, ""},
