@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -116,6 +117,38 @@ func TestReadWhileCompacted(t *testing.T) {
 					t.Errorf("read %d batches up to offset %d of %d", read, last, l.End().Offset)
 				}
 			})
+		})
+	}
+}
+
+func TestAbortedTxnsOfRemovedSegment(t *testing.T) {
+	deleted := compacted
+	deleted.Compact, deleted.Delete, deleted.RetentionAge = false, true, time.Hour
+	for name, cfg := range map[string]Config{"by retention": deleted, "by compaction": compacted} {
+		t.Run(name, func(t *testing.T) {
+			s, l := openLog(t, vfs.NewMemFS(), cfg)
+			defer closeStore(t, s)
+			mustAppend(t, l, keyedOf(batch.HeaderFields{ProducerID: 1, Transactional: true}, t0, "aborted", "k"))
+			mustAppend(t, l, marker(1, 0, false, t0))
+			for range 20 {
+				mustAppend(t, l, keyed(t0, 0, "new", "k"))
+			}
+			commitAll(l)
+			span, err := l.Read(0, 1, l.End(), true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer span.Release()
+			if list, err := l.AbortedTxnsInSpan(span); len(list) != 1 || err != nil {
+				t.Fatalf("before the removal: got %v, %v, want one transaction", list, err)
+			}
+			compactNow(s)
+			if _, err := l.ApplyRetention(t0.Add(2 * time.Hour)); err != nil {
+				t.Fatal(err)
+			}
+			if list, err := l.AbortedTxnsInSpan(span); !errors.Is(err, ErrSegmentRemoved) {
+				t.Errorf("got %v, %v, want ErrSegmentRemoved", list, err)
+			}
 		})
 	}
 }

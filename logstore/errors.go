@@ -1,11 +1,16 @@
 package logstore
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
+
+// ErrSegmentRemoved means that retention or compaction has removed the segment of a Span. The caller
+// must release the Span and read again.
+var ErrSegmentRemoved = errors.New("the segment was removed during the read")
 
 // OffsetOutOfRangeError means that an offset is outside the log.
 type OffsetOutOfRangeError struct {

@@ -223,16 +223,22 @@ func (l *Log) AbortedTxns(from, upTo int64) ([]producer.AbortedTxn, error) {
 
 // AbortedTxnsInSpan returns the aborted transactions that a read_committed consumer needs to filter
 // the given range of batches. Like Kafka, it may also return transactions that end after this
-// range.
+// range. It returns ErrSegmentRemoved if the span's segment is no longer in the log.
 func (l *Log) AbortedTxnsInSpan(s Span) ([]producer.AbortedTxn, error) {
 	if s.r == nil {
 		return nil, nil
 	}
+	var found []producer.AbortedTxn
 	upTo, err := l.offsetUpperBoundAt(l.state.Load(), s.r.seg, s.r.at.Position+s.r.n)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		found, err = l.AbortedTxns(s.r.at.Offset, upTo)
 	}
-	return l.AbortedTxns(s.r.at.Offset, upTo)
+	// The span keeps its records readable, but not the index of their aborted transactions. Without
+	// this check, a consumer would take aborted records for committed ones.
+	if st := l.state.Load(); st.segments[st.segmentIndexOf(s.r.seg.BaseOffset())] != s.r.seg {
+		return nil, ErrSegmentRemoved
+	}
+	return found, err
 }
 
 // AbortedTxnsForEmptyFetch returns the aborted transactions for a fetch that got no records because

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -62,8 +63,16 @@ type ReadResult struct {
 // end. An offset between the high watermark and the end is valid and gives no records:
 // after an election the new leader may not know yet what was committed, and a consumer that
 // was told OFFSET_OUT_OF_RANGE would reset its position.
-func (p *Partition) Read(now time.Time, q ReadRequest) (_ ReadResult, err error) {
-	defer func() { p.countFailure(FailedFetches, err) }()
+func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
+	for {
+		if r, err := p.readOnce(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) {
+			p.countFailure(FailedFetches, err)
+			return r, err
+		}
+	}
+}
+
+func (p *Partition) readOnce(now time.Time, q ReadRequest) (ReadResult, error) {
 	if err := p.checkReadable(q.CurrentEpoch, q.AnyReplica && q.Follower == nil); err != nil {
 		return ReadResult{}, err
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"math"
 	"slices"
 
@@ -55,8 +56,15 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.Span, []BatchInfo,
 		batches, size, end = append(batches, b), size+b.SizeBytes, b.End
 		return end-max(q.Offset, batches[0].Base) < q.OffsetCount
 	})
+	if len(batches) > 0 {
+		span.Narrow(0, size)
+	}
 	if err == nil && q.Isolation == Committed {
-		err = p.markAbortedBatches(batches)
+		err = p.markAbortedBatches(span, batches)
+	}
+	if errors.Is(err, logstore.ErrSegmentRemoved) {
+		span.Release()
+		return p.ReadBatches(q)
 	}
 	if err != nil {
 		batches, err = nil, p.handleLogError(err)
@@ -65,15 +73,14 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.Span, []BatchInfo,
 		span.Release()
 		return logstore.Span{}, nil, err
 	}
-	span.Narrow(0, size)
 	return span, batches, nil
 }
 
-func (p *Partition) markAbortedBatches(batches []BatchInfo) error {
+func (p *Partition) markAbortedBatches(span logstore.Span, batches []BatchInfo) error {
 	if !slices.ContainsFunc(batches, func(b BatchInfo) bool { return b.txnProducerID != batch.NoProducerID }) {
 		return nil
 	}
-	aborted, err := p.log.AbortedTxns(batches[0].Base, batches[len(batches)-1].End)
+	aborted, err := p.log.AbortedTxnsInSpan(span)
 	for i, b := range batches {
 		batches[i].Aborted = slices.ContainsFunc(aborted, func(t producer.AbortedTxn) bool {
 			return t.ProducerID == b.txnProducerID && t.First < b.End && b.Base < t.Last
