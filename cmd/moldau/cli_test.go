@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -162,6 +164,42 @@ func TestDescribeGroupOfConsumerProtocol(t *testing.T) {
 	out, errs, code = execute(t, "", "groups", "describe", "readers", "-b", mb.Addr())
 	if want := regexp.MustCompile(`readers +\w+ +lines +0 +- +2 +- +member-1`); code != 0 || !want.MatchString(out) {
 		t.Errorf("exit %d: %s%s", code, out, errs)
+	}
+}
+
+func TestDescribeShareAndStreamsGroups(t *testing.T) {
+	mb := brokertest.Start(t, brokertest.Topic("lines", 1))
+	mb.Produce("lines", make([]brokertest.Record, 3)...)
+	cl, err := cluster.NewClient(time.Minute, kgo.SeedBrokers(mb.Addr()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	var offsets kadm.Offsets
+	offsets.AddOffset("lines", 0, 1, -1)
+	join := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+	join.Group, join.MemberID, join.ProcessID, join.RebalanceTimeoutMillis = "app", "member-1", new("process"), 60_000
+	join.ActiveTasks, join.StandbyTasks, join.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+	join.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
+		Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"lines"}}},
+	}
+	if err := cl.RetryUntilCoordinatorReady(t.Context(), func() error {
+		if altered, err := cl.AlterShareGroupOffsets(t.Context(), "queue", offsets); err != nil || altered.Error() != nil {
+			return errors.Join(err, altered.Error())
+		}
+		resp, err := join.RequestWith(t.Context(), cl.Raw.SeedBrokers()[0])
+		if err != nil {
+			return err
+		}
+		return cluster.ErrorFromCode(resp.ErrorCode, resp.ErrorMessage)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for args, want := range map[string]string{"queue": `queue +Empty +lines +0 +1 +- +2 `, "app --members": `app +member-1 `} {
+		out, errs, code := execute(t, "", strings.Fields("groups describe "+args+" -b "+mb.Addr())...)
+		if code != 0 || !regexp.MustCompile(want).MatchString(out) {
+			t.Errorf("%s: exit %d: %s%s", args, code, out, errs)
+		}
 	}
 }
 

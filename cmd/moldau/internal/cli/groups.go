@@ -48,14 +48,11 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 			return a.runWithClient(cmd, func(ctx context.Context, adm *cluster.Client) error {
 				var groups []cluster.Group
 				for _, name := range names {
-					g, err := adm.DescribeGroupsOfAnyProtocol(ctx, name)
+					g, err := adm.DescribeGroupOfAnyType(ctx, name)
 					if err != nil {
 						return wrapIfNotFoundError("group", name, err)
 					}
-					if g[0].State == "Dead" {
-						return &NotFoundError{fmt.Sprintf("group %s does not exist", name)}
-					}
-					groups = append(groups, g...)
+					groups = append(groups, g)
 				}
 				if members {
 					return a.printTable(cmd, membersTable(groups))

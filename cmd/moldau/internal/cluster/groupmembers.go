@@ -20,7 +20,7 @@ func (cl *Client) DescribeShareGroupMembers(ctx context.Context, name string) (G
 		return Group{}, cmp.Or(err, errors.New("the coordinator did not describe the share group"))
 	}
 	g := resp.Groups[0]
-	group := Group{Name: name, State: g.GroupState, Assignor: g.Assignor, Epoch: &g.GroupEpoch, TargetEpoch: &g.AssignmentEpoch}
+	group := Group{Name: name, IsShare: true, State: g.GroupState, Assignor: g.Assignor, Epoch: &g.GroupEpoch, TargetEpoch: &g.AssignmentEpoch}
 	group.Coordinator.NodeID, group.Coordinator.Host, group.Coordinator.Port = coordinator.NodeID, coordinator.Host, coordinator.Port
 	for _, m := range g.Members {
 		member := Member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}

@@ -13,9 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Group describes a consumer group of the classic or the consumer protocol (KIP-848).
+// Group describes a group and its members.
 type Group struct {
 	Name, State, Assignor string
+	IsShare               bool // A share group (KIP-932) has start offsets instead of committed offsets.
 	Coordinator           kadm.BrokerDetail
 	Members               []Member
 	Epoch, TargetEpoch    *int32 // Nil with the classic protocol.
@@ -39,6 +40,25 @@ func (cl *Client) DescribeGroupsOfAnyProtocol(ctx context.Context, names ...stri
 		return err
 	})
 	return found, err
+}
+
+// DescribeGroupOfAnyType describes a classic, consumer, streams or share group. It returns
+// kerr.GroupIDNotFound if the broker describes none of them.
+func (cl *Client) DescribeGroupOfAnyType(ctx context.Context, name string) (Group, error) {
+	switch found, err := cl.DescribeGroupsOfAnyProtocol(ctx, name); {
+	case err == nil && found[0].State != "Dead":
+		return found[0], nil
+	case err != nil && !errors.Is(err, kerr.GroupIDNotFound):
+		return Group{}, err
+	}
+	// Ignore the errors of these requests, because many brokers do not support them.
+	if g, err := cl.DescribeStreamsGroupMembers(ctx, name); err == nil {
+		return g, nil
+	}
+	if g, err := cl.DescribeShareGroupMembers(ctx, name); err == nil {
+		return g, nil
+	}
+	return Group{}, kerr.GroupIDNotFound
 }
 
 // RetryUntilCoordinatorReady calls f and retries it while the group coordinator is unavailable. This is
@@ -163,6 +183,9 @@ type PartitionLag struct {
 // first, grouped by member, starting with the member that has the most partitions. Unassigned
 // partitions with committed offsets come last.
 func (cl *Client) GroupLag(ctx context.Context, g Group) ([]PartitionLag, error) {
+	if g.IsShare {
+		return cl.shareGroupLag(ctx, g.Name)
+	}
 	committed, err := cl.FetchOffsets(ctx, g.Name)
 	if err != nil {
 		return nil, err
@@ -218,5 +241,25 @@ func (cl *Client) GroupLag(ctx context.Context, g Group) ([]PartitionLag, error)
 			rows[i].Lag = &lag
 		}
 	}
+	return rows, nil
+}
+
+// shareGroupLag returns the start offset and the lag of each partition of a share group. The rows have
+// no member, because several members can read one partition.
+func (cl *Client) shareGroupLag(ctx context.Context, name string) (rows []PartitionLag, _ error) {
+	described, err := cl.DescribeShareGroupOffsets(ctx, name)
+	if err = cmp.Or(err, described[name].Err); err != nil {
+		return nil, err
+	}
+	described[name].Offsets.Each(func(o kadm.ShareOffset) {
+		row := PartitionLag{Partition: Partition{o.Topic, o.Partition}}
+		if o.Err == nil && o.StartOffset >= 0 {
+			row.Committed = &o.StartOffset
+		}
+		if o.Err == nil && o.Lag >= 0 {
+			row.Lag = &o.Lag
+		}
+		rows = append(rows, row)
+	})
 	return rows, nil
 }
