@@ -22,22 +22,24 @@ func main() {
 	suite := flag.String("suite", "", "the name of the suite, for messages")
 	all := flag.Bool("all", false, "the broker has every feature: what tests.excluded names must pass too")
 	excluded := flag.Bool("excluded", false, "only what the control is said to fail ran, on the control: nothing of it may pass")
+	leftOut := flag.String("left-out", "", "a test of tests.allow that was not run on purpose")
 	flag.Parse()
 	rules := checkResults
 	if *excluded {
 		rules = checkExcludedTests
 	}
-	if err := run(os.Stdin, os.Stdout, *all, rules); err != nil {
+	if err := run(os.Stdin, os.Stdout, *all, *leftOut, rules); err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", *suite, err)
 		os.Exit(1)
 	}
 }
 
-func run(stream io.Reader, out io.Writer, all bool, judge testResultsCheckFunc) error {
+func run(stream io.Reader, out io.Writer, all bool, leftOut string, judge testResultsCheckFunc) error {
 	allow, err := readTestList("tests.allow")
 	if err != nil {
 		return err
 	}
+	delete(allow, leftOut)
 	excluded, err := readTestList("tests.excluded")
 	if err != nil {
 		return err
