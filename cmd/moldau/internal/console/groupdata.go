@@ -81,9 +81,9 @@ func (v *userRequest) loadGroup() (*group, error) {
 	return groups[i], nil
 }
 
-// loadOffsetsAndLags fills the offsets and lags of groups, and returns the end offsets of their partitions. After an
-// error, some offsets are missing.
-func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends partitionValues, err error) {
+// loadGroupOffsets fills the offsets of groups, and the lags of share groups. After an error, some
+// offsets are missing.
+func (v *userRequest) loadGroupOffsets(groups ...*group) (err error) {
 	var consumerIDs, shareIDs []string
 	for _, gr := range groups {
 		if gr.isShare() {
@@ -97,7 +97,6 @@ func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends partitionValues
 	if len(shareIDs) > 0 {
 		shared, err = v.kafka.DescribeShareGroupOffsets(v.ctx, shareIDs...)
 	}
-	consumed := partitionValues{}
 	for _, gr := range groups {
 		err = cmp.Or(err, committed[gr.id].Err, shared[gr.id].Err)
 		gr.offsets, gr.lags = partitionValues{}, partitionValues{}
@@ -106,6 +105,16 @@ func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends partitionValues
 			gr.offsets.setIfKnown(o.Topic, o.Partition, o.StartOffset, o.Err)
 			gr.lags.setIfKnown(o.Topic, o.Partition, o.Lag, o.Err)
 		})
+	}
+	return err
+}
+
+// loadOffsetsAndLags fills the offsets and lags of groups, and returns the end offsets of their partitions. After an
+// error, some offsets are missing.
+func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends partitionValues, err error) {
+	err = v.loadGroupOffsets(groups...)
+	consumed := partitionValues{}
+	for _, gr := range groups {
 		maps.Copy(consumed, gr.offsets)
 	}
 	if len(consumed) == 0 {

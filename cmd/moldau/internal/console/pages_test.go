@@ -136,6 +136,18 @@ func TestResetAppliesThePreview(t *testing.T) {
 	}, ordersTopic)
 }
 
+func TestResetAppliesAllPagesOfThePreview(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
+		c.Produce("orders", brokertest.Record{Partition: 1}, brokertest.Record{Partition: 1}, brokertest.Record{Partition: 59})
+		commitOffsets(t, c, "g", 0)
+		b := openConsole(t, c, readWrite)
+		preview := b.get("groups/reset?id=g&to=end").shows("1–50 of 60", "!orders 59", "In 60 partitions, the group would skip 2 records and read 0 records again")
+		preview.click("Next").shows("orders 59 – 1 first offset")
+		preview.applyReset().expect(http.StatusSeeOther)
+		b.get("groups/details?id=g&page=2").shows("orders 59 – 1 1 0")
+	}, brokertest.Topic("orders", 60))
+}
+
 // A failed lookup must not look like "no record is that new", because the reset would then skip all records.
 func TestResetFailsIfALookupFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {

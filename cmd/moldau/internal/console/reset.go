@@ -31,7 +31,7 @@ func resetPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	if _, err := v.loadOffsetsAndLags(gr); err != nil {
+	if err := v.loadGroupOffsets(gr); err != nil {
 		return ui.Page{}, err
 	}
 	page := ui.Page{Title: "Reset offsets", Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}, {Label: gr.displayName(), URL: groupURL(gr.id)}}}
@@ -52,15 +52,30 @@ func resetPage(v *userRequest) (ui.Page, error) {
 		return page, err
 	}
 	table := ui.NewTable("Preview", "No partition is selected.", "Topic", "Partition", "From", "To", "Effect")
-	var planned strings.Builder
-	for _, change := range plan {
+	shown, pageLinks := paginate(v, plan)
+	for _, change := range shown {
 		p := change.Partition
 		table.AddRow(p.Topic, p.Partition, gr.offsets.find(p), change.To, describeOffsetChange(change))
-		fmt.Fprintf(&planned, plannedOffsetFormat, p.Topic, p.Partition, change.To)
+	}
+	var planned strings.Builder
+	for _, change := range plan {
+		fmt.Fprintf(&planned, plannedOffsetFormat, change.Partition.Topic, change.Partition.Partition, change.To)
 	}
 	apply := ui.PostForm(actionURL("reset-offsets", "id", gr.id), ui.HiddenInput("offsets", planned.String()), ui.Submit("Apply these offsets"))
-	page.Content = append(page.Content, table, ui.Footer("Nothing has changed yet.", g.If(v.mayChange && len(plan) > 0, apply)))
+	page.Content = append(page.Content, table, pageLinks, ui.Footer(summarizeReset(plan), g.If(v.mayChange && len(plan) > 0, apply)))
 	return page, nil
+}
+
+// summarizeReset describes the whole plan, because the table shows only one page of it.
+func summarizeReset(plan []cluster.OffsetChange) string {
+	var skipped, repeated int64
+	for _, c := range plan {
+		if c.From >= 0 {
+			skipped, repeated = skipped+max(c.To-c.From, 0), repeated+max(c.From-c.To, 0)
+		}
+	}
+	return fmt.Sprintf("Nothing has changed yet. In %s, the group would skip %s and read %s again.",
+		ui.Plural(len(plan), "partition"), ui.Plural(skipped, "record"), ui.Plural(repeated, "record"))
 }
 
 func (v *userRequest) planReset(gr *group) ([]cluster.OffsetChange, error) {
