@@ -1,11 +1,12 @@
 // Starts the built broker and fills it with data.
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import net from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { promisify } from "node:util";
 import kafkajs from "kafkajs";
 
 export const binDirectory = new URL("../../bin/", import.meta.url).pathname;
@@ -49,6 +50,11 @@ export async function startBroker(test) {
       clients.push(client);
       await client.connect();
       return client;
+    },
+    // runCommand runs the moldau command as the super user.
+    runCommand(...args) {
+      const connection = [`--bootstrap=${brokers[0]}`, `--user=${sasl.username}`, "--timeout=5m"];
+      return promisify(execFile)(binDirectory + "moldau", [...args, ...connection], { env: { MOLDAU_PASSWORD: sasl.password } });
     },
     readCPUMs() {
       const [userTicks, systemTicks] = fs.readFileSync(`/proc/${child.pid}/stat`, "utf8").split(" ").slice(13, 15).map(Number);

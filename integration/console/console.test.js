@@ -163,7 +163,27 @@ test("actions without a script", async (t) => {
   await waitForText(page, "Log in");
 });
 
-test("10,000 topics and records of 50 MB", { skip: process.platform !== "linux" && "reads the CPU time from /proc" }, async (t) => {
+const needsProc = { skip: process.platform !== "linux" && "reads the CPU time from /proc" };
+
+async function checkPageCPU(t, broker, page, path) {
+  await t.test(`CPU of /console/${path}`, async (t) => {
+    // Take the best of three rounds, because the broker's background work counts too.
+    const loadsPerRound = 4;
+    let cpuMs = Infinity;
+    for (let round = 0; round < 3; round++) {
+      const before = broker.readCPUMs();
+      for (let i = 0; i < loadsPerRound; i++) {
+        const response = await page.request.get(path, { failOnStatusCode: true });
+        assert.ok((await response.body()).length < maxPageBytes);
+      }
+      cpuMs = Math.min(cpuMs, (broker.readCPUMs() - before) / loadsPerRound);
+    }
+    t.diagnostic(`${cpuMs} ms`);
+    assert.ok(cpuMs < maxPageCPUMs, `${cpuMs} ms`);
+  });
+}
+
+test("10,000 topics and records of 50 MB", needsProc, async (t) => {
   const broker = await startBroker(t);
   const producer = await fillShop(broker);
   const admin = await broker.connect("admin");
@@ -188,20 +208,17 @@ test("10,000 topics and records of 50 MB", { skip: process.platform !== "linux" 
     "topics/orders/consumers", "topics/orders/configuration", "topics/large", largeRecord, "topics/large/partitions", "topics/large-gzip",
     "topics/large-gzip/partitions", "groups", "groups/details?id=billing", "groups/reset?id=billing&to=end", "transactions", "acls", "users",
   ]) {
-    await t.test(`CPU of /console/${path}`, async (t) => {
-      // Take the best of three rounds, because the broker's background work counts too.
-      const loadsPerRound = 4;
-      let cpuMs = Infinity;
-      for (let round = 0; round < 3; round++) {
-        const before = broker.readCPUMs();
-        for (let i = 0; i < loadsPerRound; i++) {
-          const response = await page.request.get(path, { failOnStatusCode: true });
-          assert.ok((await response.body()).length < maxPageBytes);
-        }
-        cpuMs = Math.min(cpuMs, (broker.readCPUMs() - before) / loadsPerRound);
-      }
-      t.diagnostic(`${cpuMs} ms`);
-      assert.ok(cpuMs < maxPageCPUMs, `${cpuMs} ms`);
-    });
+    await checkPageCPU(t, broker, page, path);
+  }
+});
+
+test("a group that reads 10,000 partitions", needsProc, async (t) => {
+  const broker = await startBroker(t);
+  for (const topic of ["a", "b"]) await broker.runCommand("topics", "create", topic, "--partitions=5000");
+  await broker.runCommand("groups", "reset-offsets", "wide", "--topic=a,b", "--to=0");
+  const page = await openBrowser(t, broker);
+  await logIn(page);
+  for (const path of ["topics", "topics/a", "topics/a/partitions", "topics/a/consumers", "groups", "groups/details?id=wide", "groups/reset?id=wide&to=end"]) {
+    await checkPageCPU(t, broker, page, path);
   }
 });

@@ -58,7 +58,7 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []Partitio
 	}
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	found := map[Partition]OffsetResult{}
+	found := make(map[Partition]OffsetResult, len(partitions))
 	err := cl.retryOnLeaderChange(ctx, func() error {
 		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
 			if shard.Err != nil {

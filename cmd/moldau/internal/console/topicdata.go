@@ -90,7 +90,7 @@ func (values partitionValues) sum(t topic) *int64 {
 // countOffsetsUpTo returns, for each partition, the end offset minus the offset in the receiver. An offset
 // of -1 means the end of the partition, and gives 0.
 func (values partitionValues) countOffsetsUpTo(ends partitionValues) partitionValues {
-	counts := partitionValues{}
+	counts := make(partitionValues, len(values))
 	for p, start := range values {
 		if end, ok := ends[p]; ok && start >= 0 {
 			counts[p] = max(end-start, 0)

@@ -39,8 +39,9 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 		slices.SortStableFunc(all, func(a, b topic) int { return cmp.Compare(sizes[b.name], sizes[a.name]) })
 	}
 	shown, pageLinks := paginate(v, all)
-	partitions := onlinePartitions(shown...)
-	ends, sizes := v.loadOffsets(partitions, cluster.Latest), v.loadPartitionSizes(shown...)
+	measured := selectTopicsToMeasure(shown)
+	partitions := onlinePartitions(measured...)
+	ends, sizes := v.loadOffsets(partitions, cluster.Latest), v.loadPartitionSizes(measured...)
 	counts := v.loadOffsets(partitions, cluster.Earliest).countOffsetsUpTo(ends)
 	recent := v.loadOffsets(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).countOffsetsUpTo(ends)
 	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Records", "Size", "Rate (5 min)")
@@ -63,6 +64,21 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 			table, pageLinks,
 		},
 	}, nil
+}
+
+// maxMeasuredPartitions limits the CPU time of the list of topics. Each partition needs three lookups.
+const maxMeasuredPartitions = 5000
+
+// selectTopicsToMeasure returns the topics for which the list shows records and sizes. It leaves out
+// a topic if its partitions would exceed maxMeasuredPartitions.
+func selectTopicsToMeasure(topics []topic) (selected []topic) {
+	left := maxMeasuredPartitions
+	for _, t := range topics {
+		if len(t.partitions) <= left {
+			selected, left = append(selected, t), left-len(t.partitions)
+		}
+	}
+	return selected
 }
 
 func countBadge(n int) g.Node { return ui.Badge(ui.Neutral, string(ui.Count(n))) }
