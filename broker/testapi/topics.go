@@ -107,7 +107,10 @@ func (c call) createTopic(in newTopicInput) (testcluster.TopicState, error) {
 	if err != nil || len(in.Records) == 0 {
 		return state, err
 	}
-	return c.produceRecords(produceInput{topicInput{in.Name}, recordList{in.Records}, in.encodingInput})
+	if state, err = c.produceRecords(produceInput{topicInput{in.Name}, recordList{in.Records}, in.encodingInput}); err != nil {
+		_ = c.cluster.DeleteTopic(c.ctx, in.Name) // The caller needs the first error.
+	}
+	return state, err
 }
 
 func (c call) listTopics(empty) (nameList, error) {
