@@ -84,6 +84,17 @@ var known = []KnownDifference{
 		ends: true,
 	},
 	{
+		Name:      "which member leads a classic group after its leader has left",
+		Reference: deviations + "next-group-leader", // ClassicGroup.remove takes the first key of a HashMap.
+		is: func(d *Difference) bool {
+			return d.API == kmsg.JoinGroup && d.Path == ".LeaderID" && strings.HasPrefix(d.Here, "member-") && strings.HasPrefix(d.There, "member-") &&
+				slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+					return strings.HasPrefix(d.Lines[i].Request, "LeaveGroup") && !strings.Contains(d.Lines[i].Answer, "ErrorCode:")
+				})
+		},
+		ends: true,
+	},
+	{
 		Name:      "Kafka never answers a waiting JoinGroup or SyncGroup after the same member has sent another one",
 		Reference: deviations + "overtaken-join", // ClassicGroupMember has room for one waiting request; a second one replaces it.
 		is: func(d *Difference) bool {

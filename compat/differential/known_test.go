@@ -58,6 +58,7 @@ func TestKnownIsNarrow(t *testing.T) {
 		inconsistent = "INCONSISTENT_GROUP_PROTOCOL"
 
 		tie          = "Kafka raises the epoch of a group whose members prefer two assignors equally often"
+		nextLeader   = "which member leads a classic group after its leader has left"
 		wantsRange   = `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:"m1" ServerAssignor:"range"}`
 		wantsUniform = `ConsumerGroupHeartbeat v1 {Group:"c0" MemberID:"m2" ServerAssignor:"uniform"}`
 	)
@@ -70,21 +71,23 @@ func TestKnownIsNarrow(t *testing.T) {
 		lines             []TranscriptEntry // The last one differs.
 		want              string
 	}{
-		"sizes, compressed here":        {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(squeezed, "{}"), answered(dirs, "{}")}, size},
-		"sizes, as they came":           {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(kept, "{}"), answered(dirs, "{}")}, ""},
-		"a higher epoch after a tie":    {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beat, "{}")}, tie},
-		"a lower epoch after a tie":     {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "4", "3", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beat, "{}")}, ""},
-		"a higher epoch without a tie":  {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(beat, "{}")}, ""},
-		"a tie in another group":        {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beatC1, "{}")}, ""},
-		"an unanswered join":            {kmsg.JoinGroup, "", "{}", noAnswer, []TranscriptEntry{answered(doubled, noAnswer)}, twice},
-		"a failed join":                 {kmsg.JoinGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_SERVER_ERROR}")}, twice},
-		"what comes after it":           {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{{Request: doubled}, answered(leave, "{}")}, twice},
-		"a join after it":               {kmsg.JoinGroup, ".ErrorCode", "0", inconsistent, []TranscriptEntry{answered(doubled, "{}"), answered(join, "{ErrorCode:INCONSISTENT_GROUP_PROTOCOL}")}, twice},
-		"a join after one refused":      {kmsg.JoinGroup, ".ErrorCode", "0", inconsistent, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_MEMBER_ID}"), answered(join, "{ErrorCode:INCONSISTENT_GROUP_PROTOCOL}")}, ""},
-		"another group after it":        {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{{Request: doubled}, answered(leaveG1, "{}")}, ""},
-		"after a join that was refused": {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_MEMBER_ID}"), answered(leave, "{}")}, ""},
-		"a join refused otherwise":      {kmsg.JoinGroup, ".ErrorCode", "UNKNOWN_MEMBER_ID", "INVALID_GROUP_ID", []TranscriptEntry{answered(doubled, "{ErrorCode:INVALID_GROUP_ID}")}, ""},
-		"a join that was overtaken":     {kmsg.JoinGroup, "", "{ErrorCode:REBALANCE_IN_PROGRESS}", noAnswer, []TranscriptEntry{answered(doubled, noAnswer)}, over},
+		"sizes, compressed here":         {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(squeezed, "{}"), answered(dirs, "{}")}, size},
+		"sizes, as they came":            {kmsg.DescribeLogDirs, ".Dirs[].Topics[].Partitions[].Size", "102", "101", []TranscriptEntry{answered(kept, "{}"), answered(dirs, "{}")}, ""},
+		"a higher epoch after a tie":     {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beat, "{}")}, tie},
+		"a lower epoch after a tie":      {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "4", "3", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beat, "{}")}, ""},
+		"a higher epoch without a tie":   {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(beat, "{}")}, ""},
+		"a tie in another group":         {kmsg.ConsumerGroupHeartbeat, ".MemberEpoch", "3", "4", []TranscriptEntry{answered(wantsRange, "{}"), answered(wantsUniform, "{}"), answered(beatC1, "{}")}, ""},
+		"another leader after a leave":   {kmsg.JoinGroup, ".LeaderID", "member-2", "member-3", []TranscriptEntry{answered(leave, "{}"), answered(join, "{}")}, nextLeader},
+		"another leader without a leave": {kmsg.JoinGroup, ".LeaderID", "member-2", "member-3", []TranscriptEntry{answered(leaveG1, "{}"), answered(join, "{}")}, ""},
+		"an unanswered join":             {kmsg.JoinGroup, "", "{}", noAnswer, []TranscriptEntry{answered(doubled, noAnswer)}, twice},
+		"a failed join":                  {kmsg.JoinGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_SERVER_ERROR}")}, twice},
+		"what comes after it":            {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{{Request: doubled}, answered(leave, "{}")}, twice},
+		"a join after it":                {kmsg.JoinGroup, ".ErrorCode", "0", inconsistent, []TranscriptEntry{answered(doubled, "{}"), answered(join, "{ErrorCode:INCONSISTENT_GROUP_PROTOCOL}")}, twice},
+		"a join after one refused":       {kmsg.JoinGroup, ".ErrorCode", "0", inconsistent, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_MEMBER_ID}"), answered(join, "{ErrorCode:INCONSISTENT_GROUP_PROTOCOL}")}, ""},
+		"another group after it":         {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{{Request: doubled}, answered(leaveG1, "{}")}, ""},
+		"after a join that was refused":  {kmsg.LeaveGroup, ".ErrorCode", "0", unknown, []TranscriptEntry{answered(doubled, "{ErrorCode:UNKNOWN_MEMBER_ID}"), answered(leave, "{}")}, ""},
+		"a join refused otherwise":       {kmsg.JoinGroup, ".ErrorCode", "UNKNOWN_MEMBER_ID", "INVALID_GROUP_ID", []TranscriptEntry{answered(doubled, "{ErrorCode:INVALID_GROUP_ID}")}, ""},
+		"a join that was overtaken":      {kmsg.JoinGroup, "", "{ErrorCode:REBALANCE_IN_PROGRESS}", noAnswer, []TranscriptEntry{answered(doubled, noAnswer)}, over},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := ""
