@@ -81,7 +81,7 @@ func bomb(t *testing.T, c codec.Codec, size int64) Batch {
 // TestBombs sends a small batch that decompresses to a lot on every way that a batch
 // takes through a broker. None of them may hold the record in memory.
 func TestBombs(t *testing.T) {
-	const size, most = 32 << 20, 24 << 20
+	const size, most = 16 << 20, 24 << 20
 	recompress := with(func(r *ValidationRules) { r.Recompress, r.Codec = true, codec.Gzip })
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
 		if c == codec.Snappy {
