@@ -108,6 +108,9 @@ func transactionFromRecord(id string, v *kmsg.TxnMetadataValue) (transaction, er
 	if t.prevProducerID == t.producerID {
 		t.prevProducerID = noID // Newer Kafka releases repeat an unchanged id here.
 	}
+	if t.status == empty {
+		return t, nil // An empty transaction has no partitions, even if a damaged record lists some.
+	}
 	for _, topic := range v.Topics {
 		t.topics = mergeTopicPartitions(t.topics, []TopicPartitions{{topic.Topic, topic.Partitions}})
 	}

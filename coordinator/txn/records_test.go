@@ -108,6 +108,10 @@ func FuzzReplay(f *testing.F) {
 		v.Topics = []kmsg.TxnMetadataValueTopic{{Topic: "t", Partitions: []int32{1, 0}}}
 	})
 	f.Add(full.Key, full.Value)
+	emptyWithPartitions := value(func(v *kmsg.TxnMetadataValue) {
+		v.State, v.Topics = empty, []kmsg.TxnMetadataValueTopic{{Topic: "t", Partitions: []int32{0}}}
+	})
+	f.Add(emptyWithPartitions.Key, emptyWithPartitions.Value)
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		s, again := New(Config{}), New(Config{})
 		at := coordinator.RecordMetadata{ProducerID: -1}
