@@ -40,8 +40,8 @@ var clusterParts = []clusterBenchSection{
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
 }
 
-// partLimit is the timeout for starting a cluster and for each section of the benchmark. The idle
-// time does not count.
+// partLimit is the timeout for starting a cluster and for each section of the benchmark. The section
+// "idle" gets its waiting time in addition.
 const partLimit = 8 * time.Minute
 
 func clusterCommand() *cobra.Command {

@@ -185,7 +185,7 @@ func (g *requestGenerator) generateMetadata() {
 			req.Topics = append(req.Topics, t)
 		}
 		if version < 4 {
-			// Metadata versions before 4 auto-create missing topics, so request all existing
+			// Metadata requests before version 4 auto-create missing topics, so request all existing
 			// topics instead.
 			req.Topics = nil
 		}

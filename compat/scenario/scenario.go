@@ -69,8 +69,8 @@ func parseKafkaRelease(release string) []int {
 // DefaultLimit is the time limit of scenarios that set none.
 const DefaultLimit = 20 * time.Second
 
-// RestartLimit is the default time limit of scenarios that restart the broker. They wait for
-// each other, and one of them restarts the broker four times.
+// RestartLimit is the default time limit of scenarios that restart the broker. It includes the
+// time of the restarts. The longest scenario restarts the broker four times.
 const RestartLimit = 4*restartLimit + time.Minute
 
 func (s Scenario) timeLimit() time.Duration {

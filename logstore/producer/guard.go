@@ -23,7 +23,8 @@ const (
 	Trusted VerificationGuard = math.MaxUint64
 )
 
-// TxnVerificationRequest describes the first batch of a transaction.
+// TxnVerificationRequest holds the fields of a transaction's first batch in a partition. The
+// coordinator must verify that the partition belongs to that transaction (KIP-890).
 type TxnVerificationRequest struct {
 	ProducerID int64
 	Epoch      int16

@@ -201,7 +201,8 @@ func (f *FaultFS) TakeTrace() string {
 	return f.mu.trace.String()
 }
 
-// beforeCall calls the hook and returns the rule that makes the call fail, if there is one.
+// beforeCall runs before each file system call. It runs the hook, and returns the rule that makes
+// the file system call fail, if there is one.
 func (f *FaultFS) beforeCall(e Call) *FaultRule {
 	f.mu.Lock()
 	hook := f.mu.hook

@@ -183,7 +183,7 @@ func (r *BrokerRegistrationChangeRecord) lowestVersion() int16 {
 // metadata.version, for all other features except kraft.version.
 func (l VersionLevel) DefaultFeatureLevels() map[string]int16 {
 	defaults := map[string]int16{}
-	// Item i is the first metadata.version at which the feature has level i+1.
+	// firstVersions[i] is the first metadata.version at which the feature has level i+1.
 	for name, firstVersions := range map[string][]VersionLevel{
 		FeatureTransaction: {24, 24}, FeatureGroup: {22}, FeatureELR: {26}, FeatureShare: {28, 31}, FeatureStreams: {29},
 	} {

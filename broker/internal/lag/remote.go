@@ -24,8 +24,8 @@ const (
 	answerBytes    = 8
 )
 
-// maxPositionsPerRequest limits the group offsets in one lag request to a leader, because each
-// offset can cause a disk read.
+// maxPositionsPerRequest limits how many committed offsets one request asks a leader about, because
+// each offset can cause a disk read.
 const maxPositionsPerRequest = 2000
 
 type topicPartition struct {

@@ -36,7 +36,7 @@ const maxTimedAppends = 256
 // Activity returns the measurements of this node.
 func (n *Node) Activity() *Activity { return &n.activity }
 
-// observeStatusChange derives the measurements from two successive states of the node.
+// observeStatusChange updates the quorum's metrics when the node's status changes from last to next.
 func (a *Activity) observeStatusChange(now time.Time, last, next Status) {
 	switch next.Role {
 	case kraft.Prospective, kraft.Candidate:

@@ -21,7 +21,8 @@ type ListenerActivity struct {
 	}
 }
 
-// ClientSoftware is the library that a client names in ApiVersions (KIP-511). It is zero until then.
+// ClientSoftware is the library that a client names in ApiVersions (KIP-511). Both fields are
+// empty before that request.
 type ClientSoftware struct{ Name, Version string }
 
 // ConnectionsBySoftware returns the number of open connections of each client library.

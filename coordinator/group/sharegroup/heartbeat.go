@@ -103,8 +103,8 @@ func (gs *Groups) validateMember(g *shareGroup, req *kmsg.ShareGroupHeartbeatReq
 	}
 }
 
-// updateMember writes the changes that a heartbeat causes to the coordinator's log, and returns the
-// updated member.
+// updateMember applies a heartbeat to its member. It writes the changes to the coordinator's log,
+// and returns the updated member.
 func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, req *kmsg.ShareGroupHeartbeatRequest) member {
 	id, old := req.MemberID, g.members[req.MemberID]
 	m := old

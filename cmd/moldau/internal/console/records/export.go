@@ -96,7 +96,7 @@ func NewJSONLinesWriter(w io.Writer) func(ExportedRecord) error {
 // at once, so that an export without records has them, too.
 func NewCSVWriter(w io.Writer) func(ExportedRecord) error {
 	out := csv.NewWriter(w)
-	// The writer remembers an error, and returns it for the first record.
+	// If writing the column names fails, writing the first record returns the same error.
 	_ = out.WriteAll([][]string{{"partition", "offset", "timestamp", "key", "key_encoding", "value", "value_encoding", "headers", "transaction", "problem"}})
 	return func(r ExportedRecord) error {
 		headers, err := json.Marshal(r.Headers)
