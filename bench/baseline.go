@@ -13,7 +13,7 @@ import (
 	"sync"
 )
 
-// BaselineServer is a baseline server for benchmarks, not a real broker. It does only what every broker
+// MinimalServer is a baseline server for benchmarks, not a real broker. It does only what every broker
 // must do, so its cost is the minimum that the protocol, the kernel and the client allow. It
 //
 //   - reads frames, and Produce requests batch by batch, so that the bytes are still in
@@ -23,10 +23,10 @@ import (
 //   - answers a Fetch with parts of these files by sendfile, or by pread and one write if
 //     they are small. A Fetch without new records waits.
 //
-// BaselineServer ignores individual records, producer ids, sequences, epochs, sessions, quotas and
+// MinimalServer ignores individual records, producer ids, sequences, epochs, sessions, quotas and
 // access rights. It has no index, segments, retention, recovery or replication, and loses all
 // data when it stops.
-type BaselineServer struct {
+type MinimalServer struct {
 	dir      string
 	listener net.Listener
 	host     string
@@ -36,14 +36,14 @@ type BaselineServer struct {
 	mu struct {
 		sync.Mutex
 
-		topics     map[string]*baselineTopic
+		topics     map[string]*minimalServerTopic
 		producerID int64
 	}
 	appended appendNotifier
 }
 
-// NewBaselineServer listens on addr. Its files go into dir, which must exist.
-func NewBaselineServer(addr, dir string, log *slog.Logger) (*BaselineServer, error) {
+// NewMinimalServer listens on addr. Its files go into dir, which must exist.
+func NewMinimalServer(addr, dir string, log *slog.Logger) (*MinimalServer, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err
@@ -56,17 +56,17 @@ func NewBaselineServer(addr, dir string, log *slog.Logger) (*BaselineServer, err
 	if err != nil {
 		return nil, err
 	}
-	f := &BaselineServer{dir: dir, listener: l, host: host, port: int32(n), log: log}
-	f.mu.topics = map[string]*baselineTopic{}
+	f := &MinimalServer{dir: dir, listener: l, host: host, port: int32(n), log: log}
+	f.mu.topics = map[string]*minimalServerTopic{}
 	f.appended.mu.ch = make(chan struct{})
 	return f, nil
 }
 
 // Addr returns the address on which the server listens.
-func (f *BaselineServer) Addr() net.Addr { return f.listener.Addr() }
+func (f *MinimalServer) Addr() net.Addr { return f.listener.Addr() }
 
 // Serve accepts connections until ctx ends.
-func (f *BaselineServer) Serve(ctx context.Context) error {
+func (f *MinimalServer) Serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { _ = f.listener.Close() })()
 	for {
 		conn, err := f.listener.Accept()
@@ -80,7 +80,7 @@ func (f *BaselineServer) Serve(ctx context.Context) error {
 			defer conn.Close()
 			stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 			defer stop()
-			err := newBaselineConn(f, conn.(*net.TCPConn)).serve(ctx)
+			err := newMinimalServerConn(f, conn.(*net.TCPConn)).serve(ctx)
 			if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) && ctx.Err() == nil {
 				f.log.Warn("connection ended", slog.Any("err", err))
 			}
@@ -88,30 +88,30 @@ func (f *BaselineServer) Serve(ctx context.Context) error {
 	}
 }
 
-// baselineTopic is a topic that BaselineServer stores.
-type baselineTopic struct {
+// minimalServerTopic is a topic that MinimalServer stores.
+type minimalServerTopic struct {
 	name       string
 	flush      bool // The topic has flush.messages=1.
-	partitions []*baselinePartition
+	partitions []*minimalServerPartition
 }
 
 // findTopic returns a topic, or nil.
-func (f *BaselineServer) findTopic(name string) *baselineTopic {
+func (f *MinimalServer) findTopic(name string) *minimalServerTopic {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.mu.topics[name]
 }
 
 // createTopicIfMissing creates a topic, unless it exists.
-func (f *BaselineServer) createTopicIfMissing(name string, partitions int, flush bool) {
+func (f *MinimalServer) createTopicIfMissing(name string, partitions int, flush bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.topics[name] != nil {
 		return
 	}
-	t := &baselineTopic{name: name, flush: flush}
+	t := &minimalServerTopic{name: name, flush: flush}
 	for n := range partitions {
-		t.partitions = append(t.partitions, &baselinePartition{
+		t.partitions = append(t.partitions, &minimalServerPartition{
 			path: filepath.Join(f.dir, fmt.Sprintf("%s-%d.log", name, n)), flush: flush,
 		})
 	}
@@ -119,7 +119,7 @@ func (f *BaselineServer) createTopicIfMissing(name string, partitions int, flush
 }
 
 // deleteTopic deletes a topic and its files.
-func (f *BaselineServer) deleteTopic(name string) {
+func (f *MinimalServer) deleteTopic(name string) {
 	f.mu.Lock()
 	t := f.mu.topics[name]
 	delete(f.mu.topics, name)
@@ -134,7 +134,7 @@ func (f *BaselineServer) deleteTopic(name string) {
 }
 
 // findPartition returns a partition, or nil.
-func (f *BaselineServer) findPartition(topic string, n int32) *baselinePartition {
+func (f *MinimalServer) findPartition(topic string, n int32) *minimalServerPartition {
 	t := f.findTopic(topic)
 	if t == nil || n < 0 || int(n) >= len(t.partitions) {
 		return nil
@@ -143,7 +143,7 @@ func (f *BaselineServer) findPartition(topic string, n int32) *baselinePartition
 }
 
 // nextProducerID returns a new producer id.
-func (f *BaselineServer) nextProducerID() int64 {
+func (f *MinimalServer) nextProducerID() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.producerID++

@@ -20,7 +20,7 @@ import (
 func startFloor(t *testing.T) (TargetBroker, string) {
 	t.Helper()
 	dir := t.TempDir()
-	f, err := NewBaselineServer("127.0.0.1:0", dir, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	f, err := NewMinimalServer("127.0.0.1:0", dir, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,23 +46,23 @@ func TestDriversAgainstFloor(t *testing.T) {
 		samples        uint64
 	}{
 		"produce": {func(ctx context.Context, t TargetBroker) (Result, error) {
-			return Produce(ctx, t, ProduceLoad{RecordBytes: 100, Acks: -1, Connections: 3, Count: 5000})
+			return MeasureProduce(ctx, t, ProduceConfig{RecordBytes: 100, Acks: -1, Connections: 3, Count: 5000})
 		}, 5000, 500_000, 313},
 		"produce one by one with acks 1": {func(ctx context.Context, t TargetBroker) (Result, error) {
-			return Produce(ctx, t, ProduceLoad{RecordBytes: 100, Acks: 1, OneByOne: true, Count: 50})
+			return MeasureProduce(ctx, t, ProduceConfig{RecordBytes: 100, Acks: 1, OneByOne: true, Count: 50})
 		}, 50, 5000, 50},
 		"produce with fsync": {func(ctx context.Context, t TargetBroker) (Result, error) {
 			t.TopicConfigs = map[string]string{"flush.messages": "1"}
-			return Produce(ctx, t, ProduceLoad{RecordBytes: 100, Acks: -1, OneByOne: true, Connections: 2, Count: 10})
+			return MeasureProduce(ctx, t, ProduceConfig{RecordBytes: 100, Acks: -1, OneByOne: true, Connections: 2, Count: 10})
 		}, 10, 1000, 10},
 		"two consume compressed": {func(ctx context.Context, t TargetBroker) (Result, error) {
-			return Consume(ctx, t, ConsumeLoad{Consumers: 2, Fill: ProduceLoad{RecordBytes: 1000, Acks: -1, Compression: "zstd", Count: 999}})
+			return MeasureConsume(ctx, t, ConsumeConfig{Consumers: 2, Fill: ProduceConfig{RecordBytes: 1000, Acks: -1, Compression: "zstd", Count: 999}})
 		}, 2 * (999 + 3), 2 * (999*1000 + 3*int64(len("first"))), 0},
 		"consume by sendfile": {func(ctx context.Context, t TargetBroker) (Result, error) {
-			return Consume(ctx, t, ConsumeLoad{Fill: ProduceLoad{RecordBytes: 10_000, Acks: -1, Count: 400}})
+			return MeasureConsume(ctx, t, ConsumeConfig{Fill: ProduceConfig{RecordBytes: 10_000, Acks: -1, Count: 400}})
 		}, 400 + 3, 400*10_000 + 3*int64(len("first")), 0},
 		"end to end": {func(ctx context.Context, t TargetBroker) (Result, error) {
-			return MeasureEndToEndLatency(ctx, t, EndToEndLoad{RecordBytes: 100, RatePerSecond: 200, Duration: 200 * time.Millisecond, Acks: -1})
+			return MeasureEndToEndLatency(ctx, t, EndToEndLatencyConfig{RecordBytes: 100, RatePerSecond: 200, Duration: 200 * time.Millisecond, Acks: -1})
 		}, 240, 24_000, 40},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -127,7 +127,7 @@ func TestFloorRefusesDamage(t *testing.T) {
 	good[batchMagicAt] = 2
 	good[batchLengthAt+3] = batchHeaderLen - batchLengthFrom
 	binary.BigEndian.PutUint32(good[batchCRCAt:], crc32.Checksum(good[batchCheckedAt:], castagnoli))
-	p := &baselinePartition{path: filepath.Join(t.TempDir(), "x.log")}
+	p := &minimalServerPartition{path: filepath.Join(t.TempDir(), "x.log")}
 	defer p.close()
 	const leaderEpochAt = 12
 	for i := batchLengthAt; i < len(good); i++ {
@@ -136,14 +136,14 @@ func TestFloorRefusesDamage(t *testing.T) {
 		}
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x40
-		if _, err := p.append(bad); !errors.Is(err, errBadBatch) {
+		if _, err := p.appendBatch(bad); !errors.Is(err, errBadBatch) {
 			t.Errorf("a batch damaged at byte %d: %v", i, err)
 		}
 	}
-	if _, err := p.append(good[:batchHeaderLen-1]); !errors.Is(err, errBadBatch) {
+	if _, err := p.appendBatch(good[:batchHeaderLen-1]); !errors.Is(err, errBadBatch) {
 		t.Errorf("half a batch: %v", err)
 	}
-	if base, err := p.append(good); base != 0 || err != nil || p.endOffset() != 1 {
+	if base, err := p.appendBatch(good); base != 0 || err != nil || p.endOffset() != 1 {
 		t.Errorf("the batch itself goes to %d (end %d): %v", base, p.endOffset(), err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// baselineVersions are the API versions that BaselineServer supports. franz-go needs them to create a
+// baselineVersions are the API versions that MinimalServer supports. franz-go needs them to create a
 // topic, write to it and read it. All listed versions of an API have the same wire format.
 var baselineVersions = []struct{ key, low, high int16 }{
 	{keyProduce, 9, 11},
@@ -31,7 +31,7 @@ const (
 	keyInitProducerID = 22
 )
 
-// supportsAPIVersion reports whether BaselineServer supports the version of a request.
+// supportsAPIVersion reports whether MinimalServer supports the version of a request.
 func supportsAPIVersion(q requestHeader) bool {
 	for _, v := range baselineVersions {
 		if v.key == q.key {
@@ -45,7 +45,7 @@ func supportsAPIVersion(q requestHeader) bool {
 func hasFlexibleHeader(q requestHeader) bool { return q.key != keyAPIVersions || q.version >= 3 }
 
 // handleRequest handles one request.
-func (c *baselineConn) handleRequest(ctx context.Context, q requestHeader, r *requestReader) error {
+func (c *minimalServerConn) handleRequest(ctx context.Context, q requestHeader, r *requestReader) error {
 	if !supportsAPIVersion(q) {
 		if q.key == keyAPIVersions {
 			// If the request version is too new, respond with version 0, as the protocol
@@ -93,16 +93,16 @@ func (c *baselineConn) handleRequest(ctx context.Context, q requestHeader, r *re
 	return c.sendResponse(q, resp)
 }
 
-func (c *baselineConn) sendResponse(q requestHeader, resp kmsg.Response) error {
+func (c *minimalServerConn) sendResponse(q requestHeader, resp kmsg.Response) error {
 	resp.SetVersion(q.version)
 	c.beginResponse(q)
 	c.out = resp.AppendTo(c.out)
-	c.finishResponse(0)
+	c.writeResponseLength(0)
 	_, err := c.conn.Write(c.out)
 	return err
 }
 
-func (f *BaselineServer) handleAPIVersions() *kmsg.ApiVersionsResponse {
+func (f *MinimalServer) handleAPIVersions() *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, v := range baselineVersions {
 		k := kmsg.NewApiVersionsResponseApiKey()
@@ -114,7 +114,7 @@ func (f *BaselineServer) handleAPIVersions() *kmsg.ApiVersionsResponse {
 
 const baselineNode = 1
 
-func (f *BaselineServer) handleMetadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+func (f *MinimalServer) handleMetadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
 	b := kmsg.NewMetadataResponseBroker()
 	b.NodeID, b.Host, b.Port = baselineNode, f.host, f.port
@@ -136,7 +136,7 @@ func (f *BaselineServer) handleMetadata(req *kmsg.MetadataRequest) *kmsg.Metadat
 }
 
 // buildTopicMetadata returns the metadata of a topic. t is nil if the topic does not exist.
-func buildTopicMetadata(name string, t *baselineTopic) kmsg.MetadataResponseTopic {
+func buildTopicMetadata(name string, t *minimalServerTopic) kmsg.MetadataResponseTopic {
 	d := kmsg.NewMetadataResponseTopic()
 	d.Topic = &name
 	if t == nil {
@@ -153,10 +153,10 @@ func buildTopicMetadata(name string, t *baselineTopic) kmsg.MetadataResponseTopi
 }
 
 // timestampEarliest is the ListOffsets timestamp that requests the first offset. For any other
-// timestamp, BaselineServer returns the end offset.
+// timestamp, MinimalServer returns the end offset.
 const timestampEarliest = -2
 
-func (f *BaselineServer) handleListOffsets(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
+func (f *MinimalServer) handleListOffsets(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	for _, t := range req.Topics {
 		answer := kmsg.NewListOffsetsResponseTopic()
@@ -179,7 +179,7 @@ func (f *BaselineServer) handleListOffsets(req *kmsg.ListOffsetsRequest) *kmsg.L
 	return resp
 }
 
-func (f *BaselineServer) handleCreateTopics(req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResponse {
+func (f *MinimalServer) handleCreateTopics(req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResponse {
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	for _, t := range req.Topics {
 		flush := false
@@ -194,7 +194,7 @@ func (f *BaselineServer) handleCreateTopics(req *kmsg.CreateTopicsRequest) *kmsg
 	return resp
 }
 
-func (f *BaselineServer) handleDeleteTopics(req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
+func (f *MinimalServer) handleDeleteTopics(req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
 	resp := kmsg.NewPtrDeleteTopicsResponse()
 	for _, name := range req.TopicNames {
 		answer := kmsg.NewDeleteTopicsResponseTopic()

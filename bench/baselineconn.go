@@ -10,15 +10,15 @@ import (
 	"net"
 )
 
-// baselineConn handles the requests of one connection, one at a time.
-type baselineConn struct {
-	floor  *BaselineServer
+// minimalServerConn handles the requests of one connection, one at a time.
+type minimalServerConn struct {
+	floor  *MinimalServer
 	conn   *net.TCPConn
 	in     *bufio.Reader
-	name   [256]byte             // The topic being read.
-	batch  []byte                // The batch being received; the buffer is reused.
-	out    []byte                // The response being built.
-	splits []fileRangeInResponse // Where to insert fetched records into out.
+	name   [256]byte            // The topic being read.
+	batch  []byte               // The batch being received; the buffer is reused.
+	out    []byte               // The response being built.
+	splits []fileRangeInsertion // Where to insert fetched records into out.
 }
 
 const (
@@ -29,8 +29,8 @@ const (
 	largestBatch = 16 << 20
 )
 
-func newBaselineConn(f *BaselineServer, conn *net.TCPConn) *baselineConn {
-	return &baselineConn{floor: f, conn: conn, in: bufio.NewReaderSize(conn, smallRead)}
+func newMinimalServerConn(f *MinimalServer, conn *net.TCPConn) *minimalServerConn {
+	return &minimalServerConn{floor: f, conn: conn, in: bufio.NewReaderSize(conn, smallRead)}
 }
 
 // requestReader reads the rest of a request. After an error all reads fail.
@@ -114,7 +114,7 @@ type requestHeader struct {
 }
 
 // serve handles requests until the client disconnects.
-func (c *baselineConn) serve(ctx context.Context) error {
+func (c *minimalServerConn) serve(ctx context.Context) error {
 	r := &requestReader{in: c.in}
 	for {
 		*r = requestReader{in: c.in, left: 4}
@@ -143,7 +143,7 @@ func (c *baselineConn) serve(ctx context.Context) error {
 }
 
 // beginResponse starts a response with its header.
-func (c *baselineConn) beginResponse(q requestHeader) {
+func (c *minimalServerConn) beginResponse(q requestHeader) {
 	c.out = binary.BigEndian.AppendUint32(c.out[:0], 0)
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(q.correlation))
 	if hasFlexibleHeader(q) && q.key != keyAPIVersions {
@@ -151,14 +151,14 @@ func (c *baselineConn) beginResponse(q requestHeader) {
 	}
 }
 
-// finishResponse writes the length prefix of the response. The length includes the bytes in c.out
+// writeResponseLength writes the length prefix of the response. The length includes the bytes in c.out
 // and the file data, whose size is spanBytes.
-func (c *baselineConn) finishResponse(spanBytes int64) {
+func (c *minimalServerConn) writeResponseLength(spanBytes int64) {
 	binary.BigEndian.PutUint32(c.out, uint32(int64(len(c.out)-4)+spanBytes))
 }
 
 // handleProduce handles a Produce request of versions 9 to 11. It processes one batch at a time.
-func (c *baselineConn) handleProduce(q requestHeader, r *requestReader) error {
+func (c *minimalServerConn) handleProduce(q requestHeader, r *requestReader) error {
 	r.skip(r.readCompactLength()) // The transactional id.
 	acks := r.readInt16()
 	r.readInt32() // The timeout.
@@ -193,12 +193,12 @@ func (c *baselineConn) handleProduce(q requestHeader, r *requestReader) error {
 	if acks == 0 {
 		return nil
 	}
-	c.finishResponse(0)
+	c.writeResponseLength(0)
 	_, err := c.conn.Write(c.out)
 	return err
 }
 
-// Kafka error codes that BaselineServer returns.
+// Kafka error codes that MinimalServer returns.
 const (
 	codeUnknownTopic   = 3
 	codeCorruptMessage = 2
@@ -206,7 +206,7 @@ const (
 	codeBadVersion     = 35
 )
 
-func (c *baselineConn) produceToPartition(topic *baselineTopic, r *requestReader) error {
+func (c *minimalServerConn) produceToPartition(topic *minimalServerTopic, r *requestReader) error {
 	index := r.readInt32()
 	size := r.readCompactLength()
 	if size > largestBatch || size > r.left {
@@ -227,7 +227,7 @@ func (c *baselineConn) produceToPartition(topic *baselineTopic, r *requestReader
 		code = codeUnknownTopic
 	} else {
 		var err error
-		base, err = topic.partitions[index].append(batch)
+		base, err = topic.partitions[index].appendBatch(batch)
 		switch {
 		case errors.Is(err, errBadBatch):
 			code = codeCorruptMessage

@@ -14,7 +14,7 @@ import (
 const copyBelow = 64 << 10
 
 // handleFetch handles Fetch 12 without sessions.
-func (c *baselineConn) handleFetch(ctx context.Context, q requestHeader, req *kmsg.FetchRequest) error {
+func (c *minimalServerConn) handleFetch(ctx context.Context, q requestHeader, req *kmsg.FetchRequest) error {
 	deadline := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	var timer <-chan time.Time
 	for {
@@ -38,16 +38,16 @@ func (c *baselineConn) handleFetch(ctx context.Context, q requestHeader, req *km
 	}
 }
 
-// fileRangeInResponse marks the position in baselineConn.out where a range of a file is inserted into the
+// fileRangeInsertion marks the position in minimalServerConn.out where a range of a file is inserted into the
 // response.
-type fileRangeInResponse struct {
+type fileRangeInsertion struct {
 	at   int
 	span logFileRange
 }
 
 // buildFetchResponse writes the Fetch response without records into c.out, and the file ranges of the
 // records into c.splits. It returns the total size of these ranges.
-func (c *baselineConn) buildFetchResponse(q requestHeader, req *kmsg.FetchRequest) (total int64, unknown bool) {
+func (c *minimalServerConn) buildFetchResponse(q requestHeader, req *kmsg.FetchRequest) (total int64, unknown bool) {
 	c.beginResponse(q)
 	c.splits = c.splits[:0]
 	c.out = append(c.out, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) // Throttle, error, session id.
@@ -66,7 +66,7 @@ func (c *baselineConn) buildFetchResponse(q requestHeader, req *kmsg.FetchReques
 			case topic == nil || p.Partition < 0 || int(p.Partition) >= len(topic.partitions):
 				code, unknown = codeUnknownTopic, true
 			case left > 0:
-				span, end = topic.partitions[p.Partition].read(p.FetchOffset, min(int64(p.PartitionMaxBytes), left))
+				span, end = topic.partitions[p.Partition].locateBatches(p.FetchOffset, min(int64(p.PartitionMaxBytes), left))
 			default:
 				end = topic.partitions[p.Partition].endOffset()
 			}
@@ -77,11 +77,11 @@ func (c *baselineConn) buildFetchResponse(q requestHeader, req *kmsg.FetchReques
 		c.out = append(c.out, 0)
 	}
 	c.out = append(c.out, 0)
-	c.finishResponse(total)
+	c.writeResponseLength(total)
 	return total, unknown
 }
 
-func (c *baselineConn) encodeFetchPartition(n int32, code int16, end int64, span logFileRange) {
+func (c *minimalServerConn) encodeFetchPartition(n int32, code int16, end int64, span logFileRange) {
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(n))
 	c.out = binary.BigEndian.AppendUint16(c.out, uint16(code))
 	c.out = binary.BigEndian.AppendUint64(c.out, uint64(end)) // High watermark.
@@ -91,14 +91,14 @@ func (c *baselineConn) encodeFetchPartition(n int32, code int16, end int64, span
 	c.out = append(c.out, 0xff, 0xff, 0xff, 0xff)             // No preferred replica.
 	c.out = binary.AppendUvarint(c.out, uint64(span.size+1))
 	if span.size > 0 {
-		c.splits = append(c.splits, fileRangeInResponse{len(c.out), span})
+		c.splits = append(c.splits, fileRangeInsertion{len(c.out), span})
 	}
 	c.out = append(c.out, 0)
 }
 
 // sendFetchResponse sends the Fetch response in c.out, with the file ranges of c.splits inserted at
 // their positions.
-func (c *baselineConn) sendFetchResponse(total int64) error {
+func (c *minimalServerConn) sendFetchResponse(total int64) error {
 	if total <= copyBelow {
 		return c.sendWithoutSendfile(total)
 	}
@@ -116,7 +116,7 @@ func (c *baselineConn) sendFetchResponse(total int64) error {
 	return err
 }
 
-func (c *baselineConn) sendWithoutSendfile(total int64) error {
+func (c *minimalServerConn) sendWithoutSendfile(total int64) error {
 	if len(c.splits) == 0 {
 		_, err := c.conn.Write(c.out)
 		return err

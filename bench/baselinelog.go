@@ -24,8 +24,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var errBadBatch = errors.New("not a record batch, or its CRC is wrong")
 
-// baselinePartition holds the log file of a partition and an index of the batches in that file.
-type baselinePartition struct {
+// minimalServerPartition holds the log file of a partition and an index of the batches in that file.
+type minimalServerPartition struct {
 	path  string
 	flush bool
 
@@ -54,20 +54,20 @@ func checkBatch(b []byte) (int64, error) {
 	return int64(int32(binary.BigEndian.Uint32(b[batchLastDeltaAt:]))) + 1, nil
 }
 
-// append writes a batch and returns its base offset.
-func (p *baselinePartition) append(b []byte) (int64, error) {
+// appendBatch writes a batch and returns its base offset.
+func (p *minimalServerPartition) appendBatch(b []byte) (int64, error) {
 	n, err := checkBatch(b)
 	if err != nil {
 		return 0, err
 	}
-	base, file, err := p.write(b, n)
+	base, file, err := p.writeBatch(b, n)
 	if err == nil && p.flush {
 		err = datasync(file)
 	}
 	return base, err
 }
 
-func (p *baselinePartition) write(b []byte, n int64) (int64, *os.File, error) {
+func (p *minimalServerPartition) writeBatch(b []byte, n int64) (int64, *os.File, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.closed {
@@ -98,9 +98,9 @@ type logFileRange struct {
 	size     int64
 }
 
-// read returns whole batches, starting with the one that contains offset: up to maxBytes,
+// locateBatches returns whole batches, starting with the one that contains offset: up to maxBytes,
 // but at least one batch. It also returns the end of the log.
-func (p *baselinePartition) read(offset, maxBytes int64) (logFileRange, int64) {
+func (p *minimalServerPartition) locateBatches(offset, maxBytes int64) (logFileRange, int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if offset >= p.mu.end || offset < 0 {
@@ -114,20 +114,20 @@ func (p *baselinePartition) read(offset, maxBytes int64) (logFileRange, int64) {
 }
 
 // batchEndPosition returns the position after batch i. The caller holds the lock.
-func (p *baselinePartition) batchEndPosition(i int) int64 {
+func (p *minimalServerPartition) batchEndPosition(i int) int64 {
 	if i+1 < len(p.mu.batches) {
 		return p.mu.batches[i+1].position
 	}
 	return p.mu.size
 }
 
-func (p *baselinePartition) endOffset() int64 {
+func (p *minimalServerPartition) endOffset() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.end
 }
 
-func (p *baselinePartition) close() {
+func (p *minimalServerPartition) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.closed = true

@@ -14,13 +14,13 @@ import (
 
 // clusterBench compares a cluster of this broker with a cluster of Apache Kafka.
 type clusterBench struct {
-	sideBySideOptions
+	kafkaComparisonOptions
 	parts      []string
 	partitions int
 	idle       time.Duration
 
 	clusters []*cluster // Moldau's, then Apache Kafka's if it is measured.
-	filled   bool       // ensureFilledPartitions has already run.
+	filled   bool       // populatePartitionsOnce has already run.
 }
 
 // clusterBenchSection is a group of measurements with its own section in the report.
@@ -34,9 +34,9 @@ type clusterBenchSection struct {
 // measurement runs before the restart, because partition leadership moves back to a node some
 // minutes after the node restarts.
 var clusterParts = []clusterBenchSection{
-	{"speed", "Speed", true, (*clusterBench).measureSpeed},
+	{"speed", "Speed", true, (*clusterBench).measurePerformance},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
-	{"idle", "Idle partitions", false, (*clusterBench).measureIdlePartitions},
+	{"idle", "Idle partitions", false, (*clusterBench).measureIdleResourceUsage},
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
 }
 
@@ -44,7 +44,7 @@ var clusterParts = []clusterBenchSection{
 // "idle" gets its waiting time in addition.
 const partLimit = 8 * time.Minute
 
-func clusterCommand() *cobra.Command {
+func newClusterBenchCommand() *cobra.Command {
 	var b clusterBench
 	cmd := &cobra.Command{
 		Use:    "cluster",
@@ -74,11 +74,11 @@ func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 		b.killExtraClusters(0)
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if err := b.startCluster(ctx, "Moldau", moldauNodeCommand(b.moldau)); err != nil {
+	if err := b.startCluster(ctx, "Moldau", moldauCommandBuilder(b.moldau)); err != nil {
 		return err
 	}
 	if b.apache != "" && parts[0].withApache {
-		if err := b.startCluster(ctx, nameApache, apacheNodeCommand(b.apache)); err != nil {
+		if err := b.startCluster(ctx, nameApache, kafkaCommandBuilder(b.apache)); err != nil {
 			return err
 		}
 	}

@@ -38,7 +38,7 @@ func (b *clusterBench) measureFailover(ctx context.Context) ([]kafkaComparisonRo
 	}
 	for _, c := range b.clusters {
 		for i, o := range outages {
-			d, err := c.measureFailoverPause(ctx, o)
+			d, err := c.measureFailoverDowntime(ctx, o)
 			if err != nil {
 				return nil, fmt.Errorf("%s, %s: %w", c.name, o.name, err)
 			}
@@ -48,10 +48,10 @@ func (b *clusterBench) measureFailover(ctx context.Context) ([]kafkaComparisonRo
 	return figures, nil
 }
 
-// measureFailoverPause stops or kills a node while a producer is running, and returns the producer's
+// measureFailoverDowntime stops or kills a node while a producer is running, and returns the producer's
 // longest pause. It restarts the node afterwards.
-func (c *cluster) measureFailoverPause(ctx context.Context, o leaderStopMethod) (time.Duration, error) {
-	t := c.asBenchmarkTarget(clusterSize)
+func (c *cluster) measureFailoverDowntime(ctx context.Context, o leaderStopMethod) (time.Duration, error) {
+	t := c.asTargetBroker(clusterSize)
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return 0, err
@@ -75,7 +75,7 @@ func (c *cluster) measureFailoverPause(ctx context.Context, o leaderStopMethod) 
 	defer cl.CloseAllowingRebalance()
 	var partition int32
 	if err := retryUntilSuccess(ctx, func() (err error) {
-		partition, err = partitionLedBy(ctx, cl, topic, node)
+		partition, err = findPartitionByLeader(ctx, cl, topic, node)
 		return err
 	}); err != nil {
 		return 0, err
@@ -89,8 +89,8 @@ func (c *cluster) measureFailoverPause(ctx context.Context, o leaderStopMethod) 
 	return longest, c.startNodeAndAwaitISR(ctx, node)
 }
 
-// partitionLedBy returns a partition of the topic that the node leads.
-func partitionLedBy(ctx context.Context, cl *kgo.Client, topic string, node int) (int32, error) {
+// findPartitionByLeader returns a partition of the topic that the node leads.
+func findPartitionByLeader(ctx context.Context, cl *kgo.Client, topic string, node int) (int32, error) {
 	topics, err := kadm.NewClient(cl).ListTopics(ctx, topic)
 	if err != nil {
 		return 0, err

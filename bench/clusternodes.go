@@ -42,15 +42,15 @@ type cluster struct {
 // nodeCommandBuilder prepares a node with the given settings file, and returns its command line.
 type nodeCommandBuilder func(ctx context.Context, settings string) ([]string, error)
 
-func moldauNodeCommand(program string) nodeCommandBuilder {
+func moldauCommandBuilder(program string) nodeCommandBuilder {
 	return func(_ context.Context, settings string) ([]string, error) {
 		return []string{program, "serve", "--config", settings}, nil
 	}
 }
 
-// apacheNodeCommand returns a builder of the command line for an Apache Kafka node. The command
+// kafkaCommandBuilder returns a builder of the command line for an Apache Kafka node. The command
 // uses the same heap size and garbage collector as Kafka's start script.
-func apacheNodeCommand(home string) nodeCommandBuilder {
+func kafkaCommandBuilder(home string) nodeCommandBuilder {
 	return func(ctx context.Context, settings string) ([]string, error) {
 		format := exec.CommandContext(ctx, filepath.Join(home, "bin", "kafka-storage.sh"),
 			"format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", settings)
@@ -104,7 +104,7 @@ func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuil
 			return err
 		}
 	}
-	return c.awaitInSync(ctx, 0)
+	return c.awaitReplicasInSync(ctx, 0)
 }
 
 func (c *cluster) kill() {
@@ -113,8 +113,8 @@ func (c *cluster) kill() {
 	}
 }
 
-// asBenchmarkTarget returns a TargetBroker that points the benchmark clients at this cluster.
-func (c *cluster) asBenchmarkTarget(partitions int) TargetBroker {
+// asTargetBroker returns a TargetBroker that points the benchmark clients at this cluster.
+func (c *cluster) asTargetBroker(partitions int) TargetBroker {
 	t := TargetBroker{Partitions: partitions, Replicas: clusterSize}
 	for _, p := range c.nodes {
 		t.Bootstrap = append(t.Bootstrap, p.addr)
@@ -148,7 +148,7 @@ func (c *cluster) totalCPUTime() (sum time.Duration, err error) {
 
 // sendRequest sends one request to one node.
 func (c *cluster) sendRequest(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
-	cl, err := c.nodes[node].asLoadTarget().newClient()
+	cl, err := c.nodes[node].asTargetBroker().newClient()
 	if err != nil {
 		return nil, err
 	}
@@ -196,9 +196,9 @@ func (c *cluster) checkReplicasInSync(ctx context.Context, node int) error {
 	return nil
 }
 
-// awaitInSync polls until checkReplicasInSync succeeds. It pauses between requests, because the Metadata
+// awaitReplicasInSync polls until checkReplicasInSync succeeds. It pauses between requests, because the Metadata
 // response may be large.
-func (c *cluster) awaitInSync(ctx context.Context, node int) error {
+func (c *cluster) awaitReplicasInSync(ctx context.Context, node int) error {
 	for {
 		err := c.checkReplicasInSync(ctx, node)
 		if err == nil || sleepWithContext(ctx, 100*time.Millisecond) != nil {
@@ -214,5 +214,5 @@ func (c *cluster) startNodeAndAwaitISR(ctx context.Context, node int) error {
 	if _, err := c.nodes[node].start(ctx); err != nil {
 		return err
 	}
-	return c.awaitInSync(ctx, (node+1)%clusterSize)
+	return c.awaitReplicasInSync(ctx, (node+1)%clusterSize)
 }

@@ -11,26 +11,26 @@ import (
 	"time"
 )
 
-// ensureFilledPartitions creates many partitions on the Moldau cluster, writes one record to each, and
+// populatePartitionsOnce creates many partitions on the Moldau cluster, writes one record to each, and
 // returns the cluster. Later calls reuse the partitions.
-func (b *clusterBench) ensureFilledPartitions(ctx context.Context) (*cluster, error) {
+func (b *clusterBench) populatePartitionsOnce(ctx context.Context) (*cluster, error) {
 	c := b.clusters[0]
 	if !b.filled {
-		topics, err := createTopicsWithPartitions(ctx, c.asBenchmarkTarget(0), b.partitions)
+		topics, err := createBenchmarkTopics(ctx, c.asTargetBroker(0), b.partitions)
 		if err != nil {
 			return nil, err
 		}
-		if err := topics.produceToEachPartition(ctx, c.asBenchmarkTarget(0)); err != nil {
+		if err := topics.produceToEachPartition(ctx, c.asTargetBroker(0)); err != nil {
 			return nil, err
 		}
 		b.filled = true
 	}
-	return c, c.awaitInSync(ctx, 0)
+	return c, c.awaitReplicasInSync(ctx, 0)
 }
 
 // measureNodeRestart measures a controlled restart of one node.
 func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]kafkaComparisonRow, error) {
-	c, err := b.ensureFilledPartitions(ctx)
+	c, err := b.populatePartitionsOnce(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]kafkaCompariso
 		return nil, err
 	}
 	took := time.Since(began)
-	resident, err := c.maxMemoryReportRow()
+	resident, err := c.measureMaxNodeMemory()
 	return []kafkaComparisonRow{
 		{fmt.Sprintf("%d partitions: from SIGTERM until all replicas are in sync", b.partitions), "%.2f s", []float64{took.Seconds()}, []performanceGoal{{text: "≤ 5 s", limit: 5}}},
 		{"of that, until the process has ended", "%.2f s", []float64{stopped.Seconds()}, nil},
@@ -51,9 +51,9 @@ func (b *clusterBench) measureNodeRestart(ctx context.Context) ([]kafkaCompariso
 	}, err
 }
 
-// measureIdlePartitions measures the cluster while no client uses it.
-func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]kafkaComparisonRow, error) {
-	c, err := b.ensureFilledPartitions(ctx)
+// measureIdleResourceUsage measures the cluster while no client uses it.
+func (b *clusterBench) measureIdleResourceUsage(ctx context.Context) ([]kafkaComparisonRow, error) {
+	c, err := b.populatePartitionsOnce(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -67,14 +67,14 @@ func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]kafkaCompar
 	}
 	// The leaders' counters miss replicas that the controller removed from the ISR. So wait until the
 	// leaders have added such replicas back, which they do count.
-	if err := c.awaitInSync(ctx, 0); err != nil {
+	if err := c.awaitReplicasInSync(ctx, 0); err != nil {
 		return nil, err
 	}
 	after, err := c.countISRChanges(ctx)
 	if err != nil {
 		return nil, err
 	}
-	resident, err := c.maxMemoryReportRow()
+	resident, err := c.measureMaxNodeMemory()
 	return []kafkaComparisonRow{
 		{fmt.Sprintf("%d partitions: ISR changes in %s", b.partitions, b.idle), "%.0f", []float64{after - before}, []performanceGoal{{text: "none"}}},
 		{"CPU of all nodes", "%.1f %% of a core", []float64{100 * cpu.Seconds() / b.idle.Seconds()}, nil},
@@ -82,8 +82,8 @@ func (b *clusterBench) measureIdlePartitions(ctx context.Context) ([]kafkaCompar
 	}, err
 }
 
-// maxMemoryReportRow returns the report row with the largest resident memory of any node.
-func (c *cluster) maxMemoryReportRow() (kafkaComparisonRow, error) {
+// measureMaxNodeMemory returns the report row with the largest resident memory of any node.
+func (c *cluster) measureMaxNodeMemory() (kafkaComparisonRow, error) {
 	var most int64
 	for _, p := range c.nodes {
 		m, err := readProcessMemory(p.pid())
@@ -98,7 +98,7 @@ func (c *cluster) maxMemoryReportRow() (kafkaComparisonRow, error) {
 // countISRChanges returns how many changes of in-sync replicas the leaders have proposed.
 func (c *cluster) countISRChanges(ctx context.Context) (sum float64, err error) {
 	for _, addr := range c.admins {
-		n, err := readMetric(ctx, addr, "moldau_replica_isr_proposals_total")
+		n, err := scrapePrometheusMetric(ctx, addr, "moldau_replica_isr_proposals_total")
 		if err != nil {
 			return 0, err
 		}
@@ -107,8 +107,8 @@ func (c *cluster) countISRChanges(ctx context.Context) (sum float64, err error) 
 	return sum, nil
 }
 
-// readMetric reads the value of a Prometheus metric from a node. The metric must have no labels.
-func readMetric(ctx context.Context, addr, name string) (float64, error) {
+// scrapePrometheusMetric reads the value of a Prometheus metric from a node. The metric must have no labels.
+func scrapePrometheusMetric(ctx context.Context, addr, name string) (float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", http.NoBody)
 	if err != nil {
 		return 0, err

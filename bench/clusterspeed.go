@@ -29,9 +29,9 @@ func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(co
 	return out, nil
 }
 
-// measureSpeed measures throughput, latency and CPU time. The load with the most requests comes
+// measurePerformance measures throughput, latency and CPU time. The load with the most requests comes
 // first, because it warms the JVM for the others.
-func (b *clusterBench) measureSpeed(ctx context.Context) ([]kafkaComparisonRow, error) {
+func (b *clusterBench) measurePerformance(ctx context.Context) ([]kafkaComparisonRow, error) {
 	throughput, err := b.measureMedianPerCluster(ctx, b.measureSingleConnThroughput)
 	if err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func (b *clusterBench) measureSpeed(ctx context.Context) ([]kafkaComparisonRow, 
 	if err != nil {
 		return nil, err
 	}
-	probe, err := newBaselineProcess(b.dir)
+	probe, err := newMinimalServerProcess(b.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (b *clusterBench) measureSpeed(ctx context.Context) ([]kafkaComparisonRow, 
 		return nil, err
 	}
 	defer func() { _ = probe.stop() }()
-	cpu, err := b.measureMedianPerCluster(ctx, b.measureCPUSecondsPerGiB, func() (float64, error) { return b.measureBaselineCPUPerGiB(ctx, probe) })
+	cpu, err := b.measureMedianPerCluster(ctx, b.measureCPUSecondsPerGiB, func() (float64, error) { return b.measureMinimumCPUPerGiB(ctx, probe) })
 	if err != nil {
 		return nil, err
 	}
@@ -65,13 +65,13 @@ func (b *clusterBench) measureSpeed(ctx context.Context) ([]kafkaComparisonRow, 
 
 // measureSingleConnThroughput returns the MiB per second of a producer with the Java client's batch size.
 func (b *clusterBench) measureSingleConnThroughput(ctx context.Context, c *cluster) (float64, error) {
-	r, err := Produce(ctx, c.asBenchmarkTarget(1), ProduceLoad{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
+	r, err := MeasureProduce(ctx, c.asTargetBroker(1), ProduceConfig{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
 	return r.BytesPerSecond() / (1 << 20), err
 }
 
 // measureP99Latency returns the 99th percentile of the latency, in milliseconds.
 func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float64, error) {
-	r, err := MeasureEndToEndLatency(ctx, c.asBenchmarkTarget(1), EndToEndLoad{
+	r, err := MeasureEndToEndLatency(ctx, c.asTargetBroker(1), EndToEndLatencyConfig{
 		RecordBytes: 1024, RatePerSecond: 1000, Acks: -1, Duration: time.Duration(b.scale * float64(2*time.Second)),
 	})
 	return r.Latency.P99.Seconds() * 1000, err
@@ -79,29 +79,29 @@ func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float
 
 // measureCPUSecondsPerGiB returns the CPU seconds of all nodes per GiB.
 func (b *clusterBench) measureCPUSecondsPerGiB(ctx context.Context, c *cluster) (float64, error) {
-	t := c.asBenchmarkTarget(clusterSize)
+	t := c.asTargetBroker(clusterSize)
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer remove()
-	if err := warmPageCache(b.dir, clusterSize*b.largeBatchProduceLoad().Count<<10); err != nil {
+	if err := warmPageCache(b.dir, clusterSize*b.largeBatchProduceConfig().Count<<10); err != nil {
 		return 0, err
 	}
 	var r Result
 	cpu, err := c.measureCPUTime(func() (err error) {
-		r, err = produceToTopic(ctx, t, b.largeBatchProduceLoad(), topic)
+		r, err = produceToTopic(ctx, t, b.largeBatchProduceConfig(), topic)
 		return err
 	})
 	r.Broker = &ResourceUsage{CPU: cpu}
 	return r.CPUPerGiB(), err
 }
 
-// measureBaselineCPUPerGiB returns the minimum CPU seconds per GiB that any cluster needs. It counts only
+// measureMinimumCPUPerGiB returns the minimum CPU seconds per GiB that any cluster needs. It counts only
 // the unavoidable work: each replica receives, checks and writes the records, and the leader sends
 // them to each follower.
-func (b *clusterBench) measureBaselineCPUPerGiB(ctx context.Context, probe *brokerProcess) (float64, error) {
-	t := probe.asLoadTarget()
+func (b *clusterBench) measureMinimumCPUPerGiB(ctx context.Context, probe *brokerProcess) (float64, error) {
+	t := probe.asTargetBroker()
 	t.Partitions = clusterSize
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
@@ -109,13 +109,13 @@ func (b *clusterBench) measureBaselineCPUPerGiB(ctx context.Context, probe *brok
 	}
 	defer remove()
 	t.Topic = topic
-	if err := warmPageCache(b.dir, b.largeBatchProduceLoad().Count<<10); err != nil {
+	if err := warmPageCache(b.dir, b.largeBatchProduceConfig().Count<<10); err != nil {
 		return 0, err
 	}
-	written, err := Produce(ctx, t, b.largeBatchProduceLoad())
+	written, err := MeasureProduce(ctx, t, b.largeBatchProduceConfig())
 	if err != nil {
 		return 0, err
 	}
-	sent, err := Consume(ctx, t, ConsumeLoad{})
+	sent, err := MeasureConsume(ctx, t, ConsumeConfig{})
 	return clusterSize*written.CPUPerGiB() + (clusterSize-1)*sent.CPUPerGiB(), err
 }

@@ -13,14 +13,14 @@ import (
 // commandFlags holds the flags that the commands share.
 type commandFlags struct {
 	target  TargetBroker
-	produce ProduceLoad
+	produce ProduceConfig
 	acks    string
 	format  string
 	timeout time.Duration
 }
 
-// Command returns the command moldau-bench with its subcommands.
-func Command() *cobra.Command {
+// NewRootCommand returns the command moldau-bench with its subcommands.
+func NewRootCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "moldau-bench",
 		Short:         "Measure a broker's speed and what it costs",
@@ -31,8 +31,8 @@ func Command() *cobra.Command {
 			"process on this machine, it also reports the CPU time and memory of the broker.\n" +
 			"Without --topic it creates a topic, and deletes it afterwards.",
 	}
-	cmd.AddCommand(produceCommand(), consumeCommand(), e2eCommand(), baselineServerCommand(), compareCommand(), clusterCommand(),
-		securityCommand(), loginsCommand(), shareCommand())
+	cmd.AddCommand(newProduceCommand(), newConsumeCommand(), newEndToEndLatencyCommand(), newMinimalServerCommand(), newCompareCommand(), newClusterBenchCommand(),
+		newSecurityBenchCommand(), newLoginLoadCommand(), newShareGroupBenchCommand())
 	return cmd
 }
 
@@ -56,8 +56,8 @@ func (f *commandFlags) addProduceFlags(cmd *cobra.Command) {
 	set.IntVar(&f.produce.Connections, "connections", 1, "the number of producing clients, each with its own connection")
 }
 
-// runLoadAndPrint runs a benchmark and prints its result. The --timeout flag limits the run time.
-func (f *commandFlags) runLoadAndPrint(cmd *cobra.Command, drive func(ctx context.Context) (Result, error)) error {
+// runBenchmarkAndPrint runs a benchmark and prints its result. The --timeout flag limits the run time.
+func (f *commandFlags) runBenchmarkAndPrint(cmd *cobra.Command, drive func(ctx context.Context) (Result, error)) error {
 	acks := map[string]int{"0": 0, "1": 1, "-1": -1, "all": -1}
 	var ok bool
 	if f.produce.Acks, ok = acks[f.acks]; !ok {
@@ -72,7 +72,7 @@ func (f *commandFlags) runLoadAndPrint(cmd *cobra.Command, drive func(ctx contex
 	return r.printTableOrJSON(cmd.OutOrStdout(), f.format)
 }
 
-func produceCommand() *cobra.Command {
+func newProduceCommand() *cobra.Command {
 	var f commandFlags
 	cmd := &cobra.Command{
 		Use:   "produce",
@@ -83,7 +83,7 @@ func produceCommand() *cobra.Command {
 			"full speed a record mostly waits in the client's buffer.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.runLoadAndPrint(cmd, func(ctx context.Context) (Result, error) { return Produce(ctx, f.target, f.produce) })
+			return f.runBenchmarkAndPrint(cmd, func(ctx context.Context) (Result, error) { return MeasureProduce(ctx, f.target, f.produce) })
 		},
 	}
 	f.addCommonFlags(cmd)
@@ -93,7 +93,7 @@ func produceCommand() *cobra.Command {
 	return cmd
 }
 
-func consumeCommand() *cobra.Command {
+func newConsumeCommand() *cobra.Command {
 	var f commandFlags
 	var consumers int
 	cmd := &cobra.Command{
@@ -105,12 +105,12 @@ func consumeCommand() *cobra.Command {
 			"The latency is the time of a fetch request.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.runLoadAndPrint(cmd, func(ctx context.Context) (Result, error) {
+			return f.runBenchmarkAndPrint(cmd, func(ctx context.Context) (Result, error) {
 				fill := f.produce
 				if fill.Count == 0 {
 					fill.Count = max(gib/int64(max(fill.RecordBytes, 1)), 1)
 				}
-				return Consume(ctx, f.target, ConsumeLoad{Consumers: consumers, Fill: fill})
+				return MeasureConsume(ctx, f.target, ConsumeConfig{Consumers: consumers, Fill: fill})
 			})
 		},
 	}
@@ -121,7 +121,7 @@ func consumeCommand() *cobra.Command {
 	return cmd
 }
 
-func e2eCommand() *cobra.Command {
+func newEndToEndLatencyCommand() *cobra.Command {
 	var f commandFlags
 	var rate int
 	var duration time.Duration
@@ -132,8 +132,8 @@ func e2eCommand() *cobra.Command {
 			"producer until the consumer has the record. The first second does not count.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.runLoadAndPrint(cmd, func(ctx context.Context) (Result, error) {
-				return MeasureEndToEndLatency(ctx, f.target, EndToEndLoad{
+			return f.runBenchmarkAndPrint(cmd, func(ctx context.Context) (Result, error) {
+				return MeasureEndToEndLatency(ctx, f.target, EndToEndLatencyConfig{
 					RecordBytes: f.produce.RecordBytes, RatePerSecond: rate, Duration: duration, Acks: f.produce.Acks,
 				})
 			})
@@ -148,7 +148,7 @@ func e2eCommand() *cobra.Command {
 	return cmd
 }
 
-func baselineServerCommand() *cobra.Command {
+func newMinimalServerCommand() *cobra.Command {
 	var listen, dir string
 	cmd := &cobra.Command{
 		Use:    "floor",
@@ -164,7 +164,7 @@ func baselineServerCommand() *cobra.Command {
 				return err
 			}
 			defer func() { _ = os.RemoveAll(data) }() // At worst, temporary files remain.
-			f, err := NewBaselineServer(listen, data, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
+			f, err := NewMinimalServer(listen, data, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
 			if err != nil {
 				return err
 			}

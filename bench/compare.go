@@ -36,7 +36,7 @@ type brokerComparison struct {
 	limit    time.Duration // How long a workload may take on a broker.
 }
 
-func compareCommand() *cobra.Command {
+func newCompareCommand() *cobra.Command {
 	var c brokerComparison
 	cmd := &cobra.Command{
 		Use:    "compare",
@@ -87,8 +87,8 @@ type workloadReportRow struct {
 	cells map[string]workloadResult
 }
 
-// idleBrokerResult holds the startup time of a broker and its resource usage while idle.
-type idleBrokerResult struct {
+// startupAndIdleResult holds the startup time of a broker and its resource usage while idle.
+type startupAndIdleResult struct {
 	start      time.Duration // Process start to first answered request, median.
 	startErr   error
 	idle       ResourceUsage
@@ -106,7 +106,7 @@ type comparisonResults struct {
 	peers     []string
 	rows      []workloadReportRow
 	restarted []restartReportRow
-	atRest    map[string]*idleBrokerResult
+	atRest    map[string]*startupAndIdleResult
 	machine   machineInfo
 	cut       error // Why the comparison ended early, or nil.
 }
@@ -128,10 +128,10 @@ func (c brokerComparison) run(ctx context.Context, out io.Writer) error {
 			_ = p.stop()
 		}
 	}()
-	f := comparisonResults{brokerComparison: c, atRest: map[string]*idleBrokerResult{}, machine: readMachineInfo()}
+	f := comparisonResults{brokerComparison: c, atRest: map[string]*startupAndIdleResult{}, machine: readMachineInfo()}
 	for _, p := range peers {
 		f.peers = append(f.peers, p.name)
-		f.atRest[p.name] = &idleBrokerResult{}
+		f.atRest[p.name] = &startupAndIdleResult{}
 	}
 	if err := c.runAllMeasurements(ctx, peers, &f); err != nil {
 		return f.printPartialReport(out, err)
@@ -177,7 +177,7 @@ func (c brokerComparison) runAllMeasurements(ctx context.Context, peers []*broke
 	for _, p := range peers {
 		c.measureStartup(ctx, p, f.atRest[p.name])
 	}
-	c.measureIdleBrokers(ctx, peers, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
+	c.measureIdleResourceUsage(ctx, peers, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
 		s := f.atRest[p.name]
 		s.idle, s.idleFor, s.idleErr = u, d, err
 	})
@@ -192,7 +192,7 @@ func (c brokerComparison) runAllMeasurements(ctx context.Context, peers []*broke
 		left.finishStep(w.name, c)
 	}
 	if c.shouldMeasureIdlePartitions() {
-		c.measureIdlePartitions(ctx, peers, f.atRest)
+		c.measureIdlePartitionCost(ctx, peers, f.atRest)
 		left.finishStep(c.idlePartitionsRowName(), c)
 	}
 	for _, r := range c.restartBenchmarks() {
@@ -230,7 +230,7 @@ func (c brokerComparison) prepareBrokers(ctx context.Context, dir string) ([]*br
 	add := func(p *brokerProcess, err error) {
 		peers, errs = append(peers, p), append(errs, err)
 	}
-	add(newBaselineProcess(dir))
+	add(newMinimalServerProcess(dir))
 	add(newMoldauProcess(nameOurs, c.moldau, dir))
 	add(newMoldauProcess(nameHeader, c.moldau, dir, "moldau.produce.validation=header"))
 	if c.other != "" {
@@ -256,7 +256,7 @@ func (c brokerComparison) logf(format string, args ...any) {
 }
 
 // measureStartup measures the startup time of a broker and leaves the broker running.
-func (c brokerComparison) measureStartup(ctx context.Context, p *brokerProcess, to *idleBrokerResult) {
+func (c brokerComparison) measureStartup(ctx context.Context, p *brokerProcess, to *startupAndIdleResult) {
 	to.start, to.startErr = c.medianStartupTime(ctx, p)
 	if to.startErr != nil {
 		c.logf("%s: %v", p.name, to.startErr)
@@ -268,7 +268,7 @@ func (c brokerComparison) measureStartup(ctx context.Context, p *brokerProcess, 
 func (c brokerComparison) medianStartupTime(ctx context.Context, p *brokerProcess) (time.Duration, error) {
 	// The first start does not count: it creates the data directory and reads the program
 	// from disk.
-	if err := c.ensureRunning(ctx, p); err != nil {
+	if err := c.ensureBrokerRunning(ctx, p); err != nil {
 		return 0, err
 	}
 	starts := c.starts
@@ -294,9 +294,9 @@ func (c brokerComparison) medianStartupTime(ctx context.Context, p *brokerProces
 // startup takes seconds.
 const apacheStarts = 2
 
-// ensureRunning starts a broker if it is not running. If that fails, the broker is excluded
+// ensureBrokerRunning starts a broker if it is not running. If that fails, the broker is excluded
 // from the rest of the comparison.
-func (c brokerComparison) ensureRunning(ctx context.Context, p *brokerProcess) error {
+func (c brokerComparison) ensureBrokerRunning(ctx context.Context, p *brokerProcess) error {
 	if p.lost != nil || p.isRunning() {
 		return p.lost
 	}
@@ -321,8 +321,8 @@ func preferContextCause(ctx context.Context, err error) error {
 	return err
 }
 
-// measureIdleBrokers measures all brokers at the same time while no client uses them.
-func (c brokerComparison) measureIdleBrokers(ctx context.Context, peers []*brokerProcess, found func(*brokerProcess, ResourceUsage, time.Duration, error)) {
+// measureIdleResourceUsage measures all brokers at the same time while no client uses them.
+func (c brokerComparison) measureIdleResourceUsage(ctx context.Context, peers []*brokerProcess, found func(*brokerProcess, ResourceUsage, time.Duration, error)) {
 	if sleepWithContext(ctx, min(3*time.Second, c.idle)) != nil { // Let the brokers finish starting.
 		return
 	}
@@ -342,7 +342,7 @@ func (c brokerComparison) measureIdleBrokers(ctx context.Context, peers []*broke
 	began := time.Now()
 	_ = sleepWithContext(ctx, c.idle) // The caller checks ctx.
 	for p, m := range meters {
-		u, err := m.finish()
+		u, err := m.stopAndGetUsage()
 		if err != nil {
 			found(p, ResourceUsage{}, 0, err)
 			continue
@@ -364,11 +364,11 @@ func (c brokerComparison) warmUpBytes(name string) int64 {
 // same errors.
 func (c brokerComparison) warmUpBrokers(ctx context.Context, peers []*brokerProcess) {
 	for _, p := range peers {
-		if c.ensureRunning(ctx, p) != nil {
+		if c.ensureBrokerRunning(ctx, p) != nil {
 			continue
 		}
 		c.logf("warming %s with %s", p.name, formatBytes(c.warmUpBytes(p.name)))
-		limited, cancel := p.contextUntilExit(ctx, cellLimit)
+		limited, cancel := p.contextCanceledOnExit(ctx, cellLimit)
 		if err := preferContextCause(limited, c.warmUpBroker(limited, p)); err != nil {
 			c.logf("warming %s failed: %v", p.name, err)
 		}
@@ -378,13 +378,13 @@ func (c brokerComparison) warmUpBrokers(ctx context.Context, peers []*brokerProc
 
 func (c brokerComparison) warmUpBroker(ctx context.Context, p *brokerProcess) error {
 	for range 4 {
-		load := ConsumeLoad{Fill: ProduceLoad{RecordBytes: 1 << 10, Acks: -1, Count: c.warmUpBytes(p.name) / 4 >> 10}}
-		if _, err := Consume(ctx, p.asLoadTarget(), load); err != nil {
+		load := ConsumeConfig{Fill: ProduceConfig{RecordBytes: 1 << 10, Acks: -1, Count: c.warmUpBytes(p.name) / 4 >> 10}}
+		if _, err := MeasureConsume(ctx, p.asTargetBroker(), load); err != nil {
 			return err
 		}
 	}
-	small := ProduceLoad{RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Count: workloadScale(c.scale).scaledCount(warmSmall)}
-	_, err := Produce(ctx, p.asLoadTarget(), small)
+	small := ProduceConfig{RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Count: workloadScale(c.scale).scaledCount(warmSmall)}
+	_, err := MeasureProduce(ctx, p.asTargetBroker(), small)
 	return err
 }
 
@@ -392,10 +392,10 @@ func (c brokerComparison) warmUpBroker(ctx context.Context, p *brokerProcess) er
 // measurements.
 const warmSmall = 40_000
 
-// asLoadTarget returns the broker as a TargetBroker whose topics delete their files without delay. By
+// asTargetBroker returns the broker as a TargetBroker whose topics delete their files without delay. By
 // default Kafka keeps deleted files for a minute, and they would occupy page cache that the
 // next broker needs.
-func (p *brokerProcess) asLoadTarget() TargetBroker {
+func (p *brokerProcess) asTargetBroker() TargetBroker {
 	return TargetBroker{
 		Bootstrap: []string{p.addr}, PID: p.pid(),
 		TopicConfigs: map[string]string{"file.delete.delay.ms": "0"},
@@ -417,7 +417,7 @@ func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*
 		// same other broker.
 		first := n % len(peers)
 		for _, p := range slices.Concat(peers[first:], peers[:first]) {
-			if slices.Contains(w.except, p.name) || hasFailedTwice(all[p.name]) || !c.needsAnotherRun(w, p.name, all[p.name], n) {
+			if slices.Contains(w.except, p.name) || hasWorkloadFailedTwice(all[p.name]) || !c.needsAnotherRun(w, p.name, all[p.name], n) {
 				continue
 			}
 			if err := sleepWithContext(ctx, settleFor); err != nil {
@@ -435,7 +435,7 @@ func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*
 	}
 	out := workloadReportRow{workload: w, cells: map[string]workloadResult{}}
 	for name, cells := range all {
-		out.cells[name] = combineRuns(cells, w.by)
+		out.cells[name] = sumSuccessfulRuns(cells, w.by)
 		if got := out.cells[name]; got.err == nil {
 			c.logf("%s: %s %s, %.0f records/s, p99 %s", w.name, name, w.by.formatValue(got.Result), got.RecordsPerSecond(), formatDuration(got.Latency.P99))
 		}
@@ -446,16 +446,16 @@ func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*
 // runWorkloadOnce runs a workload once on one broker. If the run times out, it stops the broker, so
 // that the next workload restarts it.
 func (c brokerComparison) runWorkloadOnce(ctx context.Context, w workload, p *brokerProcess) (Result, error) {
-	if err := c.ensureRunning(ctx, p); err != nil {
+	if err := c.ensureBrokerRunning(ctx, p); err != nil {
 		return Result{}, err
 	}
 	if err := warmPageCache(filepath.Dir(p.log), workloadScale(c.scale).scaledBytes(w.writes)); err != nil {
 		return Result{}, err
 	}
 	runtime.GC() // This process is the client. Each run starts with a clean heap.
-	limited, cancel := p.contextUntilExit(ctx, c.limit)
+	limited, cancel := p.contextCanceledOnExit(ctx, c.limit)
 	defer cancel()
-	r, err := w.play(limited, p.asLoadTarget(), workloadScale(c.scale))
+	r, err := w.play(limited, p.asTargetBroker(), workloadScale(c.scale))
 	err = preferContextCause(limited, err)
 	if err != nil && limited.Err() != nil && p.isRunning() {
 		err = errors.Join(err, p.stop())
@@ -463,22 +463,22 @@ func (c brokerComparison) runWorkloadOnce(ctx context.Context, w workload, p *br
 	return r, err
 }
 
-// measureIdlePartitions creates many partitions on each broker and then measures the broker's idle
+// measureIdlePartitionCost creates many partitions on each broker and then measures the broker's idle
 // resource usage again.
-func (c brokerComparison) measureIdlePartitions(ctx context.Context, peers []*brokerProcess, to map[string]*idleBrokerResult) {
+func (c brokerComparison) measureIdlePartitionCost(ctx context.Context, peers []*brokerProcess, to map[string]*startupAndIdleResult) {
 	var there []*brokerProcess
 	for _, p := range peers {
 		if p.name == nameBaseline || p.name == nameHeader {
 			continue
 		}
 		s := to[p.name]
-		if s.err = c.ensureRunning(ctx, p); s.err != nil {
+		if s.err = c.ensureBrokerRunning(ctx, p); s.err != nil {
 			continue
 		}
 		began := time.Now()
-		limited, cancel := p.contextUntilExit(ctx, cellLimit)
-		made, err := createTopicsWithPartitions(limited, p.asLoadTarget(), c.partitions)
-		defer c.removeTestData(ctx, p, made.newTopicDeleter(p.asLoadTarget()))
+		limited, cancel := p.contextCanceledOnExit(ctx, cellLimit)
+		made, err := createBenchmarkTopics(limited, p.asTargetBroker(), c.partitions)
+		defer c.removeTestData(ctx, p, made.cleanupFunc(p.asTargetBroker()))
 		s.created, s.err = time.Since(began), preferContextCause(limited, err)
 		cancel()
 		if s.err != nil {
@@ -488,7 +488,7 @@ func (c brokerComparison) measureIdlePartitions(ctx context.Context, peers []*br
 		c.logf("%s made %d partitions in %s", p.name, c.partitions, formatDuration(s.created))
 		there = append(there, p)
 	}
-	c.measureIdleBrokers(ctx, there, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
+	c.measureIdleResourceUsage(ctx, there, func(p *brokerProcess, u ResourceUsage, d time.Duration, err error) {
 		s := to[p.name]
 		s.partitions, s.err = u, err
 		if s.idleFor == 0 {

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 func runFloor(args []string) error {
 	ctx, stop := ossignal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	cmd := Command()
+	cmd := NewRootCommand()
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(ctx); !errors.Is(err, context.Canceled) {
 		return err
@@ -73,12 +73,12 @@ func TestComparisonGoesOn(t *testing.T) {
 
 // TestBrokerThatDies: the row says so at once, and the next one has it running again.
 func TestBrokerThatDies(t *testing.T) {
-	p, err := newBaselineProcess(t.TempDir())
+	p, err := newMinimalServerProcess(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := brokerComparison{scale: 0.001, runs: 1, progress: io.Discard, limit: cellLimit}
-	if err := c.ensureRunning(t.Context(), p); err != nil {
+	if err := c.ensureBrokerRunning(t.Context(), p); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -108,12 +108,12 @@ func TestBrokerThatDies(t *testing.T) {
 
 // TestStuckBroker: one that takes all of its time is stopped, and starts again.
 func TestStuckBroker(t *testing.T) {
-	p, err := newBaselineProcess(t.TempDir())
+	p, err := newMinimalServerProcess(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := brokerComparison{scale: 0.001, progress: io.Discard, limit: 10 * time.Millisecond}
-	if err := c.ensureRunning(t.Context(), p); err != nil {
+	if err := c.ensureBrokerRunning(t.Context(), p); err != nil {
 		t.Fatal(err)
 	}
 	before := p.pid()
@@ -124,7 +124,7 @@ func TestStuckBroker(t *testing.T) {
 	if err == nil || err.Error() != "not done within 10ms" || p.isRunning() {
 		t.Errorf("error %v, running %v", err, p.isRunning())
 	}
-	if err := c.ensureRunning(t.Context(), p); err != nil || p.pid() == before {
+	if err := c.ensureBrokerRunning(t.Context(), p); err != nil || p.pid() == before {
 		t.Errorf("not started again: %v", err)
 	}
 	if err := p.stop(); err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ConsumeLoad configures the consumer benchmark, Consume.
-type ConsumeLoad struct {
+// ConsumeConfig configures the consumer benchmark, Consume.
+type ConsumeConfig struct {
 	// Consumers is the number of clients. Each reads the whole topic.
 	Consumers int
 	// CPU makes the benchmark read the topic repeatedly until the broker has used this much CPU time.
@@ -20,12 +20,12 @@ type ConsumeLoad struct {
 	CPU time.Duration
 	// Fill configures the producers that fill the topic before the measurement starts. It is used only
 	// if TargetBroker.Topic does not name an existing topic.
-	Fill ProduceLoad
+	Fill ProduceConfig
 }
 
-// Consume reads a topic from its start to its current end. A topic that was just written is
+// MeasureConsume reads a topic from its start to its current end. A topic that was just written is
 // read from the page cache, not from disk.
-func Consume(ctx context.Context, t TargetBroker, load ConsumeLoad) (Result, error) {
+func MeasureConsume(ctx context.Context, t TargetBroker, load ConsumeConfig) (Result, error) {
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return Result{}, err
@@ -38,7 +38,7 @@ func Consume(ctx context.Context, t TargetBroker, load ConsumeLoad) (Result, err
 			return Result{}, fmt.Errorf("filling the topic: %w", err)
 		}
 	}
-	ends, starts, err := t.offsetRanges(ctx, topic)
+	ends, starts, err := t.listEndAndStartOffsets(ctx, topic)
 	if err != nil {
 		return Result{}, err
 	}
@@ -62,8 +62,8 @@ func Consume(ctx context.Context, t TargetBroker, load ConsumeLoad) (Result, err
 	})
 }
 
-// offsetRanges returns the end offset and the start offset of each non-empty partition.
-func (t TargetBroker) offsetRanges(ctx context.Context, topic string) (ends map[int32]int64, starts map[int32]kgo.Offset, err error) {
+// listEndAndStartOffsets returns the end offset and the start offset of each non-empty partition.
+func (t TargetBroker) listEndAndStartOffsets(ctx context.Context, topic string) (ends map[int32]int64, starts map[int32]kgo.Offset, err error) {
 	cl, err := t.newClient()
 	if err != nil {
 		return nil, nil, err

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// EndToEndLoad configures the latency benchmark, MeasureEndToEndLatency.
-type EndToEndLoad struct {
+// EndToEndLatencyConfig configures the latency benchmark, MeasureEndToEndLatency.
+type EndToEndLatencyConfig struct {
 	// RecordBytes is the size of each value, at least 8.
 	RecordBytes int
 	// RatePerSecond is the number of records to send per second. They are sent at even intervals.
@@ -28,7 +28,7 @@ const warmUp = time.Second
 // time from the call of Produce until the consumer has the record. The producer does not
 // wait for the broker: if the broker stalls, the delay counts for every record sent
 // meanwhile.
-func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLoad) (Result, error) {
+func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLatencyConfig) (Result, error) {
 	if load.RecordBytes < 8 || load.RatePerSecond <= 0 || load.Duration <= 0 {
 		return Result{}, fmt.Errorf("a load of %d bytes at %d a second for %v: use at least 8 bytes, a rate and a duration", load.RecordBytes, load.RatePerSecond, load.Duration)
 	}
@@ -37,7 +37,7 @@ func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLo
 		return Result{}, err
 	}
 	defer remove()
-	produce := ProduceLoad{RecordBytes: load.RecordBytes, Acks: load.Acks, OneByOne: true, Count: 1}
+	produce := ProduceConfig{RecordBytes: load.RecordBytes, Acks: load.Acks, OneByOne: true, Count: 1}
 	opts, err := produce.clientOptions(topic)
 	if err != nil {
 		return Result{}, err
@@ -68,7 +68,7 @@ func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLo
 	return r, err
 }
 
-func (load EndToEndLoad) recordCount(d time.Duration) int64 {
+func (load EndToEndLatencyConfig) recordCount(d time.Duration) int64 {
 	return int64(d.Seconds() * float64(load.RatePerSecond))
 }
 
@@ -90,7 +90,7 @@ func produceUntilConsumerReady(ctx context.Context, producer, consumer *kgo.Clie
 
 // produceAtRate sends records at the configured rate. The first eight bytes of each value hold the
 // send time, in nanoseconds since a fixed reference time.
-func produceAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLoad, total int64) error {
+func produceAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLatencyConfig, total int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	period := time.Second / time.Duration(load.RatePerSecond)

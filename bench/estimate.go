@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// durationAtRate returns how long it takes to process n units at perSecond units per second.
-func durationAtRate(n, perSecond float64) time.Duration {
+// timeToProcess returns how long it takes to process n units at perSecond units per second.
+func timeToProcess(n, perSecond float64) time.Duration {
 	return time.Duration(n / perSecond * float64(time.Second))
 }
 
@@ -41,14 +41,14 @@ func (c brokerComparison) newTimeLeftEstimator(peers []*brokerProcess) *timeLeft
 		}
 		first += time.Duration(1+max(starts, 1)) * estimatedStartStopTime(p.name)
 		warm := float64(c.warmUpBytes(p.name))
-		first += durationAtRate(warm, 280<<20) + durationAtRate(warm, 550<<20) + durationAtRate(float64(s.scaledCount(warmSmall)), 7000)
+		first += timeToProcess(warm, 280<<20) + timeToProcess(warm, 550<<20) + timeToProcess(float64(s.scaledCount(warmSmall)), 7000)
 	}
 	e.steps = append(e.steps, first)
 	for _, w := range c.selectedWorkloads() {
 		plays := 0
 		for _, p := range peers {
 			if !slices.Contains(w.except, p.name) {
-				plays += c.minRuns(w, p.name)
+				plays += c.minRunCount(w, p.name)
 			}
 		}
 		e.steps = append(e.steps, time.Duration(plays)*(w.takes(s)+cellOverhead))
@@ -57,7 +57,7 @@ func (c brokerComparison) newTimeLeftEstimator(peers []*brokerProcess) *timeLeft
 		step := 3*time.Second + c.idle
 		for _, p := range peers {
 			if p.name == nameApache {
-				step += durationAtRate(float64(c.partitions), 250)
+				step += timeToProcess(float64(c.partitions), 250)
 			}
 		}
 		e.steps = append(e.steps, step)

@@ -26,8 +26,8 @@ func bucketIndex(v uint64) int {
 	return (exponent+1)<<subBits + int(v>>exponent) - 1<<subBits
 }
 
-// bucketMax returns the largest value in bucket i.
-func bucketMax(i int) uint64 {
+// bucketUpperBound returns the largest value in bucket i.
+func bucketUpperBound(i int) uint64 {
 	if i < 1<<subBits {
 		return uint64(i)
 	}
@@ -67,7 +67,7 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	var seen uint64
 	for i, n := range h.counts {
 		if seen += n; seen >= rank {
-			return min(time.Duration(bucketMax(i)), h.max)
+			return min(time.Duration(bucketUpperBound(i)), h.max)
 		}
 	}
 	return h.max

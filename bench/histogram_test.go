@@ -15,10 +15,10 @@ func TestBucketBounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.Uint64Range(0, math.MaxInt64).Draw(t, "v")
 		i := bucketIndex(v)
-		if up := bucketMax(i); up < v || float64(up-v) > float64(v)/100 {
+		if up := bucketUpperBound(i); up < v || float64(up-v) > float64(v)/100 {
 			t.Fatalf("%d is counted in bucket %d, which ends at %d", v, i, up)
 		}
-		if i > 0 && bucketMax(i-1) >= v {
+		if i > 0 && bucketUpperBound(i-1) >= v {
 			t.Fatalf("%d belongs to bucket %d already, not %d", v, i-1, i)
 		}
 	})

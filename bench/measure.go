@@ -85,7 +85,7 @@ func runWorkers(ctx context.Context, pid, n int, work func(ctx context.Context, 
 	}
 	wg.Wait()
 	r := Result{Elapsed: time.Since(start)}
-	r.Broker, err = m.finish()
+	r.Broker, err = m.stopAndGetUsage()
 	if cause := context.Cause(ctx); cause != nil {
 		return r, errors.Join(cause, err)
 	}

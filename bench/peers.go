@@ -99,9 +99,9 @@ func (p *brokerProcess) isRunning() bool {
 	}
 }
 
-// contextUntilExit returns a context that is canceled when the process exits or the time limit
+// contextCanceledOnExit returns a context that is canceled when the process exits or the time limit
 // expires. This stops clients from retrying against a dead broker.
-func (p *brokerProcess) contextUntilExit(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+func (p *brokerProcess) contextCanceledOnExit(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within %s", formatDuration(limit)))
 	go func(exited <-chan struct{}) {
@@ -249,8 +249,8 @@ func newMoldauProcess(name, program, dir string, settings ...string) (*brokerPro
 	return &brokerProcess{name: name, addr: addr, argv: argv, log: home + ".log", data: home}, nil
 }
 
-// newBaselineProcess returns a brokerProcess that runs BaselineServer from the current executable.
-func newBaselineProcess(dir string) (*brokerProcess, error) {
+// newMinimalServerProcess returns a brokerProcess that runs MinimalServer from the current executable.
+func newMinimalServerProcess(dir string) (*brokerProcess, error) {
 	addr, _, err := freeAddr()
 	if err != nil {
 		return nil, err

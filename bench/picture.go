@@ -30,8 +30,8 @@ var colours = map[string]string{
 // chartAxis is a logarithmic scale.
 type chartAxis struct{ low, high float64 }
 
-// position returns the position of a value, from the left edge of the plot.
-func (a chartAxis) position(v float64) float64 {
+// valueToX returns the position of a value, from the left edge of the plot.
+func (a chartAxis) valueToX(v float64) float64 {
 	v = min(max(v, a.low), a.high)
 	return plotWidth * math.Log2(v/a.low) / math.Log2(a.high/a.low)
 }
@@ -61,14 +61,14 @@ type chartBar struct {
 func (f comparisonResults) chartBarsForRow(r workloadReportRow) []chartBar {
 	var found []chartBar
 	for _, name := range f.peers {
-		if x, known := r.ratioToBaseline(name); known && name != nameBaseline {
+		if x, known := r.ratioToMinimalServer(name); known && name != nameBaseline {
 			found = append(found, chartBar{name, x})
 		}
 	}
 	return found
 }
 
-// renderSVGChart draws a bar chart of each broker's cost relative to BaselineServer. Each bar
+// renderSVGChart draws a bar chart of each broker's cost relative to MinimalServer. Each bar
 // starts at the ratio 1.
 func (f comparisonResults) renderSVGChart() string {
 	var all []float64
@@ -125,7 +125,7 @@ func (f comparisonResults) drawLegend(b *strings.Builder) {
 // draw draws the lines of the axis.
 func (a chartAxis) draw(b *strings.Builder, bottom int) {
 	for v := a.low; v <= a.high; v *= 2 {
-		x := sideMargin + labelWidth + a.position(v)
+		x := sideMargin + labelWidth + a.valueToX(v)
 		colour, text := "#dddddd", fmt.Sprintf("%g", v)
 		if v == 1 {
 			colour, text = "#000000", "floor"
@@ -138,7 +138,7 @@ func (a chartAxis) draw(b *strings.Builder, bottom int) {
 // drawBar draws one horizontal bar. The bar starts at the axis value 1 and ends at the measured
 // ratio.
 func (a chartAxis) drawBar(b *strings.Builder, y int, one chartBar) {
-	from, to := a.position(1), a.position(one.ratio)
+	from, to := a.valueToX(1), a.valueToX(one.ratio)
 	left := sideMargin + labelWidth + min(from, to)
 	right := sideMargin + labelWidth + max(from, to)
 	fmt.Fprintf(b, `<rect x="%.1f" y="%d" width="%.1f" height="%d" fill="%s"/>`,

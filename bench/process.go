@@ -108,9 +108,9 @@ func (m *resourceMeter) samplePeakMemory(peak memoryUsage) {
 	m.peak <- peak
 }
 
-// finish ends the measurement and returns the CPU and memory usage. It returns nil if no process
+// stopAndGetUsage ends the measurement and returns the CPU and memory usage. It returns nil if no process
 // was being measured.
-func (m *resourceMeter) finish() (*ResourceUsage, error) {
+func (m *resourceMeter) stopAndGetUsage() (*ResourceUsage, error) {
 	if m.pid == 0 {
 		return nil, nil //nolint:nilnil // No process, nothing spent, no fault.
 	}

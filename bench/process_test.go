@@ -38,7 +38,7 @@ func TestMeterSeesThisProcess(t *testing.T) {
 			break
 		}
 	}
-	use, err := m.finish()
+	use, err := m.stopAndGetUsage()
 	runtime.KeepAlive(hold)
 	if err != nil || use.CPU <= 0 || use.AnonPeakBytes < held || use.FilePeakBytes <= 0 {
 		t.Errorf("%+v, %v", use, err)

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ProduceLoad configures the producer benchmark, Produce.
-type ProduceLoad struct {
+// ProduceConfig configures the producer benchmark, Produce.
+type ProduceConfig struct {
 	// RecordBytes is the size of each value; there is no key.
 	RecordBytes int
 	// BatchBytes limits a batch; 0 is the client's default of 1 MB.
@@ -35,8 +35,8 @@ type ProduceLoad struct {
 // record would cost more than sending a small record.
 const everyNth = 16
 
-// Produce sends records to the partitions in turn, and returns when all are acknowledged.
-func Produce(ctx context.Context, t TargetBroker, load ProduceLoad) (Result, error) {
+// MeasureProduce sends records to the partitions in turn, and returns when all are acknowledged.
+func MeasureProduce(ctx context.Context, t TargetBroker, load ProduceConfig) (Result, error) {
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
 		return Result{}, err
@@ -45,7 +45,7 @@ func Produce(ctx context.Context, t TargetBroker, load ProduceLoad) (Result, err
 	return produceToTopic(ctx, t, load, topic)
 }
 
-func produceToTopic(ctx context.Context, t TargetBroker, load ProduceLoad, topic string) (Result, error) {
+func produceToTopic(ctx context.Context, t TargetBroker, load ProduceConfig, topic string) (Result, error) {
 	opts, err := load.clientOptions(topic)
 	if err != nil {
 		return Result{}, err
@@ -57,7 +57,7 @@ func produceToTopic(ctx context.Context, t TargetBroker, load ProduceLoad, topic
 		}
 		defer clients[i].CloseAllowingRebalance()
 	}
-	if err := load.sendWarmUp(ctx, clients, max(t.Partitions, 1)); err != nil {
+	if err := load.sendWarmUpRecords(ctx, clients, max(t.Partitions, 1)); err != nil {
 		return Result{}, fmt.Errorf("%v did not accept the first record: %w", t.Bootstrap, err)
 	}
 	values := generatePayloads(load.RecordBytes, 1)
@@ -69,15 +69,15 @@ func produceToTopic(ctx context.Context, t TargetBroker, load ProduceLoad, topic
 	}
 	return runWorkers(ctx, t.PID, len(clients), func(ctx context.Context, worker int, sum *workerResult) error {
 		if load.OneByOne {
-			return produceOneByOne(ctx, clients[worker], values, todo, sum)
+			return produceSync(ctx, clients[worker], values, todo, sum)
 		}
 		return produceAsync(ctx, clients[worker], values, todo, sum)
 	})
 }
 
-// sendWarmUp sends records that are not measured. They make each client fetch metadata and a
+// sendWarmUpRecords sends records that are not measured. They make each client fetch metadata and a
 // producer id, and make the broker create the files of each partition.
-func (load ProduceLoad) sendWarmUp(ctx context.Context, clients []*kgo.Client, partitions int) error {
+func (load ProduceConfig) sendWarmUpRecords(ctx context.Context, clients []*kgo.Client, partitions int) error {
 	for i, cl := range clients {
 		n := 1
 		if i == 0 {
@@ -93,7 +93,7 @@ func (load ProduceLoad) sendWarmUp(ctx context.Context, clients []*kgo.Client, p
 }
 
 // clientOptions returns the options of the clients.
-func (load ProduceLoad) clientOptions(topic string) ([]kgo.Opt, error) {
+func (load ProduceConfig) clientOptions(topic string) ([]kgo.Opt, error) {
 	codecs := map[string]kgo.CompressionCodec{
 		"":       kgo.NoCompression(),
 		"none":   kgo.NoCompression(),
@@ -173,8 +173,8 @@ func produceAsync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *re
 	return context.Cause(ctx)
 }
 
-// produceOneByOne waits for the acknowledgement of each record before it sends the next.
-func produceOneByOne(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
+// produceSync waits for the acknowledgement of each record before it sends the next.
+func produceSync(ctx context.Context, cl *kgo.Client, values [][]byte, todo *recordBudget, sum *workerResult) error {
 	for next := 0; todo.reserveRecords(1) == 1; next++ {
 		rec := &kgo.Record{Value: values[next%len(values)]}
 		start := time.Now()

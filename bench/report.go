@@ -75,7 +75,7 @@ func (f comparisonResults) renderMarkdown() string {
 	f.writeGoalResults(&b)
 	f.writeWorkloadTable(&b)
 	f.writeRestartResults(&b)
-	f.writeIdleResults(&b)
+	f.writeIdleUsageTable(&b)
 	return b.String()
 }
 
@@ -89,17 +89,17 @@ func (f comparisonResults) writeGoalResults(b *strings.Builder) {
 		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", v.what, v.promise, v.found, mark)
 	}
 	for _, r := range f.rows {
-		for _, v := range r.checkGoals() {
+		for _, v := range r.checkPerformanceGoals() {
 			line(v)
 		}
 	}
 	for _, r := range f.restarted {
-		for _, v := range r.checkGoals() {
+		for _, v := range r.checkPerformanceGoals() {
 			line(v)
 		}
 	}
 	if s := f.atRest[nameOurs]; s != nil {
-		for _, v := range s.checkGoals() {
+		for _, v := range s.checkPerformanceGoals() {
 			line(v)
 		}
 	}
@@ -122,7 +122,7 @@ func (f comparisonResults) writeWorkloadTable(b *strings.Builder) {
 				continue
 			}
 			fmt.Fprintf(b, "| %s | %s%s | %s | %s | %.0f | %.1f | %s | %s | %s | %s |\n",
-				r.name, name, c.formatFailureCount(), formatRatio(r.ratioToBaseline(name)), r.formatCPUCost(c), c.RecordsPerSecond(), c.BytesPerSecond()/(1<<20),
+				r.name, name, c.formatFailureCount(), formatRatio(r.ratioToMinimalServer(name)), r.formatCPUCost(c), c.RecordsPerSecond(), c.BytesPerSecond()/(1<<20),
 				formatDuration(c.Latency.P50), formatDuration(c.Latency.P99), formatDuration(c.Latency.P999), formatMemoryCells(c.Broker))
 		}
 	}
@@ -169,7 +169,7 @@ func formatMemoryCells(u *ResourceUsage) string {
 	return formatBytes(u.AnonPeakBytes) + " | " + formatBytes(u.FilePeakBytes)
 }
 
-func (f comparisonResults) writeIdleResults(b *strings.Builder) {
+func (f comparisonResults) writeIdleUsageTable(b *strings.Builder) {
 	fmt.Fprintf(b, "## At rest\n\nMeasured for %s without clients. The start ends with the first response; the data directory exists\n"+
 		"before it.\n\n"+
 		"| broker | start | idle CPU | anonymous | file-backed | making %d partitions | idle CPU with them | anonymous | file-backed |\n"+
@@ -184,13 +184,13 @@ func (f comparisonResults) writeIdleResults(b *strings.Builder) {
 		if s.idleErr != nil {
 			idle = "failed: " + formatErrorCell(s.idleErr) + " | – | –"
 		} else if s.idleFor > 0 {
-			idle = formatCoreUsage(s.idle.CPU, s.idleFor) + " | " + formatMemoryCells(&s.idle)
+			idle = formatCPUPercent(s.idle.CPU, s.idleFor) + " | " + formatMemoryCells(&s.idle)
 		}
 		switch {
 		case s.err != nil:
 			withPartitions = "failed: " + formatErrorCell(s.err) + " | – | – | –"
 		case s.created > 0:
-			withPartitions = fmt.Sprintf("%s | %s | %s", formatDuration(s.created), formatCoreUsage(s.partitions.CPU, s.idleFor), formatMemoryCells(&s.partitions))
+			withPartitions = fmt.Sprintf("%s | %s | %s", formatDuration(s.created), formatCPUPercent(s.partitions.CPU, s.idleFor), formatMemoryCells(&s.partitions))
 		}
 		fmt.Fprintf(b, "| %s | %s | %s | %s |\n", name, formatDuration(s.start), idle, withPartitions)
 	}
@@ -225,7 +225,7 @@ func (f comparisonResults) writeRestartResults(b *strings.Builder) {
 	b.WriteString("\n")
 }
 
-// formatCoreUsage formats a CPU time as a share of one core.
-func formatCoreUsage(cpu, elapsed time.Duration) string {
+// formatCPUPercent formats a CPU time as a share of one core.
+func formatCPUPercent(cpu, elapsed time.Duration) string {
 	return fmt.Sprintf("%.2f %%", 100*divideOrZero(cpu.Seconds(), elapsed.Seconds()))
 }

@@ -65,7 +65,7 @@ func TestVerdicts(t *testing.T) {
 		"nothing promised":       {workloadPerformanceGoals{}, map[string]workloadResult{nameOurs: {Result: spent(0, 1)}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := workloadReportRow{workload{name: name, by: cpuPerGiB, want: tc.want}, tc.cells}.checkGoals()
+			got := workloadReportRow{workload{name: name, by: cpuPerGiB, want: tc.want}, tc.cells}.checkPerformanceGoals()
 			if len(got) != len(tc.met) {
 				t.Fatalf("%d verdicts %+v, want %d", len(got), got, len(tc.met))
 			}
@@ -122,10 +122,10 @@ func TestStandardError(t *testing.T) {
 		t.Errorf("standard error %v", got)
 	}
 	w := workload{by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.2}}
-	if resultsVaryTooMuch(workload{by: cpuPerGiB}, nameOurs, cells) {
+	if hasHighVariance(workload{by: cpuPerGiB}, nameOurs, cells) {
 		t.Error("a row without a target relative to the floor needs more runs")
 	}
-	if !resultsVaryTooMuch(w, nameOurs, cells) || resultsVaryTooMuch(w, nameApache, cells) || resultsVaryTooMuch(w, nameOurs, []workloadResult{run(100), run(101)}) {
+	if !hasHighVariance(w, nameOurs, cells) || hasHighVariance(w, nameApache, cells) || hasHighVariance(w, nameOurs, []workloadResult{run(100), run(101)}) {
 		t.Error("the wrong brokers need more runs")
 	}
 	c, peers := brokerComparison{runs: 3}, []*brokerProcess{{name: nameOurs}}
@@ -143,12 +143,12 @@ func TestCombine(t *testing.T) {
 		r.Latency.P99, r.Broker.AnonPeakBytes = p99, anon
 		return workloadResult{Result: r}
 	}
-	got := combineRuns([]workloadResult{run(3, 30, 1), run(1, 10, 9), {err: errors.New("no")}, run(2, 20, 5)}, cpuPerGiB)
+	got := sumSuccessfulRuns([]workloadResult{run(3, 30, 1), run(1, 10, 9), {err: errors.New("no")}, run(2, 20, 5)}, cpuPerGiB)
 	if got.Broker.CPU != 6 || got.Bytes != 3*gib || got.Records != 3_000_000 || got.Broker.AnonPeakBytes != 9 ||
 		got.Latency.P99 != 20 || got.failed != 1 || got.runs != 4 || got.RecordsPerSecond() != 1000 {
 		t.Errorf("%+v with %+v", got, got.Broker)
 	}
-	if got := combineRuns([]workloadResult{{err: errors.New("no")}}, cpuPerGiB); got.err == nil {
+	if got := sumSuccessfulRuns([]workloadResult{{err: errors.New("no")}}, cpuPerGiB); got.err == nil {
 		t.Error("a failed run is a result")
 	}
 }
@@ -167,7 +167,7 @@ func TestReport(t *testing.T) {
 		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it", count: 50, units: "things", want: restartPerformanceGoals{done: 2 * time.Second}}, map[string]restartResult{
 			nameOurs: {first: time.Second, done: 3 * time.Second}, nameApache: {err: errors.New("a|b")},
 		}}},
-		atRest:  map[string]*idleBrokerResult{nameBaseline: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
+		atRest:  map[string]*startupAndIdleResult{nameBaseline: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
 		machine: readMachineInfo(),
 	}
 	if err := f.writeReport(io.Discard); err != nil {
@@ -226,8 +226,8 @@ func TestAxis(t *testing.T) {
 	if a != (chartAxis{0.25, 8}) {
 		t.Errorf("axis %+v", a)
 	}
-	if a.position(0.25) != 0 || a.position(8) != plotWidth || a.position(1) != plotWidth*2/5.0 || a.position(0) != 0 {
-		t.Errorf("places %v %v %v", a.position(0.25), a.position(8), a.position(1))
+	if a.valueToX(0.25) != 0 || a.valueToX(8) != plotWidth || a.valueToX(1) != plotWidth*2/5.0 || a.valueToX(0) != 0 {
+		t.Errorf("places %v %v %v", a.valueToX(0.25), a.valueToX(8), a.valueToX(1))
 	}
 }
 
@@ -265,7 +265,7 @@ func TestCutShort(t *testing.T) {
 			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
 		}}},
 		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it"}, map[string]restartResult{nameOurs: {first: time.Second, done: 3 * time.Second}}}},
-		atRest:    map[string]*idleBrokerResult{nameBaseline: {}, nameOurs: {}},
+		atRest:    map[string]*startupAndIdleResult{nameBaseline: {}, nameOurs: {}},
 		machine:   readMachineInfo(),
 	}
 	var out strings.Builder

@@ -21,7 +21,7 @@ type restartBenchmark struct {
 	want  restartPerformanceGoals
 	limit time.Duration // Timeout of each phase except startup and shutdown.
 	takes func(name string) time.Duration
-	fill  func(ctx context.Context, p *brokerProcess) (restartFixture, error)
+	fill  func(ctx context.Context, p *brokerProcess) (restartBenchmarkHooks, error)
 }
 
 // restartPerformanceGoals holds Moldau's performance targets for a restart benchmark. A zero field sets
@@ -33,9 +33,9 @@ type restartPerformanceGoals struct {
 	residentBytes int64         // Peak of anonymous plus file-backed memory.
 }
 
-// restartFixture holds the functions that wait for, verify and delete the test data of a restart
+// restartBenchmarkHooks holds the functions that wait for, verify and delete the test data of a restart
 // benchmark.
-type restartFixture struct {
+type restartBenchmarkHooks struct {
 	// await waits until the restarted broker has finished the work being measured, such as loading
 	// offsets or compacting a log.
 	await func(ctx context.Context, p *brokerProcess) error
@@ -64,12 +64,12 @@ type restartReportRow struct {
 // consumer groups comes last, because the records of deleted groups stay in the log for a
 // while and would slow down the next startup.
 func (c brokerComparison) restartBenchmarks() []restartBenchmark {
-	rows := []restartBenchmark{compactionBenchmark(workloadScale(c.scale).scaledCount(10_000_000))}
+	rows := []restartBenchmark{newCompactionBenchmark(workloadScale(c.scale).scaledCount(10_000_000))}
 	if c.partitions > 0 {
-		rows = append(rows, manyPartitionsBenchmark(c.partitions))
+		rows = append(rows, newManyPartitionsBenchmark(c.partitions))
 	}
 	if c.groups > 0 {
-		rows = append(rows, manyGroupsBenchmark(c.groups))
+		rows = append(rows, newManyGroupsBenchmark(c.groups))
 	}
 	return slices.DeleteFunc(rows, func(r restartBenchmark) bool { return !containsSubstring(r.name, c.only) })
 }
@@ -102,11 +102,11 @@ func (c brokerComparison) runRestartBenchmark(ctx context.Context, r restartBenc
 }
 
 func (c brokerComparison) measureRestart(ctx context.Context, r restartBenchmark, p *brokerProcess) (found restartResult) {
-	if found.err = c.ensureRunning(ctx, p); found.err != nil {
+	if found.err = c.ensureBrokerRunning(ctx, p); found.err != nil {
 		return found
 	}
 	began := time.Now()
-	limited, cancel := p.contextUntilExit(ctx, r.limit)
+	limited, cancel := p.contextCanceledOnExit(ctx, r.limit)
 	given, err := r.fill(limited, p)
 	if given.remove != nil {
 		defer func() { c.removeTestData(ctx, p, given.remove) }()
@@ -129,7 +129,7 @@ func (c brokerComparison) measureRestart(ctx context.Context, r restartBenchmark
 
 // measureStartup starts the broker. It measures the time until the broker first responds, and the
 // time until the broker finishes the work that the benchmark waits for.
-func (found *restartResult) measureStartup(ctx context.Context, r restartBenchmark, p *brokerProcess, given restartFixture) error {
+func (found *restartResult) measureStartup(ctx context.Context, r restartBenchmark, p *brokerProcess, given restartBenchmarkHooks) error {
 	if err := p.startWithoutWaiting(); err != nil {
 		return err
 	}
@@ -139,12 +139,12 @@ func (found *restartResult) measureStartup(ctx context.Context, r restartBenchma
 	}
 	found.first, err = p.awaitFirstResponse(ctx)
 	if err == nil {
-		limited, cancel := p.contextUntilExit(ctx, r.limit)
+		limited, cancel := p.contextCanceledOnExit(ctx, r.limit)
 		err = preferContextCause(limited, given.await(limited, p))
 		found.done = time.Since(p.began)
 		cancel()
 	}
-	usage, gone := m.finish()
+	usage, gone := m.stopAndGetUsage()
 	if err := errors.Join(err, gone); err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (found *restartResult) measureStartup(ctx context.Context, r restartBenchma
 	if given.check == nil {
 		return nil
 	}
-	limited, cancel := p.contextUntilExit(ctx, r.limit)
+	limited, cancel := p.contextCanceledOnExit(ctx, r.limit)
 	defer cancel()
 	return preferContextCause(limited, given.check(limited, p))
 }
@@ -162,7 +162,7 @@ func (c brokerComparison) removeTestData(ctx context.Context, p *brokerProcess, 
 	if !p.isRunning() {
 		return
 	}
-	limited, cancel := p.contextUntilExit(context.WithoutCancel(ctx), removeLimit)
+	limited, cancel := p.contextCanceledOnExit(context.WithoutCancel(ctx), removeLimit)
 	defer cancel()
 	remove(limited)
 }
@@ -170,8 +170,8 @@ func (c brokerComparison) removeTestData(ctx context.Context, p *brokerProcess, 
 // removeLimit is the timeout for removing the test data.
 const removeLimit = time.Minute
 
-// checkGoals compares Moldau's result with its performance targets.
-func (r restartReportRow) checkGoals() []performanceGoalResult {
+// checkPerformanceGoals compares Moldau's result with its performance targets.
+func (r restartReportRow) checkPerformanceGoals() []performanceGoalResult {
 	found, there := r.found[nameOurs]
 	known := there && found.err == nil
 	var all []performanceGoalResult

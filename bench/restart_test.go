@@ -16,7 +16,7 @@ import (
 // again; and has what is missing noticed.
 func TestRestarts(t *testing.T) {
 	for name, r := range map[string]restartBenchmark{
-		"groups": manyGroupsBenchmark(25), "partitions": manyPartitionsBenchmark(25), "compaction": compactionBenchmark(2000),
+		"groups": newManyGroupsBenchmark(25), "partitions": newManyPartitionsBenchmark(25), "compaction": newCompactionBenchmark(2000),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -45,15 +45,15 @@ func TestRestarts(t *testing.T) {
 func TestGroupsThatAreNotTheirs(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", partitionsOfGroup))
 	p := &brokerProcess{addr: mb.Addr()}
-	g := groupsWithOffsets{topic: "orders", groups: []string{"a", "b"}}
-	if err := g.commitAllOffsets(t.Context(), p.asLoadTarget()); err != nil {
+	g := benchmarkConsumerGroups{topic: "orders", groups: []string{"a", "b"}}
+	if err := g.commitAllOffsets(t.Context(), p.asTargetBroker()); err != nil {
 		t.Fatal(err)
 	}
-	for name, g := range map[string]groupsWithOffsets{
+	for name, g := range map[string]benchmarkConsumerGroups{
 		"a group without offsets": {"orders", []string{"a", "b", "c"}},
 		"the offsets of another":  {"orders", []string{"b", "a"}},
 	} {
-		if _, wrong := errors.AsType[*wrongResponseError](g.awaitOffsets(t.Context(), p)); !wrong {
+		if _, wrong := errors.AsType[*invalidResponseError](g.awaitCommittedOffsets(t.Context(), p)); !wrong {
 			t.Errorf("%s: not noticed", name)
 		}
 	}
@@ -63,10 +63,10 @@ func TestPartitionsThatAreNotAsTheyWere(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 2))
 	p := &brokerProcess{addr: mb.Addr()}
 	c := benchmarkTopics{topics: []string{"orders"}, sizes: []int{2}}
-	if _, wrong := errors.AsType[*wrongResponseError](c.awaitEndOffsets(t.Context(), p)); !wrong {
+	if _, wrong := errors.AsType[*invalidResponseError](c.awaitEndOffsets(t.Context(), p)); !wrong {
 		t.Error("empty partitions are taken for those with a record")
 	}
-	if err := c.produceToEachPartition(t.Context(), p.asLoadTarget()); err != nil {
+	if err := c.produceToEachPartition(t.Context(), p.asTargetBroker()); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.awaitEndOffsets(t.Context(), p); err != nil {
@@ -79,7 +79,7 @@ func TestKeysThatAreNotCompacted(t *testing.T) {
 	dir := t.TempDir()
 	mb := brokertest.Start(t, brokertest.Dir(dir), brokertest.Config("log.cleaner.enable=false"))
 	p := &brokerProcess{addr: mb.Addr(), data: dir}
-	given, err := compactionBenchmark(500).fill(t.Context(), p)
+	given, err := newCompactionBenchmark(500).fill(t.Context(), p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func TestRestartVerdicts(t *testing.T) {
 		"only of others": {map[string]restartResult{nameApache: good}, []bool{false, false, false, false}},
 	} {
 		var met []bool
-		for _, v := range (restartReportRow{r, tc.found}).checkGoals() {
+		for _, v := range (restartReportRow{r, tc.found}).checkPerformanceGoals() {
 			met = append(met, v.ok)
 		}
 		if !slices.Equal(met, tc.met) {

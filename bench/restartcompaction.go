@@ -22,23 +22,23 @@ import (
 // for resizing that map, and 64 MiB for the rest of the broker.
 const compactionBytes = 256 << 20
 
-// compactionBenchmark returns a benchmark of log compaction. It writes n keys twice each, enables
+// newCompactionBenchmark returns a benchmark of log compaction. It writes n keys twice each, enables
 // compaction for the topic, and restarts the broker. It ends when the cleaner's checkpoint shows
 // that the log is compacted. Because the broker has just started, most of the measured memory is
 // used for compaction.
-func compactionBenchmark(n int64) restartBenchmark {
+func newCompactionBenchmark(n int64) restartBenchmark {
 	return restartBenchmark{
 		name: fmt.Sprintf("compaction of %s keys", formatMillions(n)), done: "compacted", count: n, units: "keys",
 		want:  restartPerformanceGoals{anonBytes: compactionBytes},
 		limit: compactionLimit,
-		fill: func(ctx context.Context, p *brokerProcess) (restartFixture, error) {
+		fill: func(ctx context.Context, p *brokerProcess) (restartBenchmarkHooks, error) {
 			return fillCompactionTopic(ctx, p, n)
 		},
 		takes: func(name string) time.Duration {
 			if name == nameApache {
-				return estimatedStartStopTime(name) + durationAtRate(float64(n), 60_000)
+				return estimatedStartStopTime(name) + timeToProcess(float64(n), 60_000)
 			}
-			return estimatedStartStopTime(name) + durationAtRate(float64(n), 100_000)
+			return estimatedStartStopTime(name) + timeToProcess(float64(n), 100_000)
 		},
 	}
 }
@@ -57,31 +57,31 @@ func formatMillions(n int64) string {
 	return strconv.FormatFloat(float64(n)/1e6, 'f', -1, 64) + " M"
 }
 
-// duplicateKeysTopic is a topic of one partition that has every key twice.
-type duplicateKeysTopic struct {
+// compactionTestTopic is a topic of one partition that has every key twice.
+type compactionTestTopic struct {
 	topic string
 	keys  int64
 	end   int64 // Where compaction ends: the active segment's base offset.
 }
 
-func fillCompactionTopic(ctx context.Context, p *brokerProcess, n int64) (restartFixture, error) {
-	t := p.asLoadTarget()
+func fillCompactionTopic(ctx context.Context, p *brokerProcess, n int64) (restartBenchmarkHooks, error) {
+	t := p.asTargetBroker()
 	if err := setCleanerBackoff(ctx, t, kadm.SetConfig); err != nil {
-		return restartFixture{}, err
+		return restartBenchmarkHooks{}, err
 	}
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
-		return restartFixture{}, err
+		return restartBenchmarkHooks{}, err
 	}
-	k := &duplicateKeysTopic{topic: topic, keys: n}
-	given := restartFixture{await: k.awaitCompaction, check: k.verifyCompacted, remove: func(ctx context.Context) {
+	k := &compactionTestTopic{topic: topic, keys: n}
+	given := restartBenchmarkHooks{await: k.awaitCompaction, check: k.verifyCompacted, remove: func(ctx context.Context) {
 		_ = setCleanerBackoff(ctx, t, kadm.DeleteConfig) // On failure, the cleaner just keeps polling more often.
 		remove()
 	}}
 	if err := k.produceEachKeyTwice(ctx, t); err != nil {
 		return given, err
 	}
-	return given, k.enableCompactionAndRoll(ctx, p)
+	return given, k.enableCompactionAndRollSegment(ctx, p)
 }
 
 // setCleanerBackoff sets log.cleaner.backoff.ms to 100 ms or resets it, depending on the given
@@ -111,7 +111,7 @@ const (
 )
 
 // recordKeyForIndex returns key number i. Its last 8 bytes hold i in binary, so that
-// duplicateKeysTopic.verifyCompacted can read the number back.
+// compactionTestTopic.verifyCompacted can read the number back.
 func recordKeyForIndex(i int64) []byte {
 	return binary.BigEndian.AppendUint64(fmt.Appendf(make([]byte, 0, keyBytes), "key-%04d", i%10_000), uint64(i))
 }
@@ -126,8 +126,8 @@ func shuffledIndex(i, n int64) int64 {
 }
 
 // produceEachKeyTwice writes all keys, and then all keys again in another order.
-func (k *duplicateKeysTopic) produceEachKeyTwice(ctx context.Context, t TargetBroker) error {
-	load := ProduceLoad{RecordBytes: versionBytes, Acks: -1, Count: 2 * k.keys}
+func (k *compactionTestTopic) produceEachKeyTwice(ctx context.Context, t TargetBroker) error {
+	load := ProduceConfig{RecordBytes: versionBytes, Acks: -1, Count: 2 * k.keys}
 	opts, err := load.clientOptions(k.topic)
 	if err != nil {
 		return err
@@ -164,10 +164,10 @@ func (k *duplicateKeysTopic) produceEachKeyTwice(ctx context.Context, t TargetBr
 	return context.Cause(ctx)
 }
 
-// enableCompactionAndRoll turns the topic into a compacted one and closes the segment with the last keys,
+// enableCompactionAndRollSegment turns the topic into a compacted one and closes the segment with the last keys,
 // because the cleaner does not touch the active segment.
-func (k *duplicateKeysTopic) enableCompactionAndRoll(ctx context.Context, p *brokerProcess) error {
-	cl, err := p.asLoadTarget().newClient(kgo.DefaultProduceTopic(k.topic))
+func (k *compactionTestTopic) enableCompactionAndRollSegment(ctx context.Context, p *brokerProcess) error {
+	cl, err := p.asTargetBroker().newClient(kgo.DefaultProduceTopic(k.topic))
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func lastSegmentBaseOffset(dir string) (int64, error) {
 }
 
 // awaitCompaction waits until the log cleaner's checkpoint shows that all keys are compacted.
-func (k *duplicateKeysTopic) awaitCompaction(ctx context.Context, p *brokerProcess) error {
+func (k *compactionTestTopic) awaitCompaction(ctx context.Context, p *brokerProcess) error {
 	return retryUntilSuccess(ctx, func() error {
 		cleaned, err := readCheckpointOffset(filepath.Join(p.data, "cleaner-offset-checkpoint"), k.topic)
 		if err == nil && cleaned < k.end {
@@ -237,8 +237,8 @@ func readCheckpointOffset(path, topic string) (int64, error) {
 }
 
 // verifyCompacted reads the compacted log. Each key must be there once, with its last value.
-func (k *duplicateKeysTopic) verifyCompacted(ctx context.Context, p *brokerProcess) error {
-	cl, err := p.asLoadTarget().newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{k.topic: {0: kgo.NewOffset().AtStart()}}))
+func (k *compactionTestTopic) verifyCompacted(ctx context.Context, p *brokerProcess) error {
+	cl, err := p.asTargetBroker().newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{k.topic: {0: kgo.NewOffset().AtStart()}}))
 	if err != nil {
 		return err
 	}

@@ -15,35 +15,35 @@ import (
 // partitionsOfGroup is the number of committed offsets of each group.
 const partitionsOfGroup = 10
 
-// manyGroupsBenchmark returns a restart benchmark with n consumer groups that have committed offsets.
+// newManyGroupsBenchmark returns a restart benchmark with n consumer groups that have committed offsets.
 // It ends when the broker has answered OffsetFetch for all groups.
-func manyGroupsBenchmark(n int) restartBenchmark {
+func newManyGroupsBenchmark(n int) restartBenchmark {
 	return restartBenchmark{
 		name: fmt.Sprintf("%d groups", n), done: "offsets of all groups",
 		want:  restartPerformanceGoals{done: 2 * time.Second},
 		limit: cellLimit,
-		fill: func(ctx context.Context, p *brokerProcess) (restartFixture, error) {
+		fill: func(ctx context.Context, p *brokerProcess) (restartBenchmarkHooks, error) {
 			return createGroupsWithOffsets(ctx, p, n)
 		},
 		takes: func(name string) time.Duration {
-			return estimatedStartStopTime(name) + durationAtRate(float64(n), 1500) // Committing and deleting.
+			return estimatedStartStopTime(name) + timeToProcess(float64(n), 1500) // Committing and deleting.
 		},
 	}
 }
 
-func createGroupsWithOffsets(ctx context.Context, p *brokerProcess, n int) (restartFixture, error) {
-	t := p.asLoadTarget()
+func createGroupsWithOffsets(ctx context.Context, p *brokerProcess, n int) (restartBenchmarkHooks, error) {
+	t := p.asTargetBroker()
 	t.Partitions = partitionsOfGroup
 	topic, remove, err := t.ensureTopic(ctx)
 	if err != nil {
-		return restartFixture{}, err
+		return restartBenchmarkHooks{}, err
 	}
-	g := groupsWithOffsets{topic: topic}
+	g := benchmarkConsumerGroups{topic: topic}
 	for i := range n {
 		g.groups = append(g.groups, fmt.Sprintf("%s-%05d", topic, i))
 	}
-	return restartFixture{
-		await: g.awaitOffsets,
+	return restartBenchmarkHooks{
+		await: g.awaitCommittedOffsets,
 		remove: func(ctx context.Context) {
 			g.deleteGroups(ctx, p)
 			remove()
@@ -51,8 +51,8 @@ func createGroupsWithOffsets(ctx context.Context, p *brokerProcess, n int) (rest
 	}, g.commitAllOffsets(ctx, t)
 }
 
-// groupsWithOffsets holds groups that have committed offsets for one topic.
-type groupsWithOffsets struct {
+// benchmarkConsumerGroups holds groups that have committed offsets for one topic.
+type benchmarkConsumerGroups struct {
 	topic  string
 	groups []string
 }
@@ -63,7 +63,7 @@ func expectedCommittedOffset(group int, partition int32) int64 {
 }
 
 // commitAllOffsets commits the offsets of all groups without joining the groups.
-func (g groupsWithOffsets) commitAllOffsets(ctx context.Context, t TargetBroker) error {
+func (g benchmarkConsumerGroups) commitAllOffsets(ctx context.Context, t TargetBroker) error {
 	cl, err := t.newClient()
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (g groupsWithOffsets) commitAllOffsets(ctx context.Context, t TargetBroker)
 	return err
 }
 
-func (g groupsWithOffsets) commitGroupOffsets(ctx context.Context, cl *kgo.Client, group int) error {
+func (g benchmarkConsumerGroups) commitGroupOffsets(ctx context.Context, cl *kgo.Client, group int) error {
 	var offsets kadm.Offsets
 	for p := range int32(partitionsOfGroup) {
 		offsets.AddOffset(g.topic, p, expectedCommittedOffset(group, p), -1)
@@ -101,9 +101,9 @@ func (g groupsWithOffsets) commitGroupOffsets(ctx context.Context, cl *kgo.Clien
 // groupsOfRequest is the number of groups in one request.
 const groupsOfRequest = 1000
 
-// awaitOffsets fetches the offsets of all groups until each group returns all of its offsets.
-func (g groupsWithOffsets) awaitOffsets(ctx context.Context, p *brokerProcess) error {
-	cl, err := p.asLoadTarget().newClient()
+// awaitCommittedOffsets fetches the offsets of all groups until each group returns all of its offsets.
+func (g benchmarkConsumerGroups) awaitCommittedOffsets(ctx context.Context, p *brokerProcess) error {
+	cl, err := p.asTargetBroker().newClient()
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (g groupsWithOffsets) awaitOffsets(ctx context.Context, p *brokerProcess) e
 
 // fetchOffsets fetches and verifies the committed offsets of a range of groups. It bypasses
 // franz-go's coordinator lookup, whose long retry backoff would distort the measured time.
-func (g groupsWithOffsets) fetchOffsets(ctx context.Context, cl *kgo.Client, from, upTo int) error {
+func (g benchmarkConsumerGroups) fetchOffsets(ctx context.Context, cl *kgo.Client, from, upTo int) error {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	for _, name := range g.groups[from:upTo] {
 		group := kmsg.NewOffsetFetchRequestGroup()
@@ -139,14 +139,14 @@ func (g groupsWithOffsets) fetchOffsets(ctx context.Context, cl *kgo.Client, fro
 			return err
 		}
 		if err := g.verifyOffsets(from+i, group); err != nil {
-			return &wrongResponseError{err}
+			return &invalidResponseError{err}
 		}
 	}
 	return nil
 }
 
 // verifyOffsets returns an error if a group lacks a committed offset.
-func (g groupsWithOffsets) verifyOffsets(i int, group kmsg.OffsetFetchResponseGroup) error {
+func (g benchmarkConsumerGroups) verifyOffsets(i int, group kmsg.OffsetFetchResponseGroup) error {
 	seen := 0
 	for _, topic := range group.Topics {
 		for _, p := range topic.Partitions {
@@ -165,8 +165,8 @@ func (g groupsWithOffsets) verifyOffsets(i int, group kmsg.OffsetFetchResponseGr
 	return nil
 }
 
-func (g groupsWithOffsets) deleteGroups(ctx context.Context, p *brokerProcess) {
-	cl, err := p.asLoadTarget().newClient()
+func (g benchmarkConsumerGroups) deleteGroups(ctx context.Context, p *brokerProcess) {
+	cl, err := p.asTargetBroker().newClient()
 	if err != nil {
 		return
 	}
@@ -176,11 +176,11 @@ func (g groupsWithOffsets) deleteGroups(ctx context.Context, p *brokerProcess) {
 	}
 }
 
-// wrongResponseError reports a response with incorrect contents. Retrying does not help.
-type wrongResponseError struct{ err error }
+// invalidResponseError reports a response with incorrect contents. Retrying does not help.
+type invalidResponseError struct{ err error }
 
-func (e *wrongResponseError) Error() string { return e.err.Error() }
-func (e *wrongResponseError) Unwrap() error { return e.err }
+func (e *invalidResponseError) Error() string { return e.err.Error() }
+func (e *invalidResponseError) Unwrap() error { return e.err }
 
 // retryUntilSuccess calls the given function every few milliseconds until it succeeds.
 func retryUntilSuccess(ctx context.Context, ask func() error) error {
@@ -188,7 +188,7 @@ func retryUntilSuccess(ctx context.Context, ask func() error) error {
 	defer again.Stop()
 	for {
 		err := ask()
-		if _, wrong := errors.AsType[*wrongResponseError](err); err == nil || wrong {
+		if _, wrong := errors.AsType[*invalidResponseError](err); err == nil || wrong {
 			return err
 		}
 		select {

@@ -21,9 +21,9 @@ type benchmarkTopics struct {
 	sizes  []int
 }
 
-// createTopicsWithPartitions creates topics with n partitions in total. On error it also returns the
+// createBenchmarkTopics creates topics with n partitions in total. On error it also returns the
 // topics created so far.
-func createTopicsWithPartitions(ctx context.Context, t TargetBroker, n int) (benchmarkTopics, error) {
+func createBenchmarkTopics(ctx context.Context, t TargetBroker, n int) (benchmarkTopics, error) {
 	var c benchmarkTopics
 	for left, topics := n, createdTopicCount; topics > 0; topics-- {
 		t.Partitions = left / topics
@@ -39,8 +39,8 @@ func createTopicsWithPartitions(ctx context.Context, t TargetBroker, n int) (ben
 	return c, nil
 }
 
-// newTopicDeleter returns a function that deletes the topics.
-func (c benchmarkTopics) newTopicDeleter(t TargetBroker) func(context.Context) {
+// cleanupFunc returns a function that deletes the topics.
+func (c benchmarkTopics) cleanupFunc(t TargetBroker) func(context.Context) {
 	return func(ctx context.Context) {
 		cl, err := t.newClient()
 		if err != nil {
@@ -53,26 +53,26 @@ func (c benchmarkTopics) newTopicDeleter(t TargetBroker) func(context.Context) {
 	}
 }
 
-// manyPartitionsBenchmark returns a restart benchmark with n partitions of one record each. It ends
+// newManyPartitionsBenchmark returns a restart benchmark with n partitions of one record each. It ends
 // when the broker has answered ListOffsets for all partitions.
-func manyPartitionsBenchmark(n int) restartBenchmark {
+func newManyPartitionsBenchmark(n int) restartBenchmark {
 	return restartBenchmark{
 		name: fmt.Sprintf("%d partitions with a record each", n), done: "offsets of all partitions",
 		want:  restartPerformanceGoals{first: time.Second, done: 5 * time.Second, residentBytes: 200 << 20},
 		limit: partitionsLimit,
-		fill: func(ctx context.Context, p *brokerProcess) (restartFixture, error) {
-			t := p.asLoadTarget()
-			c, err := createTopicsWithPartitions(ctx, t, n)
+		fill: func(ctx context.Context, p *brokerProcess) (restartBenchmarkHooks, error) {
+			t := p.asTargetBroker()
+			c, err := createBenchmarkTopics(ctx, t, n)
 			if err == nil {
 				err = c.produceToEachPartition(ctx, t)
 			}
-			return restartFixture{await: c.awaitEndOffsets, remove: c.newTopicDeleter(t)}, err
+			return restartBenchmarkHooks{await: c.awaitEndOffsets, remove: c.cleanupFunc(t)}, err
 		},
 		takes: func(name string) time.Duration {
 			if name == nameApache {
-				return estimatedStartStopTime(name) + durationAtRate(float64(n), 100)
+				return estimatedStartStopTime(name) + timeToProcess(float64(n), 100)
 			}
-			return estimatedStartStopTime(name) + durationAtRate(float64(n), 2000)
+			return estimatedStartStopTime(name) + timeToProcess(float64(n), 2000)
 		},
 	}
 }
@@ -104,7 +104,7 @@ func (c benchmarkTopics) produceToEachPartition(ctx context.Context, t TargetBro
 // awaitEndOffsets repeats ListOffsets until the broker has returned the end offset of every
 // partition.
 func (c benchmarkTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) error {
-	cl, err := p.asLoadTarget().newClient()
+	cl, err := p.asTargetBroker().newClient()
 	if err != nil {
 		return err
 	}
@@ -142,13 +142,13 @@ func (c benchmarkTopics) listEndOffsets(ctx context.Context, cl *kgo.Client, i i
 				return err
 			}
 			if p.Offset != 1 {
-				return &wrongResponseError{fmt.Errorf("partition %d of %s ends at %d and not at 1", p.Partition, topic.Topic, p.Offset)}
+				return &invalidResponseError{fmt.Errorf("partition %d of %s ends at %d and not at 1", p.Partition, topic.Topic, p.Offset)}
 			}
 			seen++
 		}
 	}
 	if seen != c.sizes[i] {
-		return &wrongResponseError{fmt.Errorf("ListOffsets answered for %d of %d partitions of %s", seen, c.sizes[i], c.topics[i])}
+		return &invalidResponseError{fmt.Errorf("ListOffsets answered for %d of %d partitions of %s", seen, c.sizes[i], c.topics[i])}
 	}
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// minRuns returns the minimum number of runs of a workload on the named broker.
-func (c brokerComparison) minRuns(w workload, name string) int {
+// minRunCount returns the minimum number of runs of a workload on the named broker.
+func (c brokerComparison) minRunCount(w workload, name string) int {
 	runs := max(c.runs, 1)
 	if w.runs > 0 {
 		runs = min(runs, w.runs)
@@ -21,8 +21,8 @@ func (c brokerComparison) minRuns(w workload, name string) int {
 // needsAnotherRun reports whether a broker needs run number n of a workload. The parameter cells holds the
 // results of the broker's earlier runs.
 func (c brokerComparison) needsAnotherRun(w workload, name string, cells []workloadResult, n int) bool {
-	least := c.minRuns(w, name)
-	return n < least || w.runs == 0 && n < mostRuns*least && resultsVaryTooMuch(w, name, cells)
+	least := c.minRunCount(w, name)
+	return n < least || w.runs == 0 && n < mostRuns*least && hasHighVariance(w, name, cells)
 }
 
 // anyBrokerNeedsRun reports whether the workload must run again on any broker. n is the index of
@@ -43,9 +43,9 @@ const (
 	foreignRuns = 3
 )
 
-// resultsVaryTooMuch reports whether a workload must be repeated because a broker's results still vary
+// hasHighVariance reports whether a workload must be repeated because a broker's results still vary
 // too much. This applies only to workloads with a CPU goal, and never to kfake or Apache Kafka.
-func resultsVaryTooMuch(w workload, name string, cells []workloadResult) bool {
+func hasHighVariance(w workload, name string, cells []workloadResult) bool {
 	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
 
@@ -70,16 +70,16 @@ func standardError(cells []workloadResult, by comparisonMetric) float64 {
 	return divideOrZero(math.Sqrt(squares/(n-1)/n), mean)
 }
 
-// hasFailedTwice reports whether a workload has failed twice on a broker. Such a workload is not
+// hasWorkloadFailedTwice reports whether a workload has failed twice on a broker. Such a workload is not
 // tried again, because each attempt may run until it times out.
-func hasFailedTwice(cells []workloadResult) bool {
+func hasWorkloadFailedTwice(cells []workloadResult) bool {
 	return len(cells) == 2 && cells[0].err != nil && cells[1].err != nil
 }
 
-// combineRuns returns the sum of all successful runs. CPU time for the same work varies by about 10
+// sumSuccessfulRuns returns the sum of all successful runs. CPU time for the same work varies by about 10
 // % between runs, so the sum of many short runs is more precise than the median of a few long runs.
-// Latencies cannot be added, so combineRuns copies them from the median run.
-func combineRuns(cells []workloadResult, by comparisonMetric) workloadResult {
+// Latencies cannot be added, so sumSuccessfulRuns copies them from the median run.
+func sumSuccessfulRuns(cells []workloadResult, by comparisonMetric) workloadResult {
 	all := medianRun(cells, by)
 	if all.err != nil {
 		return all

@@ -13,14 +13,14 @@ import (
 
 // securityBench compares the cost of TLS and of logins on this broker and on Apache Kafka.
 type securityBench struct {
-	sideBySideOptions
+	kafkaComparisonOptions
 	logins int
 
 	keystore string         // The PEM file with the key and the certificate of all nodes.
 	nodes    []*securedNode // Moldau, then Apache Kafka if it is measured.
 }
 
-func securityCommand() *cobra.Command {
+func newSecurityBenchCommand() *cobra.Command {
 	var b securityBench
 	cmd := &cobra.Command{
 		Use:    "security",
@@ -52,11 +52,11 @@ func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
 	if err := writeKeystore(b.keystore); err != nil {
 		return err
 	}
-	if err := b.startNode(ctx, "Moldau", "", moldauNodeCommand(b.moldau)); err != nil {
+	if err := b.startNode(ctx, "Moldau", "", moldauCommandBuilder(b.moldau)); err != nil {
 		return err
 	}
 	if b.apache != "" {
-		if err := b.startNode(ctx, nameApache, apacheSecuritySettings, apacheNodeCommand(b.apache)); err != nil {
+		if err := b.startNode(ctx, nameApache, apacheSecuritySettings, kafkaCommandBuilder(b.apache)); err != nil {
 			return err
 		}
 	}
@@ -84,8 +84,8 @@ func (b *securityBench) measureThroughput(ctx context.Context) ([]kafkaCompariso
 		}
 		rows := func(name string, pick func(produceConsumeResult) Result) []kafkaComparisonRow {
 			return []kafkaComparisonRow{
-				reportRowOfMedians(name+": rate", "%.0f MiB/s", runs, func(r produceConsumeResult) float64 { return pick(r).BytesPerSecond() / (1 << 20) }),
-				reportRowOfMedians(name+": CPU of the broker", "%.2f s/GiB", runs, func(r produceConsumeResult) float64 { return pick(r).CPUPerGiB() }),
+				newMedianReportRow(name+": rate", "%.0f MiB/s", runs, func(r produceConsumeResult) float64 { return pick(r).BytesPerSecond() / (1 << 20) }),
+				newMedianReportRow(name+": CPU of the broker", "%.2f s/GiB", runs, func(r produceConsumeResult) float64 { return pick(r).CPUPerGiB() }),
 			}
 		}
 		produce = append(produce, rows("produce, "+protocol, func(r produceConsumeResult) Result { return r.produced })...)
@@ -102,14 +102,14 @@ func (b *securityBench) produceAndConsume(ctx context.Context, t TargetBroker) (
 	}
 	defer remove()
 	t.Topic = topic
-	load := b.largeBatchProduceLoad()
+	load := b.largeBatchProduceConfig()
 	if err := warmPageCache(b.dir, load.Count<<10); err != nil {
 		return r, err
 	}
-	if r.produced, err = Produce(ctx, t, load); err != nil {
+	if r.produced, err = MeasureProduce(ctx, t, load); err != nil {
 		return r, err
 	}
-	r.consumed, err = Consume(ctx, t, ConsumeLoad{})
+	r.consumed, err = MeasureConsume(ctx, t, ConsumeConfig{})
 	return r, err
 }
 
@@ -118,7 +118,7 @@ func runLoadOnEachNode[R any](ctx context.Context, nodes []*securedNode, protoco
 	trials := make([]func() (R, error), len(nodes))
 	for i, n := range nodes {
 		trials[i] = func() (R, error) {
-			ctx, cancel := n.contextUntilExit(ctx, partLimit)
+			ctx, cancel := n.contextCanceledOnExit(ctx, partLimit)
 			defer cancel()
 			r, err := load(ctx, n.listeners[protocol])
 			if err != nil {
@@ -130,8 +130,8 @@ func runLoadOnEachNode[R any](ctx context.Context, nodes []*securedNode, protoco
 	return runTrialsInterleaved(trials)
 }
 
-// reportRowOfMedians returns a row with the median of a value over the runs of each node.
-func reportRowOfMedians[R any](name, format string, runs [][]R, value func(R) float64) kafkaComparisonRow {
+// newMedianReportRow returns a row with the median of a value over the runs of each node.
+func newMedianReportRow[R any](name, format string, runs [][]R, value func(R) float64) kafkaComparisonRow {
 	row := kafkaComparisonRow{name: name, format: format}
 	for _, results := range runs {
 		values := make([]float64, len(results))

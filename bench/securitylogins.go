@@ -32,8 +32,8 @@ func (b *securityBench) measureLogins(ctx context.Context) ([]kafkaComparisonRow
 		name := fmt.Sprintf("%d logins, %s: ", b.logins, protocol)
 		rows = append(rows,
 			kafkaComparisonRow{name + "slowest request of another client", "%.0f ms", slowest, []performanceGoal{{text: "≤ 100 ms", limit: 100}}},
-			reportRowOfMedians(name+"time until all are done", "%.2f s", runs, func(r Result) float64 { return r.Elapsed.Seconds() }),
-			reportRowOfMedians(name+"CPU of the broker", "%.2f s", runs, func(r Result) float64 { return r.Broker.CPU.Seconds() }))
+			newMedianReportRow(name+"time until all are done", "%.2f s", runs, func(r Result) float64 { return r.Elapsed.Seconds() }),
+			newMedianReportRow(name+"CPU of the broker", "%.2f s", runs, func(r Result) float64 { return r.Broker.CPU.Seconds() }))
 	}
 	return rows, nil
 }
@@ -41,7 +41,7 @@ func (b *securityBench) measureLogins(ctx context.Context) ([]kafkaComparisonRow
 // measureLatencyDuringLogins sends small requests while other clients log in. The result has the latency of
 // these requests, and the duration and CPU time of the logins.
 func (b *securityBench) measureLatencyDuringLogins(ctx context.Context, t TargetBroker) (Result, error) {
-	salted, err := saltLoginPassword()
+	salted, err := deriveSaltedPassword()
 	if err != nil {
 		return Result{}, err
 	}
@@ -91,7 +91,7 @@ func (b *securityBench) runLoginsInChildProcess(ctx context.Context, t TargetBro
 	return r, err
 }
 
-func loginsCommand() *cobra.Command {
+func newLoginLoadCommand() *cobra.Command {
 	var t TargetBroker
 	var count int
 	var caFile string
@@ -124,7 +124,7 @@ func loginsCommand() *cobra.Command {
 // logInClientsConcurrently makes count clients connect, log in and send one request. All connections stay open
 // until the last client is done.
 func logInClientsConcurrently(ctx context.Context, t TargetBroker, count int) (Result, error) {
-	salted, err := saltLoginPassword()
+	salted, err := deriveSaltedPassword()
 	if err != nil {
 		return Result{}, err
 	}
@@ -143,7 +143,7 @@ func logInClientsConcurrently(ctx context.Context, t TargetBroker, count int) (R
 // newLoginClient returns a client that logs in as loginUser. Its timeouts are long, because a JVM
 // that has just started is slow at TLS handshakes.
 func (t TargetBroker) newLoginClient(saltedPassword []byte) (*kgo.Client, error) {
-	return t.newClient(kgo.SASL(presaltedSCRAM{saltedPassword}), kgo.DisableClientMetrics(),
+	return t.newClient(kgo.SASL(precomputedSCRAMMechanism{saltedPassword}), kgo.DisableClientMetrics(),
 		kgo.DialTimeout(time.Minute), kgo.RequestTimeoutOverhead(time.Minute))
 }
 

@@ -65,7 +65,7 @@ func (b *securityBench) startNode(ctx context.Context, name, extraSettings strin
 		return err
 	}
 	target := func(addr string, config *tls.Config) TargetBroker {
-		t := n.asLoadTarget()
+		t := n.asTargetBroker()
 		t.Bootstrap, t.TLS = []string{addr}, config
 		return t
 	}
@@ -77,13 +77,13 @@ func (b *securityBench) startNode(ctx context.Context, name, extraSettings strin
 }
 
 func (n *securedNode) createUser(ctx context.Context) error {
-	cl, err := n.asLoadTarget().newClient()
+	cl, err := n.asTargetBroker().newClient()
 	if err != nil {
 		return err
 	}
 	adm := kadm.NewClient(cl)
 	defer adm.Close()
-	salted, err := saltLoginPassword()
+	salted, err := deriveSaltedPassword()
 	if err != nil {
 		return err
 	}

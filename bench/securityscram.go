@@ -20,24 +20,24 @@ const (
 	loginIterations = 4096
 )
 
-func saltLoginPassword() ([]byte, error) {
+func deriveSaltedPassword() ([]byte, error) {
 	return pbkdf2.Key(sha512.New, loginPassword, []byte(loginSalt), loginIterations, sha512.Size)
 }
 
-// presaltedSCRAM logs in as loginUser with SCRAM-SHA-512. The mechanism of franz-go salts the
+// precomputedSCRAMMechanism logs in as loginUser with SCRAM-SHA-512. The mechanism of franz-go salts the
 // password for every login, which is so slow that the logins would not reach the broker at once.
 // This one is only for benchmarks: its nonce is fixed, and it does not verify the broker.
-type presaltedSCRAM struct{ saltedPassword []byte }
+type precomputedSCRAMMechanism struct{ saltedPassword []byte }
 
 const scramClientFirst = "n=" + loginUser + ",r=nonce"
 
-func (presaltedSCRAM) Name() string { return "SCRAM-SHA-512" }
+func (precomputedSCRAMMechanism) Name() string { return "SCRAM-SHA-512" }
 
-func (s presaltedSCRAM) Authenticate(context.Context, string) (sasl.Session, []byte, error) {
+func (s precomputedSCRAMMechanism) Authenticate(context.Context, string) (sasl.Session, []byte, error) {
 	return s, []byte("n,," + scramClientFirst), nil
 }
 
-func (s presaltedSCRAM) Challenge(message []byte) (done bool, reply []byte, err error) {
+func (s precomputedSCRAMMechanism) Challenge(message []byte) (done bool, reply []byte, err error) {
 	if strings.HasPrefix(string(message), "v=") {
 		return true, nil, nil
 	}

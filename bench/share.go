@@ -31,14 +31,14 @@ const (
 	shareRunLimit     = 3 * time.Second
 )
 
-// shareBench compares share groups on this broker and on Apache Kafka.
-type shareBench struct {
-	sideBySideOptions
+// shareGroupBench compares share groups on this broker and on Apache Kafka.
+type shareGroupBench struct {
+	kafkaComparisonOptions
 	nodes []*brokerProcess // Moldau, then Apache Kafka if it is measured.
 }
 
-func shareCommand() *cobra.Command {
-	var b shareBench
+func newShareGroupBenchCommand() *cobra.Command {
+	var b shareGroupBench
 	cmd := &cobra.Command{
 		Use:    "share",
 		Hidden: true,
@@ -51,7 +51,7 @@ func shareCommand() *cobra.Command {
 }
 
 // run runs the benchmark. Missing a performance target is not an error.
-func (b *shareBench) run(ctx context.Context, out io.Writer) (err error) {
+func (b *shareGroupBench) run(ctx context.Context, out io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
 	machine := readMachineInfo()
@@ -64,15 +64,15 @@ func (b *shareBench) run(ctx context.Context, out io.Writer) (err error) {
 		}
 		err = errors.Join(err, os.RemoveAll(b.dir))
 	}()
-	if err := b.startNode(ctx, "Moldau", moldauNodeCommand(b.moldau)); err != nil {
+	if err := b.startNode(ctx, "Moldau", moldauCommandBuilder(b.moldau)); err != nil {
 		return err
 	}
 	if b.apache != "" {
-		if err := b.startNode(ctx, nameApache, apacheNodeCommand(b.apache)); err != nil {
+		if err := b.startNode(ctx, nameApache, kafkaCommandBuilder(b.apache)); err != nil {
 			return err
 		}
 	}
-	speed, err := b.measureSpeed(ctx)
+	speed, err := b.measureThroughputAndCPU(ctx)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (b *shareBench) run(ctx context.Context, out io.Writer) (err error) {
 	return b.writeReportSection(out, "Results", machine, append(speed, memory...))
 }
 
-func (b *shareBench) startNode(ctx context.Context, name string, command nodeCommandBuilder) error {
+func (b *shareGroupBench) startNode(ctx context.Context, name string, command nodeCommandBuilder) error {
 	addrs, err := freeAddrs(2)
 	if err != nil {
 		return err
@@ -98,14 +98,14 @@ func (b *shareBench) startNode(ctx context.Context, name string, command nodeCom
 }
 
 // fillTopics creates and fills one topic on each node.
-func (b *shareBench) fillTopics(ctx context.Context, partitions int, load ProduceLoad) (targets []TargetBroker, err error) {
+func (b *shareGroupBench) fillTopics(ctx context.Context, partitions int, load ProduceConfig) (targets []TargetBroker, err error) {
 	for _, n := range b.nodes {
-		t := n.asLoadTarget()
+		t := n.asTargetBroker()
 		t.Partitions = partitions
 		if t.Topic, _, err = t.ensureTopic(ctx); err != nil { // The topic is removed with the node's directory.
 			return nil, err
 		}
-		if _, err := Produce(ctx, t, load); err != nil {
+		if _, err := MeasureProduce(ctx, t, load); err != nil {
 			return nil, fmt.Errorf("%s: %w", n.name, err)
 		}
 		targets = append(targets, t)
@@ -113,15 +113,15 @@ func (b *shareBench) fillTopics(ctx context.Context, partitions int, load Produc
 	return targets, nil
 }
 
-func (b *shareBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRow, err error) {
+func (b *shareGroupBench) measureThroughputAndCPU(ctx context.Context) (rows []kafkaComparisonRow, err error) {
 	// The topic gets 16 partitions because record locks are limited per partition. That is enough for
 	// all 64 members to hold a full fetch response at once.
 	records := int64(b.scale * 4e6)
-	targets, err := b.fillTopics(ctx, 16, ProduceLoad{RecordBytes: 100, BatchBytes: 16 << 10, Acks: -1, Count: records})
+	targets, err := b.fillTopics(ctx, 16, ProduceConfig{RecordBytes: 100, BatchBytes: 16 << 10, Acks: -1, Count: records})
 	if err != nil {
 		return nil, err
 	}
-	load := shareLoad{members: 64, records: records, timeLimit: time.Duration(b.scale * float64(shareRunLimit)), acknowledge: true}
+	load := shareGroupWorkload{members: 64, records: records, timeLimit: time.Duration(b.scale * float64(shareRunLimit)), acknowledge: true}
 	if rows, err = b.warmUpBrokers(ctx, targets, load); err != nil {
 		return nil, err
 	}
@@ -136,9 +136,9 @@ func (b *shareBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRo
 			return nil, err
 		}
 		name := fmt.Sprintf("group of %d: ", members)
-		cpu := reportCPUPerRecord(name, runs)
+		cpu := newCPUPerRecordRow(name, runs)
 		cpu.goals = []performanceGoal{{text: "at most half of Apache Kafka's", limit: 0.5, ofApache: true}}
-		rows = append(rows, reportRowOfMedians(name+"acquired and acknowledged", "%.0f records/s", runs, Result.RecordsPerSecond), cpu)
+		rows = append(rows, newMedianReportRow(name+"acquired and acknowledged", "%.0f records/s", runs, Result.RecordsPerSecond), cpu)
 	}
 	return rows, nil
 }
@@ -146,7 +146,7 @@ func (b *shareBench) measureSpeed(ctx context.Context) (rows []kafkaComparisonRo
 // warmUpBrokers runs a load repeatedly on each broker, so that Kafka's JVM compiles its code before
 // the measurement. It returns one report row per warm-up stage, to show whether the CPU time per
 // record is still falling.
-func (b *shareBench) warmUpBrokers(ctx context.Context, targets []TargetBroker, load shareLoad) (rows []kafkaComparisonRow, err error) {
+func (b *shareGroupBench) warmUpBrokers(ctx context.Context, targets []TargetBroker, load shareGroupWorkload) (rows []kafkaComparisonRow, err error) {
 	stageEnd := time.Now()
 	for stage := range shareWarmUpStages {
 		stageEnd = stageEnd.Add(time.Duration(b.scale * float64(shareWarmUpTime/shareWarmUpStages)))
@@ -160,22 +160,22 @@ func (b *shareBench) warmUpBrokers(ctx context.Context, targets []TargetBroker, 
 				runs[i] = append(runs[i], r)
 			}
 		}
-		rows = append(rows, reportCPUPerRecord(fmt.Sprintf("warm-up, stage %d of %d: ", stage+1, shareWarmUpStages), runs))
+		rows = append(rows, newCPUPerRecordRow(fmt.Sprintf("warm-up, stage %d of %d: ", stage+1, shareWarmUpStages), runs))
 	}
 	return rows, nil
 }
 
-func reportCPUPerRecord(namePrefix string, runs [][]Result) kafkaComparisonRow {
-	return reportRowOfMedians(namePrefix+"CPU of the broker", "%.0f ns/record", runs, func(r Result) float64 { return float64(r.CPUPerRecord()) })
+func newCPUPerRecordRow(namePrefix string, runs [][]Result) kafkaComparisonRow {
+	return newMedianReportRow(namePrefix+"CPU of the broker", "%.0f ns/record", runs, func(r Result) float64 { return float64(r.CPUPerRecord()) })
 }
 
-func (b *shareBench) measureMemory(ctx context.Context) ([]kafkaComparisonRow, error) {
+func (b *shareGroupBench) measureMemory(ctx context.Context) ([]kafkaComparisonRow, error) {
 	partitions := max(1, int(min(b.scale, 1)*1000))
 	// No lock expires within the time limit. With only one member, Apache Kafka would need twice as long.
-	load := shareLoad{members: min(partitions, 50), records: int64(partitions) * 2000, timeLimit: 50 * time.Second}
+	load := shareGroupWorkload{members: min(partitions, 50), records: int64(partitions) * 2000, timeLimit: 50 * time.Second}
 	// The producer's warm-up already writes one record to each partition, so subtract these records
 	// from the count.
-	targets, err := b.fillTopics(ctx, partitions, ProduceLoad{RecordBytes: 10, BatchBytes: 2 << 10, Acks: -1, Count: load.records - int64(partitions)})
+	targets, err := b.fillTopics(ctx, partitions, ProduceConfig{RecordBytes: 10, BatchBytes: 2 << 10, Acks: -1, Count: load.records - int64(partitions)})
 	if err != nil {
 		return nil, err
 	}

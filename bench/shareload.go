@@ -13,22 +13,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// shareLoad consumes a filled topic on a single broker with a new share group. The members do not
+// shareGroupWorkload consumes a filled topic on a single broker with a new share group. The members do not
 // decode the records, so that the broker limits the rate.
-type shareLoad struct {
+type shareGroupWorkload struct {
 	members     int
 	records     int64 // A run ends after this many records, or after timeLimit.
 	timeLimit   time.Duration
 	acknowledge bool // If it is false, the records stay in flight.
 }
 
-func (l shareLoad) run(ctx context.Context, t TargetBroker) (Result, error) {
+func (l shareGroupWorkload) run(ctx context.Context, t TargetBroker) (Result, error) {
 	group := rand.Text()
 	topicID, err := createShareGroup(ctx, t, group)
 	if err != nil {
 		return Result{}, fmt.Errorf("%v did not create a share group: %w", t.Bootstrap, err)
 	}
-	members := make([]shareMember, l.members)
+	members := make([]shareGroupMember, l.members)
 	for i := range members {
 		cl, err := t.newClient()
 		if err != nil {
@@ -39,7 +39,7 @@ func (l shareLoad) run(ctx context.Context, t TargetBroker) (Result, error) {
 		for p := i % t.Partitions; p < t.Partitions; p += l.members {
 			topic.Partitions = append(topic.Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: int32(p)})
 		}
-		members[i] = shareMember{broker: cl.SeedBrokers()[0], next: kmsg.ShareFetchRequest{
+		members[i] = shareGroupMember{broker: cl.SeedBrokers()[0], next: kmsg.ShareFetchRequest{
 			GroupID: &group, MemberID: new(rand.Text()), Topics: []kmsg.ShareFetchRequestTopic{topic},
 			MaxWaitMillis: 10, MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: 500, BatchSize: 500,
 		}}
@@ -93,8 +93,8 @@ func createShareGroup(ctx context.Context, t TargetBroker, group string) (topicI
 	return topicID, kerr.ErrorForCode(code)
 }
 
-// shareMember is one share session. Only one goroutine may use it.
-type shareMember struct {
+// shareGroupMember is one share session. Only one goroutine may use it.
+type shareGroupMember struct {
 	broker       *kgo.Broker
 	next         kmsg.ShareFetchRequest
 	lastAcquired int64 // The number of records that the last response acquired.
@@ -102,7 +102,7 @@ type shareMember struct {
 
 // fetch sends one ShareFetch request. If acknowledge is true, the next call acknowledges the
 // records that this call has acquired.
-func (m *shareMember) fetch(ctx context.Context, acknowledge bool) error {
+func (m *shareGroupMember) fetch(ctx context.Context, acknowledge bool) error {
 	resp, err := m.next.RequestWith(ctx, m.broker)
 	if err != nil {
 		return err

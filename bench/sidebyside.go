@@ -11,13 +11,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// sideBySideOptions holds the flags of the commands that compare this broker with Apache Kafka.
-type sideBySideOptions struct {
+// kafkaComparisonOptions holds the flags of the commands that compare this broker with Apache Kafka.
+type kafkaComparisonOptions struct {
 	scale                               float64
 	moldau, apache, dir, report, commit string
 }
 
-func (o *sideBySideOptions) addFlags(cmd *cobra.Command) {
+func (o *kafkaComparisonOptions) addFlags(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.Float64Var(&o.scale, "scale", 1, "a factor for the length of each run that measures speed")
 	set.StringVar(&o.moldau, "moldau", "bin/moldau", "the `program` of this broker")
@@ -27,14 +27,14 @@ func (o *sideBySideOptions) addFlags(cmd *cobra.Command) {
 	set.StringVar(&o.commit, "commit", "unknown", "the commit that the report names")
 }
 
-// largeBatchProduceLoad returns the load used to measure CPU time: half a GiB in large batches.
-func (o *sideBySideOptions) largeBatchProduceLoad() ProduceLoad {
-	return ProduceLoad{RecordBytes: 1024, Acks: -1, Count: int64(o.scale * (512 << 10))}
+// largeBatchProduceConfig returns the load used to measure CPU time: half a GiB in large batches.
+func (o *kafkaComparisonOptions) largeBatchProduceConfig() ProduceConfig {
+	return ProduceConfig{RecordBytes: 1024, Acks: -1, Count: int64(o.scale * (512 << 10))}
 }
 
 // writeReportSection prints a table of results and writes it to the report file, if there is one. The
 // caller must collect the machine information before the benchmark starts.
-func (o *sideBySideOptions) writeReportSection(out io.Writer, title string, m machineInfo, figures []kafkaComparisonRow) error {
+func (o *kafkaComparisonOptions) writeReportSection(out io.Writer, title string, m machineInfo, figures []kafkaComparisonRow) error {
 	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
 		o.commit, m.when.Format(time.DateTime), o.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatKafkaComparisonTable(figures))
 	fmt.Fprint(out, setMarkdownSection("", title, body))

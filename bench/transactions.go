@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// TransactionLoad configures the transaction benchmark, MeasureTransactions.
-type TransactionLoad struct {
+// TransactionConfig configures the transaction benchmark, MeasureTransactions.
+type TransactionConfig struct {
 	// RecordBytes is the size of each value; there is no key.
 	RecordBytes int
 	// Records is the number of records in a transaction.
@@ -26,7 +26,7 @@ type TransactionLoad struct {
 
 // MeasureTransactions commits transactions. The latency is the time from the first record of a
 // transaction until its commit is acknowledged.
-func MeasureTransactions(ctx context.Context, t TargetBroker, load TransactionLoad) (Result, error) {
+func MeasureTransactions(ctx context.Context, t TargetBroker, load TransactionConfig) (Result, error) {
 	if load.RecordBytes <= 0 || load.Records <= 0 || load.Count <= 0 && load.CPU <= 0 {
 		return Result{}, errors.New("a load needs a record size, records and a count above zero")
 	}
@@ -77,7 +77,7 @@ func MeasureTransactions(ctx context.Context, t TargetBroker, load TransactionLo
 }
 
 // runTransaction runs one transaction with records for one partition.
-func (load TransactionLoad) runTransaction(ctx context.Context, cl *kgo.Client, values [][]byte, partition int) error {
+func (load TransactionConfig) runTransaction(ctx context.Context, cl *kgo.Client, values [][]byte, partition int) error {
 	if err := cl.BeginTransaction(); err != nil {
 		return err
 	}

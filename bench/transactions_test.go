@@ -13,7 +13,7 @@ import (
 func TestTransact(t *testing.T) {
 	mb := brokertest.Start(t, brokertest.Topic("orders", 2))
 	target := TargetBroker{Bootstrap: mb.Addrs(), Topic: "orders"}
-	load := TransactionLoad{RecordBytes: 50, Records: 7, Producers: 2, Count: 11}
+	load := TransactionConfig{RecordBytes: 50, Records: 7, Producers: 2, Count: 11}
 	r, err := MeasureTransactions(t.Context(), target, load)
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestTransact(t *testing.T) {
 	if seen[0]+seen[1] != want || seen[0]%load.Records != 0 || seen[0] == 0 || seen[1] == 0 {
 		t.Errorf("records by partition: %v, want %d in whole transactions", seen, want)
 	}
-	if _, err := MeasureTransactions(t.Context(), target, TransactionLoad{RecordBytes: 50, Records: 7}); err == nil {
+	if _, err := MeasureTransactions(t.Context(), target, TransactionConfig{RecordBytes: 50, Records: 7}); err == nil {
 		t.Error("no transactions are a load")
 	}
 }

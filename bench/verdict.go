@@ -34,9 +34,9 @@ func (m comparisonMetric) formatValue(r Result) string {
 	panic(fmt.Sprintf("BUG: measure %d", m))
 }
 
-// ratioToBaseline returns the named broker's measured value divided by the baseline server's. It returns
+// ratioToMinimalServer returns the named broker's measured value divided by the baseline server's. It returns
 // false if either value is unknown.
-func (r workloadReportRow) ratioToBaseline(name string) (float64, bool) {
+func (r workloadReportRow) ratioToMinimalServer(name string) (float64, bool) {
 	return r.ratioBetweenBrokers(name, nameBaseline, r.by.valueFromResult)
 }
 
@@ -59,8 +59,8 @@ type performanceGoalResult struct {
 	ok      bool
 }
 
-// checkGoals compares Moldau's result for a workload with its performance targets.
-func (r workloadReportRow) checkGoals() []performanceGoalResult {
+// checkPerformanceGoals compares Moldau's result for a workload with its performance targets.
+func (r workloadReportRow) checkPerformanceGoals() []performanceGoalResult {
 	var found []performanceGoalResult
 	add := func(promise string, value float64, unit string, known, ok bool) {
 		v := performanceGoalResult{what: r.name, promise: promise, found: fmt.Sprintf("%.2f%s", value, unit), ok: known && ok}
@@ -70,7 +70,7 @@ func (r workloadReportRow) checkGoals() []performanceGoalResult {
 		found = append(found, v)
 	}
 	if limit := r.want.cpuToFloor; limit > 0 {
-		x, known := r.ratioToBaseline(nameOurs)
+		x, known := r.ratioToMinimalServer(nameOurs)
 		add(fmt.Sprintf("CPU ≤ %.1f × floor", limit), x, " ×", known, x <= limit)
 	}
 	if limit := r.want.rateToFloor; limit > 0 {
@@ -122,7 +122,7 @@ const (
 	idleCoreTarget  = 0.001
 )
 
-func (s idleBrokerResult) checkGoals() []performanceGoalResult {
+func (s startupAndIdleResult) checkPerformanceGoals() []performanceGoalResult {
 	idle := s.idle.AnonPeakBytes + s.idle.FilePeakBytes
 	core := divideOrZero(s.idle.CPU.Seconds(), s.idleFor.Seconds())
 	all := []performanceGoalResult{

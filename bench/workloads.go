@@ -73,68 +73,68 @@ func (s workloadScale) scaledDuration(n float64) time.Duration {
 	return max(time.Duration(float64(s)*n*float64(time.Second)), 3*time.Second)
 }
 
-// cpuLimitedRunTimeEstimator returns a function that estimates how long a benchmark run takes. The
+// newRunDurationEstimator returns a function that estimates how long a benchmark run takes. The
 // estimate is the run's CPU time budget divided by share, the broker's expected CPU utilization (1
 // means one busy core).
-func cpuLimitedRunTimeEstimator(share float64) func(workloadScale) time.Duration {
+func newRunDurationEstimator(share float64) func(workloadScale) time.Duration {
 	return func(s workloadScale) time.Duration { return time.Duration(float64(s.cpuTimePerRun()) / share) }
 }
 
-// produceWorkload is a workload that produces as fast as possible.
-func produceWorkload(name string, want workloadPerformanceGoals, load ProduceLoad, partitions int) workload {
+// newProduceWorkload is a workload that produces as fast as possible.
+func newProduceWorkload(name string, want workloadPerformanceGoals, load ProduceConfig, partitions int) workload {
 	share := 0.6
 	if load.Compression != "" {
 		share = 0.12 // The client compresses.
 	}
 	return workload{
-		name: name, by: cpuPerGiB, want: want, writes: 3 * gib, takes: cpuLimitedRunTimeEstimator(share),
+		name: name, by: cpuPerGiB, want: want, writes: 3 * gib, takes: newRunDurationEstimator(share),
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			t.Partitions = partitions
 			load := load
 			load.CPU = s.cpuTimePerRun()
-			return Produce(ctx, t, load)
+			return MeasureProduce(ctx, t, load)
 		},
 	}
 }
 
-// singleRecordWorkload is a workload of requests with one record each.
-func singleRecordWorkload(name string, want workloadPerformanceGoals, connections int, configs map[string]string) workload {
+// newSingleRecordWorkload is a workload of requests with one record each.
+func newSingleRecordWorkload(name string, want workloadPerformanceGoals, connections int, configs map[string]string) workload {
 	return workload{
-		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: cpuLimitedRunTimeEstimator(0.6),
+		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: newRunDurationEstimator(0.6),
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			t.TopicConfigs = maps.Clone(t.TopicConfigs)
 			maps.Copy(t.TopicConfigs, configs)
-			return Produce(ctx, t, ProduceLoad{
+			return MeasureProduce(ctx, t, ProduceConfig{
 				RecordBytes: 1 << 10, Acks: -1, OneByOne: true, Connections: connections, CPU: s.cpuTimePerRun(),
 			})
 		},
 	}
 }
 
-// consumeWorkload is a workload of consumers that read a topic again and again.
-func consumeWorkload(name string, want workloadPerformanceGoals, recordBytes, consumers int) workload {
+// newConsumeWorkload is a workload of consumers that read a topic again and again.
+func newConsumeWorkload(name string, want workloadPerformanceGoals, recordBytes, consumers int) workload {
 	return workload{
-		name: name, by: cpuPerGiB, want: want, writes: gib / 2, takes: cpuLimitedRunTimeEstimator(0.25),
+		name: name, by: cpuPerGiB, want: want, writes: gib / 2, takes: newRunDurationEstimator(0.25),
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
-			return Consume(ctx, t, ConsumeLoad{
+			return MeasureConsume(ctx, t, ConsumeConfig{
 				Consumers: consumers,
 				CPU:       s.cpuTimePerRun(),
-				Fill:      ProduceLoad{RecordBytes: recordBytes, Acks: -1, Count: s.scaledBytes(gib/2) / int64(recordBytes)},
+				Fill:      ProduceConfig{RecordBytes: recordBytes, Acks: -1, Count: s.scaledBytes(gib/2) / int64(recordBytes)},
 			})
 		},
 	}
 }
 
-// largeTopicWorkload returns a workload that reads a large topic once. The workload's name includes
+// newLargeTopicWorkload returns a workload that reads a large topic once. The workload's name includes
 // the topic size, because the goal for the broker's memory use is defined for a specific size.
-func largeTopicWorkload(s workloadScale) workload {
+func newLargeTopicWorkload(s workloadScale) workload {
 	const bytes, recordBytes = 10 * gib, 10 << 10
 	return workload{
 		name: fmt.Sprintf("consume %s of 10 KiB, once", formatBytes(s.scaledBytes(bytes))), by: cpuPerGiB, runs: 1, writes: bytes,
 		want:  workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20},
-		takes: func(s workloadScale) time.Duration { return durationAtRate(float64(s.scaledBytes(bytes)), 190<<20) },
+		takes: func(s workloadScale) time.Duration { return timeToProcess(float64(s.scaledBytes(bytes)), 190<<20) },
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
-			return Consume(ctx, t, ConsumeLoad{Fill: ProduceLoad{RecordBytes: recordBytes, Acks: -1, Count: s.scaledBytes(bytes) / recordBytes}})
+			return MeasureConsume(ctx, t, ConsumeConfig{Fill: ProduceConfig{RecordBytes: recordBytes, Acks: -1, Count: s.scaledBytes(bytes) / recordBytes}})
 		},
 	}
 }
@@ -142,16 +142,16 @@ func largeTopicWorkload(s workloadScale) workload {
 // recordsOfTransaction is the number of records in each transaction.
 const recordsOfTransaction = 100
 
-// transactionWorkload is a workload of transactions.
-func transactionWorkload(name string, producers int) workload {
+// newTransactionWorkload is a workload of transactions.
+func newTransactionWorkload(name string, producers int) workload {
 	return workload{
 		name: name, by: cpuPerRecord, want: workloadPerformanceGoals{notSlower: []string{nameApache}},
-		takes: cpuLimitedRunTimeEstimator(0.5), writes: gib / 2,
+		takes: newRunDurationEstimator(0.5), writes: gib / 2,
 		transactions: recordsOfTransaction,
 		// The baseline server does not support transactions.
 		except: []string{nameBaseline},
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
-			return MeasureTransactions(ctx, t, TransactionLoad{
+			return MeasureTransactions(ctx, t, TransactionConfig{
 				RecordBytes: 1 << 10, Records: recordsOfTransaction, Producers: producers, CPU: s.cpuTimePerRun(),
 			})
 		},
@@ -165,38 +165,38 @@ func allWorkloads(s workloadScale) []workload {
 	packed := workloadPerformanceGoals{below: []string{nameApache}}
 	read := workloadPerformanceGoals{cpuToFloor: 1.2, below: []string{nameKfake, nameApache}}
 	small := workloadPerformanceGoals{cpuToFloor: 1.5}
-	all := func(size int) ProduceLoad { return ProduceLoad{RecordBytes: size, Acks: -1} }
-	with := func(load ProduceLoad, change func(*ProduceLoad)) ProduceLoad { change(&load); return load }
+	all := func(size int) ProduceConfig { return ProduceConfig{RecordBytes: size, Acks: -1} }
+	with := func(load ProduceConfig, change func(*ProduceConfig)) ProduceConfig { change(&load); return load }
 	rows := []workload{
-		produceWorkload("produce 100 B", plain, all(100), 1),
-		produceWorkload("produce 1 KiB", plain, all(kib), 1),
-		produceWorkload("produce 10 KiB", plain, all(10*kib), 1),
-		produceWorkload("produce 1 KiB, acks 1", plain, with(all(kib), func(l *ProduceLoad) { l.Acks = 1 }), 1),
-		produceWorkload("produce 1 KiB, 100 partitions", plain, all(kib), 100),
-		produceWorkload("produce 1 KiB, 8 connections", plain, with(all(kib), func(l *ProduceLoad) { l.Connections = 8 }), 8),
-		produceWorkload("produce 1 KiB, 64 connections", plain, with(all(kib), func(l *ProduceLoad) { l.Connections = 64 }), 8),
-		produceWorkload("produce 1 KiB, lz4", packed, with(all(kib), func(l *ProduceLoad) { l.Compression = "lz4" }), 1),
-		produceWorkload("produce 1 KiB, zstd", packed, with(all(kib), func(l *ProduceLoad) { l.Compression = "zstd" }), 1),
-		singleRecordWorkload("one record a request", small, 1, nil),
-		singleRecordWorkload("one record a request, 8 connections", small, 8, nil),
-		singleRecordWorkload("one record a request, 64 connections", small, 64, nil),
-		singleRecordWorkload("flush.messages=1, 1 connection", workloadPerformanceGoals{}, 1, map[string]string{"flush.messages": "1"}),
-		singleRecordWorkload("flush.messages=1, 64 connections", workloadPerformanceGoals{}, 64, map[string]string{"flush.messages": "1"}),
-		consumeWorkload("consume 100 B", read, 100, 1),
-		consumeWorkload("consume 1 KiB", read, kib, 1),
-		consumeWorkload("consume 10 KiB", read, 10*kib, 1),
-		consumeWorkload("consume 1 KiB, 8 consumers", read, kib, 8),
-		transactionWorkload("transactions of 100 records", 1),
-		transactionWorkload("transactions of 100 records, 4 producers", 4),
+		newProduceWorkload("produce 100 B", plain, all(100), 1),
+		newProduceWorkload("produce 1 KiB", plain, all(kib), 1),
+		newProduceWorkload("produce 10 KiB", plain, all(10*kib), 1),
+		newProduceWorkload("produce 1 KiB, acks 1", plain, with(all(kib), func(l *ProduceConfig) { l.Acks = 1 }), 1),
+		newProduceWorkload("produce 1 KiB, 100 partitions", plain, all(kib), 100),
+		newProduceWorkload("produce 1 KiB, 8 connections", plain, with(all(kib), func(l *ProduceConfig) { l.Connections = 8 }), 8),
+		newProduceWorkload("produce 1 KiB, 64 connections", plain, with(all(kib), func(l *ProduceConfig) { l.Connections = 64 }), 8),
+		newProduceWorkload("produce 1 KiB, lz4", packed, with(all(kib), func(l *ProduceConfig) { l.Compression = "lz4" }), 1),
+		newProduceWorkload("produce 1 KiB, zstd", packed, with(all(kib), func(l *ProduceConfig) { l.Compression = "zstd" }), 1),
+		newSingleRecordWorkload("one record a request", small, 1, nil),
+		newSingleRecordWorkload("one record a request, 8 connections", small, 8, nil),
+		newSingleRecordWorkload("one record a request, 64 connections", small, 64, nil),
+		newSingleRecordWorkload("flush.messages=1, 1 connection", workloadPerformanceGoals{}, 1, map[string]string{"flush.messages": "1"}),
+		newSingleRecordWorkload("flush.messages=1, 64 connections", workloadPerformanceGoals{}, 64, map[string]string{"flush.messages": "1"}),
+		newConsumeWorkload("consume 100 B", read, 100, 1),
+		newConsumeWorkload("consume 1 KiB", read, kib, 1),
+		newConsumeWorkload("consume 10 KiB", read, 10*kib, 1),
+		newConsumeWorkload("consume 1 KiB, 8 consumers", read, kib, 8),
+		newTransactionWorkload("transactions of 100 records", 1),
+		newTransactionWorkload("transactions of 100 records, 4 producers", 4),
 		{
 			name: "end to end, 1,000 a second", by: latencyP99, runs: 3, want: workloadPerformanceGoals{below: []string{nameApache}},
 			takes: func(s workloadScale) time.Duration { return s.scaledDuration(12) + 2*warmUp },
 			play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
-				return MeasureEndToEndLatency(ctx, t, EndToEndLoad{RecordBytes: kib, RatePerSecond: 1000, Duration: s.scaledDuration(12), Acks: -1})
+				return MeasureEndToEndLatency(ctx, t, EndToEndLatencyConfig{RecordBytes: kib, RatePerSecond: 1000, Duration: s.scaledDuration(12), Acks: -1})
 			},
 		},
 	}
-	long := largeTopicWorkload(s)
+	long := newLargeTopicWorkload(s)
 	rows = append(rows, long)
 	for i := range rows {
 		switch rows[i].name {

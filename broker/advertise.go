@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/api"
 )
 
-// logListeners logs, for each listener, its bind address, its advertised address, and which
+// logListenerAddresses logs, for each listener, its bind address, its advertised address, and which
 // clients can reach the advertised address.
-func (r *runningNode) logListeners() {
+func (r *runningNode) logListenerAddresses() {
 	for _, l := range r.settings.listeners {
 		bind := l.BindAddress()
 		if addr := r.ListenerAddr(l.Name); addr != nil {
@@ -56,9 +56,9 @@ func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
 }
 
-// advertisedLoopbackWarner logs a warning, once per listener, when a loopback address is advertised to
+// loopbackAddressWarner logs a warning, once per listener, when a loopback address is advertised to
 // a client on another machine. Its methods may be called concurrently.
-type advertisedLoopbackWarner struct {
+type loopbackAddressWarner struct {
 	log       *slog.Logger
 	listeners []listener
 
@@ -75,7 +75,7 @@ type advertisedLoopbackWarner struct {
 //
 // It logs nothing if the client's address looks like the gateway of a container network. Such a
 // client runs on the container's host, where a loopback address does reach a published port.
-func (m *advertisedLoopbackWarner) warnOncePerListener(c *api.Conn, host string) {
+func (m *loopbackAddressWarner) warnOncePerListener(c *api.Conn, host string) {
 	peer, err := netip.ParseAddrPort(c.Peer.String())
 	if err != nil {
 		return
@@ -99,7 +99,7 @@ func (m *advertisedLoopbackWarner) warnOncePerListener(c *api.Conn, host string)
 
 // suggestAdvertisedListeners returns a suggested value for advertised.listeners that uses the address that the
 // client connected to.
-func (m *advertisedLoopbackWarner) suggestAdvertisedListeners(c *api.Conn) string {
+func (m *loopbackAddressWarner) suggestAdvertisedListeners(c *api.Conn) string {
 	var out []string
 	for _, l := range m.listeners {
 		told, _ := l.advertisedAddress()

@@ -31,10 +31,10 @@ func (r *runningNode) autoCreateTopic(ctx context.Context, topic string, send ap
 	t.ReplicationFactor = int16(r.settings.values.Int("default.replication.factor"))
 	for _, c := range []*shardedCoordinator{r.groups.shardedCoordinator, r.txns.shardedCoordinator, r.shareCoordinator.shardedCoordinator} {
 		if c.topic.Topic == topic {
-			t = c.topicToCreate()
+			t = c.internalTopicSpec()
 		}
 	}
-	return createTopicWithSender(ctx, r.control, t, send)
+	return createTopicUsingSender(ctx, r.control, t, send)
 }
 
 // recentTopicDeletions remembers each deleted topic for the duration recreateDelay. It is safe for

@@ -93,7 +93,7 @@ func New(cfg Config) (*Broker, error) {
 		return nil, err
 	}
 	b := &Broker{cfg: cfg, settings: s, log: cfg.Logger, ready: make(chan struct{})}
-	b.setPhase(admin.Starting, "not started")
+	b.setHealthState(admin.Starting, "not started")
 	return b, nil
 }
 
@@ -134,7 +134,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		b.log.Warn("setting has no effect", slog.String("setting", w.Name), slog.String("reason", w.Reason))
 	}
 	r := &runningNode{Broker: b, fatal: make(chan error, 1)}
-	r.setPhase(admin.Starting, "the check of its settings")
+	r.setHealthState(admin.Starting, "the check of its settings")
 	if err := r.openAdminListener(); err != nil {
 		return err
 	}
@@ -181,7 +181,7 @@ type runningNode struct {
 	// controllers is the server for the controller listeners, or nil if the node has none.
 	controllers *server.Server
 	metrics     *server.Metrics // Shared by the client and controller servers.
-	clientEnv   *api.Env        // The handler of the client listeners.
+	clientEnv   *api.HandlerEnv // The handler of the client listeners.
 	// connSettings has the newest settings that limit client connections.
 	connSettings map[string]string
 
@@ -189,12 +189,12 @@ type runningNode struct {
 
 	neighbours *interBrokerClients
 	lagClients *interBrokerClients // For scrapes, which must not delay transactions. May be nil.
-	fetchers   *replication.Fetchers
+	fetchers   *replication.FetcherManager
 	proposals  *replication.ISRChangeSender
 
-	adminRouter      *admin.Router // Nil without an admin listener.
-	metricsNode      *metrics.Node // Nil until the admin listener serves metrics.
-	replicasCaughtUp atomic.Bool   // A health check has seen all replicas in sync since the start.
+	adminRouter      *admin.Router     // Nil without an admin listener.
+	metricsNode      *metrics.Exporter // Nil until the admin listener serves metrics.
+	replicasCaughtUp atomic.Bool       // A health check has seen all replicas in sync since the start.
 
 	sharePartitions *share.Manager
 	// deadLetterClients has its own connections, so that a slow topic does not delay transaction markers.
@@ -215,11 +215,11 @@ type runningNode struct {
 
 // openDataDirectory opens the data directory. It checks the ports first, so that the directory stays
 // untouched if a port is in use.
-func (r *runningNode) openDataDirectory(f initialQuorum) error {
+func (r *runningNode) openDataDirectory(f quorumBootstrapConfig) error {
 	if err := r.checkPortsFree(); err != nil {
 		return err
 	}
-	r.setPhase(admin.Starting, "opening the data directory")
+	r.setHealthState(admin.Starting, "opening the data directory")
 	store, meta, err := openOrFormatDataDirectory(r.cfg, r.settings, f, logstore.Options{
 		Dir: r.settings.dir, FS: r.cfg.FS, Logger: r.log,
 		Metrics:               logstore.NewMetrics(r.cfg.Metrics),
@@ -267,7 +267,7 @@ func (r *runningNode) run(ctx context.Context) error {
 	r.abort = abort
 	steps := []func(context.Context) error{r.generateCertificate, r.startController, r.setUpAndRegisterBroker, r.loadReplicas, r.joinCluster, r.startServingClients}
 	if !r.settings.roles.Broker {
-		steps = []func(context.Context) error{r.generateCertificate, r.startController, r.serveControllerOnly}
+		steps = []func(context.Context) error{r.generateCertificate, r.startController, r.finishControllerOnlyStartup}
 	}
 	for _, step := range steps {
 		if err := step(starting); err != nil {
@@ -285,23 +285,23 @@ func (r *runningNode) run(ctx context.Context) error {
 	}
 }
 
-// serveControllerOnly finishes the startup of a node that has only the controller role.
-func (r *runningNode) serveControllerOnly(context.Context) error {
+// finishControllerOnlyStartup finishes the startup of a node that has only the controller role.
+func (r *runningNode) finishControllerOnlyStartup(context.Context) error {
 	ctx, stop := context.WithCancel(context.Background())
 	r.loops.stop = stop
 	r.loops.Go(func() { r.metadataSnapshotLoop(ctx) })
 	r.serveMetricsAndConsole()
-	r.setPhase(admin.Running, "")
-	r.logKafkaStartupLines()
+	r.setHealthState(admin.Running, "")
+	r.logKafkaStyleStartupMessages()
 	close(r.ready)
 	return nil
 }
 
 // startController starts the metadata quorum and the controller.
 func (r *runningNode) startController(ctx context.Context) error {
-	r.setPhase(admin.Starting, "the metadata log")
+	r.setHealthState(admin.Starting, "the metadata log")
 	var err error
-	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), func() bool { return r.otherControllerHasMetadata(ctx) }); err != nil {
+	if r.control, err = newControlPlane(r.settings, r.store, r.meta, r.cfg, r.peerConnectionOptions(), func() bool { return r.anyOtherControllerHasMetadata(ctx) }); err != nil {
 		return err
 	}
 	if err := r.openControllerListeners(); err != nil {
@@ -332,7 +332,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 		err = r.checkVotersMatchQuorum(ctx)
 	}
 	if err == nil && r.settings.isSingleNode() {
-		err = r.control.restoreTopics(ctx, r.store, r.meta,
+		err = r.control.restoreLostTopics(ctx, r.store, r.meta,
 			offsetsTopicCreateRequest(r.settings), txnStateTopicCreateRequest(r.settings), shareStateTopicCreateRequest(r.settings))
 	}
 	if errors.Is(err, errNoMetadata) || errors.Is(err, quorum.ErrStopped) {
@@ -343,7 +343,7 @@ func (r *runningNode) startController(ctx context.Context) error {
 	}
 	if len(r.settings.controllers) > 0 {
 		r.quorum.Go(func() { r.keepControllerRegistered(qctx) })
-		r.quorum.Go(func() { r.keepVoterEndpointsCurrent(qctx) })
+		r.quorum.Go(func() { r.updateVoterEndpointsLoop(qctx) })
 	}
 	return nil
 }
@@ -372,9 +372,9 @@ func (r *runningNode) preferFatalError(err error) error {
 // the controller. It then waits until the broker has caught up with the metadata log, because old
 // metadata may omit replicas that are now assigned to this broker.
 func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
-	r.setPhase(admin.Starting, "the controller")
+	r.setHealthState(admin.Starting, "the controller")
 	r.createReplicasAndCoordinators()
-	r.setUpSharePartitions()
+	r.setUpSharePartitionManager()
 	r.setUpTelemetry()
 	srv, err := r.newClientServer()
 	if err != nil {
@@ -407,12 +407,12 @@ func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 func (r *runningNode) createReplicasAndCoordinators() {
 	r.groups = newGroupCoordinator(r.settings, r.control, r.cfg)
 	r.ids = api.NewProducerIDManager(r.allocateProducerIDs)
-	r.txns = newTxnCoordinator(r.settings, r.control, r.cfg, r.ids.NextRange, r.writeTxnMarkers)
+	r.txns = newTxnCoordinator(r.settings, r.control, r.cfg, r.ids.NextIDRange, r.writeTxnMarkers)
 	r.setUpShareCoordinator()
 	r.setUpReplication()
 	r.replicas = replica.New(replica.Options{
 		Store: r.store, NodeID: r.meta.NodeID, Logger: r.log,
-		Timing: replica.Timeouts{
+		Timing: replica.ReplicationTimeouts{
 			LagTime: r.settings.values.DurationFromMillis("replica.lag.time.max.ms"),
 			Backoff: r.settings.values.DurationFromMillis("replica.fetch.backoff.ms"),
 		},
@@ -433,7 +433,7 @@ func (r *runningNode) createReplicasAndCoordinators() {
 
 // loadReplicas opens the logs that the metadata assigns to this broker.
 func (r *runningNode) loadReplicas(ctx context.Context) error {
-	r.setPhase(admin.Recovery, "loading logs")
+	r.setHealthState(admin.Recovery, "loading logs")
 	im := r.control.startTrackingAppliedOffset()
 	r.loaded = true
 	r.updateFetcherEndpoints(im)
@@ -446,7 +446,7 @@ func (r *runningNode) loadReplicas(ctx context.Context) error {
 // joinCluster applies the metadata. It then waits until the controller has unfenced this broker and
 // the coordinators have loaded their state.
 func (r *runningNode) joinCluster(ctx context.Context) error {
-	r.setPhase(admin.Recovery, "the controller")
+	r.setHealthState(admin.Recovery, "the controller")
 	r.applyMetadataImages()
 	lctx, stop := context.WithCancel(context.Background())
 	next := r.loops.stop
@@ -474,8 +474,8 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 	r.loops.Go(func() { r.replicas.Run(lctx) })
 	r.loops.Go(func() { r.runLogCleaner(lctx) })
 	r.loops.Go(func() { r.metadataSnapshotLoop(lctx) })
-	r.setPhase(admin.Recovery, "groups and transactions")
-	if err := r.replicas.AwaitFlushes(ctx); err != nil {
+	r.setHealthState(admin.Recovery, "groups and transactions")
+	if err := r.replicas.WaitForBackgroundFlushes(ctx); err != nil {
 		return err // Serving now would hide records after the last checkpoint.
 	}
 	if err := r.groups.runtime.WaitUntilLoaded(ctx); err != nil {
@@ -488,24 +488,24 @@ func (r *runningNode) joinCluster(ctx context.Context) error {
 // broker is ready.
 func (r *runningNode) startServingClients(ctx context.Context) error {
 	r.createConfiguredTopics(ctx)
-	r.warnConfiguredUsersDiffer(ctx)
+	r.warnIfConfiguredUsersDiffer(ctx)
 	if err := r.openListeners(); err != nil {
 		return err
 	}
 	r.serveMetricsAndConsole()
-	r.setPhase(admin.Running, "")
+	r.setHealthState(admin.Running, "")
 	r.mu.Lock()
 	r.mu.serving = r
 	r.mu.Unlock()
-	r.logListeners()
-	r.logKafkaStartupLines()
+	r.logListenerAddresses()
+	r.logKafkaStyleStartupMessages()
 	close(r.ready)
 	return nil
 }
 
-// logKafkaStartupLines logs the lines with which Kafka reports its start, because test harnesses wait
+// logKafkaStyleStartupMessages logs the lines with which Kafka reports its start, because test harnesses wait
 // for them.
-func (r *runningNode) logKafkaStartupLines() {
+func (r *runningNode) logKafkaStyleStartupMessages() {
 	id := r.meta.NodeID
 	say := func(line, logger string) {
 		r.log.Info(line, slog.String("logger", logger)) //nolint:sloglint // Kafka's own words.
@@ -540,7 +540,7 @@ func (r *runningNode) applyMetadataImages() {
 		r.groups.countPartitions(im)
 		r.txns.countPartitions(im)
 		r.shareCoordinator.countPartitions(im)
-		if d := im.Delta(); d.Full || len(d.Brokers) > 0 {
+		if d := im.DeltaFromPreviousImage(); d.Full || len(d.Brokers) > 0 {
 			r.updateFetcherEndpoints(im)
 		}
 		// Only StaleMetadataImageError is fatal. Any other error affects a single partition: the error is
@@ -576,7 +576,7 @@ func (r *runningNode) metadataSnapshotLoop(ctx context.Context) {
 
 // snapshotMetadataIfDue writes a snapshot if one is due. It logs the first failure, not each attempt.
 func (r *runningNode) snapshotMetadataIfDue(ctx context.Context, now time.Time, every snapshotThresholds, failing bool) bool {
-	err := r.control.maybeSnapshot(ctx, now, every)
+	err := r.control.writeSnapshotIfDue(ctx, now, every)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil && !failing:

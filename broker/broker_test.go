@@ -30,7 +30,7 @@ type world struct {
 	*Broker
 	t    *testing.T
 	net  *memnet.Network
-	disk *vfs.Mem
+	disk *vfs.MemFS
 	log  *logLines
 	stop context.CancelFunc
 	done chan error
@@ -39,19 +39,19 @@ type world struct {
 const memAddr = "127.0.0.1:9092"
 
 // start runs a broker until the test's end or end.
-func start(t *testing.T, disk *vfs.Mem, settings map[string]string) *world {
+func start(t *testing.T, disk *vfs.MemFS, settings map[string]string) *world {
 	t.Helper()
 	return startOn(t, memnet.New(), disk, settings)
 }
 
 // startOn is start on a network where the broker's clients may be already.
-func startOn(t *testing.T, net *memnet.Network, disk *vfs.Mem, settings map[string]string) *world {
+func startOn(t *testing.T, net *memnet.Network, disk *vfs.MemFS, settings map[string]string) *world {
 	t.Helper()
 	return startWith(t, net, disk, disk, settings)
 }
 
 // startWith is startOn with another way to the disk, such as one with faults.
-func startWith(t *testing.T, net *memnet.Network, disk *vfs.Mem, fsys vfs.FS, settings map[string]string) *world {
+func startWith(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) *world {
 	t.Helper()
 	w, err := tryStart(t, net, disk, fsys, settings)
 	if err != nil {
@@ -61,7 +61,7 @@ func startWith(t *testing.T, net *memnet.Network, disk *vfs.Mem, fsys vfs.FS, se
 }
 
 // tryStart is startWith for a broker that may not start. It waits a minute.
-func tryStart(t *testing.T, net *memnet.Network, disk *vfs.Mem, fsys vfs.FS, settings map[string]string) (*world, error) {
+func tryStart(t *testing.T, net *memnet.Network, disk *vfs.MemFS, fsys vfs.FS, settings map[string]string) (*world, error) {
 	t.Helper()
 	w := &world{t: t, net: net, disk: disk, log: &logLines{}, done: make(chan error, 1)}
 	all := map[string]string{"offsets.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"}
@@ -234,7 +234,7 @@ func TestRestart(t *testing.T) {
 				if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				var after *vfs.Mem
+				var after *vfs.MemFS
 				if tc.clean {
 					cl.Close()
 					w.end()
@@ -360,7 +360,7 @@ func TestDamagedMetaProperties(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = tryStart(t, memnet.New(), disk, disk, nil)
-		if _, ok := errors.AsType[*quorum.LogOfOtherNodeError](err); !ok {
+		if _, ok := errors.AsType[*quorum.LogOwnerMismatchError](err); !ok {
 			t.Errorf("another directory id: %v, want a *quorum.ForeignLogError", err)
 		}
 		text += directory + "\n"
@@ -415,7 +415,7 @@ func askRaw(t *testing.T, w *world, req kmsg.Request) kmsg.Response {
 	if again := resp.AppendTo(nil); !bytes.Equal(wire, again) {
 		t.Errorf("%s: the answer is %x, of which the version has %x", name, wire, again)
 	}
-	for _, field := range api.UnknownServerErrorFields(resp) {
+	for _, field := range api.FindUnknownServerErrors(resp) {
 		t.Errorf("%s: UNKNOWN_SERVER_ERROR in %s", name, field)
 	}
 	return resp

@@ -18,7 +18,7 @@ const quorumPatience = 5 * time.Second
 
 // warnNoQuorum logs why startup is still waiting for the controller quorum.
 func (r *runningNode) warnNoQuorum() {
-	st, others := r.control.node.Status(), slog.Any("controllers", r.settings.otherControllers())
+	st, others := r.control.node.Status(), slog.Any("controllers", r.settings.otherControllerEndpoints())
 	switch {
 	case r.settings.isSingleNode(): // A single node is just replaying a long log.
 	case st.CatchingUp && st.Epoch > 0:
@@ -46,8 +46,8 @@ func (r *runningNode) checkVoterAddressUnused(ctx context.Context) error {
 	return nil
 }
 
-// otherControllerHasMetadata reports whether another controller answers and has metadata records.
-func (r *runningNode) otherControllerHasMetadata(ctx context.Context) bool {
+// anyOtherControllerHasMetadata reports whether another controller answers and has metadata records.
+func (r *runningNode) anyOtherControllerHasMetadata(ctx context.Context) bool {
 	_, answers := r.fetchControllerIdentities(ctx)
 	for _, a := range answers {
 		if a.HasLog {
@@ -88,7 +88,7 @@ func (r *runningNode) checkStaticVoters(ctx context.Context) error {
 		resp, err := r.control.remote.DoWithoutRetry(try, req)
 		cancel()
 		if err == nil {
-			if leader, theirs := leaderAndVotersFromResponse(resp.(*kmsg.DescribeQuorumResponse)); slices.Equal(theirs, r.control.voters()) {
+			if leader, theirs := leaderAndVotersFromResponse(resp.(*kmsg.DescribeQuorumResponse)); slices.Equal(theirs, r.control.voterIDs()) {
 				return nil
 			} else if theirs != nil {
 				return &SettingError{

@@ -55,7 +55,7 @@ func (r *runningNode) serverMetrics() *server.Metrics {
 	if r.metrics == nil {
 		r.metrics = server.NewMetrics(r.cfg.Metrics)
 		if r.settings.admin != "" {
-			r.metrics.Requests = new(instrument.Requests)
+			r.metrics.Requests = new(instrument.RequestMetrics)
 		}
 	}
 	return r.metrics
@@ -94,4 +94,4 @@ func (r *runningNode) clientRequestHandler(buffers *protocol.BufferPool) server.
 	return r.cfg.Wrap(r.clientEnv)
 }
 
-var _ server.Handler = (*api.Env)(nil)
+var _ server.Handler = (*api.HandlerEnv)(nil)

@@ -230,10 +230,10 @@ func (s *settings) kraftConfig(meta logstore.MetaProperties) kraft.Config {
 	return c
 }
 
-// isThisNode reports whether an address from controller.quorum.bootstrap.servers is this node's own
+// isOwnControllerAddress reports whether an address from controller.quorum.bootstrap.servers is this node's own
 // controller listener. A loopback host also matches, because Kafka's sample server.properties uses
 // localhost in that setting.
-func (s *settings) isThisNode(server string) bool {
+func (s *settings) isOwnControllerAddress(server string) bool {
 	host, port, _ := net.SplitHostPort(server)
 	if !slices.ContainsFunc(s.controllers, func(l listener) bool { return strconv.Itoa(cmp.Or(l.AdvertisedPort, l.Port)) == port }) {
 		return false

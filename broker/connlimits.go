@@ -20,7 +20,7 @@ const hostLookupTimeout = 2 * time.Second
 
 // updateConnLimits applies the dynamic settings that limit client connections, if they have changed.
 func (r *runningNode) updateConnLimits(im *controller.Image) {
-	layers := layeredBrokerSettings(r.settings.static, im, r.meta.NodeID)
+	layers := staticAndDynamicSettings(r.settings.static, im, r.meta.NodeID)
 	values := connLimitSettings(layers.Static, layers.ClusterDefault, layers.Broker)
 	if maps.Equal(values, r.connSettings) {
 		return
@@ -71,8 +71,8 @@ func parseConnLimits(ctx context.Context, values map[string]string, listeners []
 	}
 	for _, l := range listeners {
 		limits.PerListener[l.Name] = server.ListenerLimits{
-			MaxConnections: parse(l.prefixedSettingName("max.connections"), noConnections),
-			AcceptRate:     parse(l.prefixedSettingName("max.connection.creation.rate"), lowestRate),
+			MaxConnections: parse(l.perListenerSettingName("max.connections"), noConnections),
+			AcceptRate:     parse(l.perListenerSettingName("max.connection.creation.rate"), lowestRate),
 		}
 	}
 	limits.PerIPOverrides, err = parsePerIPLimits(ctx, values["max.connections.per.ip.overrides"])

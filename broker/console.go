@@ -38,11 +38,11 @@ type ConsoleNode struct {
 // TrafficSample holds a node's totals BytesIn, RecordsIn and BytesOut at the time At.
 type TrafficSample = replica.TrafficSample
 
-// chooseConsoleListener selects the listener that the console connects to. If none is configured,
+// chooseWebConsoleListener selects the listener that the console connects to. If none is configured,
 // it picks the most secure listener, so that users cannot bypass authentication through the
 // console. Among plaintext listeners, it prefers the inter-broker listener, because this node can
 // reach its addresses.
-func (s *settings) chooseConsoleListener() error {
+func (s *settings) chooseWebConsoleListener() error {
 	name := s.values(config.ConsoleListener)
 	if len(s.listeners) == 0 {
 		return nil
@@ -61,13 +61,13 @@ func (s *settings) chooseConsoleListener() error {
 	return nil
 }
 
-// newConsole returns the handler of /console, or nil if this node has no console.
-func (r *runningNode) newConsole() http.Handler {
+// newWebConsole returns the handler of /console, or nil if this node has no console.
+func (r *runningNode) newWebConsole() http.Handler {
 	if r.cfg.Console == nil || len(r.settings.listeners) == 0 || r.settings.values(config.ConsoleMode) == "off" {
 		return nil
 	}
 	node := ConsoleNode{
-		ID: r.settings.nodeID, Settings: r.settings.values, Logger: r.log, Address: r.consoleAddress, Dial: r.dialForConsole,
+		ID: r.settings.nodeID, Settings: r.settings.values, Logger: r.log, Address: r.webConsoleBootstrapAddress, Dial: r.dialBrokerForWebConsole,
 		Traffic: r.replicas.TrafficHistory, IsLocalRequest: admin.IsLocalRequest,
 	}
 	if sasl := r.security.SASLConfig(r.settings.console.Name); sasl != nil {
@@ -76,8 +76,8 @@ func (r *runningNode) newConsole() http.Handler {
 	return r.cfg.Console(node)
 }
 
-// consoleAddress returns the address at which this process reaches its own listener.
-func (r *runningNode) consoleAddress() (string, error) {
+// webConsoleBootstrapAddress returns the address at which this process reaches its own listener.
+func (r *runningNode) webConsoleBootstrapAddress() (string, error) {
 	bound := r.ListenerAddr(r.settings.console.Name)
 	if bound == nil {
 		return "", errors.New("this node does not serve clients yet")
@@ -89,11 +89,11 @@ func (r *runningNode) consoleAddress() (string, error) {
 	return net.JoinHostPort(host, port), err
 }
 
-// dialForConsole connects to a broker. It replaces this node's advertised address by the bound address,
+// dialBrokerForWebConsole connects to a broker. It replaces this node's advertised address by the bound address,
 // because a container often cannot reach the address that it advertises.
-func (r *runningNode) dialForConsole(ctx context.Context, network, address string) (net.Conn, error) {
+func (r *runningNode) dialBrokerForWebConsole(ctx context.Context, network, address string) (net.Conn, error) {
 	l := r.settings.console
-	own, err := r.consoleAddress()
+	own, err := r.webConsoleBootstrapAddress()
 	if err != nil {
 		return nil, err
 	}

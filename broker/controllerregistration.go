@@ -89,10 +89,10 @@ func (r *runningNode) controllerRegistrationRequest() *kmsg.ControllerRegistrati
 	return req
 }
 
-// keepVoterEndpointsCurrent sends this controller's endpoints to the quorum's leader whenever the voter
+// updateVoterEndpointsLoop sends this controller's endpoints to the quorum's leader whenever the voter
 // set has other endpoints for it, for example after the controller has moved to another host
 // (KIP-853). It returns when ctx is done. A leader updates its own entry when it is elected.
-func (r *runningNode) keepVoterEndpointsCurrent(ctx context.Context) {
+func (r *runningNode) updateVoterEndpointsLoop(ctx context.Context) {
 	own := r.settings.kraftConfig(r.meta).Endpoints
 	req := kmsg.NewPtrUpdateRaftVoterRequest()
 	req.ClusterID, req.VoterID, req.VoterDirectoryID = &r.meta.ClusterID, r.meta.NodeID, r.meta.DirectoryID

@@ -57,13 +57,13 @@ var errNoImage = errors.New("this node has not read the metadata of the cluster 
 
 // controllerHandler answers the requests on controller listeners.
 type controllerHandler struct {
-	env     *api.Env
+	env     *api.HandlerEnv
 	control *controlPlane
 }
 
 // Serve implements server.Handler. Until this node has a metadata image, it serves only the
 // requests that do not need metadata.
-func (h *controllerHandler) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (h *controllerHandler) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	if h.control.image.Load() == nil {
 		switch kmsg.Key(call.Key) {
 		case kmsg.ApiVersions, kmsg.Vote, kmsg.BeginQuorumEpoch, kmsg.EndQuorumEpoch, kmsg.Fetch, kmsg.FetchSnapshot,

@@ -41,7 +41,7 @@ type controlPlane struct {
 	peers       peer.Options   // For connections to controllers.
 	quotas      *quota.Manager // Has the quotas of the newest image.
 	deletions   recentTopicDeletions
-	activity    metrics.MetadataActivity
+	activity    metrics.MetadataStats
 	// othersHaveLog asks the other controllers whether they have metadata records.
 	othersHaveLog func() bool
 	// published is signaled when a new metadata image is available.
@@ -84,7 +84,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 	}
 	c.mu.moved = make(chan struct{})
 	c.mu.applied = -1
-	firstUsers, err := security.NewCredentials(s.users...)
+	firstUsers, err := security.NewSCRAMCredentials(s.users...)
 	if err != nil {
 		return nil, err
 	}
@@ -97,8 +97,8 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 		return nil, err
 	}
 	peers.RequestTimeout = forwardTimeout
-	c.remote = peer.NewControllerClient(peers, c.locateController)
-	c.forClients = peer.NewControllerClient(peers, c.locateController)
+	c.remote = peer.NewControllerClient(peers, c.remoteControllerEndpoint)
+	c.forClients = peer.NewControllerClient(peers, c.remoteControllerEndpoint)
 	shardMetrics := coordinator.NewMetrics(cfg.Metrics, "controller")
 	shardMetrics.QueueTime, shardMetrics.ProcessingTime = &c.activity.QueueTime, &c.activity.ProcessingTime
 	c.runtime = coordinator.New(coordinator.Options{
@@ -121,7 +121,7 @@ func newControlPlane(s *settings, store *logstore.Store, meta logstore.MetaPrope
 				FirstUsers:        firstUsers,
 				Tokens:            s.delegationTokenConfig(),
 				Supported:         controller.SupportedFeatures(),
-				Voters:            c.voters,
+				Voters:            c.voterIDs,
 				KRaftVersion:      func() int16 { return c.node.Status().KRaftVersion },
 				BalanceInterval:   s.leaderRebalanceInterval(),
 			}, c.seed.Load())
@@ -155,7 +155,7 @@ func (c *controlPlane) openMetadataLog(s *settings, store *logstore.Store, meta 
 
 // replaceUnusableMetadataLog starts a new metadata log and keeps the files of the unusable one. The other
 // controllers then replicate the records to this node. If there are no other controllers,
-// restoreTopics restores the topics.
+// restoreLostTopics restores the topics.
 func (c *controlPlane) replaceUnusableMetadataLog(lost *quorum.UnrecoverableLogError, s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config) error {
 	if err := store.MarkLogAsStray(c.metadataLog); err != nil {
 		return err
@@ -167,7 +167,7 @@ func (c *controlPlane) replaceUnusableMetadataLog(lost *quorum.UnrecoverableLogE
 	} else {
 		c.log.Error("metadata log lost, copying it from the other controllers", attrs...)
 	}
-	if err := writeInitialMetadataSnapshot(cfg, s, meta, initialQuorum{}); err != nil {
+	if err := writeInitialMetadataSnapshot(cfg, s, meta, quorumBootstrapConfig{}); err != nil {
 		return err
 	}
 	if err := quorum.CopyElectionStateFile(cfg.FS, kept, lost.Dir); err != nil {
@@ -176,8 +176,8 @@ func (c *controlPlane) replaceUnusableMetadataLog(lost *quorum.UnrecoverableLogE
 	return c.openMetadataLog(s, store, meta, cfg)
 }
 
-// voters lists the node ids of the controllers that vote.
-func (c *controlPlane) voters() []int32 {
+// voterIDs lists the node ids of the controllers that vote.
+func (c *controlPlane) voterIDs() []int32 {
 	var ids []int32
 	for _, v := range c.node.Status().Voters {
 		ids = append(ids, v.ID)
@@ -192,7 +192,7 @@ func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 	defer close(c.ended)
 	reader := c.node.NewCommittedLogReader()
 	var replica *controller.ImageBuilder
-	var leads *quorum.Leadership
+	var leads *quorum.LeaderHandle
 	defer func() {
 		if leads != nil {
 			c.runtime.ResignLeadership(0, leads.Epoch()) // No more records can be committed.
@@ -219,7 +219,7 @@ func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 			}
 			if leads = l; l != nil {
 				c.seed.Store(replica.SnapshotState())
-				c.runtime.BecomeLeader(0, l.Epoch(), l.ControllerLogFrom(st.Committed))
+				c.runtime.BecomeLeader(0, l.Epoch(), l.NewControllerLog(st.Committed))
 			}
 		}
 		if st.Committed <= last || replica.IsEmpty() {
@@ -239,8 +239,8 @@ func (c *controlPlane) followMetadataLog(ctx context.Context) error {
 func (c *controlPlane) publishMetadataImage(im *controller.Image) {
 	// Record deletions before storing the image, so that a request that finds a topic missing
 	// also sees that it was just deleted.
-	c.deletions.add(im.Delta().Deleted, time.Now())
-	if d := im.Delta(); d.Full || d.Quotas {
+	c.deletions.add(im.DeltaFromPreviousImage().Deleted, time.Now())
+	if d := im.DeltaFromPreviousImage(); d.Full || d.Quotas {
 		c.quotas.SetQuotas(im.Quotas())
 	}
 	c.mu.Lock()
@@ -295,9 +295,9 @@ func (c *controlPlane) awaitMetadataOffset(ctx context.Context, offset int64) er
 // isActiveController reports whether the active controller is in this process.
 func (c *controlPlane) isActiveController() bool { return c.node.Status().Leadership != nil }
 
-// locateController returns the address of the active controller, if that controller runs in another
+// remoteControllerEndpoint returns the address of the active controller, if that controller runs in another
 // process.
-func (c *controlPlane) locateController() (peer.Endpoint, bool) {
+func (c *controlPlane) remoteControllerEndpoint() (peer.Endpoint, bool) {
 	st := c.node.Status()
 	return peer.Endpoint{Listener: c.listener, Host: st.Leader.Host, Port: int(st.Leader.Port)}, st.Leader.Host != "" && st.Leadership == nil
 }
@@ -376,10 +376,10 @@ func (c *controlPlane) CallLocalController(ctx context.Context, req controller.R
 	return out.(kmsg.Response), nil
 }
 
-// callControllerWhenLoaded sends a request to the controller in this process. If this node leads
+// callLocalControllerWithRetry sends a request to the controller in this process. If this node leads
 // the quorum and its controller is still loading, the call waits instead of failing. Kafka's
 // brokers never report a loading controller to clients, so some clients would not retry.
-func (c *controlPlane) callControllerWhenLoaded(ctx context.Context, req controller.Request) (kmsg.Response, error) {
+func (c *controlPlane) callLocalControllerWithRetry(ctx context.Context, req controller.Request) (kmsg.Response, error) {
 	backoff := peer.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
 	for until := time.Now().Add(forwardTimeout); ; {
 		resp, err := c.CallLocalController(ctx, req)
@@ -398,7 +398,7 @@ func (c *controlPlane) callControllerWhenLoaded(ctx context.Context, req control
 // CallControllerAndAwaitApply sends a request to the controller and waits until this broker has
 // applied the result. appliedWait limits that wait.
 func (c *controlPlane) CallControllerAndAwaitApply(ctx context.Context, req controller.Request) (kmsg.Response, error) {
-	resp, err := c.callControllerWhenLoaded(ctx, req)
+	resp, err := c.callLocalControllerWithRetry(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -465,12 +465,12 @@ type snapshotThresholds struct {
 	age   time.Duration
 }
 
-// maybeSnapshot writes a snapshot of the newest image if one is due. After a failure the
+// writeSnapshotIfDue writes a snapshot of the newest image if one is due. After a failure the
 // next call tries again.
-func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every snapshotThresholds) error {
+func (c *controlPlane) writeSnapshotIfDue(ctx context.Context, now time.Time, every snapshotThresholds) error {
 	last := &c.snapshotted
 	if last.at.IsZero() {
-		if err := c.findLastSnapshot(); err != nil {
+		if err := c.loadLastSnapshotInfo(); err != nil {
 			return err
 		}
 	}
@@ -495,15 +495,15 @@ func (c *controlPlane) maybeSnapshot(ctx context.Context, now time.Time, every s
 	return nil
 }
 
-// findLastSnapshot reads from disk when the last snapshot was written and how much of the log
+// loadLastSnapshotInfo reads from disk when the last snapshot was written and how much of the log
 // follows it. Without this, frequent restarts would keep postponing the next snapshot.
-func (c *controlPlane) findLastSnapshot() error {
+func (c *controlPlane) loadLastSnapshotInfo() error {
 	offset, at, err := c.node.LastSnapshot()
 	if err != nil {
 		return fmt.Errorf("last metadata snapshot: %w", err)
 	}
 	before := c.metadataLogSize()
-	for b, err := range c.metadataLog.Batches(offset, c.metadataLog.End().Offset) {
+	for b, err := range c.metadataLog.Batches(offset, c.metadataLog.EndPosition().Offset) {
 		if err != nil {
 			return err
 		}

@@ -55,7 +55,7 @@ func (e *MetaPropertiesError) Error() string {
 
 // openOrFormatDataDirectory opens the data directory. It formats an empty directory, either for a single-node
 // cluster or for the cluster that the settings describe.
-func openOrFormatDataDirectory(cfg Config, s *settings, f initialQuorum, opts logstore.Options) (*logstore.Store, logstore.MetaProperties, error) {
+func openOrFormatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig, opts logstore.Options) (*logstore.Store, logstore.MetaProperties, error) {
 	if err := checkNoUnrelatedFiles(cfg.FS, s.dir); err != nil {
 		return nil, logstore.MetaProperties{}, err
 	}
@@ -102,9 +102,9 @@ func (s *settings) checkDirectoryBelongsToNode(cfg Config, meta logstore.MetaPro
 }
 
 // formatDataDirectory initializes the data directory for a new node. In a single-node cluster, the
-// node becomes the only voter. Otherwise the given initialQuorum supplies the voters. The file
+// node becomes the only voter. Otherwise the given quorumBootstrapConfig supplies the voters. The file
 // meta.properties is written last, so that the directory still counts as unformatted after a crash.
-func formatDataDirectory(cfg Config, s *settings, f initialQuorum, store *logstore.Store) (logstore.MetaProperties, error) {
+func formatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig, store *logstore.Store) (logstore.MetaProperties, error) {
 	meta := logstore.MetaProperties{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newRandomUUID())}
 	if meta.ClusterID == "" {
 		var err error
@@ -126,12 +126,12 @@ func formatDataDirectory(cfg Config, s *settings, f initialQuorum, store *logsto
 
 // writeInitialMetadataSnapshot writes the initial snapshot of a new node's metadata log. f.voters is nil if
 // the node learns the voters from its settings or from the leader.
-func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaProperties, f initialQuorum) error {
+func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaProperties, f quorumBootstrapConfig) error {
 	voters := f.voters
 	if s.isSingleNode() {
 		voters = &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: meta.NodeID, DirectoryID: meta.DirectoryID, MaxKRaftVersion: 1}}}
 	}
-	features, err := controller.BootstrapRecordsWithLevels(cfg.InitialFeatureLevels)
+	features, err := controller.BootstrapRecordsForFeatures(cfg.InitialFeatureLevels)
 	if err != nil {
 		return err
 	}
@@ -140,10 +140,10 @@ func writeInitialMetadataSnapshot(cfg Config, s *settings, meta logstore.MetaPro
 	}
 	var records [][]byte
 	for _, r := range features {
-		records = append(records, metadata.Encode(r, 0))
+		records = append(records, metadata.EncodeRecord(r, 0))
 	}
 	for _, r := range f.users {
-		records = append(records, metadata.Encode(r, 0))
+		records = append(records, metadata.EncodeRecord(r, 0))
 	}
 	return quorum.WriteBootstrapSnapshot(cfg.FS, filepath.Join(s.dir, metadataDir), voters, records, time.Now().UnixMilli())
 }

@@ -25,24 +25,24 @@ import (
 )
 
 // newHandlerEnv returns what the request handlers need from this broker.
-func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
+func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEnv {
 	reached := map[string]bool{}
 	for _, l := range r.settings.listeners {
 		reached[l.Name] = l.AdvertisedHost == ""
 	}
 	layers := func(im *controller.Image) config.LayeredSettings {
-		return layeredBrokerSettings(r.settings.static, im, r.meta.NodeID)
+		return staticAndDynamicSettings(r.settings.static, im, r.meta.NodeID)
 	}
-	settings := func() config.ValueLookup { return layers(r.control.image.Load()).BrokerValues() }
+	settings := func() config.ValueLookup { return layers(r.control.image.Load()).BrokerValueLookup() }
 	slots := int(r.settings.values.Int("max.incremental.fetch.session.cache.slots"))
 	if slots == 0 {
 		slots = -1 // 0 would be the default.
 	}
-	env := &api.Env{
+	env := &api.HandlerEnv{
 		NodeID: r.meta.NodeID, ClusterID: r.meta.ClusterID, Logger: r.log, Buffers: buffers,
 		Image:    r.control.image.Load,
 		Reached:  func(listener string) bool { return reached[listener] },
-		Misled:   (&advertisedLoopbackWarner{log: r.log, listeners: r.settings.listeners}).warnOncePerListener,
+		Misled:   (&loopbackAddressWarner{log: r.log, listeners: r.settings.listeners}).warnOncePerListener,
 		Settings: settings,
 		Layers:   layers,
 		Features: r.featuresForAPIVersions,
@@ -63,7 +63,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.Env {
 		Replicas:      r.replicas,
 		Fetches:       api.NewFetchSessions(session.Config{Slots: slots}, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))),
 		FetchMaxBytes: int(r.settings.values.Int("fetch.max.bytes")),
-		ProducerID:    r.ids.Next,
+		ProducerID:    r.ids.NextID,
 
 		SharePartitions: r.sharePartitions,
 
@@ -106,7 +106,7 @@ var advertisedFeatureRanges = sync.OnceValue(func() map[string]api.FeatureLevelR
 // returns nil if the request to another broker fails.
 func (r *runningNode) writeTxnMarkers(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	if broker == r.meta.NodeID {
-		return api.WriteMarkers(ctx, r.replicas, r.groups, req)
+		return api.WriteTxnMarkers(ctx, r.replicas, r.groups, req)
 	}
 	resp, err := r.neighbours.Do(ctx, broker, req)
 	if err != nil {
@@ -144,7 +144,7 @@ func (r *runningNode) allocateProducerIDs(ctx context.Context) (first int64, cou
 
 // describeQuorum returns the quorum's state for DescribeQuorum.
 func (r *runningNode) describeQuorum(ctx context.Context) (api.QuorumState, error) {
-	st, voters, observers, err := r.control.node.Describe(ctx)
+	st, voters, observers, err := r.control.node.DescribeQuorum(ctx)
 	if err != nil {
 		return api.QuorumState{}, err
 	}
@@ -171,13 +171,13 @@ func toQuorumReplica(p kraft.ReplicaProgress) api.QuorumReplica {
 // topicConfigResolver returns a function that looks up the effective configuration of a topic in
 // the given metadata image.
 func (r *runningNode) topicConfigResolver(im *controller.Image) func(topic string) replica.TopicConfig {
-	layers := layeredBrokerSettings(r.settings.static, im, r.meta.NodeID)
+	layers := staticAndDynamicSettings(r.settings.static, im, r.meta.NodeID)
 	return func(topic string) replica.TopicConfig {
 		l := layers
-		l.Topic = im.Config(controller.KindTopic, topic)
-		cfg := replica.NewTopicConfig(l.TopicValues())
-		cfg.Log.ProducerIDExpiry = l.BrokerValues().DurationFromMillis("producer.id.expiration.ms")
-		cfg.Rules.HeaderOnly = l.BrokerValues()(config.ProduceValidation) == "header"
+		l.Topic = im.ResourceConfig(controller.KindTopic, topic)
+		cfg := replica.NewTopicConfig(l.TopicValueLookup())
+		cfg.Log.ProducerIDExpiry = l.BrokerValueLookup().DurationFromMillis("producer.id.expiration.ms")
+		cfg.Rules.HeaderOnly = l.BrokerValueLookup()(config.ProduceValidation) == "header"
 		return cfg
 	}
 }
@@ -207,8 +207,8 @@ func (r *runningNode) serveMetricsAndConsole() {
 	if r.adminRouter == nil {
 		return
 	}
-	r.metricsNode = r.newMetricsNode()
-	r.adminRouter.SetStartedHandler(admin.Handler(admin.Options{
-		NewGatherer: r.newGatherer, KafkaMetrics: r.metricsNode, CACertificate: r.CACertificate(), Console: r.newConsole(),
+	r.metricsNode = r.newMetricsSources()
+	r.adminRouter.SetFallbackHandler(admin.Handler(admin.Options{
+		NewGatherer: r.newPrometheusGatherer, KafkaMetrics: r.metricsNode, CACertificate: r.CACertificate(), Console: r.newWebConsole(),
 	}))
 }

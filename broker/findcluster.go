@@ -28,10 +28,10 @@ import (
 // askTimeout is the timeout for asking one controller for the cluster id.
 const askTimeout = 500 * time.Millisecond
 
-// initialQuorum holds the directory id and the voter set with which a controller formats its data
+// quorumBootstrapConfig holds the directory id and the voter set with which a controller formats its data
 // directory. Only the initial voters of a dynamic quorum (controller.quorum.bootstrap.servers) need
 // it. All other nodes use the zero value.
-type initialQuorum struct {
+type quorumBootstrapConfig struct {
 	directory [16]byte
 	voters    *metadata.VotersRecord                // nil if another controller has formatted its directory first.
 	users     []*metadata.UserScramCredentialRecord // Given to Format.
@@ -45,29 +45,29 @@ type initialQuorum struct {
 // the other controllers once. If it gets no answer, it computes the id from the voter list, which
 // gives the same id on every controller. A controller with bootstrap servers negotiates with them
 // whether to create or join a cluster (see package formation).
-func (r *runningNode) discoverCluster(ctx context.Context) (initialQuorum, error) {
+func (r *runningNode) discoverCluster(ctx context.Context) (quorumBootstrapConfig, error) {
 	s := r.settings
 	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0
 	if s.isSingleNode() || r.cfg.ClusterID != "" && !dynamic {
-		return initialQuorum{}, nil
+		return quorumBootstrapConfig{}, nil
 	}
 	if _, err := r.cfg.FS.Stat(filepath.Join(s.dir, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
-		return initialQuorum{}, nil // Opening the directory reports any other error.
+		return quorumBootstrapConfig{}, nil // Opening the directory reports any other error.
 	}
 	if err := checkNoUnrelatedFiles(r.cfg.FS, s.dir); err != nil {
-		return initialQuorum{}, err
+		return quorumBootstrapConfig{}, err
 	}
-	r.setPhase(admin.Starting, "a controller that knows its cluster")
+	r.setHealthState(admin.Starting, "a controller that knows its cluster")
 	if dynamic {
 		return r.negotiateClusterBootstrap(ctx)
 	}
-	_, err := r.decideCreateOrJoinCluster(ctx, nil, !s.roles.Controller)
-	return initialQuorum{}, err
+	_, err := r.chooseBootstrapPlan(ctx, nil, !s.roles.Controller)
+	return quorumBootstrapConfig{}, err
 }
 
 // negotiateClusterBootstrap shares this node's ids and address with the other unformatted controllers, until
 // it is decided whether this node creates a new cluster or joins an existing one.
-func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f initialQuorum, err error) {
+func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f quorumBootstrapConfig, err error) {
 	s := r.settings
 	if f.directory, err = reserveDirectoryID(r.cfg.FS, s.dir); err != nil {
 		return f, fmt.Errorf("data directory %s cannot be written: %w", s.dir, err)
@@ -83,7 +83,7 @@ func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f initialQ
 		return f, err
 	}
 	defer r.shutdownServer(srv)
-	plan, err := r.decideCreateOrJoinCluster(ctx, &self, true)
+	plan, err := r.chooseBootstrapPlan(ctx, &self, true)
 	if plan.Found == nil {
 		return f, err
 	}
@@ -117,10 +117,10 @@ func reserveDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
 // reservedIDFile stores the directory id until meta.properties is written.
 const reservedIDFile = ".moldau_directory_id"
 
-// decideCreateOrJoinCluster queries the other controllers to decide whether to create a cluster or join one.
+// chooseBootstrapPlan queries the other controllers to decide whether to create a cluster or join one.
 // If repeat is true, it retries until there is a decision. When joining, it sets the cluster
 // id. self is nil for a node that cannot create a cluster.
-func (r *runningNode) decideCreateOrJoinCluster(ctx context.Context, self *formation.UnformattedController, repeat bool) (formation.BootstrapPlan, error) {
+func (r *runningNode) chooseBootstrapPlan(ctx context.Context, self *formation.UnformattedController, repeat bool) (formation.BootstrapPlan, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
 	warn := time.After(quorumPatience)
 	for {
@@ -153,7 +153,7 @@ func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []
 	answers = make(map[string]formation.ClusterIDProbeResponse)
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	for _, at := range r.settings.otherControllers() {
+	for _, at := range r.settings.otherControllerEndpoints() {
 		servers = append(servers, at.Address())
 		asking.Go(func() {
 			if id, ok := r.fetchControllerIdentity(ctx, at); ok {
@@ -167,8 +167,8 @@ func (r *runningNode) fetchControllerIdentities(ctx context.Context) (servers []
 	return servers, answers
 }
 
-// otherControllers returns the addresses of all configured controllers except this node.
-func (s *settings) otherControllers() (out []peer.Endpoint) {
+// otherControllerEndpoints returns the addresses of all configured controllers except this node.
+func (s *settings) otherControllerEndpoints() (out []peer.Endpoint) {
 	listener := s.controllerListener()
 	for _, v := range s.quorum.Voters {
 		if v.ID != s.nodeID {

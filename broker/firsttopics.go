@@ -38,11 +38,11 @@ func (r *runningNode) createConfiguredTopics(ctx context.Context) {
 // few brokers, because nodes can start in any order.
 func (r *runningNode) createConfiguredTopic(ctx context.Context, topic Topic, until time.Time) error {
 	for {
-		err := createTopic(ctx, r.control, topic.toCreateRequestTopic())
+		err := createTopic(ctx, r.control, topic.toCreateTopicsEntry())
 		if r.settings.isSingleNode() || !errors.Is(err, kerr.InvalidReplicationFactor) || time.Now().After(until) {
 			return err
 		}
-		r.setPhase(admin.Starting, "enough brokers for the topic "+topic.Name)
+		r.setHealthState(admin.Starting, "enough brokers for the topic "+topic.Name)
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
@@ -51,8 +51,8 @@ func (r *runningNode) createConfiguredTopic(ctx context.Context, topic Topic, un
 	}
 }
 
-// toCreateRequestTopic returns the topic for a CreateTopics request.
-func (t Topic) toCreateRequestTopic() kmsg.CreateTopicsRequestTopic {
+// toCreateTopicsEntry returns the topic for a CreateTopics request.
+func (t Topic) toCreateTopicsEntry() kmsg.CreateTopicsRequestTopic {
 	rt := kmsg.NewCreateTopicsRequestTopic()
 	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = t.Name, -1, -1
 	if t.Partitions > 0 {

@@ -34,12 +34,12 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 	if err != nil {
 		return nil, err
 	}
-	f, err := first.toInitialQuorum(s)
+	f, err := first.toQuorumBootstrapConfig(s)
 	if err != nil {
 		return nil, err
 	}
 	f.users = users
-	records, err := controller.BootstrapRecordsWithLevels(cfg.InitialFeatureLevels)
+	records, err := controller.BootstrapRecordsForFeatures(cfg.InitialFeatureLevels)
 	if err != nil {
 		return nil, err
 	}

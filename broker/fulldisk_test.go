@@ -38,8 +38,8 @@ func TestStartOnFullDisk(t *testing.T) {
 
 				before := segments(t, disk, "/data")
 				fault := vfs.NewFaultFS(disk)
-				fault.Inject(vfs.FaultRule{Op: vfs.OpWrite, Skip: n, Times: -1, Err: syscall.ENOSPC})
-				fault.Inject(vfs.FaultRule{Op: vfs.OpAllocate, Skip: n, Times: -1, Err: syscall.ENOSPC})
+				fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Skip: n, Times: -1, Err: syscall.ENOSPC})
+				fault.AddRule(vfs.FaultRule{Op: vfs.OpAllocate, Skip: n, Times: -1, Err: syscall.ENOSPC})
 				startFull(t, fault)
 				after := segments(t, disk, "/data")
 				for name, content := range before {

@@ -80,8 +80,8 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 			Downgrade:          policy == "bidirectional" || policy == "downgrade",
 			RegexRefresh:       group.DefaultConfig().Consumer.RegexRefresh,
 		},
-		NewTypes: func() []group.Type {
-			return []group.Type{newShareGroups(s, control), streams.New(s.values)}
+		NewTypes: func() []group.ProtocolPlugin {
+			return []group.ProtocolPlugin{newShareGroupManager(s, control), streams.New(s.values)}
 		},
 		Logger: host.Logger,
 	}
@@ -98,7 +98,7 @@ func newGroupCoordinator(s *settings, control *controlPlane, host Config) *group
 		CommitTimeout: s.values.DurationFromMillis("offsets.commit.timeout.ms"),
 		Metrics:       coordinator.NewMetrics(host.Metrics, "group"),
 	})
-	g.fewerReplicas = s.allowsFewerInternalTopicReplicas("offsets.topic.replication.factor")
+	g.fewerReplicas = s.canLowerReplicationFactor("offsets.topic.replication.factor")
 	return g
 }
 
@@ -115,9 +115,9 @@ func offsetsTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 // handleShardMessage starts the work that a shard asks for. It does not block.
 func (g *groupCoordinator) handleShardMessage(partition, _ int32, message any) {
 	switch message := message.(type) {
-	case sharegroup.Initialization:
+	case sharegroup.InitializeStateRequest:
 		// Ignore errors, because a later heartbeat of the group asks again.
-		g.work.Go(func() { _, _ = g.shareState.Initialize(g.ctx, message) })
+		g.work.Go(func() { _, _ = g.shareState.InitializeStates(g.ctx, message) })
 	case group.ResolveRegexRequest:
 		g.resolveTopicPatterns(partition, message)
 	}
@@ -159,7 +159,7 @@ func (g *groupCoordinator) WriteTxnMarker(ctx context.Context, partition int32, 
 // partition that this broker leads.
 func (g *groupCoordinator) removeDeletedTopicOffsets(im *controller.Image) {
 	offsets, ok := im.Topic(offsetsTopic)
-	if !ok || len(im.Delta().Deleted) == 0 {
+	if !ok || len(im.DeltaFromPreviousImage().Deleted) == 0 {
 		return
 	}
 	g.deletions.Lock()
@@ -169,16 +169,16 @@ func (g *groupCoordinator) removeDeletedTopicOffsets(im *controller.Image) {
 			continue
 		}
 		topics, telling := g.deletions.pending[p.ID]
-		g.deletions.pending[p.ID] = append(topics, im.Delta().Deleted...)
+		g.deletions.pending[p.ID] = append(topics, im.DeltaFromPreviousImage().Deleted...)
 		if !telling {
-			g.work.Go(func() { g.notifyDeletedTopics(p.ID) })
+			g.work.Go(func() { g.sendTopicDeletionsToShard(p.ID) })
 		}
 	}
 }
 
-// notifyDeletedTopics sends queued topic deletions to the group coordinator of one
+// sendTopicDeletionsToShard sends queued topic deletions to the group coordinator of one
 // __consumer_offsets partition, until the queue is empty.
-func (g *groupCoordinator) notifyDeletedTopics(partition int32) {
+func (g *groupCoordinator) sendTopicDeletionsToShard(partition int32) {
 	for {
 		g.deletions.Lock()
 		topics := g.deletions.pending[partition]

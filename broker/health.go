@@ -46,9 +46,9 @@ func (r *runningNode) closeAdminListener() {
 	}
 }
 
-// setPhase sets the state that health checks report, and a text that says what the node is waiting
+// setHealthState sets the state that health checks report, and a text that says what the node is waiting
 // for. After the call, health checks may safely read all components created so far.
-func (b *Broker) setPhase(state admin.BrokerState, waiting string) {
+func (b *Broker) setHealthState(state admin.BrokerState, waiting string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.state, b.mu.waiting = state, waiting
@@ -62,17 +62,17 @@ func (r *runningNode) checkHealth() admin.Health {
 	switch health.State {
 	case admin.Starting:
 	case admin.Recovery:
-		health.LogsToLoad = r.store.LogsToLoad()
+		health.LogsToLoad = r.store.RemainingLogsToLoad()
 	case admin.Running:
-		health.NotReadyReason = r.findClusterProblem()
+		health.NotReadyReason = r.notReadyReason()
 	case admin.PendingControlledShutdown:
 		health.NotReadyReason = "the node is stopping"
 	}
 	return health
 }
 
-// findClusterProblem returns why a started node is not ready, or "".
-func (r *runningNode) findClusterProblem() string {
+// notReadyReason returns why a started node is not ready, or "".
+func (r *runningNode) notReadyReason() string {
 	const advice = "; a majority of the controllers must run and be reachable"
 	if !r.settings.roles.Broker {
 		if !r.control.node.HasLiveLeader() {
@@ -80,7 +80,7 @@ func (r *runningNode) findClusterProblem() string {
 		}
 		return ""
 	}
-	silence := time.Since(r.member.lastAcceptedHeartbeat())
+	silence := time.Since(r.member.lastHeartbeatAckTime())
 	if !r.settings.isSingleNode() && silence > max(r.settings.values.DurationFromMillis("broker.session.timeout.ms"), 2*r.member.interval) {
 		return fmt.Sprintf("no controller has accepted a heartbeat for %v%s", silence.Round(time.Second), advice)
 	}

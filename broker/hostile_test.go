@@ -67,7 +67,7 @@ type siege struct {
 	t       *testing.T
 	rng     *rand.Rand
 	fill    *hostile.RequestGenerator
-	env     *api.Env
+	env     *api.HandlerEnv
 	conn    api.Conn
 	log     *logLines
 	served  []kmsg.ApiVersionsResponseApiKey
@@ -105,7 +105,7 @@ func serveInMemory(t *testing.T, log *logLines) (r *runningNode, stop func()) {
 	if err := r.setUpSecurity(); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.openDataDirectory(initialQuorum{}); err != nil {
+	if err := r.openDataDirectory(quorumBootstrapConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -191,8 +191,8 @@ const patience = 500 * time.Millisecond
 func (s *siege) send(f hostile.EncodedRequest) kmsg.Response {
 	ctx, hangUp := context.WithTimeout(context.Background(), patience)
 	defer hangUp()
-	call := &api.Call{Key: f.Key, Version: f.Version, Correlation: 7, Body: bytes.Clone(f.Body), Conn: &s.conn, Received: time.Now()}
-	s.env.Audit = func(_ *api.Call, resp kmsg.Response) { s.audit(f, resp) }
+	call := &api.RawRequest{Key: f.Key, Version: f.Version, Correlation: 7, Body: bytes.Clone(f.Body), Conn: &s.conn, Received: time.Now()}
+	s.env.Audit = func(_ *api.RawRequest, resp kmsg.Response) { s.audit(f, resp) }
 	defer s.explain(f)
 	before := allocated()
 	answer, err := s.env.Serve(ctx, call)
@@ -235,10 +235,10 @@ func (s *siege) fail(f hostile.EncodedRequest, format string, args ...any) {
 }
 
 func (s *siege) audit(f hostile.EncodedRequest, resp kmsg.Response) {
-	if found := api.UnknownServerErrorFields(resp); found != nil {
+	if found := api.FindUnknownServerErrors(resp); found != nil {
 		s.fail(f, "UNKNOWN_SERVER_ERROR: %v", found)
 	}
-	s.fill.RememberResponseIDs(resp)
+	s.fill.RememberIDsFromResponse(resp)
 }
 
 // decode reads an answer as a client would.

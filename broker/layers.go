@@ -10,12 +10,12 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// layeredBrokerSettings returns a broker's static settings from its configuration file, together with its
+// staticAndDynamicSettings returns a broker's static settings from its configuration file, together with its
 // dynamic settings from the metadata.
-func layeredBrokerSettings(static map[string]string, im *controller.Image, nodeID int32) config.LayeredSettings {
+func staticAndDynamicSettings(static map[string]string, im *controller.Image, nodeID int32) config.LayeredSettings {
 	return config.LayeredSettings{
-		Broker:         im.Config(controller.KindBroker, strconv.Itoa(int(nodeID))),
-		ClusterDefault: im.Config(controller.KindBroker, ""),
+		Broker:         im.ResourceConfig(controller.KindBroker, strconv.Itoa(int(nodeID))),
+		ClusterDefault: im.ResourceConfig(controller.KindBroker, ""),
 		Static:         static,
 	}
 }
@@ -38,7 +38,7 @@ func (s *settings) checkCordonedDirs(value string) error {
 
 // isDirCordoned reports whether the data directory takes no new replicas (KIP-1066).
 func (s *settings) isDirCordoned(im *controller.Image) bool {
-	dirs := config.SplitList(layeredBrokerSettings(s.static, im, s.nodeID).BrokerValues()(config.CordonedLogDirs))
+	dirs := config.SplitList(staticAndDynamicSettings(s.static, im, s.nodeID).BrokerValueLookup()(config.CordonedLogDirs))
 	return im.MetadataVersion() >= metadata.Level43IV0 && slices.ContainsFunc(dirs, s.matchesDataDir)
 }
 

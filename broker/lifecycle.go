@@ -101,7 +101,7 @@ func (m *lifecycleManager) run(ctx context.Context) error {
 	applied, moved := m.control.appliedOffset()
 	ev := lifecycle.Event(m.newMetadataAppliedEvent(applied - 1))
 	for {
-		eff := m.step(ev)
+		eff := m.stepStateMachine(ev)
 		if eff.Warning != nil {
 			m.log.Warn("the controller did not accept a request of this broker", slog.Any("err", eff.Warning))
 		}
@@ -154,7 +154,7 @@ func (m *lifecycleManager) sendControllerRequest(ctx context.Context, req kmsg.R
 	return lifecycle.ResponseReceived{Response: resp}
 }
 
-func (m *lifecycleManager) step(ev lifecycle.Event) lifecycle.Effects {
+func (m *lifecycleManager) stepStateMachine(ev lifecycle.Event) lifecycle.Effects {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	before := m.mu.machine.State()
@@ -189,10 +189,10 @@ func (m *lifecycleManager) brokerEpoch() int64 {
 	return m.mu.machine.BrokerEpoch()
 }
 
-func (m *lifecycleManager) lastAcceptedHeartbeat() time.Time {
+func (m *lifecycleManager) lastHeartbeatAckTime() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.mu.machine.LastAcceptedHeartbeat()
+	return m.mu.machine.LastHeartbeatAckTime()
 }
 
 // awaitState waits until the broker has reached or passed the given lifecycle state.

@@ -27,8 +27,8 @@ type listener struct {
 // BindAddress returns the address to bind.
 func (l listener) BindAddress() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
 
-// prefixedSettingName returns the name of a setting that applies only to this listener.
-func (l listener) prefixedSettingName(name string) string {
+// perListenerSettingName returns the name of a setting that applies only to this listener.
+func (l listener) perListenerSettingName(name string) string {
 	return "listener.name." + strings.ToLower(l.Name) + "." + name
 }
 

@@ -44,7 +44,7 @@ func (c *controlPlane) restoreEpochsAndProducerID(ctx context.Context, logs []*l
 		if p, ok := im.Partition(l.Topic(), l.Partition()); ok && l.LastEpoch() > p.LeaderEpoch {
 			ahead[l.Topic()] = append(ahead[l.Topic()], partitionDirInfo{l.Partition(), l.TopicID(), l.LastEpoch()})
 		}
-		for _, p := range l.Producers() {
+		for _, p := range l.ProducerStates() {
 			if p.ProducerID < maxPlausibleProducerID {
 				highestID = max(highestID, p.ProducerID)
 			}
@@ -64,5 +64,5 @@ func (c *controlPlane) restoreEpochsAndProducerID(ctx context.Context, logs []*l
 	}
 	c.log.Warn("partitions had higher leader epochs or producer ids than the metadata log, which was raised to match them",
 		slog.Any("topics", r.names), slog.Int64("next_producer_id", nextID), slog.String("metadata_log", c.metadataLog.Dir()))
-	return c.appendRepairRecords(ctx, r.records)
+	return c.appendMetadataRepairRecords(ctx, r.records)
 }

@@ -27,14 +27,14 @@ const (
 	restoreBatch = 1_000
 )
 
-// restoreTopics adds lost topics back to the metadata log. Topics are lost when files of that log
-// are corrupted, truncated or deleted. restoreTopics finds the topics from their partition
+// restoreLostTopics adds lost topics back to the metadata log. Topics are lost when files of that log
+// are corrupted, truncated or deleted. restoreLostTopics finds the topics from their partition
 // directories, which the broker would otherwise treat as stray. It cannot recover topic settings.
 //
 // The last arguments describe internal topics, such as __consumer_offsets, as this broker would
-// create them. restoreTopics does nothing if the quorum has other voters, because their metadata is
+// create them. restoreLostTopics does nothing if the quorum has other voters, because their metadata is
 // authoritative.
-func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store, meta logstore.MetaProperties, internal ...kmsg.CreateTopicsRequestTopic) error {
+func (c *controlPlane) restoreLostTopics(ctx context.Context, store *logstore.Store, meta logstore.MetaProperties, internal ...kmsg.CreateTopicsRequestTopic) error {
 	dirs, err := store.ListPartitionDirs()
 	if err != nil {
 		return err
@@ -48,7 +48,7 @@ func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store,
 		return nil
 	}
 	r := lostTopicRestorer{im: im, node: meta.NodeID, directory: meta.DirectoryID, internal: internal}
-	if r.deleted, err = c.deletedTopics(ctx); err != nil {
+	if r.deleted, err = c.readDeletedTopicIDs(ctx); err != nil {
 		return err
 	}
 	found := make(map[string][]partitionDirInfo)
@@ -68,23 +68,23 @@ func (c *controlPlane) restoreTopics(ctx context.Context, store *logstore.Store,
 	c.log.Error("the metadata log had lost topics, they were restored from their partitions: "+
 		"set their settings again, until then they keep all records",
 		slog.Any("topics", r.names), slog.String("metadata_log", c.metadataLog.Dir()), slog.Int64("metadata_end", im.Offset))
-	return c.appendRepairRecords(ctx, r.records)
+	return c.appendMetadataRepairRecords(ctx, r.records)
 }
 
-// appendRepairRecords stops the controller, appends records to the metadata log, and starts a new controller
+// appendMetadataRepairRecords stops the controller, appends records to the metadata log, and starts a new controller
 // that has read them.
-func (c *controlPlane) appendRepairRecords(ctx context.Context, records []metadata.Record) error {
+func (c *controlPlane) appendMetadataRepairRecords(ctx context.Context, records []metadata.Record) error {
 	l, err := c.node.WaitForLeadership(ctx)
 	if err != nil {
 		return err
 	}
 	c.runtime.ResignLeadership(0, -1)
-	log := l.ControllerLogFrom(0)
+	log := l.NewControllerLog(0)
 	level := c.image.Load().MetadataVersion()
 	for part := range slices.Chunk(records, restoreBatch) {
 		var recs []coordinator.Record
 		for _, r := range part {
-			recs = append(recs, coordinator.Record{Value: metadata.Encode(r, level.RecordVersion(r))})
+			recs = append(recs, coordinator.Record{Value: metadata.EncodeRecord(r, level.RecordVersion(r))})
 		}
 		if _, err := log.Append(time.Now(), recs); err != nil {
 			return fmt.Errorf("restore topics: %w", err)
@@ -97,8 +97,8 @@ func (c *controlPlane) appendRepairRecords(ctx context.Context, records []metada
 	return c.awaitMetadataOffset(ctx, end+1) // +1 for the record that starts the next epoch.
 }
 
-// deletedTopics returns the ids of the topics whose deletion is in the metadata log.
-func (c *controlPlane) deletedTopics(ctx context.Context) (map[[16]byte]bool, error) {
+// readDeletedTopicIDs returns the ids of the topics whose deletion is in the metadata log.
+func (c *controlPlane) readDeletedTopicIDs(ctx context.Context) (map[[16]byte]bool, error) {
 	ids := make(map[[16]byte]bool)
 	_, err := c.node.NewCommittedLogReader().Next(ctx, func() {}, func(b batch.Batch) error {
 		if b.IsControl() {
@@ -107,7 +107,7 @@ func (c *controlPlane) deletedTopics(ctx context.Context) (map[[16]byte]bool, er
 		it := b.Records(1 << 30)
 		defer it.Close()
 		for it.Next() {
-			r, err := metadata.Decode(it.Record().Value)
+			r, err := metadata.DecodeRecord(it.Record().Value)
 			if err != nil {
 				return err
 			}
@@ -162,7 +162,7 @@ func (r *lostTopicRestorer) restoreTopic(name string, found []partitionDirInfo) 
 		fallthrough
 	default:
 		r.records = append(r.records, &metadata.TopicRecord{Name: name, TopicID: id})
-		count = max(count, r.restoreSettings(name))
+		count = max(count, r.restoreTopicConfigs(name))
 	}
 	before := len(r.records)
 	for n := range max(count, int32(len(have))) {
@@ -203,9 +203,9 @@ func (r *lostTopicRestorer) topicID(name string, found []partitionDirInfo) (id [
 	return id
 }
 
-// restoreSettings restores a topic's settings as far as they are known, and returns how many
+// restoreTopicConfigs restores a topic's settings as far as they are known, and returns how many
 // partitions it should have at least.
-func (r *lostTopicRestorer) restoreSettings(name string) (partitions int32) {
+func (r *lostTopicRestorer) restoreTopicConfigs(name string) (partitions int32) {
 	set := func(key, value string) {
 		r.records = append(r.records, &metadata.ConfigRecord{
 			ResourceType: int8(controller.KindTopic), ResourceName: name, Name: key, Value: &value,

@@ -30,7 +30,7 @@ var fileHarms = map[string]func([]byte) []byte{
 
 // damage harms all files of the metadata log whose names match one of the patterns, and reports
 // whether there are any.
-func damage(t *testing.T, disk *vfs.Mem, harm string, patterns ...string) (found bool) {
+func damage(t *testing.T, disk *vfs.MemFS, harm string, patterns ...string) (found bool) {
 	t.Helper()
 	dir := "/data/" + metadataDir
 	files, err := disk.ReadDir(dir)
@@ -93,7 +93,7 @@ func TestDamagedMetadataFiles(t *testing.T) {
 }
 
 // serveTwice starts a broker on the disk of TestDamagedMetadataFiles, and starts it again.
-func serveTwice(t *testing.T, disk *vfs.Mem, settings map[string]string) (problem string) {
+func serveTwice(t *testing.T, disk *vfs.MemFS, settings map[string]string) (problem string) {
 	t.Helper()
 	for life := range 2 {
 		w, err := tryStart(t, memnet.New(), disk, disk, settings)

@@ -10,10 +10,10 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/metrics"
 )
 
-// newMetricsNode collects the components that the metrics endpoints read. Call it only after the
+// newMetricsSources collects the components that the metrics endpoints read. Call it only after the
 // node has started.
-func (r *runningNode) newMetricsNode() *metrics.Node {
-	node := &metrics.Node{
+func (r *runningNode) newMetricsSources() *metrics.Exporter {
+	node := &metrics.Exporter{
 		ID: r.meta.NodeID, Image: r.control.image.Load, Registry: r.cfg.Gatherer,
 		IsReady: func() bool { return r.checkHealth().NotReadyReason == "" },
 		Server:  r.serverMetrics(), Quorum: r.control.node, Metadata: &r.control.activity, Quotas: r.control.quotas,
@@ -22,7 +22,7 @@ func (r *runningNode) newMetricsNode() *metrics.Node {
 		return node
 	}
 	r.lagClients = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
-	node.Broker = &metrics.Broker{
+	node.Broker = &metrics.BrokerComponents{
 		State:    func() int { return int(r.checkHealth().State) },
 		Replicas: r.replicas, Fetchers: r.fetchers, FetchSessions: r.clientEnv.Fetches.Stats,
 		Groups: r.groups.runtime, Transactions: r.txns.runtime, TransactionLoadTime: &r.txns.loadTime,
@@ -32,11 +32,11 @@ func (r *runningNode) newMetricsNode() *metrics.Node {
 	return node
 }
 
-// newGatherer returns the gatherer for one request for /metrics.
-func (r *runningNode) newGatherer(ctx context.Context) prometheus.Gatherer {
+// newPrometheusGatherer returns the gatherer for one request for /metrics.
+func (r *runningNode) newPrometheusGatherer(ctx context.Context) prometheus.Gatherer {
 	own := prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return r.metricsNode.Gather(ctx) })
 	if r.telemetry == nil {
 		return own
 	}
-	return r.telemetry.GathererWithClientMetrics(own)
+	return r.telemetry.WrapGatherer(own)
 }

@@ -45,11 +45,11 @@ func newInterBrokerClients(opts peer.Options, listener string, image func() *con
 
 // Do sends a request to a broker and returns its response. It does not try again.
 func (n *interBrokerClients) Do(ctx context.Context, id int32, req kmsg.Request) (kmsg.Response, error) {
-	return n.sendToShard(ctx, id, noShard, req)
+	return n.sendOnShardConnection(ctx, id, noShard, req)
 }
 
-// sendToShard is like Do, but uses a connection that serves only one shard of a coordinator.
-func (n *interBrokerClients) sendToShard(ctx context.Context, id, shard int32, req kmsg.Request) (kmsg.Response, error) {
+// sendOnShardConnection is like Do, but uses a connection that serves only one shard of a coordinator.
+func (n *interBrokerClients) sendOnShardConnection(ctx context.Context, id, shard int32, req kmsg.Request) (kmsg.Response, error) {
 	at, ok := brokerListenerAddress(n.image(), id, n.listener)
 	if !ok {
 		return nil, fmt.Errorf("broker %d has no listener %s", id, n.listener)
@@ -107,7 +107,7 @@ func brokerListenerAddress(im *controller.Image, id int32, listener string) (pee
 func (r *runningNode) setUpReplication() {
 	v := r.settings.values
 	r.neighbours = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
-	r.fetchers = replication.NewFetchers(replication.FetcherOptions{
+	r.fetchers = replication.NewFetcherManager(replication.FetcherOptions{
 		NodeID: r.meta.NodeID, BrokerEpoch: func() int64 { return r.member.brokerEpoch() },
 		Level: func() metadata.VersionLevel { return r.control.image.Load().MetadataVersion() },
 		Peers: r.peerConnectionOptions(), Logger: r.log,

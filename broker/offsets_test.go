@@ -42,7 +42,7 @@ func commitOnce(t *testing.T, cl *kgo.Client, group, topic string, offset int64)
 
 // failNextSync makes the next sync of a partition of __consumer_offsets fail.
 func failNextSync(fault *vfs.FaultFS, partition int) {
-	fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: fmt.Sprintf("%s-%d/*.log", offsetsTopic, partition), Times: 1, Err: syscall.EIO})
+	fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: fmt.Sprintf("%s-%d/*.log", offsetsTopic, partition), Times: 1, Err: syscall.EIO})
 }
 
 // endFailed stops a broker of which a disk has failed.

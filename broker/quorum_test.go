@@ -24,7 +24,7 @@ type nodes struct {
 	t     *testing.T
 	net   *memnet.Network
 	dial  func(ctx context.Context, network, address string) (net.Conn, error) // For the next nodes.
-	disks map[int]*vfs.Mem
+	disks map[int]*vfs.MemFS
 	all   map[int]*member
 	extra map[string]string // Settings of every node.
 	// cluster is the id that is given to the next nodes; "" for none.
@@ -43,7 +43,7 @@ type member struct {
 
 func newNodes(t *testing.T) *nodes {
 	network := memnet.New()
-	return &nodes{t: t, net: network, dial: network.Dial, disks: map[int]*vfs.Mem{}, all: map[int]*member{}, extra: map[string]string{}}
+	return &nodes{t: t, net: network, dial: network.Dial, disks: map[int]*vfs.MemFS{}, all: map[int]*member{}, extra: map[string]string{}}
 }
 
 // launch starts a node with the given roles and does not wait for it.

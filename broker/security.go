@@ -29,8 +29,8 @@ func (s *settings) applyUsersAndTLSSettings() (err error) {
 		return &SettingError{config.FirstUsers, "", "name at least one user, or remove the setting"}
 	}
 	generate := s.values.Bool(config.GenerateTLS)
-	addTLS := generate && !anyListenerUses(s.listeners, security.Protocol.UsesTLS)
-	addSASL := len(s.users) > 0 && s.roles.Broker && !anyListenerUses(s.listeners, security.Protocol.UsesSASL)
+	addTLS := generate && !anyListenerProtocolMatches(s.listeners, security.Protocol.UsesTLS)
+	addSASL := len(s.users) > 0 && s.roles.Broker && !anyListenerProtocolMatches(s.listeners, security.Protocol.UsesSASL)
 	switch {
 	case generate && !(s.isSingleNode() && s.roles.Broker):
 		return &SettingError{config.GenerateTLS, "true", "only a single node can generate its certificate; set ssl.keystore.location on each node"}
@@ -50,7 +50,7 @@ func (s *settings) applyUsersAndTLSSettings() (err error) {
 		if addSASL {
 			// A SASL_SSL listener ignores ssl.client.auth without the listener prefix. Copy the
 			// value to the prefixed name, so that client certificates are still checked.
-			if auth, own := s.static["ssl.client.auth"], l.prefixedSettingName("ssl.client.auth"); auth != "" && s.static[own] == "" {
+			if auth, own := s.static["ssl.client.auth"], l.perListenerSettingName("ssl.client.auth"); auth != "" && s.static[own] == "" {
 				s.static[own] = auth
 			}
 			l.Protocol = l.Protocol.WithSASL()
@@ -73,7 +73,7 @@ func hasSecuredListener(static map[string]string) bool {
 	})
 }
 
-func anyListenerUses(listeners []listener, uses func(security.Protocol) bool) bool {
+func anyListenerProtocolMatches(listeners []listener, uses func(security.Protocol) bool) bool {
 	return slices.ContainsFunc(listeners, func(l listener) bool { return uses(l.Protocol) })
 }
 
@@ -81,7 +81,7 @@ func anyListenerUses(listeners []listener, uses func(security.Protocol) bool) bo
 // are PLAINTEXT. Kafka does not warn, but the user may believe that these settings protect the
 // broker.
 func (s *settings) warnUnusedSecuritySettings() {
-	if slices.ContainsFunc(s.listenersForSecuritySetup(), func(l security.Listener) bool { return l.Protocol != "PLAINTEXT" }) {
+	if slices.ContainsFunc(s.listenerSecurityConfigs(), func(l security.Listener) bool { return l.Protocol != "PLAINTEXT" }) {
 		return
 	}
 	var names []string
@@ -97,9 +97,9 @@ func (s *settings) warnUnusedSecuritySettings() {
 	}
 }
 
-// listenersForSecuritySetup returns the listeners whose security must be set up: those that accept connections,
+// listenerSecurityConfigs returns the listeners whose security must be set up: those that accept connections,
 // and those used to connect to other nodes.
-func (s *settings) listenersForSecuritySetup() []security.Listener {
+func (s *settings) listenerSecurityConfigs() []security.Listener {
 	var out []security.Listener
 	cluster := !s.isSingleNode()
 	for _, l := range s.listeners {
@@ -126,11 +126,11 @@ func (s *settings) controllerSecurityProtocol(name string) security.Protocol {
 func (s *settings) checkControllerProtocols() error {
 	text := s.values("listener.security.protocol.map")
 	protocols, err := parseSecurityProtocolMap(text)
-	secured := anyListenerUses(s.listeners, security.Protocol.IsSecured)
+	secured := anyListenerProtocolMatches(s.listeners, security.Protocol.UsesTLSOrSASL)
 	if _, set := s.static["listener.security.protocol.map"]; set && len(s.listeners) == 0 {
-		secured = slices.ContainsFunc(slices.Collect(maps.Values(protocols)), security.Protocol.IsSecured)
+		secured = slices.ContainsFunc(slices.Collect(maps.Values(protocols)), security.Protocol.UsesTLSOrSASL)
 	}
-	for _, l := range s.listenersForSecuritySetup() {
+	for _, l := range s.listenerSecurityConfigs() {
 		if secured && l.Controller && protocols[l.Name] == "" {
 			return &SettingError{"listener.security.protocol.map", text, "it has no entry for the controller listener " + l.Name + "; add one, such as " + l.Name + ":SASL_SSL"}
 		}
@@ -165,7 +165,7 @@ func (s *settings) newQuotaManager() *quota.Manager {
 func (r *runningNode) setUpSecurity() (err error) {
 	r.security, err = security.New(security.Config{
 		NodeID: r.settings.nodeID, OnlyVoter: r.settings.isSingleNode(), Settings: r.settings.static,
-		Listeners: r.settings.listenersForSecuritySetup(), Image: r.metadataImageOrNil, Logger: r.log,
+		Listeners: r.settings.listenerSecurityConfigs(), Image: r.metadataImageOrNil, Logger: r.log,
 	})
 	return err
 }
@@ -219,8 +219,8 @@ func (r *runningNode) serverListenerConfig(l listener, isController bool) server
 	}
 }
 
-// warnConfiguredUsersDiffer logs the users of moldau.users that do not exist or have another password.
-func (r *runningNode) warnConfiguredUsersDiffer(ctx context.Context) {
+// warnIfConfiguredUsersDiffer logs the users of moldau.users that do not exist or have another password.
+func (r *runningNode) warnIfConfiguredUsersDiffer(ctx context.Context) {
 	for _, u := range r.settings.users {
 		if err := r.security.CheckPassword(ctx, u); err != nil && ctx.Err() == nil {
 			r.log.Warn("moldau.users was not applied, because the cluster already had users; use `moldau users set`",

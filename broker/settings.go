@@ -56,7 +56,7 @@ func defaultSettings() map[string]string {
 // resolveSettings checks a Config and adds the defaults. It returns the first error.
 func resolveSettings(c Config) (*settings, error) {
 	s := &settings{static: map[string]string{}}
-	given, err := config.ResolveProviders(c.Settings)
+	given, err := config.ResolveProviderReferences(c.Settings)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func resolveSettings(c Config) (*settings, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT").IsSecured() { // The map can give TLS or SASL to this name.
+		if !cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT").UsesTLSOrSASL() { // The map can give TLS or SASL to this name.
 			delete(s.static, "listener.security.protocol.map")
 		}
 	}
@@ -87,14 +87,14 @@ func resolveSettings(c Config) (*settings, error) {
 			s.static[name] = value
 		}
 	}
-	s.values = config.LayeredSettings{Static: s.static}.BrokerValues()
+	s.values = config.LayeredSettings{Static: s.static}.BrokerValueLookup()
 	if err := s.parseNodeSettings(c); err != nil {
 		return nil, err
 	}
 	if err := s.parseListenerSettings(); err != nil {
 		return nil, err
 	}
-	for _, step := range []func() error{s.checkInterBrokerListener, s.checkControllerProtocols, s.applyUsersAndTLSSettings, s.chooseConsoleListener} {
+	for _, step := range []func() error{s.checkInterBrokerListener, s.checkControllerProtocols, s.applyUsersAndTLSSettings, s.chooseWebConsoleListener} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -114,7 +114,7 @@ func (s *settings) addSetting(name, value string) error {
 		if d.Type == config.List {
 			value = strings.Join(dropEmptyStrings(config.SplitList(value)), ",")
 		}
-		normal, err := d.Normalize(value)
+		normal, err := d.NormalizeValue(value)
 		if err != nil {
 			return fmt.Errorf("broker setting: %w", err)
 		}
@@ -126,8 +126,8 @@ func (s *settings) addSetting(name, value string) error {
 		return fmt.Errorf("setting %s does not exist; `moldau config` lists the settings", name)
 	case config.IsRemovedBrokerSetting(name):
 		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it was taken out of Kafka in 4.0"})
-	case config.PluginOfSetting(name) != "":
-		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it is for " + config.PluginOfSetting(name) + ", which this release does not have"})
+	case config.PluginForSetting(name) != "":
+		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it is for " + config.PluginForSetting(name) + ", which this release does not have"})
 	default:
 		s.warnings = append(s.warnings, ignoredSettingWarning{name, "it is not one of Kafka's"})
 	}
@@ -175,8 +175,8 @@ func (s *settings) parseListenerSettings() (err error) {
 	if s.listeners, s.controllers, err = parseListeners(s.values); err != nil {
 		return err
 	}
-	s.quorum.ListsSelf = slices.ContainsFunc(s.quorum.Servers, s.isThisNode)
-	s.quorum.Servers = slices.DeleteFunc(s.quorum.Servers, s.isThisNode)
+	s.quorum.ListsSelf = slices.ContainsFunc(s.quorum.Servers, s.isOwnControllerAddress)
+	s.quorum.Servers = slices.DeleteFunc(s.quorum.Servers, s.isOwnControllerAddress)
 	switch {
 	case !s.roles.Broker:
 		s.listeners = nil // As in Kafka, a pure controller has no client listeners.

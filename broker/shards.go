@@ -101,8 +101,8 @@ func (p *shardedCoordinator) FindCoordinator(ctx context.Context, key string) (i
 	return at.Leader, nil
 }
 
-// topicToCreate returns the internal topic as it should be created with the brokers that run now.
-func (p *shardedCoordinator) topicToCreate() kmsg.CreateTopicsRequestTopic {
+// internalTopicSpec returns the internal topic as it should be created with the brokers that run now.
+func (p *shardedCoordinator) internalTopicSpec() kmsg.CreateTopicsRequestTopic {
 	t := p.topic
 	if p.fewerReplicas {
 		t.ReplicationFactor = min(t.ReplicationFactor, max(p.control.countLiveBrokers(), 1))
@@ -114,7 +114,7 @@ func (p *shardedCoordinator) topicToCreate() kmsg.CreateTopicsRequestTopic {
 // shards have loaded it. Kafka does not wait: it answers COORDINATOR_NOT_AVAILABLE, and clients
 // retry.
 func (p *shardedCoordinator) createInternalTopic(ctx context.Context) error {
-	if err := createTopic(ctx, p.control, p.topicToCreate()); err != nil {
+	if err := createTopic(ctx, p.control, p.internalTopicSpec()); err != nil {
 		return err
 	}
 	return p.runtime.WaitUntilLoaded(ctx)
@@ -127,7 +127,7 @@ func (p *shardedCoordinator) onLeadershipChange(l replica.LeadershipChange) bool
 	if l.Partition.Topic() != p.topic.Topic {
 		return false
 	}
-	switch n := l.Partition.Number(); {
+	switch n := l.Partition.Index(); {
 	case l.Leads:
 		p.runtime.BecomeLeader(n, l.Epoch, l.Partition.AsCoordinatorLog(l.Epoch))
 	case l.Gone:
@@ -157,12 +157,12 @@ func internalTopicCreateRequest(name string, partitions, replicas int64, configs
 	return t
 }
 
-// allowsFewerInternalTopicReplicas reports whether an internal topic may be created with fewer replicas
+// canLowerReplicationFactor reports whether an internal topic may be created with fewer replicas
 // than the given setting requires. This is allowed only on a single-node cluster that uses the
 // setting's default, because requiring three replicas there would make consumer groups
 // unusable. Otherwise, as in Kafka, creation waits for enough brokers: a topic created only on
 // the first of three nodes would be lost with that node.
-func (s *settings) allowsFewerInternalTopicReplicas(setting string) bool {
+func (s *settings) canLowerReplicationFactor(setting string) bool {
 	return s.isSingleNode() && s.static[setting] == ""
 }
 
@@ -180,11 +180,11 @@ func (c *controlPlane) countLiveBrokers() int16 {
 // createTopic creates a topic and waits until this broker serves it. It is no error if the
 // topic exists.
 func createTopic(ctx context.Context, control *controlPlane, t kmsg.CreateTopicsRequestTopic) error {
-	return createTopicWithSender(ctx, control, t, control.sendToController)
+	return createTopicUsingSender(ctx, control, t, control.sendToController)
 }
 
-// createTopicWithSender is like createTopic, but the caller chooses how the request reaches the controller.
-func createTopicWithSender(ctx context.Context, control *controlPlane, t kmsg.CreateTopicsRequestTopic, send api.ControllerSender) error {
+// createTopicUsingSender is like createTopic, but the caller chooses how the request reaches the controller.
+func createTopicUsingSender(ctx context.Context, control *controlPlane, t kmsg.CreateTopicsRequestTopic, send api.ControllerSender) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = 7
 	req.Topics = []kmsg.CreateTopicsRequestTopic{t}

@@ -33,9 +33,9 @@ func (s *shareCoordinator) close() {
 	s.shardedCoordinator.close()
 }
 
-// newShareGroups creates the component that manages the share groups of one partition of
+// newShareGroupManager creates the component that manages the share groups of one partition of
 // __consumer_offsets.
-func newShareGroups(s *settings, control *controlPlane) *sharegroup.Groups {
+func newShareGroupManager(s *settings, control *controlPlane) *sharegroup.Manager {
 	return sharegroup.New(sharegroup.Config{
 		MaxSize:       int(s.values.Int("group.share.max.size")),
 		RetryInterval: s.values.DurationFromMillis("group.share.initialize.retry.interval.ms"),
@@ -74,18 +74,18 @@ func (r *runningNode) setUpShareCoordinator() {
 			Name:     "share",
 			NewShard: func(int32) coordinator.Shard { return share.New(cfg) },
 			Deliver: func(partition, _ int32, message any) {
-				r.shareCoordinator.work.Go(func() { r.pruneShareStateLog(partition, message.(share.PruneRequest).End, cfg.PruneInterval) })
+				r.shareCoordinator.work.Go(func() { r.pruneShareStateLog(partition, message.(share.PruneLogRequest).End, cfg.PruneInterval) })
 			},
 			Logger:        r.cfg.Logger,
 			CommitTimeout: v.DurationFromMillis("share.coordinator.write.timeout.ms"),
 			Metrics:       coordinator.NewMetrics(r.cfg.Metrics, "share"),
 		}),
 	}
-	r.shareCoordinator.fewerReplicas = r.settings.allowsFewerInternalTopicReplicas("share.coordinator.state.topic.replication.factor")
+	r.shareCoordinator.fewerReplicas = r.settings.canLowerReplicationFactor("share.coordinator.state.topic.replication.factor")
 	r.shareState = sharestate.NewClient(sharestate.Options{
 		NodeID: r.meta.NodeID, Logger: r.log, Shares: r.shareCoordinator, Groups: r.groups, ErrorCode: api.CoordinatorErrorCode,
 		Image: r.control.image.Load, Send: r.shareCoordinator.peers.Do, HighWatermark: r.readLeaderHighWatermark,
-		SendToShard: r.shareCoordinator.peers.sendToShard, ShardForKey: r.shareCoordinator.partitionForKey,
+		SendToShard: r.shareCoordinator.peers.sendOnShardConnection, ShardForKey: r.shareCoordinator.partitionForKey,
 	})
 	r.groups.shareState = r.shareState
 }
@@ -108,7 +108,7 @@ func (r *runningNode) pruneShareStateLog(partition int32, end int64, timeout tim
 	}
 	ctx, cancel := context.WithTimeout(r.shareCoordinator.ctx, timeout)
 	defer cancel()
-	if err := p.DeleteReplacedRecords(ctx, end); err != nil && ctx.Err() == nil {
+	if err := p.FlushAndDeleteRecords(ctx, end); err != nil && ctx.Err() == nil {
 		r.log.Warn("old share group states were not deleted", slog.Int("partition", int(partition)), slog.Any("err", err))
 	}
 }

@@ -19,25 +19,25 @@ import (
 // corresponds to Kafka's request.timeout.ms.
 const deadLetterTimeout = 30 * time.Second
 
-// setUpSharePartitions creates the component that delivers records to share groups.
-func (r *runningNode) setUpSharePartitions() {
+// setUpSharePartitionManager creates the component that delivers records to share groups.
+func (r *runningNode) setUpSharePartitionManager() {
 	r.deadLetterClients = newInterBrokerClients(r.peerConnectionOptions(), r.settings.interBrokerListener(), r.control.image.Load)
 	r.sharePartitions = share.NewManager(share.Config{
 		Now:         r.cfg.Harness.coordinatorClock(),
 		MaxSessions: int(r.settings.values.Int("group.share.max.share.sessions")),
 		Store:       r.shareState, Image: r.control.image.Load, Logger: r.log, Metrics: r.cfg.Metrics,
 		Layers: func(im *controller.Image) config.LayeredSettings {
-			return layeredBrokerSettings(r.settings.static, im, r.meta.NodeID)
+			return staticAndDynamicSettings(r.settings.static, im, r.meta.NodeID)
 		},
 		CreateTopic: func(ctx context.Context, t kmsg.CreateTopicsRequestTopic) error {
 			return createTopic(ctx, r.control, t)
 		},
-		Produce: r.produceDeadLetters,
+		Produce: r.produceToDeadLetterTopic,
 	})
 }
 
-// produceDeadLetters appends a batch at the partition's leader, and waits until it is committed.
-func (r *runningNode) produceDeadLetters(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error {
+// produceToDeadLetterTopic appends a batch at the partition's leader, and waits until it is committed.
+func (r *runningNode) produceToDeadLetterTopic(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error {
 	ctx, cancel := context.WithTimeout(ctx, deadLetterTimeout)
 	defer cancel()
 	leader := topic.Partitions[partition].Leader
@@ -45,7 +45,7 @@ func (r *runningNode) produceDeadLetters(ctx context.Context, topic *controller.
 	case -1:
 		return kerr.LeaderNotAvailable
 	case r.meta.NodeID:
-		return api.ProduceLocally(ctx, r.replicas, topic.Name, partition, records)
+		return api.ProduceToLocalLeader(ctx, r.replicas, topic.Name, partition, records)
 	}
 	req := &kmsg.ProduceRequest{Version: 13, Acks: -1, TimeoutMillis: int32(deadLetterTimeout.Milliseconds()), Topics: []kmsg.ProduceRequestTopic{
 		{Topic: topic.Name, TopicID: topic.ID, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: records}}},

@@ -33,7 +33,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 		if _, err := kadm.NewClient(cl).CreateTopic(t.Context(), 1, 1, nil, "lines"); err != nil {
 			t.Fatal(err)
 		}
-		fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.checkpoint.part", Times: 2, Err: syscall.ENOSPC})
+		fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.checkpoint.part", Times: 2, Err: syscall.ENOSPC})
 		before := snapshotsOf(t, disk)
 		wait(2)
 		if n := strings.Count(w.log.String(), "metadata snapshot failed"); n != 1 {
@@ -82,7 +82,7 @@ func TestSnapshotsOfShortLives(t *testing.T) {
 }
 
 // snapshotsOf counts the snapshots of the metadata log.
-func snapshotsOf(t *testing.T, disk *vfs.Mem) int {
+func snapshotsOf(t *testing.T, disk *vfs.MemFS) int {
 	t.Helper()
 	files, err := disk.ReadDir("/data/" + metadataDir)
 	if err != nil {

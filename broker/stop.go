@@ -22,10 +22,10 @@ var ErrAbort = errors.New("the broker was aborted")
 // close stops the broker's components in reverse startup order. After any failure the data
 // directory is not marked as cleanly shut down, so that the next startup checks the logs.
 func (r *runningNode) close(failure error) error {
-	r.setPhase(admin.PendingControlledShutdown, "stopping")
+	r.setHealthState(admin.PendingControlledShutdown, "stopping")
 	began := time.Now()
 	if r.member != nil && failure == nil {
-		r.member.runControlledShutdown(r.skipsControlledShutdown())
+		r.member.runControlledShutdown(r.shouldSkipControlledShutdown())
 	}
 	if r.mu.server != nil {
 		r.shutdownServer(r.mu.server)
@@ -79,9 +79,9 @@ func (r *runningNode) close(failure error) error {
 	return err
 }
 
-// skipsControlledShutdown reports whether the broker shuts down without moving partition leadership,
+// shouldSkipControlledShutdown reports whether the broker shuts down without moving partition leadership,
 // either because no other broker can take over or because controlled.shutdown.enable is false.
-func (r *runningNode) skipsControlledShutdown() bool {
+func (r *runningNode) shouldSkipControlledShutdown() bool {
 	if !r.settings.values.Bool("controlled.shutdown.enable") {
 		return true
 	}

@@ -32,7 +32,7 @@ func TestFailureWhileStopping(t *testing.T) {
 		if err := r.setUpSecurity(); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.openDataDirectory(initialQuorum{}); err != nil {
+		if err := r.openDataDirectory(quorumBootstrapConfig{}); err != nil {
 			t.Fatal(err)
 		}
 		ctx, stop := context.WithCancel(t.Context())
@@ -41,7 +41,7 @@ func TestFailureWhileStopping(t *testing.T) {
 		<-b.Ready()
 		stop()
 		failure := <-done
-		fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: metadataDir + "/*.log", Times: -1, Err: syscall.EIO})
+		fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: metadataDir + "/*.log", Times: -1, Err: syscall.EIO})
 		req := kmsg.NewPtrCreateTopicsRequest()
 		topic := kmsg.NewCreateTopicsRequestTopic()
 		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "lines", 1, 1

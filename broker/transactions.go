@@ -31,7 +31,7 @@ const (
 // markers and allocates producer ids for the shards.
 type txnCoordinator struct {
 	*shardedCoordinator
-	loadTime instrument.RecentDurations
+	loadTime instrument.RollingHistogram
 
 	// ids allocates a range of unused producer ids.
 	ids     func(ctx context.Context, count int32) (first int64, n int32, err error)
@@ -65,7 +65,7 @@ func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func
 		CommitTimeout: s.values.DurationFromMillis("request.timeout.ms"),
 		Metrics:       metrics,
 	})
-	t.fewerReplicas = s.allowsFewerInternalTopicReplicas("transaction.state.log.replication.factor")
+	t.fewerReplicas = s.canLowerReplicationFactor("transaction.state.log.replication.factor")
 	t.markers = newTxnMarkerSender(t, write)
 	return t
 }
@@ -86,7 +86,7 @@ func txnStateTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 // its leadership changes. It drops the unsent transaction markers of a stopped shard.
 func (t *txnCoordinator) onLeadershipChange(l replica.LeadershipChange) {
 	if t.shardedCoordinator.onLeadershipChange(l) && !l.Leads {
-		t.markers.dropMarkersOfShard(l.Partition.Number(), l.Epoch)
+		t.markers.dropPendingMarkers(l.Partition.Index(), l.Epoch)
 	}
 }
 

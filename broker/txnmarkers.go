@@ -51,9 +51,9 @@ func (m *txnMarkerSender) enqueue(partition, epoch int32, owes txn.WriteMarkersR
 	m.handleEvent(marker.SendMarkersEvent{Partition: partition, Epoch: epoch, Markers: owes})
 }
 
-// dropMarkersOfShard discards the pending transaction markers of a __transaction_state partition
+// dropPendingMarkers discards the pending transaction markers of a __transaction_state partition
 // that this broker no longer leads.
-func (m *txnMarkerSender) dropMarkersOfShard(partition, epoch int32) {
+func (m *txnMarkerSender) dropPendingMarkers(partition, epoch int32) {
 	m.handleEvent(marker.CoordinatorResignedEvent{Partition: partition, Epoch: epoch})
 }
 
@@ -95,7 +95,7 @@ func (m *txnMarkerSender) handleEvent(event any) {
 }
 
 // send sends one WriteTxnMarkers request and passes the response to the state machine.
-func (m *txnMarkerSender) send(q marker.Request) {
+func (m *txnMarkerSender) send(q marker.OutboundRequest) {
 	m.handleEvent(marker.ResponseEvent{Request: q.ID, Response: m.write(m.txns.ctx, q.Broker, q.Body)})
 }
 

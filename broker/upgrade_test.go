@@ -43,7 +43,7 @@ func TestDirectoryOfEtcdRaft(t *testing.T) {
 }
 
 // copyToMemory returns a disk that has a copy of dir as /data.
-func copyToMemory(t *testing.T, from fs.FS, dir string) *vfs.Mem {
+func copyToMemory(t *testing.T, from fs.FS, dir string) *vfs.MemFS {
 	t.Helper()
 	disk := vfs.NewMemFS()
 	err := fs.WalkDir(from, dir, func(path string, entry fs.DirEntry, err error) error {

@@ -13,7 +13,7 @@ type (
 	// T is the handle through which a running scenario talks to the broker.
 	T = scenario.T
 	// Security says how to connect to a listener with TLS or SASL.
-	Security = scenario.Security
+	Security = scenario.SecurityConfig
 	// Version is the test result for one version of an API. It records whether the broker responded in
 	// that version and whether the responses were well-formed.
 	Version = scenario.APIVersionResult

@@ -21,9 +21,9 @@ var page = template.Must(template.New("page").Funcs(template.FuncMap{
 	"percent": percentRoundedDown,
 	"seconds": func(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) },
 	"join":    func(all []string) string { return strings.Join(all, ", ") },
-	"lines":   indentMessage,
-	"state":   versionCSSClass,
-	"title":   versionTooltip,
+	"lines":   indentProtocolMessage,
+	"state":   apiVersionCSSClass,
+	"title":   apiVersionTooltip,
 }).Parse(pageText))
 
 // percentRoundedDown formats a percentage. It rounds down, so that a pass rate with one failure
@@ -91,8 +91,8 @@ type htmlAPIRow struct {
 	Versions [][]scenario.APIVersionResult
 }
 
-// versionCSSClass returns the CSS class for an API version in the HTML report.
-func versionCSSClass(v scenario.APIVersionResult) string {
+// apiVersionCSSClass returns the CSS class for an API version in the HTML report.
+func apiVersionCSSClass(v scenario.APIVersionResult) string {
 	switch {
 	case v.Unsound:
 		return "unsound"
@@ -102,13 +102,13 @@ func versionCSSClass(v scenario.APIVersionResult) string {
 	return "unasked"
 }
 
-// versionTooltip returns the tooltip for an API version in the HTML report.
-func versionTooltip(v scenario.APIVersionResult) string {
+// apiVersionTooltip returns the tooltip for an API version in the HTML report.
+func apiVersionTooltip(v scenario.APIVersionResult) string {
 	return map[string]string{
 		"sound":   "advertised, answered, and exactly as the version says",
 		"unsound": "advertised and answered, but not as the version says",
 		"unasked": "advertised; no answer was read",
-	}[versionCSSClass(v)]
+	}[apiVersionCSSClass(v)]
 }
 
 func newHTMLReportData(r, against *Report) htmlReportData {
@@ -117,7 +117,7 @@ func newHTMLReportData(r, against *Report) htmlReportData {
 	if against != nil {
 		reports = append(reports, against)
 		v.Title += " and " + against.BrokerName()
-		v.Different = len(r.Differences(against))
+		v.Different = len(r.DiffResults(against))
 	}
 	for _, one := range reports {
 		side := htmlBrokerReport{Report: one}
@@ -169,7 +169,7 @@ func buildHTMLScenarioRows(reports []*Report) []htmlScenarioRow {
 	}
 	var differ []string
 	if len(reports) == 2 {
-		for _, d := range reports[0].Differences(reports[1]) {
+		for _, d := range reports[0].DiffResults(reports[1]) {
 			differ = append(differ, d.ID)
 		}
 	}
@@ -213,9 +213,9 @@ func buildHTMLAPIRows(reports []*Report) []htmlAPIRow {
 	return all
 }
 
-// indentMessage splits the text form of a request or response into indented lines. Short lists and
+// indentProtocolMessage splits the text form of a request or response into indented lines. Short lists and
 // structures stay on one line.
-func indentMessage(s string) string {
+func indentProtocolMessage(s string) string {
 	const short = 72
 	var b strings.Builder
 	depth := 0
@@ -234,16 +234,16 @@ func indentMessage(s string) string {
 			}
 			depth++
 			b.WriteByte(c)
-			writeIndentedNewline(&b, depth)
+			writeNewlineAndIndent(&b, depth)
 		case '}', ']':
 			depth = max(depth-1, 0)
-			writeIndentedNewline(&b, depth)
+			writeNewlineAndIndent(&b, depth)
 			b.WriteByte(c)
 		case ' ':
 			if depth == 0 {
 				b.WriteByte(c)
 			} else {
-				writeIndentedNewline(&b, depth)
+				writeNewlineAndIndent(&b, depth)
 			}
 		default:
 			b.WriteByte(c)
@@ -253,7 +253,7 @@ func indentMessage(s string) string {
 	return b.String()
 }
 
-func writeIndentedNewline(b *strings.Builder, depth int) {
+func writeNewlineAndIndent(b *strings.Builder, depth int) {
 	b.WriteString("\n" + strings.Repeat("  ", depth))
 }
 

@@ -15,7 +15,7 @@ func TestLines(t *testing.T) {
 		"}]":                                                   "\n}\n]",
 		`"`:                                                    `"`,
 	} {
-		if got := indentMessage(in); got != want {
+		if got := indentProtocolMessage(in); got != want {
 			t.Errorf("%s became\n%s", in, got)
 		}
 	}

@@ -106,8 +106,8 @@ func formatMinKafkaReleaseNote(release string) string {
 	return " (since Kafka " + release + ")"
 }
 
-// formatFailedCleanups returns messages about the cleanup steps that failed after the scenario ran.
-func (r Result) formatFailedCleanups() []string {
+// formatCleanupErrors returns messages about the cleanup steps that failed after the scenario ran.
+func (r Result) formatCleanupErrors() []string {
 	var lines []string
 	for _, l := range r.Left {
 		lines = append(lines, "not undone: "+l)
@@ -124,7 +124,7 @@ func (r *Report) WriteTable(w io.Writer) error {
 			continue
 		}
 		fmt.Fprintf(&b, "%s  %s\n    %s%s\n", res.Outcome, res.ID, res.Says, formatMinKafkaReleaseNote(res.Since))
-		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.formatFailedCleanups()) {
+		for _, line := range slices.Concat(strings.Split(res.Why, "\n"), res.formatCleanupErrors()) {
 			if line != "" {
 				fmt.Fprintf(&b, "    %s\n", line)
 			}
@@ -196,7 +196,7 @@ func (r *Report) WriteJUnit(w io.Writer) error {
 			c.Out = "deviates: " + res.Why
 		case Passed:
 		}
-		if left := strings.Join(res.formatFailedCleanups(), "\n"); left != "" {
+		if left := strings.Join(res.formatCleanupErrors(), "\n"); left != "" {
 			c.Out = strings.TrimPrefix(c.Out+"\n"+left, "\n")
 		}
 		s.Cases = append(s.Cases, c)
@@ -225,20 +225,20 @@ type ResultDifference struct {
 // ownNames matches the names that the scenarios generate, which are different in each run.
 var ownNames = regexp.MustCompile(`compat-[0-9a-z]+-[0-9]+\.`)
 
-// sameFailureMessage reports whether two failures have the same text apart from generated names.
-func sameFailureMessage(a, b string) bool {
+// isSameFailureMessage reports whether two failures have the same text apart from generated names.
+func isSameFailureMessage(a, b string) bool {
 	return ownNames.ReplaceAllString(a, "") == ownNames.ReplaceAllString(b, "")
 }
 
-// Differences returns the scenarios whose results in r and other differ.
-func (r *Report) Differences(other *Report) []ResultDifference {
+// DiffResults returns the scenarios whose results in r and other differ.
+func (r *Report) DiffResults(other *Report) []ResultDifference {
 	there := make(map[string]Result)
 	for _, res := range other.Results {
 		there[res.ID] = res
 	}
 	var all []ResultDifference
 	for _, res := range r.Results {
-		if o, ok := there[res.ID]; ok && (o.Outcome != res.Outcome || o.Outcome == Failed && !sameFailureMessage(o.Why, res.Why)) {
+		if o, ok := there[res.ID]; ok && (o.Outcome != res.Outcome || o.Outcome == Failed && !isSameFailureMessage(o.Why, res.Why)) {
 			all = append(all, ResultDifference{res.ID, res.Outcome, o.Outcome, res.Why, o.Why})
 		}
 	}

@@ -24,7 +24,7 @@ type Runner struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Security is needed if the listener has TLS or SASL. Without it, the scenarios of the area
 	// security are skipped.
-	Security scenario.Security
+	Security scenario.SecurityConfig
 	// Parallel is how many scenarios run at the same time. Default 8.
 	Parallel int
 	// Strict makes a scenario fail even if the broker's deviation from Kafka is known and intended.
@@ -90,7 +90,7 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 		target.SetRestartFunc(r.Restart)
 	}
 	target.SetStopFunc(r.Stop)
-	undo, err := target.BecomeCoordinatorForAll(ctx)
+	undo, err := target.TakeOverAllCoordinators(ctx)
 	defer func() {
 		if failed := undo(context.WithoutCancel(ctx)); failed != nil {
 			err = errors.Join(err, fmt.Errorf("%s: move the coordinators back: %w", r.Bootstrap, failed))
@@ -114,7 +114,7 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 	// Start the slow scenarios first, so that the fast ones can run while the slow ones are
 	// waiting.
 	slices.SortStableFunc(together, func(a, b scenario.Scenario) int {
-		return cmp.Compare(slowScenariosFirstSortKey(a), slowScenariosFirstSortKey(b))
+		return cmp.Compare(scenarioSortKey(a), scenarioSortKey(b))
 	})
 	results := &resultCollector{failFast: r.FailFast, all: len(together) + len(alone) + len(restarting), progress: r.Progress}
 	r.runScenarios(ctx, target, together, cmp.Or(r.Parallel, 8), results)
@@ -124,7 +124,7 @@ func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Repo
 	return &Report{Name: r.Name, Bootstrap: r.Bootstrap, APIs: advertisedAPIs(target), Results: results.list}, ctx.Err()
 }
 
-func slowScenariosFirstSortKey(s scenario.Scenario) int {
+func scenarioSortKey(s scenario.Scenario) int {
 	if s.Slow {
 		return 0
 	}

@@ -23,7 +23,7 @@ func TestDifferences(t *testing.T) {
 		{ID: "another-topic", Outcome: Failed, Why: "compat-zz9-8.t2 and not t2"},
 	}}
 	var ids []string
-	for _, d := range here.Differences(there) {
+	for _, d := range here.DiffResults(there) {
 		ids = append(ids, d.ID)
 	}
 	if strings.Join(ids, " ") != "worse other another-topic" {

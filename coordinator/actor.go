@@ -46,7 +46,7 @@ type shardActor struct {
 		phase    actorState
 		err      error // Returned by post while the phase is not active.
 		running  bool
-		queue    []queuedInput
+		queue    []queuedShardInput
 		waiters  map[RequestID]chan<- replyOrError
 		last     RequestID
 		commit   bool          // The result of log.Committed or log.Err has changed.
@@ -59,21 +59,21 @@ type shardActor struct {
 	shard     Shard
 	timers    timerQueue
 	alarm     *time.Timer
-	alarmAt   time.Time              // When alarm fires; zero if it is not set.
-	parked    []outputAwaitingCommit // Ordered by offset.
+	alarmAt   time.Time               // When alarm fires; zero if it is not set.
+	parked    []pendingReplyOrMessage // Ordered by offset.
 	published int64
 }
 
-// queuedInput is a request or event that waits for the coordinator's state machine to handle it.
-type queuedInput struct {
+// queuedShardInput is a request or event that waits for the coordinator's state machine to handle it.
+type queuedShardInput struct {
 	ticket   RequestID
 	in       any
 	queuedAt time.Time // Only for Metrics.QueueTime.
 }
 
-// outputAwaitingCommit holds a reply or an outgoing message that must wait until the log is
+// pendingReplyOrMessage holds a reply or an outgoing message that must wait until the log is
 // committed up to a given offset.
-type outputAwaitingCommit struct {
+type pendingReplyOrMessage struct {
 	end   int64
 	since time.Time
 	reply Reply // reply.To is set to 0 after the caller got a timeout error.
@@ -99,10 +99,10 @@ func newShardActor(rt *Runtime, partition, epoch int32, log Log) *shardActor {
 	return a
 }
 
-// loadAfterPreviousActorStops loads the coordinator's state from the log. It first waits until the
+// waitForPreviousActorAndLoad loads the coordinator's state from the log. It first waits until the
 // shardActor of the previous leader epoch has stopped, because that one may still be appending to
 // the log.
-func (a *shardActor) loadAfterPreviousActorStops(old *shardActor) {
+func (a *shardActor) waitForPreviousActorAndLoad(old *shardActor) {
 	if old != nil {
 		<-old.done
 	}
@@ -126,7 +126,7 @@ func (a *shardActor) submitInput(in any) (<-chan replyOrError, error) {
 	answers := make(chan replyOrError, 1)
 	a.mu.last++
 	a.mu.waiters[a.mu.last] = answers
-	a.mu.queue = append(a.mu.queue, queuedInput{a.mu.last, in, startTiming(a.rt.opts.Metrics.QueueTime)})
+	a.mu.queue = append(a.mu.queue, queuedShardInput{a.mu.last, in, startTiming(a.rt.opts.Metrics.QueueTime)})
 	wake := a.tryMarkRunningLocked()
 	a.mu.Unlock()
 	if wake {

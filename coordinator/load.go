@@ -79,7 +79,7 @@ func logLevelForLoadTime(took time.Duration) slog.Level {
 // notifyShardLoaded tells the state machine that its log has been loaded. It then performs the
 // actions that the state machine requests, such as writing records.
 func (a *shardActor) notifyShardLoaded() error {
-	a.publishCommittedOffset()
+	a.processCommittedOffset()
 	return a.runStateTransition(0, nil, a.shard.OnLoaded)
 }
 
@@ -87,7 +87,7 @@ func (a *shardActor) notifyShardLoaded() error {
 // (Shard) and code that only reads their logs implement it.
 type LogReplayer interface {
 	Replay(RecordMetadata, Record) error
-	ReplayMarker(producerID int64, epoch int16, commit bool)
+	ReplayTxnMarker(producerID int64, epoch int16, commit bool)
 }
 
 // ReplayBatch passes a batch's records or transaction marker to a LogReplayer and returns the
@@ -127,9 +127,9 @@ func replayControlBatch(s LogReplayer, b batch.Batch) error {
 		case !ok:
 			return fmt.Errorf("control record at offset %d has no type", it.Offset())
 		case typ == batch.ControlAbort:
-			s.ReplayMarker(b.ProducerID(), b.ProducerEpoch(), false)
+			s.ReplayTxnMarker(b.ProducerID(), b.ProducerEpoch(), false)
 		case typ == batch.ControlCommit:
-			s.ReplayMarker(b.ProducerID(), b.ProducerEpoch(), true)
+			s.ReplayTxnMarker(b.ProducerID(), b.ProducerEpoch(), true)
 		}
 	}
 	return it.Err()

@@ -36,11 +36,11 @@ func TestLoading(t *testing.T) {
 			t.Fatal(err)
 		}
 		for producer, commit := range []bool{false, true} {
-			_, err := r.log.AppendTxn(now, int64(producer), 0, []coordinator.Record{{Key: []byte("b"), Value: []byte{'0' + byte(producer)}}})
+			_, err := r.log.AppendWithProducerID(now, int64(producer), 0, []coordinator.Record{{Key: []byte("b"), Value: []byte{'0' + byte(producer)}}})
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.log.AppendMarker(now, int64(producer), 0, commit)
+			r.log.AppendTxnMarkerForProducer(now, int64(producer), 0, commit)
 		}
 		log := &gatedLog{r.log, make(chan struct{})}
 		r.rt.BecomeLeader(0, 1, log)

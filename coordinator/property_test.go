@@ -69,7 +69,7 @@ func runHistory(rt *rapid.T) {
 		"get":    func(rt *rapid.T) { h.ask(get{key(rt)}) },
 		"sleep":  func(rt *rapid.T) { h.ask(sleep{key(rt), time.Second}) },
 		"tick":   func(*rapid.T) { time.Sleep(time.Second) },
-		"commit": func(rt *rapid.T) { h.log.CommitTo(rapid.Int64Range(0, h.log.LogEndOffset()).Draw(rt, "to")) },
+		"commit": func(rt *rapid.T) { h.log.CommitUpTo(rapid.Int64Range(0, h.log.LogEndOffset()).Draw(rt, "to")) },
 		"refuse": h.refuse,
 		"break":  h.breakLog,
 		"": func(*rapid.T) {

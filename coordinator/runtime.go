@@ -105,7 +105,7 @@ func (rt *Runtime) BecomeLeader(partition, epoch int32, log Log) {
 	}
 	a := newShardActor(rt, partition, epoch, log)
 	rt.mu.actors[partition] = a
-	go a.loadAfterPreviousActorStops(old)
+	go a.waitForPreviousActorAndLoad(old)
 }
 
 // ResignLeadership ends this process's leadership of a partition. Waiting callers get
@@ -203,8 +203,8 @@ func (rt *Runtime) QueryAvailableShards(ctx context.Context, in any) (replies []
 	return replies, unavailable
 }
 
-// timerCheck is the input with which FireDueTimers wakes a shard's owner. The shard does not see it.
-type timerCheck struct{}
+// fireTimersRequest is the input with which FireDueTimers wakes a shard's owner. The shard does not see it.
+type fireTimersRequest struct{}
 
 // FireDueTimers fires the due timers of all shards, and returns when the shards have handled them.
 func (rt *Runtime) FireDueTimers(ctx context.Context) error {
@@ -212,7 +212,7 @@ func (rt *Runtime) FireDueTimers(ctx context.Context) error {
 		if err := rt.WaitUntilLoaded(ctx); err != nil {
 			return err
 		}
-		if _, err := rt.SubmitToAllShards(ctx, func() any { return timerCheck{} }); !errors.Is(err, ErrLoading) {
+		if _, err := rt.SubmitToAllShards(ctx, func() any { return fireTimersRequest{} }); !errors.Is(err, ErrLoading) {
 			return err
 		}
 	}

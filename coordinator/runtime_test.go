@@ -45,7 +45,7 @@ func TestReadsWaitToo(t *testing.T) {
 		if write.done || read.done {
 			t.Fatalf("answered before the commit: write %v, read %v", *write, *read)
 		}
-		r.log.Commit()
+		r.log.CommitAll()
 		synctest.Wait()
 		if !write.done || !read.done || read.body != "1" {
 			t.Errorf("after the commit: write %v, read %v", *write, *read)
@@ -64,7 +64,7 @@ func TestSends(t *testing.T) {
 		if len(r.sent) != 0 {
 			t.Fatalf("sent %v before the commit", r.sent)
 		}
-		r.log.Commit()
+		r.log.CommitAll()
 		synctest.Wait()
 		r.begin(t.Context(), notify{"a", "2"})
 		synctest.Wait()
@@ -127,12 +127,12 @@ func TestPublished(t *testing.T) {
 		synctest.Wait()
 		b := r.begin(t.Context(), put{"b", "2"})
 		synctest.Wait()
-		r.log.CommitTo(1)
+		r.log.CommitUpTo(1)
 		synctest.Wait()
 		if !a.done || b.done {
 			t.Errorf("committed 1 of 2, answered %v and %v", a.done, b.done)
 		}
-		r.log.Commit()
+		r.log.CommitAll()
 		synctest.Wait()
 		if want := []int64{0, 1, 2}; !slices.Equal(r.toy().told, want) {
 			t.Errorf("Published said %v, want %v", r.toy().told, want)
@@ -358,7 +358,7 @@ func TestTimers(t *testing.T) {
 		var fired []firing
 		r.prep = func(s *toy) {
 			s.fired = func(key any, now time.Time) { fired = append(fired, firing{key, now.Sub(start)}) }
-			s.loaded = []coordinator.Timer{{Key: "loaded", At: start.Add(5 * time.Second)}}
+			s.loaded = []coordinator.TimerRequest{{Key: "loaded", At: start.Add(5 * time.Second)}}
 		}
 		r.elect()
 		late := r.begin(t.Context(), sleep{"late", 9 * time.Second})
@@ -392,7 +392,7 @@ func TestDueInOrder(t *testing.T) {
 		var fired []any
 		r.prep = func(s *toy) {
 			for key := range 20 {
-				s.loaded = append(s.loaded, coordinator.Timer{Key: key, At: time.Now().Add(time.Second)})
+				s.loaded = append(s.loaded, coordinator.TimerRequest{Key: key, At: time.Now().Add(time.Second)})
 			}
 			s.fired = func(key any, _ time.Time) { fired = append(fired, key) }
 		}

@@ -12,7 +12,7 @@ import (
 // input, or flags saying that records were committed or timers are due.
 type workItem struct {
 	commit, due bool
-	job         queuedInput // job.ticket is 0 if this round has no input.
+	job         queuedShardInput // job.ticket is 0 if this round has no input.
 }
 
 // run handles at most the given number of work items (-1 means no limit). A new goroutine handles
@@ -66,7 +66,7 @@ func (a *shardActor) takeNextWorkItem() (workItem, bool) {
 			return w, false
 		}
 		w.job = a.mu.queue[0]
-		a.mu.queue[0] = queuedInput{}
+		a.mu.queue[0] = queuedShardInput{}
 		a.mu.queue = a.mu.queue[1:]
 	}
 	return w, true
@@ -79,9 +79,9 @@ func (a *shardActor) runWorkItem(w workItem) error {
 		if err := a.log.Err(); err != nil {
 			return fmt.Errorf("the log failed: %w", err)
 		}
-		a.publishCommittedOffset()
+		a.processCommittedOffset()
 	}
-	_, isTimerCheck := w.job.in.(timerCheck)
+	_, isTimerCheck := w.job.in.(fireTimersRequest)
 	if w.due || isTimerCheck {
 		if err := a.fireDueTimers(); err != nil {
 			return err
@@ -186,16 +186,16 @@ func (a *shardActor) applyEffects(now time.Time, eff Effects) {
 	end := a.log.LogEndOffset()
 	for _, r := range eff.Replies {
 		if r.To != 0 {
-			a.parked = append(a.parked, outputAwaitingCommit{end: end, since: now, reply: r})
+			a.parked = append(a.parked, pendingReplyOrMessage{end: end, since: now, reply: r})
 		}
 	}
 	for _, message := range eff.Sends {
-		a.parked = append(a.parked, outputAwaitingCommit{end: end, send: message})
+		a.parked = append(a.parked, pendingReplyOrMessage{end: end, send: message})
 	}
 	for _, t := range eff.Timers {
 		a.timers.set(t.Key, t.At)
 	}
-	a.publishCommittedOffset()
+	a.processCommittedOffset()
 	limit := a.rt.opts.CommitTimeout
 	parked := limit > 0 && len(a.parked) > 0 && !a.timers.has(commitTimeoutTimerKey{})
 	if parked {
@@ -228,9 +228,9 @@ func (a *shardActor) failTimedOutReplies(now time.Time) {
 	}
 }
 
-// publishCommittedOffset tells the coordinator's state machine how far its log is committed. It
+// processCommittedOffset tells the coordinator's state machine how far its log is committed. It
 // then sends the replies and messages that were waiting for this commit.
-func (a *shardActor) publishCommittedOffset() {
+func (a *shardActor) processCommittedOffset() {
 	committed := a.log.CommittedOffset()
 	if committed > a.published {
 		a.published = committed
@@ -245,7 +245,7 @@ func (a *shardActor) publishCommittedOffset() {
 		} else if a.parked[n].reply.To != 0 {
 			a.sendReply(a.parked[n].reply)
 		}
-		a.parked[n] = outputAwaitingCommit{}
+		a.parked[n] = pendingReplyOrMessage{}
 		n++
 	}
 	a.parked = a.parked[n:]

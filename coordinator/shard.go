@@ -41,7 +41,7 @@ type Effects struct {
 	// messages are lost if this broker stops leading the partition or the Shard fails. Shard.OnLoaded
 	// must therefore send all essential messages again.
 	Sends  []any
-	Timers []Timer
+	Timers []TimerRequest
 }
 
 // Reply is a shard's response to a waiting caller. The field To identifies the caller. Replying to
@@ -52,9 +52,9 @@ type Reply struct {
 	Err  error
 }
 
-// Timer asks the runtime to call Shard.OnTimer with Key once the time At is reached. Each key
+// TimerRequest asks the runtime to call Shard.OnTimer with Key once the time At is reached. Each key
 // has at most one timer: setting the key again replaces the timer, and a zero At cancels it.
-type Timer struct {
+type TimerRequest struct {
 	Key any // Must be comparable.
 	At  time.Time
 }
@@ -101,9 +101,9 @@ type Shard interface {
 	// stops the shard. The shard may keep the record's bytes, but must not modify them.
 	Replay(at RecordMetadata, r Record) error
 
-	// ReplayMarker ends a producer's transaction. If commit is true, the transaction's records
+	// ReplayTxnMarker ends a producer's transaction. If commit is true, the transaction's records
 	// take effect now; otherwise they are discarded.
-	ReplayMarker(producerID int64, epoch int16, commit bool)
+	ReplayTxnMarker(producerID int64, epoch int16, commit bool)
 
 	// OnLoaded lets the shard set its timers. It is called once, after the log was replayed and
 	// before the first call of Step.

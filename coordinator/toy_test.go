@@ -24,7 +24,7 @@ type toy struct {
 	told    []int64                              // What OnCommitted said.
 	owed    []any                                // Sent by OnLoaded.
 	onStep  func(m coordinator.ShardCallContext) // For tests to look in.
-	loaded  []coordinator.Timer                  // Effects of OnLoaded.
+	loaded  []coordinator.TimerRequest           // Effects of OnLoaded.
 	fired   func(key any, now time.Time)         // Told of timers.
 }
 
@@ -82,10 +82,10 @@ func (s *toy) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in a
 		return answer(t, s.values[in.key])
 	case sleep:
 		s.sleeper[in.key] = t
-		return coordinator.Effects{Timers: []coordinator.Timer{{Key: in.key, At: m.Now.Add(in.d)}}}
+		return coordinator.Effects{Timers: []coordinator.TimerRequest{{Key: in.key, At: m.Now.Add(in.d)}}}
 	case cancel:
 		eff := answer(t, "cancelled")
-		eff.Timers = []coordinator.Timer{{Key: in.key}}
+		eff.Timers = []coordinator.TimerRequest{{Key: in.key}}
 		return eff
 	case reply:
 		return answer(in.to, nil)
@@ -125,7 +125,7 @@ func (s *toy) Replay(at coordinator.RecordMetadata, r coordinator.Record) error 
 	return nil
 }
 
-func (s *toy) ReplayMarker(producerID int64, _ int16, commit bool) {
+func (s *toy) ReplayTxnMarker(producerID int64, _ int16, commit bool) {
 	if commit {
 		maps.Copy(s.values, s.pending[producerID])
 	}

@@ -17,7 +17,7 @@ type TxnIdentity struct {
 }
 
 // TxnMarker is an input that ends a producer's transaction in a shard's log. The runtime appends
-// the marker to the log and calls Shard.ReplayMarker instead of Shard.Step. The caller gets a nil
+// the marker to the log and calls Shard.ReplayTxnMarker instead of Shard.Step. The caller gets a nil
 // reply, or the log's error if the log rejected the marker.
 type TxnMarker struct {
 	ProducerID int64
@@ -72,7 +72,7 @@ func (a *shardActor) writeTxnMarker(t RequestID, m TxnMarker) error {
 	if err != nil {
 		return fmt.Errorf("append the marker of producer %d: %w", m.ProducerID, err)
 	}
-	a.shard.ReplayMarker(m.ProducerID, m.Epoch, m.Commit)
+	a.shard.ReplayTxnMarker(m.ProducerID, m.Epoch, m.Commit)
 	a.applyEffects(now, Effects{Replies: []Reply{{To: t}}})
 	return nil
 }

@@ -54,7 +54,7 @@ type ApacheBroker struct {
 func NewApacheBroker(t testing.TB) *ApacheBroker {
 	t.Helper()
 	// Pick the two ports independently, because port+1 may be in use even if port is free.
-	port, controller := freePorts(t)
+	port, controller := findTwoFreePorts(t)
 	a := &ApacheBroker{dir: filepath.Join(t.TempDir(), "data"), port: port, controller: controller}
 	t.Cleanup(func() {
 		if a.running {
@@ -73,7 +73,7 @@ func (a *ApacheBroker) Dir() string { return a.dir }
 // Start implements Broker.
 func (a *ApacheBroker) Start(t testing.TB) {
 	t.Helper()
-	a.runControlScript(t, "start")
+	a.runStartStopScript(t, "start")
 	a.running = true
 }
 
@@ -81,17 +81,17 @@ func (a *ApacheBroker) Start(t testing.TB) {
 func (a *ApacheBroker) Stop(t testing.TB) {
 	t.Helper()
 	a.running = false
-	a.runControlScript(t, "stop")
+	a.runStartStopScript(t, "stop")
 }
 
 // Kill implements Broker.
 func (a *ApacheBroker) Kill(t testing.TB) {
 	t.Helper()
 	a.running = false
-	a.runControlScript(t, "stop", "kill")
+	a.runStartStopScript(t, "stop", "kill")
 }
 
-func (a *ApacheBroker) runControlScript(t testing.TB, args ...string) {
+func (a *ApacheBroker) runStartStopScript(t testing.TB, args ...string) {
 	t.Helper()
 	cmd := exec.Command("../compat/apache/control", args...)
 	cmd.Env = append(os.Environ(), "APACHE_HOME="+apacheHome(), "APACHE_PORT="+a.port,
@@ -101,8 +101,8 @@ func (a *ApacheBroker) runControlScript(t testing.TB, args ...string) {
 	}
 }
 
-// freePorts returns two different free ports.
-func freePorts(t testing.TB) (string, string) {
+// findTwoFreePorts returns two different free ports.
+func findTwoFreePorts(t testing.TB) (string, string) {
 	t.Helper()
 	var ports [2]string
 	for i := range ports {

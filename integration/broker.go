@@ -47,9 +47,9 @@ func waitUntil(ctx context.Context, what string, ok func() bool) error {
 
 var portsTried atomic.Int32
 
-// freeAddr returns a free loopback address, a different one in each call. The port is below those that
+// findFreeAddr returns a free loopback address, a different one in each call. The port is below those that
 // the system gives to outgoing connections, so it stays free while a broker restarts.
-func freeAddr(t testing.TB) string {
+func findFreeAddr(t testing.TB) string {
 	t.Helper()
 	const firstPort, ports = 25_000, 4000
 	for range ports {

@@ -46,7 +46,7 @@ type cluster struct {
 // newCluster starts three nodes.
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
-	c := stoppedCluster(t, []string{freeAddr(t), freeAddr(t), freeAddr(t)}, []string{freeAddr(t), freeAddr(t), freeAddr(t)})
+	c := stoppedCluster(t, []string{findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)}, []string{findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)})
 	c.start(t)
 	return c
 }
@@ -210,7 +210,7 @@ var disturbances = []disturbance{
 	{name: "kill", all: true, begin: func(t *testing.T, n *MoldauBroker) { n.Kill(t) }},
 	{name: "new port", begin: func(t *testing.T, n *MoldauBroker) {
 		n.Kill(t)
-		n.addr = freeAddr(t)
+		n.addr = findFreeAddr(t)
 	}},
 	{name: "pause", all: true, begin: signal(syscall.SIGSTOP), end: signal(syscall.SIGCONT)},
 }

@@ -14,23 +14,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// consumer is a client that reads a topic from the beginning and passes each record to a
+// consumerClient is a client that reads a topic from the beginning and passes each record to a
 // recordDeliveryChecker, until all expected lines have arrived or the topic ends.
-type consumer struct {
+type consumerClient struct {
 	name  string
 	group bool // The client uses a consumer group and survives a broker restart.
 	// start returns the function that consumes the topic. start may skip the test.
 	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *recordDeliveryChecker) error
 }
 
-var consumers = []consumer{
-	{"kcat", false, kcatConsumer},
-	{"console", false, consoleConsumer},
-	{"franz-go", true, franzGroupConsumer},
-	{"sarama", true, saramaGroupConsumer},
+var consumers = []consumerClient{
+	{"kcat", false, newKcatConsumer},
+	{"console", false, newConsoleConsumer},
+	{"franz-go", true, newFranzGroupConsumer},
+	{"sarama", true, newSaramaGroupConsumer},
 }
 
-func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
+func newKcatConsumer(t *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
 	path := kcatPath(t)
 	return func(ctx context.Context, into *recordDeliveryChecker) error {
 		out := &lineSplittingWriter{to: into}
@@ -40,7 +40,7 @@ func kcatConsumer(t *testing.T, addr, topic string) func(context.Context, *recor
 	}
 }
 
-func consoleConsumer(t *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
+func newConsoleConsumer(t *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
 	path := apacheToolPath(t, "kafka-console-consumer")
 	return func(ctx context.Context, into *recordDeliveryChecker) error {
 		out := &lineSplittingWriter{to: into}
@@ -82,7 +82,7 @@ func (s *redeliveryFilter) forwardIfNew(into *recordDeliveryChecker, partition i
 	return into.checkRecord(value)
 }
 
-func franzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
+func newFranzGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
 	return func(ctx context.Context, into *recordDeliveryChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
@@ -127,14 +127,14 @@ func waitForAllRecords(ctx context.Context, into *recordDeliveryChecker) error {
 	}
 }
 
-func saramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
+func newSaramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Context, *recordDeliveryChecker) error {
 	return func(ctx context.Context, into *recordDeliveryChecker) error {
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
 		h := &saramaConsumerGroupHandler{into: into, stop: stop}
 		var all sync.WaitGroup
 		for range members {
-			config := saramaConfig()
+			config := newSaramaConfig()
 			config.Consumer.Offsets.Initial = sarama.OffsetOldest
 			config.Consumer.Offsets.AutoCommit.Interval = 100 * time.Millisecond
 			config.Consumer.Retry.Backoff = 50 * time.Millisecond

@@ -34,7 +34,7 @@ type damageBroker struct {
 // start starts the broker and waits until it answers. end kills it and returns its log.
 func (b damageBroker) start(dir string) (addr string, end func() string, ok bool) {
 	b.t.Helper()
-	port, controller := freePorts(b.t)
+	port, controller := findTwoFreePorts(b.t)
 	addr = "127.0.0.1:" + port
 	cmd := exec.Command(brokerBinaryPath(b.t), "serve", "--listen", addr, "--data-dir", dir)
 	if b.name == "Apache" {

@@ -10,20 +10,20 @@ import (
 	"testing"
 )
 
-// verifyWithDumpLog runs Apache's kafka-dump-log on every file of a data directory and fails the test
+// verifyWithDumpLogTool runs Apache's kafka-dump-log on every file of a data directory and fails the test
 // for each problem that it reports. The broker must not be running.
-func verifyWithDumpLog(t *testing.T, dir string) {
+func verifyWithDumpLogTool(t *testing.T, dir string) {
 	t.Helper()
-	for _, wrong := range findProblemsWithDumpLog(t, dir) {
+	for _, wrong := range runDumpLogTool(t, dir) {
 		t.Error(wrong)
 	}
 }
 
-// findProblemsWithDumpLog returns the problems that kafka-dump-log reports.
-func findProblemsWithDumpLog(t *testing.T, dir string) []string {
+// runDumpLogTool returns the problems that kafka-dump-log reports.
+func runDumpLogTool(t *testing.T, dir string) []string {
 	t.Helper()
 	tool := apacheToolPath(t, "kafka-dump-log")
-	byDecoder, err := filesForDumpLog(dir)
+	byDecoder, err := groupFilesByDumpLogDecoder(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,9 +51,9 @@ func findProblemsWithDumpLog(t *testing.T, dir string) []string {
 	return found
 }
 
-// filesForDumpLog returns the files under dir that kafka-dump-log can read, grouped by the
+// groupFilesByDumpLogDecoder returns the files under dir that kafka-dump-log can read, grouped by the
 // decoder flag that their topic needs. User topics need no decoder.
-func filesForDumpLog(dir string) (map[string][]string, error) {
+func groupFilesByDumpLogDecoder(dir string) (map[string][]string, error) {
 	decoders := map[string]string{
 		"__cluster_metadata":  "--cluster-metadata-decoder",
 		"__consumer_offsets":  "--offsets-decoder",

@@ -13,7 +13,7 @@ const golden = "../logstore/testdata/kafka-4.2"
 // TestDumpLogJudges shows that the judge passes what Apache Kafka wrote, and sees
 // damage: a batch with a flipped byte, a torn tail, an index of nonsense.
 func TestDumpLogJudges(t *testing.T) {
-	if found := findProblemsWithDumpLog(t, filepath.Join(golden, "clean")); len(found) > 0 {
+	if found := runDumpLogTool(t, filepath.Join(golden, "clean")); len(found) > 0 {
 		t.Errorf("complaints about a clean directory: %q", found)
 	}
 
@@ -26,7 +26,7 @@ func TestDumpLogJudges(t *testing.T) {
 		if err := os.CopyFS(filepath.Join(dir, partition), os.DirFS(filepath.Join(golden, "torn", partition))); err != nil {
 			t.Fatal(err)
 		}
-		found := findProblemsWithDumpLog(t, dir)
+		found := runDumpLogTool(t, dir)
 		if !slices.ContainsFunc(found, func(s string) bool { return strings.Contains(s, want) }) {
 			t.Errorf("%s: no complaint with %q among %q", partition, want, found)
 		}

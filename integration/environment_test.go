@@ -94,7 +94,7 @@ func TestEnvironment(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := NewMoldauBroker(t)
-			m.addr = freeAddr(t)
+			m.addr = findFreeAddr(t)
 			_, port, err := net.SplitHostPort(m.addr)
 			if err != nil {
 				t.Fatal(err)

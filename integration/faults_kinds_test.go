@@ -25,20 +25,20 @@ var faultKinds = map[string]func(r *faultRun, nodes []int){
 		r.holdWithout(nodes[:1])
 		testbed.StopDroppingPackets(r.t)
 	},
-	"isolate-all": partitionBy(func(r *faultRun, a, b, c testbed.Host) {
+	"isolate-all": partitionBy(func(r *faultRun, a, b, c testbed.VirtualHost) {
 		r.cut(a, b)
 		r.cut(a, c)
 		r.cut(b, c)
 	}),
 	// Two nodes reach the third, but not each other.
-	"bridge": partitionBy(func(r *faultRun, a, b, _ testbed.Host) { r.cut(a, b) }),
+	"bridge": partitionBy(func(r *faultRun, a, b, _ testbed.VirtualHost) { r.cut(a, b) }),
 	// The requests of one node are lost, while the other nodes' requests to it are answered.
-	"one-way-out": partitionBy(func(r *faultRun, a, b, c testbed.Host) {
+	"one-way-out": partitionBy(func(r *faultRun, a, b, c testbed.VirtualHost) {
 		testbed.DropPackets(r.t, a, b, brokerPort, controllerPort)
 		testbed.DropPackets(r.t, a, c, brokerPort, controllerPort)
 	}),
 	// The reverse: the node sends heartbeats, but its followers cannot fetch.
-	"one-way-in": partitionBy(func(r *faultRun, a, b, c testbed.Host) {
+	"one-way-in": partitionBy(func(r *faultRun, a, b, c testbed.VirtualHost) {
 		testbed.DropPackets(r.t, b, a, brokerPort, controllerPort)
 		testbed.DropPackets(r.t, c, a, brokerPort, controllerPort)
 	}),
@@ -107,7 +107,7 @@ func (r *faultRun) fillDisk(i int) {
 	r.disks[i].Fill(r.t)
 	r.await("a write that fails", func() bool { return said(syscall.ENOSPC.Error()) })
 	r.holdWithout([]int{i})
-	r.disks[i].UndoFill(r.t)
+	r.disks[i].RemoveFillerFile(r.t)
 	broken := func() bool { return n.hasCrashed() || said("restart the broker") }
 	settled := func() bool { return broken() || r.lacking(r.t.Context()) == "" }
 	r.await("the recovery or the end of the node", settled)
@@ -123,7 +123,7 @@ func (r *faultRun) fillDisk(i int) {
 }
 
 // partitionBy returns a fault of the network, which begins with drop.
-func partitionBy(drop func(r *faultRun, a, b, c testbed.Host)) func(*faultRun, []int) {
+func partitionBy(drop func(r *faultRun, a, b, c testbed.VirtualHost)) func(*faultRun, []int) {
 	return func(r *faultRun, nodes []int) {
 		drop(r, r.hosts[nodes[0]], r.hosts[nodes[1]], r.hosts[nodes[2]])
 		r.hold()
@@ -132,7 +132,7 @@ func partitionBy(drop func(r *faultRun, a, b, c testbed.Host)) func(*faultRun, [
 }
 
 // cut drops all packets between two hosts.
-func (r *faultRun) cut(a, b testbed.Host) {
+func (r *faultRun) cut(a, b testbed.VirtualHost) {
 	testbed.DropPackets(r.t, a, b)
 	testbed.DropPackets(r.t, b, a)
 }

@@ -42,7 +42,7 @@ func TestFaults(t *testing.T) {
 	if *faultsTime == 0 {
 		t.Skip("SKIP live faults: they take minutes; run make faults")
 	}
-	if !testbed.EnterNamespaces(t, "-binary", brokerBinaryPath(t)) {
+	if !testbed.EnsureLinuxNamespaces(t, "-binary", brokerBinaryPath(t)) {
 		return
 	}
 	kinds := chosenFaults(t)
@@ -76,8 +76,8 @@ func chosenFaults(t *testing.T) []string {
 type faultRun struct {
 	*cluster
 	t      *testing.T
-	hosts  []testbed.Host
-	disks  []testbed.Disk
+	hosts  []testbed.VirtualHost
+	disks  []testbed.RAMDisk
 	load   *historyRun
 	random *rand.Rand
 	whole  bool // The cluster had recovered from the last fault when the current one began.
@@ -89,8 +89,8 @@ func newFaultRun(t *testing.T) *faultRun {
 	diskBytes := 32<<20 + int64(*faultsTime / *faultsInterval)*8<<10
 	var addrs, controllers []string
 	for id := 1; id <= 3; id++ {
-		h := testbed.NewHost(t, id)
-		r.hosts, r.disks = append(r.hosts, h), append(r.disks, testbed.NewDisk(t, diskBytes))
+		h := testbed.NewVirtualHost(t, id)
+		r.hosts, r.disks = append(r.hosts, h), append(r.disks, testbed.NewRAMDisk(t, diskBytes))
 		addrs, controllers = append(addrs, fmt.Sprint(h.IP, ":", brokerPort)), append(controllers, fmt.Sprint(h.IP, ":", controllerPort))
 	}
 	evidence, err := os.MkdirTemp("", "moldau-faults-")

@@ -15,14 +15,14 @@ import (
 )
 
 // javaClasses compiles the programs in the directory "java", once per test process, and returns the
-// class path. It returns an errNoJava if a required tool is missing.
+// class path. It returns an javaUnavailableError if a required tool is missing.
 var javaClasses = sync.OnceValues(func() (string, error) {
 	for _, tool := range []string{"java", "javac", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			return "", errNoJava(tool + " is not in PATH")
+			return "", javaUnavailableError(tool + " is not in PATH")
 		}
 	}
-	jars, err := fetchJavaClients()
+	jars, err := downloadJavaClientJars()
 	if err != nil {
 		return "", err
 	}
@@ -42,10 +42,10 @@ var javaClasses = sync.OnceValues(func() (string, error) {
 	return dir + string(filepath.ListSeparator) + jars, nil
 })
 
-// errNoJava is the reason why Java programs cannot run here.
-type errNoJava string
+// javaUnavailableError is the reason why Java programs cannot run here.
+type javaUnavailableError string
 
-func (e errNoJava) Error() string { return string(e) }
+func (e javaUnavailableError) Error() string { return string(e) }
 
 // compiled is the directory of the compiled Java classes. TestMain removes it.
 var compiled string
@@ -57,9 +57,9 @@ func removeCompiledJavaClasses() {
 	}
 }
 
-// fetchJavaClients returns the class path of the jars that java/pom.xml lists. It downloads them
+// downloadJavaClientJars returns the class path of the jars that java/pom.xml lists. It downloads them
 // with Maven if pom.xml has changed since the last download.
-func fetchJavaClients() (string, error) {
+func downloadJavaClientJars() (string, error) {
 	dir := filepath.Join(apacheHome(), "clients")
 	stamp := filepath.Join(dir, ".pom")
 	pom, err := os.ReadFile("java/pom.xml")
@@ -75,7 +75,7 @@ func fetchJavaClients() (string, error) {
 	cmd := exec.Command("mvn", "-q", "-B", "-f", "java/pom.xml", "dependency:copy-dependencies",
 		"-DoutputDirectory="+dir, "-DincludeScope=runtime")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", errNoJava(fmt.Sprintf("Maven could not fetch Apache's clients: %v\n%s", err, out))
+		return "", javaUnavailableError(fmt.Sprintf("Maven could not fetch Apache's clients: %v\n%s", err, out))
 	}
 	return filepath.Join(dir, "*"), os.WriteFile(stamp, pom, 0o644)
 }
@@ -98,7 +98,7 @@ const programEndsIn = 2 * time.Minute
 func requireJava(t testing.TB) string {
 	t.Helper()
 	classes, err := javaClasses()
-	if missing := errNoJava(""); errors.As(err, &missing) {
+	if missing := javaUnavailableError(""); errors.As(err, &missing) {
 		t.Skipf("SKIP Apache's Java clients: %v", missing)
 	}
 	if err != nil {

@@ -70,7 +70,7 @@ func TestJavaTransactionsAcrossKill(t *testing.T) {
 		t.Errorf("%d records with the aborted ones, want at least %d", got, least)
 	}
 	b.Stop(t)
-	verifyWithDumpLog(t, b.Dir())
+	verifyWithDumpLogTool(t, b.Dir())
 }
 
 func writerID(w int) string { return fmt.Sprint("writer-", w) }

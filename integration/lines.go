@@ -26,9 +26,9 @@ func appendTestRecordValue(dst []byte, n int) []byte {
 	return strconv.AppendUint(dst, x, 36)
 }
 
-// producerInputGenerator is an io.Reader that generates the first n lines of the test data, each with its
+// testLineGenerator is an io.Reader that generates the first n lines of the test data, each with its
 // newline.
-type producerInputGenerator struct {
+type testLineGenerator struct {
 	n, next int
 	rest    []byte
 
@@ -39,7 +39,7 @@ type producerInputGenerator struct {
 }
 
 // Read implements io.Reader.
-func (r *producerInputGenerator) Read(p []byte) (int, error) {
+func (r *testLineGenerator) Read(p []byte) (int, error) {
 	if len(r.rest) == 0 {
 		if r.next == r.n {
 			return 0, io.EOF

@@ -39,11 +39,11 @@ func TestLines(t *testing.T) {
 	if *against != "apache" {
 		// Apache Kafka preallocates its indexes, and kafka-dump-log takes the zeros at
 		// the front of one without entries for an entry.
-		t.Run("dump-log after kill", func(t *testing.T) { verifyWithDumpLog(t, b.Dir()) })
+		t.Run("dump-log after kill", func(t *testing.T) { verifyWithDumpLogTool(t, b.Dir()) })
 	}
 	b.Start(t)
 	b.Stop(t)
-	t.Run("dump-log after stop", func(t *testing.T) { verifyWithDumpLog(t, b.Dir()) })
+	t.Run("dump-log after stop", func(t *testing.T) { verifyWithDumpLogTool(t, b.Dir()) })
 }
 
 // patience is how long one client may take over the text.
@@ -52,7 +52,7 @@ func patience() time.Duration { return 3*time.Minute + time.Duration(*lines)*100
 // produceAcrossKill feeds the text to a producer. The broker is killed after a
 // third of it is there, while the second third is on its way, and the producer gets
 // the rest when the broker is back.
-func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producer, topic string, partitions int32) {
+func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producerClient, topic string, partitions int32) {
 	t.Helper()
 	run := p.start(t, b.Addr(), topic)
 	createTopic(t, adm, topic, partitions)
@@ -62,7 +62,7 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producer, top
 	back := make(chan struct{})
 	done := make(chan error, 1)
 	go func() {
-		done <- run(ctx, &producerInputGenerator{n: *lines, gate: *lines * 2 / 3, until: back})
+		done <- run(ctx, &testLineGenerator{n: *lines, gate: *lines * 2 / 3, until: back})
 	}()
 	err := waitUntil(ctx, "a third of the text to be in "+topic, func() bool {
 		select {
@@ -95,7 +95,7 @@ func produceAcrossKill(t *testing.T, b Broker, adm *kadm.Client, p producer, top
 
 // consumeAll reads a topic by one consumer; with kill, the broker is killed and
 // started again after a third.
-func consumeAll(t *testing.T, b Broker, c consumer, topic string, ordered, kill bool) {
+func consumeAll(t *testing.T, b Broker, c consumerClient, topic string, ordered, kill bool) {
 	t.Helper()
 	run := c.start(t, b.Addr(), topic)
 	ctx, cancel := context.WithTimeout(t.Context(), patience())

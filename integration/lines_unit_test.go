@@ -12,7 +12,7 @@ import (
 // of UTF-8 without a carriage return.
 func TestText(t *testing.T) {
 	const n = 3000
-	all, err := io.ReadAll(&producerInputGenerator{n: n})
+	all, err := io.ReadAll(&testLineGenerator{n: n})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ import (
 // for topics, and keys that mean nothing here.
 func TestServerProperties(t *testing.T) {
 	ours(t)
-	inside, outside, ops := freeAddr(t), freeAddr(t), freeAddr(t)
+	inside, outside, ops := findFreeAddr(t), findFreeAddr(t), findFreeAddr(t)
 	_, outsidePort, err := net.SplitHostPort(outside)
 	if err != nil {
 		t.Fatal(err)

@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// producer is a client that writes each line of a text into a topic as one record.
-type producer struct {
+// producerClient is a client that writes each line of a text into a topic as one record.
+type producerClient struct {
 	name string
 	// start returns the function that produces the lines. start may skip the test.
 	start func(t *testing.T, addr, topic string) func(ctx context.Context, lines io.Reader) error
@@ -25,14 +25,14 @@ type producer struct {
 
 // producers lists the producer clients under test. All are idempotent, use acks=all and retry
 // during a restart, so each acknowledged line must be in the log exactly once.
-var producers = []producer{
-	{"kcat", kcatProducer},
-	{"console", consoleProducer},
-	{"franz-go", franzProducer},
-	{"sarama", saramaProducer},
+var producers = []producerClient{
+	{"kcat", newKcatProducer},
+	{"console", newConsoleProducer},
+	{"franz-go", newFranzProducer},
+	{"sarama", newSaramaProducer},
 }
 
-func kcatProducer(t *testing.T, addr, topic string) func(context.Context, io.Reader) error {
+func newKcatProducer(t *testing.T, addr, topic string) func(context.Context, io.Reader) error {
 	path := kcatPath(t)
 	return func(ctx context.Context, lines io.Reader) error {
 		// With -E kcat keeps running while its only broker is down.
@@ -42,7 +42,7 @@ func kcatProducer(t *testing.T, addr, topic string) func(context.Context, io.Rea
 	}
 }
 
-func consoleProducer(t *testing.T, addr, topic string) func(context.Context, io.Reader) error {
+func newConsoleProducer(t *testing.T, addr, topic string) func(context.Context, io.Reader) error {
 	path := apacheToolPath(t, "kafka-console-producer")
 	return func(ctx context.Context, lines io.Reader) error {
 		return runClientCommand(exec.CommandContext(ctx, path, "--bootstrap-server", addr, "--topic", topic,
@@ -67,7 +67,7 @@ func runClientCommand(cmd *exec.Cmd, lines io.Reader, out io.Writer) error {
 	return nil
 }
 
-func franzProducer(_ *testing.T, addr, topic string) func(context.Context, io.Reader) error {
+func newFranzProducer(_ *testing.T, addr, topic string) func(context.Context, io.Reader) error {
 	return func(ctx context.Context, lines io.Reader) error {
 		client, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AlwaysRetryEOF(), kgo.DefaultProduceTopic(topic),
 			kgo.RecordPartitioner(kgo.UniformBytesPartitioner(64<<10, true, true, nil)),
@@ -85,9 +85,9 @@ func franzProducer(_ *testing.T, addr, topic string) func(context.Context, io.Re
 	}
 }
 
-func saramaProducer(_ *testing.T, addr, topic string) func(context.Context, io.Reader) error {
+func newSaramaProducer(_ *testing.T, addr, topic string) func(context.Context, io.Reader) error {
 	return func(_ context.Context, lines io.Reader) error {
-		config := saramaConfig()
+		config := newSaramaConfig()
 		config.Producer.Idempotent = true
 		config.Producer.RequiredAcks = sarama.WaitForAll
 		config.Net.MaxOpenRequests = 1 // Required for idempotence.
@@ -125,7 +125,7 @@ func saramaProducer(_ *testing.T, addr, topic string) func(context.Context, io.R
 	}
 }
 
-func saramaConfig() *sarama.Config {
+func newSaramaConfig() *sarama.Config {
 	config := sarama.NewConfig()
 	config.Version = sarama.MaxVersion
 	config.ClientID = "integration"

@@ -58,7 +58,7 @@ func startQueueCluster(t *testing.T, nodes int) *cluster {
 	}
 	var addrs, controllers []string
 	for range nodes {
-		addrs, controllers = append(addrs, freeAddr(t)), append(controllers, freeAddr(t))
+		addrs, controllers = append(addrs, findFreeAddr(t)), append(controllers, findFreeAddr(t))
 	}
 	c := stoppedCluster(t, addrs, controllers)
 	for _, n := range c.nodes {

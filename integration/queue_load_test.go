@@ -35,7 +35,7 @@ type queueLoad struct {
 
 	mu struct {
 		sync.Mutex
-		history history.QueueHistory
+		history history.ShareGroupHistory
 	}
 }
 
@@ -51,7 +51,7 @@ func startQueueLoad(t *testing.T, c *cluster) *queueLoad {
 		t.Fatal(err)
 	}
 	l := &queueLoad{cluster: c, topicID: created.ID, began: time.Now()}
-	l.mu.history = history.QueueHistory{LockDuration: queueLockDuration, DeliveryLimit: queueDeliveryLimit}
+	l.mu.history = history.ShareGroupHistory{LockDuration: queueLockDuration, DeliveryLimit: queueDeliveryLimit}
 	l.stopProducers = startRepeating(t, queuePartitions, func(_ context.Context, worker int, random *rand.Rand) {
 		l.produceBatch(t.Context(), producer, int32(worker), random)
 	})
@@ -161,7 +161,7 @@ func (l *queueLoad) drainAndCheck(t *testing.T) {
 	for _, session := range h.Sessions {
 		deliveries += len(session.Deliveries)
 	}
-	anomalies := history.FindQueueAnomalies(h)
+	anomalies := history.FindShareGroupAnomalies(h)
 	t.Logf("%d records, %d deliveries in %d sessions, %d anomalies", len(h.Produced), deliveries, len(h.Sessions), len(anomalies))
 	for _, anomaly := range anomalies[:min(len(anomalies), 20)] {
 		t.Error(anomaly)

@@ -95,7 +95,7 @@ func (s *queueSession) fetch(ctx context.Context) bool {
 	}
 	for _, acquired := range p.AcquiredRecords {
 		for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {
-			s.Deliveries = append(s.Deliveries, history.Delivery{
+			s.Deliveries = append(s.Deliveries, history.RecordDelivery{
 				Record: queueRecord(&kgo.Record{Partition: s.partition, Offset: offset, Value: values[offset]}),
 				Count:  int(acquired.DeliveryCount), FetchSent: began, FetchAnswered: s.now(),
 			})
@@ -105,7 +105,7 @@ func (s *queueSession) fetch(ctx context.Context) bool {
 }
 
 // acknowledge holds the records for a moment, and then acknowledges them with drawn types.
-func (s *queueSession) acknowledge(ctx context.Context, deliveries []history.Delivery) bool {
+func (s *queueSession) acknowledge(ctx context.Context, deliveries []history.RecordDelivery) bool {
 	<-time.After(time.Duration(s.random.Int64N(int64(*faultsInterval))))
 	req := &kmsg.ShareAcknowledgeRequest{GroupID: new(queueGroup), MemberID: &s.Member, ShareSessionEpoch: s.epoch}
 	p := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: s.partition}

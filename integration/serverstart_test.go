@@ -18,7 +18,7 @@ func TestServerStartAndStop(t *testing.T) {
 	const nodeID = 73912
 	bin := toolLinks(t)
 	dir := t.TempDir()
-	addr := freeAddr(t)
+	addr := findFreeAddr(t)
 	file := filepath.Join(dir, "server.properties")
 	content := fmt.Sprintf("process.roles=broker,controller\nnode.id=%d\ncontroller.quorum.voters=%[1]d@127.0.0.1:9093\n"+
 		"controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://%s\nlog.dirs=%s\n", nodeID, addr, filepath.Join(dir, "data"))

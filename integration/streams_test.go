@@ -74,7 +74,7 @@ func TestStreamsExactlyOnceAcrossKill(t *testing.T) {
 
 	checkCounts(t, &out, want)
 	b.Stop(t)
-	verifyWithDumpLog(t, b.Dir())
+	verifyWithDumpLogTool(t, b.Dir())
 }
 
 // produceLines produces a part of the input and adds its words to what is counted

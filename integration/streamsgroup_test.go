@@ -90,7 +90,7 @@ func TestStreamsGroupAcrossKill(t *testing.T) {
 	runStreamsGroupsTool(t, b, "--reset-offsets --input-topic lines --shift-by -7 --execute", fmt.Sprint(`lines\s+3\s+`, 6*streamsLines/streamsPartitions-7))
 	runStreamsGroupsTool(t, b, "--delete --delete-all-internal-topics", `(?s)was successful.*internal topics.*was successful`)
 	b.Stop(t)
-	verifyWithDumpLog(t, b.Dir())
+	verifyWithDumpLogTool(t, b.Dir())
 }
 
 // runStreamsGroupsTool runs kafka-streams-groups for the group. Its output must match the pattern.

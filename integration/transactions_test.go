@@ -49,7 +49,7 @@ func TestTransactionsAcrossKill(t *testing.T) {
 	writers.Wait()
 	h.check(t, readCommitted(t, b.Addr()))
 	b.Stop(t)
-	verifyWithDumpLog(t, b.Dir())
+	verifyWithDumpLogTool(t, b.Dir())
 }
 
 // outcome is what a writer knows of its transaction.

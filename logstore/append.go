@@ -30,7 +30,7 @@ type AppendResult struct {
 // Append appends one batch as the leader. It sets the offsets and the leader epoch in b and writes
 // it. The caller has checked the batch with batch.ValidateForAppend.
 //
-// If the batch is rejected, the error comes from producer.State.CheckBatch or is a
+// If the batch is rejected, the error comes from producer.StateManager.CheckBatch or is a
 // *BatchTooLargeError. After a *StorageError the log is unchanged. After a *LogFailedError the log
 // rejects all writes.
 //
@@ -84,9 +84,9 @@ func (l *Log) appendAsLeader(now time.Time, b batch.Batch, epoch int32, o produc
 		// durable yet.
 		return AppendResult{Base: v.Base, Last: v.Last, TimestampMs: v.TimestampMs, Duplicate: true, FlushDue: l.IsFlushMessageLimitReached()}, nil
 	}
-	b.SetBaseOffset(l.End().Offset)
+	b.SetBaseOffset(l.EndPosition().Offset)
 	b.SetLeaderEpoch(epoch)
-	if err := l.write(now, b, batchRangeOf(b)); err != nil {
+	if err := l.writeBatches(now, b, summarizeBatch(b)); err != nil {
 		return AppendResult{}, err
 	}
 	l.updateStateAfterAppend(now, b, marker)
@@ -97,7 +97,7 @@ func (l *Log) checkBatchAgainstProducerState(b batch.Batch, m *producer.TxnMarke
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m != nil {
-		return producer.BatchCheckResult{}, l.mu.producers.CheckMarker(b, *m, o, txnVersion)
+		return producer.BatchCheckResult{}, l.mu.producers.CheckTxnMarker(b, *m, o, txnVersion)
 	}
 	return l.mu.producers.CheckBatch(b, o, g)
 }
@@ -120,7 +120,7 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 		return err
 	}
 	batches = batches[:x.sizeBytes] // The next fetch returns the incomplete batch again.
-	start, end := l.StartOffset(), l.End().Offset
+	start, end := l.StartOffset(), l.EndPosition().Offset
 	if x.first < end {
 		if end != start || x.last < end {
 			return &UnexpectedAppendOffsetError{x.first, end}
@@ -129,11 +129,11 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 			return err
 		}
 	}
-	if err := l.write(now, batches, x); err != nil {
+	if err := l.writeBatches(now, batches, x); err != nil {
 		return err
 	}
 	for rest := batches; len(rest) > 0; {
-		b, after, _ := batch.ParseNext(rest) // Already validated by validateReplicaBatches.
+		b, after, _ := batch.ParseFirstBatch(rest) // Already validated by validateReplicaBatches.
 		marker, err := parseTxnMarker(b)
 		if err != nil {
 			marker = nil // Keep the batch anyway, because the leader accepted it.
@@ -166,40 +166,40 @@ func (l *Log) ReserveDiskSpace(n int) error {
 	return nil
 }
 
-// batchRange describes batches that are written together.
-type batchRange struct {
+// batchSummary describes batches that are written together.
+type batchSummary struct {
 	first, last int64 // Offsets of the first and the last record.
 	newest      int64 // Newest timestamp.
 	sizeBytes   int64
 }
 
-func batchRangeOf(b batch.Batch) batchRange {
-	return batchRange{b.BaseOffset(), b.LastOffset(), b.MaxTimestamp(), int64(len(b))}
+func summarizeBatch(b batch.Batch) batchSummary {
+	return batchSummary{b.BaseOffset(), b.LastOffset(), b.MaxTimestamp(), int64(len(b))}
 }
 
 // validateReplicaBatches checks the batches that a follower received. It ignores an incomplete batch at the
 // end.
-func (l *Log) validateReplicaBatches(batches []byte) (batchRange, error) {
-	x := batchRange{newest: segment.NoTimestamp}
+func (l *Log) validateReplicaBatches(batches []byte) (batchSummary, error) {
+	x := batchSummary{newest: segment.NoTimestamp}
 	for rest := batches; len(rest) > 0; {
-		b, after, err := batch.ParseNext(rest)
+		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			if errors.Is(err, io.ErrUnexpectedEOF) {
 				break
 			}
-			return batchRange{}, err
+			return batchSummary{}, err
 		}
 		if err := b.CheckCRC(); err != nil {
-			return batchRange{}, err
+			return batchSummary{}, err
 		}
 		if b.LastOffsetDelta() < 0 || x.sizeBytes > 0 && b.BaseOffset() <= x.last {
-			return batchRange{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset follows %d in one append", x.last)}
+			return batchSummary{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset follows %d in one append", x.last)}
 		}
 		if x.sizeBytes == 0 {
 			x.first = b.BaseOffset()
 		}
 		if b.LastOffset()-x.first > maxRelative { // The offset range is too wide for one segment.
-			return batchRange{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset is too far above %d for one append", x.first)}
+			return batchSummary{}, &batch.CorruptError{Offset: b.BaseOffset(), Reason: fmt.Sprintf("offset is too far above %d for one append", x.first)}
 		}
 		x.last, x.newest = b.LastOffset(), max(x.newest, b.MaxTimestamp())
 		x.sizeBytes += int64(len(b))
@@ -208,15 +208,15 @@ func (l *Log) validateReplicaBatches(batches []byte) (batchRange, error) {
 	return x, nil
 }
 
-// write appends batches to the active segment, and begins a new segment first if necessary. It
+// writeBatches appends batches to the active segment, and begins a new segment first if necessary. It
 // logs when writes begin to fail and when they succeed again.
-func (l *Log) write(now time.Time, batches []byte, x batchRange) error {
-	err := l.tryWrite(now, batches, x)
+func (l *Log) writeBatches(now time.Time, batches []byte, x batchSummary) error {
+	err := l.tryWriteBatches(now, batches, x)
 	switch refused := err != nil; {
 	case refused == l.writer.refused:
 	case refused:
 		l.logger.Error("appends to a log fail; check the disk and its free space", slog.String("dir", l.Dir()),
-			slog.Int64("end_offset", l.End().Offset), slog.Any("err", err))
+			slog.Int64("end_offset", l.EndPosition().Offset), slog.Any("err", err))
 	default:
 		l.logger.Info("appends to a log succeed again", slog.String("dir", l.Dir()))
 	}
@@ -224,7 +224,7 @@ func (l *Log) write(now time.Time, batches []byte, x batchRange) error {
 	return err
 }
 
-func (l *Log) tryWrite(now time.Time, batches []byte, x batchRange) error {
+func (l *Log) tryWriteBatches(now time.Time, batches []byte, x batchSummary) error {
 	l.writer.touched = true
 	if err := l.createFiles(); err != nil {
 		return l.wrapIOError("append", err)
@@ -287,7 +287,7 @@ func (l *Log) updateStateAfterAppend(now time.Time, b batch.Batch, m *producer.T
 		// index cannot be updated. Without the index entry, readers would see aborted records
 		// as committed. Therefore the log is marked as failed, and the next startup rebuilds
 		// the index.
-		if err := active.AddAbortedTxn(done.ToIndexEntry()); err != nil {
+		if err := active.AddAbortedTxn(done.ToAbortedTxn()); err != nil {
 			_ = l.markFailed(fmt.Errorf("transaction index of segment %d: %w", active.BaseOffset(), err))
 		}
 	}

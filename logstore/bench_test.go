@@ -36,7 +36,7 @@ func BenchmarkReadTail(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		span, err := l.Read(l.End().Offset-5, 1<<20, l.End(), true)
+		span, err := l.Read(l.EndPosition().Offset-5, 1<<20, l.EndPosition(), true)
 		if err != nil || span.Len() == 0 {
 			b.Fatal(err)
 		}
@@ -51,10 +51,10 @@ func BenchmarkReadRandom(b *testing.B) {
 		b.Run(fmt.Sprintf("%d_segments", segments), func(b *testing.B) {
 			l := manySegments(b, segments)
 			rng := rand.New(rand.NewPCG(1, 2))
-			end := l.End().Offset
+			end := l.EndPosition().Offset
 			b.ReportAllocs()
 			for b.Loop() {
-				span, err := l.Read(rng.Int64N(end), 4096, l.End(), true)
+				span, err := l.Read(rng.Int64N(end), 4096, l.EndPosition(), true)
 				if err != nil || span.Len() == 0 {
 					b.Fatal(err)
 				}
@@ -86,7 +86,7 @@ func BenchmarkLocate(b *testing.B) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	b.ReportAllocs()
 	for b.Loop() {
-		span, err := l.Read(rng.Int64N(199_000), 4096, l.End(), true)
+		span, err := l.Read(rng.Int64N(199_000), 4096, l.EndPosition(), true)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -116,7 +116,7 @@ func BenchmarkOpen(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := s.Load(b.Context(), func(string, int32, [16]byte) (Config, DirLoadAction) { return Config{}, KeepLog }); err != nil {
+		if err := s.Load(b.Context(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return Config{}, KeepLog }); err != nil {
 			b.Fatal(err)
 		}
 		b.ReportMetric(float64(time.Since(began).Microseconds())/partitions, "µs/partition")

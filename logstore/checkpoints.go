@@ -73,8 +73,8 @@ func (s *Store) writeHighWatermarks() error {
 		func(p checkpointOffsets) int64 { return p.hw }))
 }
 
-// writeRecoveryAndStartOffsets writes the recovery points and the log start offsets.
-func (s *Store) writeRecoveryAndStartOffsets() error {
+// writeOffsetCheckpoints writes the recovery points and the log start offsets.
+func (s *Store) writeOffsetCheckpoints() error {
 	s.pointsFile.Lock()
 	defer s.pointsFile.Unlock()
 	if err := s.writeStartOffsetsLocked(); err != nil {

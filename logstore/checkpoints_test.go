@@ -13,7 +13,7 @@ import (
 // unsyncedRename makes the next sync of the data directory fail. A checkpoint written there
 // has its new content, but may lose it in a power cut.
 func unsyncedRename(fs *vfs.FaultFS) {
-	fs.Inject(vfs.FaultRule{Op: vfs.OpSyncDir, Path: "data", Err: syscall.EIO})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpSyncDir, Path: "data", Err: syscall.EIO})
 }
 
 // pointOf reads what a checkpoint says of the log of the tests.
@@ -51,7 +51,7 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 				t.Fatal(err)
 			}
 			unsyncedRename(fs)
-			if err := s.writeRecoveryAndStartOffsets(); err == nil {
+			if err := s.writeOffsetCheckpoints(); err == nil {
 				t.Fatal("points written without a sync of the directory")
 			}
 			if pointOf(t, disk, checkpoint.RecoveryPoints) == 0 {
@@ -60,7 +60,7 @@ func TestUnsyncedRecoveryPoint(t *testing.T) {
 			if err := cut(l); err != nil {
 				t.Fatal(err)
 			}
-			for _, after := range []*vfs.Mem{disk, disk.SimulateCrash(nil, vfs.CrashLoseAll), disk.SimulateCrash(nil, vfs.CrashKeepAll)} {
+			for _, after := range []*vfs.MemFS{disk, disk.SimulateCrash(nil, vfs.CrashLoseAll), disk.SimulateCrash(nil, vfs.CrashKeepAll)} {
 				if got := pointOf(t, after, checkpoint.RecoveryPoints); got > 1 {
 					t.Errorf("recovery point %d of a log that ends at 1", got)
 				}
@@ -82,7 +82,7 @@ func TestUnsyncedLogStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	unsyncedRename(fs)
-	if err := s.writeRecoveryAndStartOffsets(); err == nil {
+	if err := s.writeOffsetCheckpoints(); err == nil {
 		t.Fatal("points written without a sync of the directory")
 	}
 	if got := pointOf(t, disk, checkpoint.LogStarts); got != 15 {
@@ -98,8 +98,8 @@ func TestUnsyncedLogStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, l = openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
-	if l.StartOffset() != 5 || l.End().Offset != 8 || len(batchesOf(t, l)) != 3 {
-		t.Errorf("after a power cut: log [%d, %d), want [5, 8)", l.StartOffset(), l.End().Offset)
+	if l.StartOffset() != 5 || l.EndPosition().Offset != 8 || len(batchesOf(t, l)) != 3 {
+		t.Errorf("after a power cut: log [%d, %d), want [5, 8)", l.StartOffset(), l.EndPosition().Offset)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestUnsyncedStartKeepsFiles(t *testing.T) {
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		l.SetHighWatermark(l.End().Offset)
+		l.SetHighWatermark(l.EndPosition().Offset)
 		unsyncedRename(fs)
 		if err := s.RunMaintenance(time.Now()); err == nil {
 			t.Fatal("retention without a sync of the directory")
@@ -162,7 +162,7 @@ func TestUnsyncedValueComesBack(t *testing.T) {
 	if err := s.writeHighWatermarks(); err != nil {
 		t.Fatal(err)
 	}
-	for _, after := range []*vfs.Mem{disk, disk.SimulateCrash(nil, vfs.CrashLoseAll)} {
+	for _, after := range []*vfs.MemFS{disk, disk.SimulateCrash(nil, vfs.CrashLoseAll)} {
 		if got := pointOf(t, after, checkpoint.HighWatermarks); got != 5 {
 			t.Errorf("high watermark %d on disk, is 5", got)
 		}

@@ -85,16 +85,16 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	}
 	defer keys.Close()
 	below := 0
-	for below < len(list) && list[below].Base < keys.LogEndOffset() {
+	for below < len(list) && list[below].Base < keys.NextOffsetToScan() {
 		below++
 	}
 	// Write the recovery point to disk before compacting. Compaction can leave an offset gap between
 	// segments. If compaction is later turned off, crash recovery treats such a gap above the recovery
 	// point as lost records; see checkGapAfterSegment.
-	if err := c.log.store.writeRecoveryAndStartOffsets(); err != nil {
+	if err := c.log.store.writeOffsetCheckpoints(); err != nil {
 		return compact.Stats{}, 0, err
 	}
-	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.Producers(), c.st.hw.Offset)
+	filter := compact.NewRecordFilter(keys, c.now, c.cfg.DeleteRetention, c.log.ProducerStates(), c.st.hw.Offset)
 	from := 0
 	for _, to := range compact.GroupSegmentsBySize(list[:below], compact.SegmentSizeLimits{SizeBytes: c.cfg.SegmentBytes, IndexBytes: c.cfg.SegmentIndexBytes}) {
 		if err := c.compactSegments(filter, c.st.segments[from:to], c.st.segments[to].BaseOffset()); err != nil {
@@ -102,7 +102,7 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 		}
 		from = to
 	}
-	return filter.Stats(), keys.LogEndOffset(), nil
+	return filter.Stats(), keys.NextOffsetToScan(), nil
 }
 
 // errIfStopped returns errCleaningStopped if the compaction round must end early.
@@ -152,13 +152,13 @@ func (c *compactionRound) buildOffsetMap(p compact.Plan) (*compact.OffsetMap, er
 // addBatchToOffsetMap adds the keys of a batch to the map. It returns false if the map is full.
 func addBatchToOffsetMap(keys *compact.OffsetMap, txns *compact.TxnTracker, b batch.Batch) (room bool, err error) {
 	switch {
-	case b.NextOffset() <= keys.LogEndOffset():
+	case b.NextOffset() <= keys.NextOffsetToScan():
 		return true, nil
 	case b.IsControl():
-		if _, _, err := txns.OnControlBatch(b); err != nil {
+		if _, _, err := txns.TrackControlBatch(b); err != nil {
 			return false, err
 		}
-	case !txns.OnDataBatch(b):
+	case !txns.TrackDataBatch(b):
 		return keys.AddBatch(b)
 	}
 	keys.SkipToOffset(b.NextOffset())
@@ -207,7 +207,7 @@ func (c *compactionRound) compactSegments(f *compact.RecordFilter, sources []*se
 	if err := w.finish(filled); err != nil {
 		return err
 	}
-	return c.log.swapInCompactedSegments(c, sources, w.made, end)
+	return c.log.replaceWithCompactedSegments(c, sources, w.made, end)
 }
 
 // filterBatch applies the compaction filter to one batch and returns the part to keep.
@@ -216,11 +216,11 @@ func (c *compactionRound) filterBatch(f *compact.RecordFilter, seg *segment.Segm
 		return compact.BatchResult{}, err
 	}
 	if err := b.CheckCRC(); err != nil {
-		return compact.BatchResult{}, &CorruptError{Path: seg.Path(), Position: pos, Reason: err.Error()}
+		return compact.BatchResult{}, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: err.Error()}
 	}
 	r, err := f.CompactBatch(b)
 	if err != nil {
-		return compact.BatchResult{}, &CorruptError{Path: seg.Path(), Position: pos, Reason: err.Error()}
+		return compact.BatchResult{}, &CorruptSegmentError{Path: seg.DataFilePath(), Position: pos, Reason: err.Error()}
 	}
 	return r, c.pace.throttle(c.ctx, len(b)+len(r.Batch))
 }
@@ -328,14 +328,14 @@ func (w *compactedSegmentWriter) deleteFiles() error {
 	return errors.Join(errs...)
 }
 
-// swapInCompactedSegments replaces the source segments with the compacted segments, whose files
+// replaceWithCompactedSegments replaces the source segments with the compacted segments, whose files
 // must already be durable. end is the offset after the last source segment. Reads that are in
 // progress on the source segments continue. Appends wait during the swap.
 //
 // After a crash, recoverInterruptedCompaction undoes the swap if a .cleaned file still exists, and
 // completes the swap otherwise. Therefore the renames to .swap must be durable before a source
 // segment is removed, and the removals must be durable before a compacted file gets its final name.
-func (l *Log) swapInCompactedSegments(c *compactionRound, sources, fresh []*segment.Segment, end int64) error {
+func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []*segment.Segment, end int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	st := l.state.Load()
@@ -355,7 +355,7 @@ func (l *Log) swapInCompactedSegments(c *compactionRound, sources, fresh []*segm
 		}
 	}
 	for _, seg := range fresh {
-		release, err := seg.KeepFilesOpen()
+		release, err := seg.PinAllFiles()
 		if err != nil {
 			return l.markFailed(fmt.Errorf("compaction: %w", err))
 		}
@@ -398,7 +398,7 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 	var gone []int64
 	for _, seg := range sources {
 		paths, err := seg.MarkDeleted()
-		l.store.deleteLater(due, paths...)
+		l.store.scheduleFileDeletion(due, paths...)
 		if err != nil {
 			return err
 		}

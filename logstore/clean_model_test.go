@@ -51,7 +51,7 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 	if kind := pick(10); kind < 4 {
 		pid = int64(kind % 2) // 0 is idempotent, 1 transactional.
 		meta.ProducerID, meta.ProducerEpoch, meta.BaseSequence = pid, 0, 0
-		for _, e := range l.Producers() {
+		for _, e := range l.ProducerStates() {
 			if e.ProducerID == pid {
 				meta.BaseSequence = e.LastSequence + 1
 			}
@@ -70,7 +70,7 @@ func (m *table) append(t testing.TB, l *Log, pick draw) {
 	}
 	bl := batch.NewBuilder(meta)
 	for i := range 1 + pick(4) {
-		r := row{l.End().Offset + int64(i), fmt.Sprint("k", pick(6)), value, ""}
+		r := row{l.EndPosition().Offset + int64(i), fmt.Sprint("k", pick(6)), value, ""}
 		if pick(4) == 0 {
 			r.value = ""
 		}
@@ -99,7 +99,7 @@ func checkEmptied(t testing.TB, l *Log) {
 		if b.RecordCount() > 0 || b.NextOffset() == l.HighWatermark().Offset {
 			continue
 		}
-		needed := slices.ContainsFunc(l.Producers(), func(e producer.StateEntry) bool {
+		needed := slices.ContainsFunc(l.ProducerStates(), func(e producer.StateEntry) bool {
 			marks := e.LastOffset < 0 && b.IsControl() && e.Epoch == b.ProducerEpoch()
 			return e.ProducerID == b.ProducerID() && (e.LastOffset == b.LastOffset() || marks)
 		})
@@ -169,14 +169,14 @@ func TestCompactModel(t *testing.T) {
 				}
 			},
 			"restart": func(*rapid.T) {
-				before := known(l.Producers())
+				before := known(l.ProducerStates())
 				if pick(2) == 0 {
 					closeStore(t, s)
 				} else if err := s.CloseWithoutFlush(); err != nil { // kill -9: the page cache survives.
 					rt.Fatal(err)
 				}
 				s, l = openLog(t, disk, cfg)
-				if diff := cmp.Diff(before, known(l.Producers())); diff != "" {
+				if diff := cmp.Diff(before, known(l.ProducerStates())); diff != "" {
 					rt.Fatalf("producers (-before +after)\n%s", diff)
 				}
 			},
@@ -221,7 +221,7 @@ func TestCrashWhileCompacting(t *testing.T) {
 				t.Fatal(err)
 			}
 			commitAll(l)
-			want, producers, end := m.latest(0), known(l.Producers()), l.End().Offset
+			want, producers, end := m.latest(0), known(l.ProducerStates()), l.EndPosition().Offset
 			fault.SetBeforeCallHook(func(e vfs.Call) {
 				// Of the many small writes a few will do: none is synced yet.
 				if !e.IsMutation() || (e.Op == vfs.OpWrite || e.Op == vfs.OpOpen) && rng.IntN(8) > 0 {
@@ -255,7 +255,7 @@ func TestCrashWhileCompacting(t *testing.T) {
 }
 
 // crashAgain cuts the power while a start completes a swap.
-func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.Mem, cfg Config, want map[string]string, producers []producer.StateEntry, end int64) {
+func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.MemFS, cfg Config, want map[string]string, producers []producer.StateEntry, end int64) {
 	t.Helper()
 	first := disk.SimulateCrash(rng, vfs.CrashKeepAll)
 	fault := vfs.NewFaultFS(first)
@@ -279,7 +279,7 @@ func crashAgain(t *testing.T, rng *rand.Rand, disk *vfs.Mem, cfg Config, want ma
 }
 
 // inspectFuture opens what a power cut left.
-func inspectFuture(t *testing.T, where string, disk *vfs.Mem, cfg Config, compacts bool, want map[string]string, producers []producer.StateEntry, end int64) {
+func inspectFuture(t *testing.T, where string, disk *vfs.MemFS, cfg Config, compacts bool, want map[string]string, producers []producer.StateEntry, end int64) {
 	t.Helper()
 	if !compacts { // The policy was changed before the power came back.
 		cfg.Compact, cfg.Delete = false, true
@@ -289,20 +289,20 @@ func inspectFuture(t *testing.T, where string, disk *vfs.Mem, cfg Config, compac
 		t.Fatalf("%s: %v", where, err)
 	}
 	l, ok := s.Log("t", 0)
-	if !ok || l.End().Offset != end || l.StartOffset() != 0 {
-		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.StartOffset(), l.End().Offset, end)
+	if !ok || l.EndPosition().Offset != end || l.StartOffset() != 0 {
+		t.Fatalf("%s: log is there: %v, [%d, %d), want [0, %d)", where, ok, l.StartOffset(), l.EndPosition().Offset, end)
 	}
 	for i, segs := 0, l.state.Load().segments; i+1 < len(segs); i++ {
 		// Both of a source and its replacement would show here only: a reader from the
 		// beginning passes the source by.
-		if end, err := segs[i].End(); err != nil || end > segs[i+1].BaseOffset() {
+		if end, err := segs[i].ScanForEndOffset(); err != nil || end > segs[i+1].BaseOffset() {
 			t.Fatalf("%s: segment %d ends at %d, the next begins at %d: %v", where, segs[i].BaseOffset(), end, segs[i+1].BaseOffset(), err)
 		}
 	}
 	if diff := cmp.Diff(want, latest(t, l)); diff != "" {
 		t.Fatalf("%s: values (-want +got)\n%s", where, diff)
 	}
-	if diff := cmp.Diff(producers, known(l.Producers())); diff != "" {
+	if diff := cmp.Diff(producers, known(l.ProducerStates())); diff != "" {
 		t.Fatalf("%s: producers (-want +got)\n%s", where, diff)
 	}
 	l.SetHighWatermark(math.MaxInt64)

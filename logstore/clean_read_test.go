@@ -16,7 +16,7 @@ import (
 // firstBatch reads the batch that a fetch at offset begins with.
 func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 	t.Helper()
-	span, err := l.Read(offset, 1, l.End(), true)
+	span, err := l.Read(offset, 1, l.EndPosition(), true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +25,7 @@ func firstBatch(t testing.TB, l *Log, offset int64) batch.Batch {
 	if err := span.CopyTo(buf); err != nil {
 		t.Fatal(err)
 	}
-	b, _, err := batch.ParseNext(buf)
+	b, _, err := batch.ParseFirstBatch(buf)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestFetchAtGap(t *testing.T) {
 	}
 	commitAll(l)
 	compactNow(s)
-	for offset := range l.End().Offset {
+	for offset := range l.EndPosition().Offset {
 		if b := firstBatch(t, l, offset); b.NextOffset() <= offset {
 			t.Errorf("fetch at %d gave a batch that ends at %d", offset, b.NextOffset())
 		}
@@ -56,7 +56,7 @@ func TestPinnedReaderSurvives(t *testing.T) {
 		mustAppend(t, l, keyed(t0, 0, fmt.Sprint(i), "k"))
 	}
 	commitAll(l)
-	span, err := l.Read(0, 300, l.End(), true)
+	span, err := l.Read(0, 300, l.EndPosition(), true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func TestReadWhileCompacted(t *testing.T) {
 				}
 				commitAll(l)
 				read, last := 0, int64(-1)
-				for b, err := range l.Batches(0, l.End().Offset) {
+				for b, err := range l.Batches(0, l.EndPosition().Offset) {
 					if err != nil {
 						t.Fatalf("after %d batches: %v", read, err)
 					}
@@ -113,8 +113,8 @@ func TestReadWhileCompacted(t *testing.T) {
 						t.Errorf("replaced files are there: %v, %v", unsettled, err)
 					}
 				}
-				if last+1 != l.End().Offset {
-					t.Errorf("read %d batches up to offset %d of %d", read, last, l.End().Offset)
+				if last+1 != l.EndPosition().Offset {
+					t.Errorf("read %d batches up to offset %d of %d", read, last, l.EndPosition().Offset)
 				}
 			})
 		})
@@ -134,7 +134,7 @@ func TestAbortedTxnsOfRemovedSegment(t *testing.T) {
 				mustAppend(t, l, keyed(t0, 0, "new", "k"))
 			}
 			commitAll(l)
-			span, err := l.Read(0, 1, l.End(), true)
+			span, err := l.Read(0, 1, l.EndPosition(), true)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -45,7 +45,7 @@ func keyedOf(m batch.HeaderFields, at time.Time, value string, keys ...string) b
 }
 
 // commitAll makes all of the log committed.
-func commitAll(l *Log) { l.SetHighWatermark(l.End().Offset) }
+func commitAll(l *Log) { l.SetHighWatermark(l.EndPosition().Offset) }
 
 // compactNow runs the rounds that are due.
 func compactNow(s *Store) { s.compactAll(context.Background(), CleanerConfig{}.withDefaults()) }
@@ -58,7 +58,7 @@ func latest(t testing.TB, l *Log) map[string]string {
 	values := make(map[string]string)
 	at := int64(-1)
 	for rest := drain(t, l, l.StartOffset(), 300); len(rest) > 0; {
-		b, after, err := batch.ParseNext(rest)
+		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -117,10 +117,10 @@ func TestCompact(t *testing.T) {
 		want[k], want["common"] = v, v
 	}
 	commitAll(l)
-	before, end := l.Size(), l.End()
+	before, end := l.Size(), l.EndPosition()
 	compactNow(s)
-	if l.Size() > before/2 || l.End() != end || l.StartOffset() != 0 {
-		t.Errorf("%d of %d bytes, end %v", l.Size(), before, l.End())
+	if l.Size() > before/2 || l.EndPosition() != end || l.StartOffset() != 0 {
+		t.Errorf("%d of %d bytes, end %v", l.Size(), before, l.EndPosition())
 	}
 	if got := latest(t, l); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
@@ -165,8 +165,8 @@ func TestCompactSmallMap(t *testing.T) {
 	if got := latest(t, l); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if got := l.cleaned.Load(); got != l.End().Segment {
-		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.End().Segment)
+	if got := l.cleaned.Load(); got != l.EndPosition().Segment {
+		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.EndPosition().Segment)
 	}
 }
 
@@ -178,7 +178,7 @@ func TestTombstone(t *testing.T) {
 		defer closeStore(t, s)
 		present := func() bool {
 			for rest := drain(t, l, 0, 1000); len(rest) > 0; {
-				b, after, _ := batch.ParseNext(rest)
+				b, after, _ := batch.ParseFirstBatch(rest)
 				rest = after
 				it := b.Records(0)
 				for it.Next() {
@@ -243,7 +243,7 @@ func TestCrashRevivesNothing(t *testing.T) {
 			for _, mode := range vfs.CrashModes() {
 				after := disk.SimulateCrash(rand.New(rand.NewPCG(rng.Uint64(), 0)), mode)
 				inspectFuture(t, fmt.Sprintf("seed %d, %v, before %v %s", seed, mode, e.Op, e.Path), after, cfg, true,
-					map[string]string{"other": "stays", "open": "v"}, known(l.Producers()), 4)
+					map[string]string{"other": "stays", "open": "v"}, known(l.ProducerStates()), 4)
 			}
 		})
 		compactNow(s)
@@ -277,7 +277,7 @@ func TestCompactedByAnother(t *testing.T) {
 	}
 	commitAll(l)
 	compactNow(s)
-	end := l.End().Offset
+	end := l.EndPosition().Offset
 	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
@@ -286,8 +286,8 @@ func TestCompactedByAnother(t *testing.T) {
 	}
 	s, l = openLog(t, disk, Config{SegmentBytes: 600, Delete: true, RetentionAge: -1})
 	defer closeStore(t, s)
-	if l.End().Offset != end {
-		t.Errorf("log ends at %d, was %d", l.End().Offset, end)
+	if l.EndPosition().Offset != end {
+		t.Errorf("log ends at %d, was %d", l.EndPosition().Offset, end)
 	}
 }
 
@@ -314,8 +314,8 @@ func TestTruncateIntoGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if b := firstBatch(t, l, 5); b.BaseOffset() != 20 || l.End().Offset != 71 {
-			t.Errorf("batch at %d, end %d", b.BaseOffset(), l.End().Offset)
+		if b := firstBatch(t, l, 5); b.BaseOffset() != 20 || l.EndPosition().Offset != 71 {
+			t.Errorf("batch at %d, end %d", b.BaseOffset(), l.EndPosition().Offset)
 		}
 		if b := firstBatch(t, l, 21); b.BaseOffset() != 70 {
 			t.Errorf("batch at %d", b.BaseOffset())
@@ -361,7 +361,7 @@ func TestCompactLeavesUndecided(t *testing.T) {
 	if b := firstBatch(t, l, open); b.BaseOffset() != open || b.RecordCount() != 0 || b.ProducerID() != 1 {
 		t.Errorf("aborted batch: %d at %d", b.RecordCount(), b.BaseOffset())
 	}
-	if list, err := l.AbortedTxns(0, l.End().Offset); err != nil || len(list) != 1 || list[0].First != open {
+	if list, err := l.AbortedTxns(0, l.EndPosition().Offset); err != nil || len(list) != 1 || list[0].First != open {
 		t.Errorf("aborted %v, %v", list, err)
 	}
 	if got := latest(t, l); !maps.Equal(got, map[string]string{"k": "newer"}) {
@@ -416,14 +416,14 @@ func TestStartInOpenSegment(t *testing.T) {
 		commitAll(l)
 	}
 	fill()
-	if err := l.AdvanceStartOffset(l.End().Offset - 1); err != nil {
+	if err := l.AdvanceStartOffset(l.EndPosition().Offset - 1); err != nil {
 		t.Fatal(err)
 	}
 	compactNow(s)
 	fill()
 	compactNow(s)
-	if got := l.cleaned.Load(); got != l.End().Segment || l.damaged.Load() {
-		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.End().Segment)
+	if got := l.cleaned.Load(); got != l.EndPosition().Segment || l.damaged.Load() {
+		t.Errorf("compacted up to %d, the open segment begins at %d", got, l.EndPosition().Segment)
 	}
 	if got := latest(t, l); got["k"] != "v" {
 		t.Error(got)
@@ -529,7 +529,7 @@ func TestCompactLoop(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		if l.cleaned.Load() != l.End().Segment {
+		if l.cleaned.Load() != l.EndPosition().Segment {
 			t.Error("the cleaner did not see the log")
 		}
 		stop()

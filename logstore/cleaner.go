@@ -128,7 +128,7 @@ func (s *Store) dirtiestLog(ctx context.Context, cfg CleanerConfig, pace *byteRa
 		c := compactionRound{ctx: ctx, log: l, now: now, st: st, cfg: logConfig, opt: cfg, pace: pace}
 		best, bestRound = l, &plannedCompaction{c, p, list}
 	}
-	s.metrics.observeCleanerScan(ratio, damaged)
+	s.metrics.setCleanerGauges(ratio, damaged)
 	return best, bestRound, best != nil
 }
 
@@ -137,7 +137,7 @@ func (l *Log) compact(r *plannedCompaction) error {
 	began := l.store.now()
 	stats, end, err := r.run(r.plan, r.list)
 	l.store.metrics.observeCompaction(stats, l.store.now().Sub(began))
-	_, corrupt := errors.AsType[*CorruptError](err)
+	_, corrupt := errors.AsType[*CorruptSegmentError](err)
 	if _, inside := errors.AsType[*batch.CorruptError](err); inside {
 		corrupt = true
 	}

@@ -96,7 +96,7 @@ func (l *Log) syncAndCloseFiles() error {
 			return err
 		}
 	}
-	if err := l.syncSnapshotsEpochsAndDirs(); err != nil {
+	if err := l.syncAuxiliaryFiles(); err != nil {
 		return l.markFailed(err)
 	}
 	if l.writer.touched {
@@ -109,7 +109,7 @@ func (l *Log) syncAndCloseFiles() error {
 // of each file. It syncs twice: after writing the temporary leader epoch files, and after renaming
 // them. If it fails, no log is marked as synced.
 func (s *Store) syncWholeFileSystem(v vfs.VolumeSyncer, logs []*Log) error {
-	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.onlyActiveSegmentNeedsSync() || !v.ContainsDir(l.Dir()) })
+	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.isOnlyActiveSegmentUnsynced() || !v.ContainsDir(l.Dir()) })
 	if len(logs) < manyLogs {
 		return nil
 	}
@@ -122,14 +122,14 @@ func (s *Store) syncWholeFileSystem(v vfs.VolumeSyncer, logs []*Log) error {
 		}
 	}
 	for _, l := range logs {
-		l.markSynced()
+		l.markAllFilesSynced()
 	}
 	return nil
 }
 
-// onlyActiveSegmentNeedsSync reports whether the active segment has been closed for writing and is
+// isOnlyActiveSegmentUnsynced reports whether the active segment has been closed for writing and is
 // the only segment that still waits for a sync.
-func (l *Log) onlyActiveSegmentNeedsSync() bool {
+func (l *Log) isOnlyActiveSegmentUnsynced() bool {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()
 	return len(l.sync.mu.sealed) == 1 && l.sync.mu.sealed[0].Segment == l.state.Load().activeSegment()
@@ -142,7 +142,7 @@ func (l *Log) writeTempEpochFile() error {
 }
 
 func (l *Log) renameTempEpochFile() error {
-	return l.runIfEpochFileStale(func(path string, _ checkpoint.LeaderEpochList) error { return vfs.ReplaceWithTempFile(l.fs, path) })
+	return l.runIfEpochFileStale(func(path string, _ checkpoint.LeaderEpochList) error { return vfs.CommitTempFile(l.fs, path) })
 }
 
 // runIfEpochFileStale runs the callback if the leader epoch file is out of date.
@@ -158,8 +158,8 @@ func (l *Log) runIfEpochFileStale(do func(path string, list checkpoint.LeaderEpo
 	return do(l.filePath(checkpoint.LeaderEpochs), list)
 }
 
-// markSynced records, at shutdown, that all files of the log are durable.
-func (l *Log) markSynced() {
+// markAllFilesSynced records, at shutdown, that all files of the log are durable.
+func (l *Log) markAllFilesSynced() {
 	l.mu.Lock()
 	l.mu.epochsDirty = false
 	l.mu.Unlock()
@@ -167,5 +167,5 @@ func (l *Log) markSynced() {
 	defer l.sync.mu.Unlock()
 	l.sync.mu.sealed, l.sync.mu.snapshots = nil, nil
 	l.sync.names.synced.Store(l.sync.names.changed.Load())
-	l.sync.flushed.Store(l.End().Offset)
+	l.sync.flushed.Store(l.EndPosition().Offset)
 }

@@ -22,7 +22,7 @@ type Config struct {
 	// segment.jitter.ms.
 	SegmentJitter time.Duration
 	// SegmentIndexBytes is the maximum size of each index of a segment. Default 10 MiB. Kafka's
-	// segment.index.bytes.
+	// segment.indexFile.bytes.
 	SegmentIndexBytes int64
 	// IndexIntervalBytes is the number of log bytes between two index entries. Default 4096. Kafka's
 	// index.interval.bytes.

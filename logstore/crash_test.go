@@ -50,7 +50,7 @@ func TestCrashAtEverySync(t *testing.T) {
 type crasher struct {
 	t     *testing.T
 	rng   *rand.Rand
-	disk  *vfs.Mem
+	disk  *vfs.MemFS
 	fs    *vfs.FaultFS
 	cfg   Config
 	store *Store
@@ -118,7 +118,7 @@ func (c *crasher) maintain() {
 		c.now = c.now.Add(c.store.opt.PointsInterval)
 	}
 	if c.rng.IntN(2) == 0 {
-		c.fs.Inject(vfs.FaultRule{Op: vfs.OpSyncDir, Skip: c.rng.IntN(3), Err: syscall.EIO})
+		c.fs.AddRule(vfs.FaultRule{Op: vfs.OpSyncDir, Skip: c.rng.IntN(3), Err: syscall.EIO})
 	}
 	err := c.store.RunMaintenance(c.now)
 	c.fs.ClearRules()
@@ -142,7 +142,7 @@ func (c *crasher) must(err error) {
 func (c *crasher) append() {
 	pid := int64(c.rng.IntN(3))
 	e := producer.StateEntry{ProducerID: pid, LastSequence: -1, TxnFirst: -1}
-	for _, known := range c.log.Producers() {
+	for _, known := range c.log.ProducerStates() {
 		if known.ProducerID == pid {
 			e = known
 		}
@@ -168,7 +168,7 @@ func (c *crasher) append() {
 	}
 	// A crash may show the batch from its first byte on; its stamps are known before.
 	stamped := bytes.Clone(b)
-	batch.Batch(stamped).SetBaseOffset(c.log.End().Offset)
+	batch.Batch(stamped).SetBaseOffset(c.log.EndPosition().Offset)
 	batch.Batch(stamped).SetLeaderEpoch(int32(len(c.op)))
 	*c.current() = append(*c.current(), stamped)
 	a, err := c.log.Append(c.now, b, int32(len(c.op)), o)
@@ -182,7 +182,7 @@ func (c *crasher) append() {
 }
 
 func (c *crasher) truncate() {
-	end := c.log.End().Offset
+	end := c.log.EndPosition().Offset
 	to := max(end-c.rng.Int64N(8), c.log.StartOffset())
 	cut := *c.current()
 	for len(cut) > 0 && cut[len(cut)-1].LastOffset() >= to {
@@ -238,14 +238,14 @@ func (c *crasher) inspect(where string, s *Store) {
 		}
 		got = append(got, bytes.Clone(b))
 	}
-	if end := l.End().Offset; end < c.acked {
+	if end := l.EndPosition().Offset; end < c.acked {
 		c.t.Fatalf("%s: log ends at %d, %d was acknowledged", where, end, c.acked)
 	}
 	if l.StartOffset() > c.start && l.StartOffset() > 0 {
 		c.t.Fatalf("%s: log starts at %d, nothing above %d was removed", where, l.StartOffset(), c.start)
 	}
 	if !c.possible(got, l.StartOffset()) {
-		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.StartOffset(), l.End().Offset, len(got))
+		c.t.Fatalf("%s: log [%d, %d) of %d batches was never there", where, l.StartOffset(), l.EndPosition().Offset, len(got))
 	}
 	c.inspectProducers(where, l, got)
 	// It must be ready to go on.
@@ -289,11 +289,11 @@ func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
 		m, err := parseTxnMarker(b)
 		c.must(err)
 		if done := p.ApplyBatch(b, m); done != nil && done.Aborted {
-			aborted = append(aborted, done.ToIndexEntry())
+			aborted = append(aborted, done.ToAbortedTxn())
 		}
 	}
 	if l.StartOffset() == 0 { // Else it knows of more than is left to read.
-		if diff := cmp.Diff(p.Entries(), l.Producers()); diff != "" {
+		if diff := cmp.Diff(p.ListProducers(), l.ProducerStates()); diff != "" {
 			c.t.Fatalf("%s: producers (-batches +log)\n%s", where, diff)
 		}
 		have, err := l.AbortedTxns(0, math.MaxInt64)
@@ -302,15 +302,15 @@ func (c *crasher) inspectProducers(where string, l *Log, got []batch.Batch) {
 			c.t.Fatalf("%s: aborted transactions (-batches +log)\n%s", where, diff)
 		}
 	}
-	for _, want := range p.Entries() {
+	for _, want := range p.ListProducers() {
 		found := false
-		for _, e := range l.Producers() {
+		for _, e := range l.ProducerStates() {
 			// A marker alone tells less than what was known when the data was removed.
 			known := want.LastOffset < 0 || e.LastSequence == want.LastSequence && e.LastOffset == want.LastOffset
 			found = found || e.ProducerID == want.ProducerID && known
 		}
 		if !found {
-			c.t.Fatalf("%s: producer %+v is not in %+v", where, want, l.Producers())
+			c.t.Fatalf("%s: producer %+v is not in %+v", where, want, l.ProducerStates())
 		}
 	}
 }
@@ -339,7 +339,7 @@ func TestFlushWhileNamesAreSynced(t *testing.T) {
 			t.Errorf("flush: %v", err)
 		}
 		_, after := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{SegmentBytes: 300})
-		if got := after.End().Offset; got < to {
+		if got := after.EndPosition().Offset; got < to {
 			t.Errorf("a power cut after the flush left a log up to %d, want %d", got, to)
 		}
 	})
@@ -365,7 +365,7 @@ func TestCrashInRecovery(t *testing.T) {
 	if err := s.CloseWithoutFlush(); err != nil {
 		t.Fatal(err)
 	}
-	f, err := disk.OpenFile(l.state.Load().segments[1].Path(), os.O_RDWR, 0)
+	f, err := disk.OpenFile(l.state.Load().segments[1].DataFilePath(), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -402,7 +402,9 @@ func TestSealedAgainWhileSynced(t *testing.T) {
 	disk := vfs.NewMemFS()
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{SegmentBytes: 600, IndexIntervalBytes: 1})
-	add := func() { mustAppend(t, l, records(1, t0.Add(time.Duration(l.End().Offset)*time.Second), "value")) }
+	add := func() {
+		mustAppend(t, l, records(1, t0.Add(time.Duration(l.EndPosition().Offset)*time.Second), "value"))
+	}
 	for l.SegmentCount() < 2 {
 		add()
 	}
@@ -505,7 +507,7 @@ func TestStopSyncsSealedIndexes(t *testing.T) {
 		if err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		mustAppend(t, l, records(1, t0.Add(time.Duration(l.End().Offset)), "value"))
+		mustAppend(t, l, records(1, t0.Add(time.Duration(l.EndPosition().Offset)), "value"))
 	}
 	if err := l.Truncate(l.state.Load().activeSegment().BaseOffset()); err != nil {
 		t.Fatal(err)
@@ -525,7 +527,7 @@ func TestStopSyncsRepairedIndexes(t *testing.T) {
 	cfg := Config{SegmentBytes: 300, IndexIntervalBytes: 1}
 	s, l := openLog(t, disk, cfg)
 	for l.SegmentCount() < 3 {
-		mustAppend(t, l, records(1, t0.Add(time.Duration(l.End().Offset)), "value"))
+		mustAppend(t, l, records(1, t0.Add(time.Duration(l.EndPosition().Offset)), "value"))
 	}
 	closeStore(t, s)
 	for _, name := range []string{"00000000000000000000.index", "00000000000000000000.timeindex"} {

@@ -17,7 +17,7 @@ import (
 )
 
 // bootDisk is a file system of a machine that is not restarted.
-type bootDisk struct{ *vfs.Mem }
+type bootDisk struct{ *vfs.MemFS }
 
 func (bootDisk) BootID() string { return "boot" }
 
@@ -42,7 +42,7 @@ var harms = map[string]func(b []byte) []byte{
 // flipHeader changes a byte in the header of a batch in the middle.
 func flipHeader(b []byte, at int) []byte {
 	for rest := b; ; {
-		_, after, err := batch.ParseNext(rest)
+		_, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			return b // No .log.
 		}
@@ -73,7 +73,7 @@ func TestDamagedFiles(t *testing.T) {
 				}
 			}
 		}
-		l.SetHighWatermark(l.End().Offset)
+		l.SetHighWatermark(l.EndPosition().Offset)
 		if stop == "clean stop" {
 			closeStore(t, s)
 		} else {
@@ -180,7 +180,7 @@ type found struct {
 func readAll(t *testing.T, l *Log) (all []found) {
 	t.Helper()
 	for from := l.StartOffset(); ; {
-		span, err := l.Read(from, 500, l.End(), true)
+		span, err := l.Read(from, 500, l.EndPosition(), true)
 		if err != nil {
 			t.Fatalf("read at %d: %v", from, err)
 		}
@@ -191,7 +191,7 @@ func readAll(t *testing.T, l *Log) (all []found) {
 		at, position, next := span.StartPosition(), span.StartPosition().Position, from
 		span.Release()
 		for rest := buf; ; {
-			b, after, err := batch.ParseNext(rest)
+			b, after, err := batch.ParseFirstBatch(rest)
 			if err != nil {
 				break
 			}
@@ -205,8 +205,8 @@ func readAll(t *testing.T, l *Log) (all []found) {
 			position, next, rest = position+int64(len(b)), max(next, b.NextOffset()), after
 		}
 		if next == from {
-			if from < l.End().Offset && len(buf) > 0 {
-				t.Fatalf("a reader does not get further than %d of %d", from, l.End().Offset)
+			if from < l.EndPosition().Offset && len(buf) > 0 {
+				t.Fatalf("a reader does not get further than %d of %d", from, l.EndPosition().Offset)
 			}
 			return all
 		}

@@ -34,11 +34,11 @@ func uniqueDirNameWithSuffix(topic string, partition int32, suffix string) strin
 	return topic[:min(len(topic), maxNameBytes-len(tail))] + tail
 }
 
-// dirKind classifies a partition directory by the suffix of its name.
-type dirKind int
+// partitionDirKind classifies a partition directory by the suffix of its name.
+type partitionDirKind int
 
 const (
-	liveDir dirKind = iota
+	liveDir partitionDirKind = iota
 	deletedDir
 	strayDir
 	futureDir
@@ -46,8 +46,8 @@ const (
 
 // parseDirName parses the name of a partition's directory. If the name is not valid, reason
 // says why.
-func parseDirName(name string) (topic string, partition int32, kind dirKind, reason string) {
-	for suffix, k := range map[string]dirKind{deleteSuffix: deletedDir, straySuffix: strayDir, futureSuffix: futureDir} {
+func parseDirName(name string) (topic string, partition int32, kind partitionDirKind, reason string) {
+	for suffix, k := range map[string]partitionDirKind{deleteSuffix: deletedDir, straySuffix: strayDir, futureSuffix: futureDir} {
 		if rest, ok := strings.CutSuffix(name, suffix); ok {
 			dot := strings.LastIndexByte(rest, '.')
 			if dot < 0 {

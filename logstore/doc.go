@@ -13,7 +13,7 @@
 // Read finds the segment and the last index entry before the offset, and reads batch headers
 // from there. It returns a Span, a range of the segment file, which the broker sends from a
 // read-only mapping or with sendfile. Go code must not read mapped memory, because a truncated
-// file would crash the process. Use Span.CopyTo to get the bytes.
+// file would crash the process. Use BatchSpan.CopyTo to get the bytes.
 //
 // # Log state and positions
 //

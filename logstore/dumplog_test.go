@@ -83,7 +83,7 @@ func writeTraffic(t *testing.T, dir string) {
 		if s, err = Open(Options{Dir: dir}); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, DirLoadAction) { return cfg, KeepLog }); err != nil {
+		if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
 			t.Fatal(err)
 		}
 		var ok bool

@@ -17,7 +17,7 @@ import (
 // is only written after the first append, because two syncs for every partition would delay the
 // start of a large broker.
 func (l *Log) AssignEpoch(epoch int32) {
-	end := l.End().Offset
+	end := l.EndPosition().Offset
 	l.mu.Lock()
 	if l.mu.epochs.Assign(epoch, end) {
 		l.mu.epochWaits = true
@@ -58,7 +58,7 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 	if reason == nil && err != nil {
 		return err
 	}
-	if was != nil && files[checkpoint.LeaderEpochs] != was.files[checkpoint.LeaderEpochs] && sameLogFiles(files, was.files) {
+	if was != nil && files[checkpoint.LeaderEpochs] != was.files[checkpoint.LeaderEpochs] && haveSameLogFiles(files, was.files) {
 		list, reason = was.epochs, errors.New("the file changed while the broker was stopped")
 	} else if reason == nil {
 		if reason, err = checkEpochsMatchSegment(list, segs, start); err != nil {
@@ -80,8 +80,8 @@ func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start i
 	return nil
 }
 
-// sameLogFiles reports whether the two listings have the same .log files.
-func sameLogFiles(a, b fileStatsByName) bool {
+// haveSameLogFiles reports whether the two listings have the same .log files.
+func haveSameLogFiles(a, b fileStatsByName) bool {
 	logs := func(files fileStatsByName) fileStatsByName {
 		only := maps.Clone(files)
 		maps.DeleteFunc(only, func(name string, _ fileSizeAndModTime) bool { return !strings.HasSuffix(name, segment.LogSuffix) })

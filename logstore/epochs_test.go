@@ -110,7 +110,7 @@ func TestFreshLogsAreNotSynced(t *testing.T) {
 	if err := s.RunMaintenance(t0.Add(time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	if got := trace.TakeTrace(); got != "" {
+	if got := trace.DrainTrace(); got != "" {
 		t.Errorf("synced:\n%s", got)
 	}
 	if err := s.CloseWithoutFlush(); err != nil {

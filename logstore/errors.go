@@ -69,12 +69,12 @@ func (e *LogFailedError) Error() string {
 
 func (e *LogFailedError) Unwrap() error { return e.Err }
 
-// CorruptError means that there is no valid batch at a position of a segment.
-type CorruptError = segment.CorruptError
+// CorruptSegmentError means that there is no valid batch at a position of a segment.
+type CorruptSegmentError = segment.CorruptBatchError
 
 // OldMessageFormatError means that a segment has batches of message format 0 or 1, which Kafka has not
 // written since 0.11 and this store cannot read.
-type OldMessageFormatError = segment.OldMagicError
+type OldMessageFormatError = segment.LegacyMessageFormatError
 
 // DirLockedError means that another process uses the data directory.
 type DirLockedError struct {
@@ -96,14 +96,14 @@ type DirNotWritableError struct {
 
 func (e *DirNotWritableError) Error() string {
 	return fmt.Sprintf("data directory %s is not writable%s: %v; check its owner and mode, and that the volume is mounted read-write",
-		e.Dir, describeProcessUser(), e.Err)
+		e.Dir, formatProcessUIDAndGID(), e.Err)
 }
 
 func (e *DirNotWritableError) Unwrap() error { return e.Err }
 
-// describeProcessUser returns the user and group id of this process for an error message. It
+// formatProcessUIDAndGID returns the user and group id of this process for an error message. It
 // returns "" on Windows.
-func describeProcessUser() string {
+func formatProcessUIDAndGID() string {
 	uid := os.Getuid()
 	if uid < 0 {
 		return ""
@@ -111,13 +111,13 @@ func describeProcessUser() string {
 	return fmt.Sprintf(" by uid %d, gid %d", uid, os.Getgid())
 }
 
-// NewerFormatError means that a file has a newer format version than this broker can read.
-type NewerFormatError struct {
+// FormatTooNewError means that a file has a newer format version than this broker can read.
+type FormatTooNewError struct {
 	Path       string
 	Have, Want int // Version of the file, and the newest version that this release can read.
 }
 
-func (e *NewerFormatError) Error() string {
+func (e *FormatTooNewError) Error() string {
 	return fmt.Sprintf("%s has version %d and this release reads up to %d; start the release that wrote it", e.Path, e.Have, e.Want)
 }
 

@@ -21,14 +21,14 @@ func TestFullDisk(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, records(3, t0, "first"))
-	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: 40})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: 40})
 	_, err := l.Append(t0, records(3, t0, "second"), 1, producer.Client)
 	var storage *StorageError
 	if !errors.As(err, &storage) || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("append on a full disk: %v", err)
 	}
-	if l.End().Offset != 3 || l.Err() != nil {
-		t.Fatalf("end %d, failed: %v", l.End().Offset, l.Err())
+	if l.EndPosition().Offset != 3 || l.Err() != nil {
+		t.Fatalf("end %d, failed: %v", l.EndPosition().Offset, l.Err())
 	}
 	if a := mustAppend(t, l, records(1, t0, "third")); a.Base != 3 {
 		t.Errorf("append after the disk was full at %d", a.Base)
@@ -52,7 +52,7 @@ func TestFullDiskIsTold(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 3})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 3})
 	for range 3 {
 		if _, err := l.Append(t0, records(1, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatal(err)
@@ -73,8 +73,8 @@ func TestTornWrite(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	want := mustAppend(t, l, records(3, t0, "first"))
-	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.EIO, PartialBytes: 40})
-	fs.Inject(vfs.FaultRule{Op: vfs.OpTruncate, Path: "*.log", Err: syscall.EIO})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.EIO, PartialBytes: 40})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpTruncate, Path: "*.log", Err: syscall.EIO})
 	for range 2 {
 		var failed *LogFailedError
 		if _, err := l.Append(t0, records(3, t0, "second"), 1, producer.Client); !errors.As(err, &failed) {
@@ -88,8 +88,8 @@ func TestTornWrite(t *testing.T) {
 		t.Error("a store with a failed log was closed as if it were clean")
 	}
 	s, l = openLog(t, disk, Config{})
-	if _, clean := s.WasCleanShutdown(); clean || l.End().Offset != want.Last+1 {
-		t.Errorf("after restart: clean %v, end %d", clean, l.End().Offset)
+	if _, clean := s.WasCleanShutdown(); clean || l.EndPosition().Offset != want.Last+1 {
+		t.Errorf("after restart: clean %v, end %d", clean, l.EndPosition().Offset)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestFailedSync(t *testing.T) {
 	if err := l.Flush(); err != nil || l.FlushedOffset() != 1 {
 		t.Fatal(err, l.FlushedOffset())
 	}
-	fs.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
 	if a := mustAppend(t, l, records(1, t0, "x")); !a.FlushDue {
 		t.Error("flush.messages=1 asks for no flush")
 	}
@@ -136,7 +136,7 @@ func TestFailedRoll(t *testing.T) {
 			fs := vfs.NewFaultFS(disk)
 			s, l := openLog(t, fs, Config{SegmentBytes: 150})
 			mustAppend(t, l, records(3, t0, "x"))
-			fs.Inject(rule)
+			fs.AddRule(rule)
 			if _, err := l.Append(t0, records(3, t0, "x"), 1, producer.Client); !errors.Is(err, syscall.ENOSPC) {
 				t.Fatalf("append: %v", err)
 			}
@@ -210,7 +210,7 @@ func TestReadersDoNotWait(t *testing.T) {
 		if got := drain(t, l, 0, 1000); !bytes.Equal(got, b) {
 			t.Error("read while a write hangs differs")
 		}
-		if !l.SetHighWatermark(3) || l.HighWatermark().Offset != 3 || l.End().Offset != 3 {
+		if !l.SetHighWatermark(3) || l.HighWatermark().Offset != 3 || l.EndPosition().Offset != 3 {
 			t.Error("high watermark did not move")
 		}
 		close(release)
@@ -225,7 +225,7 @@ func TestFailedSyncAtStop(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, records(1, t0, "value"))
-	fs.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Discard: true})
 	if err := s.Close(1); !errors.Is(err, syscall.EIO) {
 		t.Errorf("stop with a disk that fails: %v", err)
 	}

@@ -90,7 +90,7 @@ func (l *Log) recoveryPoint() int64 {
 // Flush syncs everything that was appended before the call. Concurrent calls share one sync. If
 // a sync fails, the log refuses writes until the broker restarts (*LogFailedError): the kernel may
 // have dropped the data, and another sync would report success.
-func (l *Log) Flush() error { return l.flushTo(l.End().Offset, true) }
+func (l *Log) Flush() error { return l.flushTo(l.EndPosition().Offset, true) }
 
 // flushSealedSegments syncs all segments but the active one, and their indexes.
 func (l *Log) flushSealedSegments() error {
@@ -177,7 +177,7 @@ func (l *Log) syncAppendedRecords(active bool) (end int64, err error) {
 			return 0, err
 		}
 	}
-	if err := l.syncSnapshotsEpochsAndDirs(); err != nil {
+	if err := l.syncAuxiliaryFiles(); err != nil {
 		return 0, err
 	}
 	l.advanceFlushedOffset(st, end, covered, active || amongSealed, waiting)
@@ -190,9 +190,9 @@ func (l *Log) isRemovedSegmentError(seg *segment.Segment, err error) bool {
 	return errors.Is(err, fs.ErrNotExist) && !slices.Contains(l.state.Load().segments, seg)
 }
 
-// syncSnapshotsEpochsAndDirs syncs the producer snapshots, the leader epoch file and the directory entries. They
+// syncAuxiliaryFiles syncs the producer snapshots, the leader epoch file and the directory entries. They
 // must be durable before the recovery point advances.
-func (l *Log) syncSnapshotsEpochsAndDirs() error {
+func (l *Log) syncAuxiliaryFiles() error {
 	if err := l.syncProducerSnapshots(); err != nil {
 		return err
 	}

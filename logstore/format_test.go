@@ -77,9 +77,9 @@ func againMeta(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 }
 
 func againShutdown(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
-	epoch, err := checkpoint.DecodeCleanShutdown(in)
+	epoch, err := checkpoint.DecodeCleanShutdownFile(in)
 	n.Add("brokerEpoch", epoch)
-	return checkpoint.EncodeCleanShutdown(epoch), err
+	return checkpoint.EncodeCleanShutdownFile(epoch), err
 }
 
 func againManifest(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {

@@ -46,10 +46,10 @@ func TestFailedAppendOverGap(t *testing.T) {
 	next := map[string]func(*testing.T, *Log) batch.Batch{
 		"the same batch": func(t *testing.T, l *Log) batch.Batch { return replicated(t, l, stamped(farOffset, 1, "far")) },
 		"another leader's": func(t *testing.T, l *Log) batch.Batch {
-			return replicated(t, l, stamped(l.End().Offset, 2, "other"))
+			return replicated(t, l, stamped(l.EndPosition().Offset, 2, "other"))
 		},
 		"another leader's, inside the gap": func(t *testing.T, l *Log) batch.Batch {
-			return replicated(t, l, stamped(l.End().Offset+100, 2, "other"))
+			return replicated(t, l, stamped(l.EndPosition().Offset+100, 2, "other"))
 		},
 		"its own as a leader": func(t *testing.T, l *Log) batch.Batch {
 			b := produced(7, 0, 1, 2, false, t0)
@@ -60,25 +60,25 @@ func TestFailedAppendOverGap(t *testing.T) {
 		},
 		"none": func(*testing.T, *Log) batch.Batch { return nil },
 	}
-	stops := map[string]func(*testing.T, *vfs.Mem, *Store) *vfs.Mem{
-		"stop": func(t *testing.T, disk *vfs.Mem, s *Store) *vfs.Mem {
+	stops := map[string]func(*testing.T, *vfs.MemFS, *Store) *vfs.MemFS{
+		"stop": func(t *testing.T, disk *vfs.MemFS, s *Store) *vfs.MemFS {
 			closeStore(t, s)
 			return disk
 		},
-		"stop without a manifest": func(t *testing.T, disk *vfs.Mem, s *Store) *vfs.Mem {
+		"stop without a manifest": func(t *testing.T, disk *vfs.MemFS, s *Store) *vfs.MemFS {
 			closeStore(t, s)
 			if err := disk.Remove(dataDir + "/" + manifestName); err != nil {
 				t.Fatal(err)
 			}
 			return disk
 		},
-		"kill": func(t *testing.T, disk *vfs.Mem, s *Store) *vfs.Mem {
+		"kill": func(t *testing.T, disk *vfs.MemFS, s *Store) *vfs.MemFS {
 			if err := s.CloseWithoutFlush(); err != nil {
 				t.Fatal(err)
 			}
 			return disk.SimulateCrash(nil, vfs.CrashKeepAll)
 		},
-		"power cut after a flush": func(t *testing.T, disk *vfs.Mem, s *Store) *vfs.Mem {
+		"power cut after a flush": func(t *testing.T, disk *vfs.MemFS, s *Store) *vfs.MemFS {
 			l, _ := s.Log("t", 0)
 			if err := l.Flush(); err != nil {
 				t.Fatal(err)
@@ -102,18 +102,18 @@ func TestFailedAppendOverGap(t *testing.T) {
 					mustAppend(t, l, want[0])
 					want = append(want, replicated(t, l, stamped(1, 1, "near")))
 
-					fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: segment.FileName(farOffset, segment.LogSuffix), Err: syscall.ENOSPC, PartialBytes: 80})
+					fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: segment.FileName(farOffset, segment.LogSuffix), Err: syscall.ENOSPC, PartialBytes: 80})
 					if err := l.AppendAsFollower(t0, stamped(farOffset, 1, "far")); !errors.Is(err, syscall.ENOSPC) {
 						t.Fatalf("append on a full disk: %v", err)
 					}
-					if l.End().Offset != 4 || l.Err() != nil {
-						t.Fatalf("end %d, failed: %v", l.End().Offset, l.Err())
+					if l.EndPosition().Offset != 4 || l.Err() != nil {
+						t.Fatalf("end %d, failed: %v", l.EndPosition().Offset, l.Err())
 					}
 					if err := s.RunMaintenance(t0); err != nil { // It syncs what was rolled.
 						t.Fatal(err)
 					}
-					if l.FlushedOffset() > l.End().Offset || l.recoveryPoint() > l.End().Offset {
-						t.Errorf("flushed up to %d, recovery point %d, end %d", l.FlushedOffset(), l.recoveryPoint(), l.End().Offset)
+					if l.FlushedOffset() > l.EndPosition().Offset || l.recoveryPoint() > l.EndPosition().Offset {
+						t.Errorf("flushed up to %d, recovery point %d, end %d", l.FlushedOffset(), l.recoveryPoint(), l.EndPosition().Offset)
 					}
 					if b := appendNext(t, l); b != nil {
 						want = append(want, b)
@@ -121,7 +121,7 @@ func TestFailedAppendOverGap(t *testing.T) {
 					compareBatches(t, l, want)
 					s, l = openLog(t, stop(t, disk, s), cfg)
 					compareBatches(t, l, want)
-					if got := l.Producers(); len(got) != 1 || got[0].LastSequence != lastSequence(want) {
+					if got := l.ProducerStates(); len(got) != 1 || got[0].LastSequence != lastSequence(want) {
 						t.Errorf("producers after the restart: %+v", got)
 					}
 					if _, err := l.Append(t0, produced(7, 0, lastSequence(want)+1, 1, false, t0), 2, producer.Client); err != nil {
@@ -159,8 +159,8 @@ func lastSequence(bs []batch.Batch) (seq int32) {
 func compareBatches(t *testing.T, l *Log, want []batch.Batch) {
 	t.Helper()
 	got := batchesOf(t, l)
-	if len(got) != len(want) || l.End().Offset != want[len(want)-1].NextOffset() {
-		t.Fatalf("%d batches up to %d, want %d up to %d", len(got), l.End().Offset, len(want), want[len(want)-1].NextOffset())
+	if len(got) != len(want) || l.EndPosition().Offset != want[len(want)-1].NextOffset() {
+		t.Fatalf("%d batches up to %d, want %d up to %d", len(got), l.EndPosition().Offset, len(want), want[len(want)-1].NextOffset())
 	}
 	for i, b := range want {
 		if !bytes.Equal(got[i], b) {
@@ -218,7 +218,7 @@ func TestHoleBeforeDamage(t *testing.T) {
 			}
 			first, second := l.state.Load().segments[0], l.state.Load().segments[1]
 			all := batchesOf(t, l)
-			overwrite(t, disk, first.Path(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })
+			overwrite(t, disk, first.DataFilePath(), func(f vfs.File) error { return f.Truncate(int64(len(all[0]))) })
 			path := l.filePath(segment.FileName(second.BaseOffset(), damage.kind))
 			overwrite(t, disk, path, func(f vfs.File) error {
 				_, err := f.WriteAt([]byte(damage.bytes), damage.at)
@@ -254,7 +254,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		cfg := Config{Compact: compacts}
 		_, l := openLog(t, fs, cfg)
 		near := replicated(t, l, stamped(0, 1, "near"))
-		var after *vfs.Mem
+		var after *vfs.MemFS
 		fs.SetBeforeCallHook(func(e vfs.Call) {
 			if e.Op == vfs.OpWrite && e.Path == l.filePath(segment.FileName(farOffset, segment.LogSuffix)) {
 				after = disk.SimulateCrash(nil, vfs.CrashKeepAll)
@@ -263,7 +263,7 @@ func TestEmptySegmentBeyondGap(t *testing.T) {
 		replicated(t, l, stamped(farOffset, 1, "far"))
 		s, l := openLog(t, after, cfg)
 		// All below the end is there: nothing lies in the gap.
-		if end := l.End().Offset; end != near.NextOffset() && (end != farOffset || !compacts) {
+		if end := l.EndPosition().Offset; end != near.NextOffset() && (end != farOffset || !compacts) {
 			t.Errorf("log ends at %d", end)
 		}
 		next := replicated(t, l, stamped(farOffset, 1, "far"))
@@ -285,15 +285,15 @@ func TestSpreadAppend(t *testing.T) {
 		if !empty {
 			want = append(want, replicated(t, l, stamped(0, 1, "near")))
 		}
-		end := l.End().Offset
+		end := l.EndPosition().Offset
 		fits := append(bytes.Clone(stamped(end, 1, "a")), stamped(end+maxRelative-2, 1, "b")...)
 		spread := append(bytes.Clone(stamped(end, 1, "a")), stamped(end+maxRelative-1, 1, "b")...)
 		var corrupt *batch.CorruptError
 		if err := l.AppendAsFollower(t0, spread); !errors.As(err, &corrupt) || corrupt.Offset != end+maxRelative-1 {
 			t.Errorf("append over 2^31 offsets: %v", err)
 		}
-		if l.End().Offset != end {
-			t.Fatalf("end %d, was %d", l.End().Offset, end)
+		if l.EndPosition().Offset != end {
+			t.Fatalf("end %d, was %d", l.EndPosition().Offset, end)
 		}
 		if err := l.AppendAsFollower(t0, fits); err != nil {
 			t.Fatal(err)

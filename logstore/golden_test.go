@@ -158,7 +158,7 @@ func openGolden(t *testing.T, fsys vfs.FS, expiry time.Duration) *Store {
 	if _, err := s.OpenMetadataLog(keep); err != nil {
 		t.Fatal(err)
 	}
-	err = s.Load(context.Background(), func(topic string, _ int32, id [16]byte) (Config, DirLoadAction) {
+	err = s.Load(context.Background(), func(topic string, _ int32, id [16]byte) (Config, PartitionDirAction) {
 		if id == ([16]byte{}) {
 			t.Errorf("%s has no topic id", topic)
 		}
@@ -189,7 +189,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		want.Segments[0].TimeIndex = want.Segments[0].TimeIndex[:4]
 	}
 	check("start", l.StartOffset(), want.Start)
-	check("end", l.End().Offset, want.End)
+	check("end", l.EndPosition().Offset, want.End)
 	var epochs [][2]int64
 	for _, e := range l.mu.epochs {
 		epochs = append(epochs, [2]int64{int64(e.Epoch), e.Start})
@@ -202,7 +202,7 @@ func compareGolden(t *testing.T, l *Log, want goldenLog, left string) {
 		check("leader epochs", epochs, want.LeaderEpochs)
 	}
 	if l.topic != metadataTopic {
-		check("producers", l.Producers(), goldenProducers(want))
+		check("producers", l.ProducerStates(), goldenProducers(want))
 	}
 	check("batches", ourBatches(t, l), visible(want))
 	var segments, wantSegments [][2]int64
@@ -267,7 +267,7 @@ func ourBatches(t *testing.T, l *Log) []goldenBatch {
 			CRC: b.CRC(), Max: b.MaxTimestamp(), Count: b.RecordCount(), Records: []goldenRecord{},
 		}
 		// The place is found on its own way, through the index.
-		span, err := l.Read(max(g.Base, l.StartOffset()), len(b), l.End(), true)
+		span, err := l.Read(max(g.Base, l.StartOffset()), len(b), l.EndPosition(), true)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -35,7 +35,7 @@ func tryOpen(fs vfs.FS, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = s.Load(context.Background(), func(string, int32, [16]byte) (Config, DirLoadAction) { return cfg, KeepLog })
+	err = s.Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog })
 	return s, err
 }
 
@@ -96,7 +96,7 @@ func mustAppend(t testing.TB, l *Log, b batch.Batch) AppendResult {
 func drain(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
 	t.Helper()
 	for {
-		span, err := l.Read(from, maxBytes, l.End(), true)
+		span, err := l.Read(from, maxBytes, l.EndPosition(), true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +109,7 @@ func drain(t testing.TB, l *Log, from int64, maxBytes int) (all []byte) {
 		}
 		span.Release()
 		for rest := buf; ; {
-			b, after, err := batch.ParseNext(rest)
+			b, after, err := batch.ParseFirstBatch(rest)
 			if err != nil {
 				if len(rest) == len(buf) {
 					t.Fatalf("first batch at %d is not whole: %v", from, err)

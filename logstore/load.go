@@ -54,12 +54,12 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if err := l.loadEpochs(segs[:scannedFrom], found.files, p.start, was); err != nil {
 		return err
 	}
-	var scanned *producer.State
+	var scanned *producer.StateManager
 	if !clean {
 		l.sync.names.recordChange() // The crashed process may have left unsynced directory changes.
 		segs, scanned, err = l.recoverSegments(now, segs, p)
 	} else {
-		err = l.repairIndexes(now, segs, len(segs), func(i int) error { return reasonToScanSegment(segs[i], i+1 == len(segs), found.files, was) })
+		err = l.repairIndexes(now, segs, len(segs), func(i int) error { return checkSegmentAfterCleanShutdown(segs[i], i+1 == len(segs), found.files, was) })
 	}
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdown
 	if !clean {
 		l.sync.flushed.Store(min(p.flushed, st.end.Offset))
 	}
-	l.mu.producers.OnHighWatermark(st.hw.Offset)
+	l.mu.producers.RemoveReplicatedTxns(st.hw.Offset)
 	l.updateAndPublishState(func(s *logState) { *s = *st })
 	if clean { // The leader epoch file must be correct up to the recovery point.
 		return l.writeEpochs()
@@ -169,13 +169,13 @@ func (f *logDirListing) openSegments(l *Log, now time.Time) []*segment.Segment {
 	return segs
 }
 
-// reasonToScanSegment returns the reason why a segment must be scanned despite a clean shutdown, or
+// checkSegmentAfterCleanShutdown returns the reason why a segment must be scanned despite a clean shutdown, or
 // nil. The given manifest entry may be nil.
 //
 // If only some files of a segment have changed, the segment is scanned. If all files have new
 // modification times but unchanged sizes, the directory was probably copied; then
-// reasonToScanSegment checks only the indexes and the last batch.
-func reasonToScanSegment(seg *segment.Segment, newest bool, files fileStatsByName, was *shutdownManifestEntry) error {
+// checkSegmentAfterCleanShutdown checks only the indexes and the last batch.
+func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fileStatsByName, was *shutdownManifestEntry) error {
 	if was == nil {
 		if err := seg.SanityCheckIndexes(newest); err != nil || !newest {
 			return err
@@ -217,16 +217,16 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 		if reason == nil {
 			continue
 		}
-		l.logger.Warn("segment was changed or its indexes are damaged, scanning it and rebuilding the indexes", slog.String("path", seg.Path()), slog.Any("reason", reason))
+		l.logger.Warn("segment was changed or its indexes are damaged, scanning it and rebuilding the indexes", slog.String("path", seg.DataFilePath()), slog.Any("reason", reason))
 		state, err := l.producerStateAt(now, segs[:i], seg.BaseOffset())
 		if err != nil {
 			return err
 		}
-		found, err := seg.Recover(true, l.newBatchReplayFunc(seg, state))
+		found, err := seg.Recover(true, l.newSegmentRecoveryCallback(seg, state))
 		if err != nil {
 			return err
 		}
-		l.reportLostRecords(seg, found)
+		l.logRecordsLostInRecovery(seg, found)
 		if found.TailBytes > 0 && i+1 == len(segs) {
 			if err := seg.TruncateInvalidTail(found.TailBytes); err != nil {
 				return err
@@ -240,33 +240,33 @@ func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reaso
 	return nil
 }
 
-// reportLostRecords logs an error for each damaged range that the recovery scan found in a segment.
-func (l *Log) reportLostRecords(seg *segment.Segment, found segment.RecoveryResult) {
+// logRecordsLostInRecovery logs an error for each damaged range that the recovery scan found in a segment.
+func (l *Log) logRecordsLostInRecovery(seg *segment.Segment, found segment.RecoveryResult) {
 	for _, d := range found.Damage {
-		l.store.logDamagedRecords(d)
+		l.store.logSegmentDamage(d)
 	}
 	if found.TailBytes > 0 {
-		l.logger.Error("records lost: the end of a segment is damaged; check the disk, only another replica or a backup has them", slog.String("path", seg.Path()),
+		l.logger.Error("records lost: the end of a segment is damaged; check the disk, only another replica or a backup has them", slog.String("path", seg.DataFilePath()),
 			slog.Int64("from_offset", found.End), slog.Int64("bytes", found.TailBytes), slog.Any("reason", found.Reason))
 	}
 }
 
-// logDamagedRecords logs the range of offsets that were lost because part of a segment is damaged.
-func (s *Store) logDamagedRecords(d segment.DamageReport) {
+// logSegmentDamage logs the range of offsets that were lost because part of a segment is damaged.
+func (s *Store) logSegmentDamage(d segment.DamageReport) {
 	s.logger.Error("records lost: damaged bytes in a segment were skipped; check the disk, only another replica or a backup has them", slog.String("path", d.Path), slog.Int64("position", d.Position),
 		slog.Int64("bytes", d.SizeBytes), slog.Int64("from_offset", d.From), slog.Int64("to_offset", d.To), slog.String("reason", d.Reason))
 }
 
-// newBatchReplayFunc returns a function for Segment.Recover that updates the producer state and the
+// newSegmentRecoveryCallback returns a function for Segment.Recover that updates the producer state and the
 // transaction index.
-func (l *Log) newBatchReplayFunc(seg *segment.Segment, p *producer.State) func(batch.Batch) error {
+func (l *Log) newSegmentRecoveryCallback(seg *segment.Segment, p *producer.StateManager) func(batch.Batch) error {
 	return func(b batch.Batch) error {
 		m, err := parseTxnMarker(b)
 		if err != nil {
 			m = nil // Not disk damage, because the checksum is valid.
 		}
 		if done := p.ApplyBatch(b, m); done != nil && done.Aborted {
-			return seg.AddAbortedTxn(done.ToIndexEntry())
+			return seg.AddAbortedTxn(done.ToAbortedTxn())
 		}
 		return nil
 	}
@@ -278,7 +278,7 @@ func (l *Log) newBatchReplayFunc(seg *segment.Segment, p *producer.State) func(b
 // After a reboot, any unsynced data may be missing, so the log is truncated at the first invalid
 // batch. Without a reboot, the kernel has kept all writes, so an invalid batch means corruption and
 // only that batch is skipped. The metadata log never skips a batch.
-func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.State, error) {
+func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.StateManager, error) {
 	if len(segs) == 0 {
 		return nil, nil, nil
 	}
@@ -303,7 +303,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 				return nil, nil, err
 			}
 		}
-		replay := l.newBatchReplayFunc(segs[i], prod)
+		replay := l.newSegmentRecoveryCallback(segs[i], prod)
 		found, err := segs[i].Recover(past, func(b batch.Batch) error {
 			l.updateEpochsFromBatch(b, p.start)
 			return replay(b)
@@ -312,7 +312,7 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 			return nil, nil, err
 		}
 		if past {
-			l.reportLostRecords(segs[i], found)
+			l.logRecordsLostInRecovery(segs[i], found)
 			if i+1 < len(segs) {
 				continue
 			}
@@ -353,15 +353,15 @@ func (l *Log) checkGapAfterSegment(segs []*segment.Segment, i int, from int64) (
 	if i+1 == len(segs) || segs[i+1].BaseOffset() <= from || l.config.Load().Compact {
 		return nil, nil
 	}
-	end, err := segs[i].End()
+	end, err := segs[i].ScanForEndOffset()
 	if err != nil || segs[i+1].BaseOffset() <= end {
 		return nil, err
 	}
 	if wide, err := overflowsRelativeOffset(segs[i+1], end); wide || err != nil {
 		return nil, err
 	}
-	return &CorruptError{
-		Path: segs[i].Path(), Position: segs[i].Size(),
+	return &CorruptSegmentError{
+		Path: segs[i].DataFilePath(), Position: segs[i].Size(),
 		Reason: fmt.Sprintf("ends at offset %d, the next segment begins at %d", end, segs[i+1].BaseOffset()),
 	}, nil
 }
@@ -377,8 +377,8 @@ func overflowsRelativeOffset(seg *segment.Segment, from int64) (beyond bool, err
 		beyond = b.LastOffset()-from > maxRelative
 		return !beyond, nil
 	})
-	_, corrupt := errors.AsType[*CorruptError](err)
-	_, old := errors.AsType[*segment.OldMagicError](err)
+	_, corrupt := errors.AsType[*CorruptSegmentError](err)
+	_, old := errors.AsType[*segment.LegacyMessageFormatError](err)
 	if corrupt || old { // The recovery scan will report this error.
 		err = nil
 	}
@@ -402,7 +402,7 @@ func (l *Log) updateEpochsFromBatch(b batch.Batch, start int64) {
 
 // producerStateAt rebuilds the producer state as of the offset "end". The caller passes the
 // segments that precede this offset.
-func (l *Log) producerStateAt(now time.Time, below []*segment.Segment, end int64) (*producer.State, error) {
+func (l *Log) producerStateAt(now time.Time, below []*segment.Segment, end int64) (*producer.StateManager, error) {
 	st := &logState{segments: below, start: end}
 	if n := len(below); n > 0 {
 		st.end = LogPosition{end, below[n-1].BaseOffset(), below[n-1].Size()}
@@ -414,7 +414,7 @@ func (l *Log) producerStateAt(now time.Time, below []*segment.Segment, end int64
 func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p checkpointOffsets) (*logState, error) {
 	end := p.start
 	if n := len(segs); n > 0 {
-		last, err := segs[n-1].End()
+		last, err := segs[n-1].ScanForEndOffset()
 		if err != nil {
 			return nil, err
 		}
@@ -451,7 +451,7 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 // loadProducerStateAtStartup initializes the producer state at startup. If log recovery has already
 // rebuilt that state from the segments, the state is reused. If no producer snapshot exists after a
 // clean shutdown, empty snapshots are written, as in Kafka.
-func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool, scanned *producer.State) error {
+func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool, scanned *producer.StateManager) error {
 	none := len(l.writer.snapshots) == 0
 	if err := l.removeProducerSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {
 		return err
@@ -476,8 +476,8 @@ func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool
 	return l.takeProducerSnapshot(st.end.Offset)
 }
 
-// isTransientFile reports whether a file name ends in .deleted, .cleaned or .swap.
-func isTransientFile(name string) bool {
+// hasTemporaryFileSuffix reports whether a file name ends in .deleted, .cleaned or .swap.
+func hasTemporaryFileSuffix(name string) bool {
 	return strings.HasSuffix(name, segment.DeletedSuffix) || strings.HasSuffix(name, segment.CleanedSuffix) ||
 		strings.HasSuffix(name, segment.SwapSuffix)
 }

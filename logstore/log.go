@@ -65,7 +65,7 @@ type Log struct {
 	mu struct {
 		sync.Mutex // Never held during a system call.
 
-		producers   *producer.State
+		producers   *producer.StateManager
 		epochs      checkpoint.LeaderEpochList
 		recent      batchPositionCache
 		unstable    LogPosition // Position at which the oldest open transaction begins.
@@ -204,8 +204,8 @@ func (l *Log) positionOfOffset(s *logState, offset int64) (LogPosition, error) {
 	return LogPosition{offset, s.end.Segment, s.end.Position}, nil
 }
 
-// End returns the end of the log: the offset that the next record gets.
-func (l *Log) End() LogPosition { return l.state.Load().end }
+// EndPosition returns the end of the log: the offset that the next record gets.
+func (l *Log) EndPosition() LogPosition { return l.state.Load().end }
 
 // HighWatermark returns the high watermark: offsets below it are committed.
 func (l *Log) HighWatermark() LogPosition { return l.state.Load().hw }
@@ -235,7 +235,7 @@ func (l *Log) SetHighWatermark(offset int64) (changed bool) {
 		moved := false
 		l.mu.Lock()
 		if l.state.Load().cuts == st.cuts {
-			l.mu.producers.OnHighWatermark(want)
+			l.mu.producers.RemoveReplicatedTxns(want)
 			moved = true
 		}
 		l.mu.Unlock()
@@ -271,7 +271,7 @@ func (l *Log) SetConfig(c Config) {
 	c = c.withDefaults()
 	l.config.Store(&c)
 	l.mu.Lock()
-	l.mu.producers.SetExpiry(c.ProducerIDExpiry)
+	l.mu.producers.SetProducerIDExpiration(c.ProducerIDExpiry)
 	l.mu.Unlock()
 }
 
@@ -288,11 +288,11 @@ func (l *Log) Size() int64 {
 // SegmentCount returns the number of segments.
 func (l *Log) SegmentCount() int { return len(l.state.Load().segments) }
 
-// Producers returns the state of each producer, ordered by producer id.
-func (l *Log) Producers() []producer.StateEntry {
+// ProducerStates returns the state of each producer, ordered by producer id.
+func (l *Log) ProducerStates() []producer.StateEntry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.mu.producers.Entries()
+	return l.mu.producers.ListProducers()
 }
 
 // Err returns a *LogFailedError if the log refuses writes, else nil.

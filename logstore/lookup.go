@@ -5,7 +5,7 @@ import (
 )
 
 // TimestampAndOffset is the result of an offset lookup by timestamp.
-type TimestampAndOffset = segment.TimestampMatch
+type TimestampAndOffset = segment.TimestampAndOffset
 
 // OffsetByTime returns the first record with a timestamp at or after tsMs; false if there is
 // none. Timestamps need not increase. The result is exact, even inside a compressed batch.

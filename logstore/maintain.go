@@ -15,18 +15,18 @@ type lastMaintenanceTimes struct {
 	highWatermarks, points, retention, idle, producers time.Time
 }
 
-// pendingDelete is a file or directory to delete later.
-type pendingDelete struct {
+// pendingFileDeletion is a file or directory to delete later.
+type pendingFileDeletion struct {
 	path string
 	due  time.Time
 }
 
-// deleteLater schedules paths for deletion.
-func (s *Store) deleteLater(due time.Time, paths ...string) {
+// scheduleFileDeletion schedules paths for deletion.
+func (s *Store) scheduleFileDeletion(due time.Time, paths ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range paths {
-		s.mu.toDelete = append(s.mu.toDelete, pendingDelete{p, due})
+		s.mu.toDelete = append(s.mu.toDelete, pendingFileDeletion{p, due})
 	}
 }
 
@@ -40,7 +40,7 @@ func (s *Store) RunMaintenance(now time.Time) error {
 	var errs []error
 	for _, l := range logs {
 		if l.due.Swap(false) {
-			errs = append(errs, l.flushIfDue(now))
+			errs = append(errs, l.runPeriodicFlush(now))
 		}
 	}
 	every := func(interval time.Duration, last *time.Time, do func() error) {
@@ -66,9 +66,9 @@ func (s *Store) RunMaintenance(now time.Time) error {
 		return nil
 	})
 	every(s.opt.HighWatermarkInterval, &s.upkeep.highWatermarks, s.writeHighWatermarks)
-	every(s.opt.PointsInterval, &s.upkeep.points, s.writeRecoveryAndStartOffsets)
+	every(s.opt.PointsInterval, &s.upkeep.points, s.writeOffsetCheckpoints)
 	every(s.opt.IdleAfter, &s.upkeep.idle, func() error { s.pool.CloseIdleFiles(); return nil })
-	errs = append(errs, s.deleteDueFiles(now))
+	errs = append(errs, s.runScheduledFileDeletions(now))
 	return errors.Join(errs...)
 }
 
@@ -96,7 +96,7 @@ func (s *Store) ApplyRetention(now time.Time) error {
 	for _, l := range logs {
 		// The delay before the files are deleted must start at the current time. The variable "now" may
 		// be stale after checking all logs, so add the elapsed time.
-		errs = append(errs, ignoreClosedError(l.removeDroppedSegmentFiles(now.Add(s.now().Sub(began)))))
+		errs = append(errs, ignoreClosedError(l.deleteFilesOfRemovedSegments(now.Add(s.now().Sub(began)))))
 	}
 	return errors.Join(errs...)
 }
@@ -120,13 +120,13 @@ func (l *Log) requestMaintenance() {
 	}
 }
 
-// flushIfDue syncs the whole log if its flush interval has elapsed. Otherwise it syncs only the
+// runPeriodicFlush syncs the whole log if its flush interval has elapsed. Otherwise it syncs only the
 // segments before the active segment.
-func (l *Log) flushIfDue(now time.Time) (err error) {
+func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 	if l.Err() != nil {
 		return nil // The log's failure was already reported.
 	}
-	if l.config.Load().FlushInterval > 0 && l.FlushedOffset() < l.End().Offset {
+	if l.config.Load().FlushInterval > 0 && l.FlushedOffset() < l.EndPosition().Offset {
 		l.requestMaintenance() // Check the flush interval again in the next call.
 	}
 	if l.isFlushIntervalExceeded(now) {
@@ -150,12 +150,12 @@ func ignoreClosedError(err error) error {
 	return err
 }
 
-// deleteDueFiles deletes the files and directories whose deletion delay has expired. If a deletion
+// runScheduledFileDeletions deletes the files and directories whose deletion delay has expired. If a deletion
 // fails, it logs a warning, and the next startup tries again.
-func (s *Store) deleteDueFiles(now time.Time) error {
+func (s *Store) runScheduledFileDeletions(now time.Time) error {
 	s.mu.Lock()
 	var due []string
-	s.mu.toDelete = slices.DeleteFunc(s.mu.toDelete, func(b pendingDelete) bool {
+	s.mu.toDelete = slices.DeleteFunc(s.mu.toDelete, func(b pendingFileDeletion) bool {
 		if now.Before(b.due) {
 			return false
 		}
@@ -198,7 +198,7 @@ func (s *Store) Close(brokerEpoch int64) error {
 
 // markCleanShutdown writes the checkpoints, then the clean shutdown file.
 func (s *Store) markCleanShutdown(brokerEpoch int64) error {
-	if err := errors.Join(s.writeHighWatermarks(), s.writeRecoveryAndStartOffsets(), s.writeShutdownManifest()); err != nil {
+	if err := errors.Join(s.writeHighWatermarks(), s.writeOffsetCheckpoints(), s.writeShutdownManifest()); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -206,7 +206,7 @@ func (s *Store) markCleanShutdown(brokerEpoch int64) error {
 		brokerEpoch = -1 // A log could not be opened, so the controller must not trust this broker's replicas.
 	}
 	s.mu.Unlock()
-	return checkpoint.WriteCleanShutdown(s.fs, s.dir, brokerEpoch)
+	return checkpoint.WriteCleanShutdownFile(s.fs, s.dir, brokerEpoch)
 }
 
 // restoreCleanShutdownFiles recreates the two files that Open removed: the clean shutdown marker
@@ -215,7 +215,7 @@ func (s *Store) restoreCleanShutdownFiles(brokerEpoch int64) error {
 	if err := vfs.WriteFileAtomic(s.fs, s.path(manifestName), encodeShutdownManifest(s.manifest)); err != nil {
 		return err
 	}
-	return checkpoint.WriteCleanShutdown(s.fs, s.dir, brokerEpoch)
+	return checkpoint.WriteCleanShutdownFile(s.fs, s.dir, brokerEpoch)
 }
 
 func (s *Store) isLoaded() bool {

@@ -63,7 +63,7 @@ func listFiles(fsys vfs.FS, dir string) (files fileStatsByName, unsettled bool, 
 		if e.IsDir() {
 			continue
 		}
-		if isTransientFile(e.Name()) {
+		if hasTemporaryFileSuffix(e.Name()) {
 			unsettled = true
 			continue
 		}
@@ -103,7 +103,7 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	defer l.mu.Unlock()
 	return shutdownManifestEntry{
 		topicID: l.mu.topicID, start: l.StartOffset(), hw: l.HighWatermark().Offset, end: l.writer.tail,
-		producers: l.mu.producers.Len() > 0, epochs: l.mu.epochs.Clone(), files: files, holes: holes,
+		producers: l.mu.producers.ProducerCount() > 0, epochs: l.mu.epochs.Clone(), files: files, holes: holes,
 	}, true
 }
 

@@ -34,14 +34,14 @@ func TestManifestTellsTheSame(t *testing.T) {
 		fault := vfs.NewFaultFS(fs)
 		fault.StartTrace(dataDir, vfs.OpOpen)
 		s, l := openLog(t, fault, cfg)
-		if read := strings.Contains(fault.TakeTrace(), "t-0/"+checkpoint.LeaderEpochs); read != wantReads {
+		if read := strings.Contains(fault.DrainTrace(), "t-0/"+checkpoint.LeaderEpochs); read != wantReads {
 			t.Errorf("files of the log read: %v", read)
 		}
 		list, err := l.AbortedTxns(0, 100)
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := [6]any{l.StartOffset(), [3]LogPosition{l.LastStablePosition(), l.HighWatermark(), l.End()}, l.mu.epochs, l.Producers(), list, drain(t, l, l.StartOffset(), 1000)}
+		got := [6]any{l.StartOffset(), [3]LogPosition{l.LastStablePosition(), l.HighWatermark(), l.EndPosition()}, l.mu.epochs, l.ProducerStates(), list, drain(t, l, l.StartOffset(), 1000)}
 		mustAppend(t, l, records(1, t0, "after"))
 		closeStore(t, s)
 		if err := VerifyPartitionDir(fs, l.Dir(), true); err != nil {
@@ -69,10 +69,10 @@ func TestManifestTellsTheSame(t *testing.T) {
 	}
 	want := open(without, true)
 	for name, fs := range map[string]struct {
-		*vfs.Mem
+		*vfs.MemFS
 		listed bool
 	}{"with": {disk, false}, "damaged": {damaged, true}, "directory changed": {changed, true}} {
-		if diff := cmp.Diff(want, open(fs.Mem, fs.listed)); diff != "" {
+		if diff := cmp.Diff(want, open(fs.MemFS, fs.listed)); diff != "" {
 			t.Errorf("%s: (-without manifest +with)\n%s", name, diff)
 		}
 	}

@@ -46,7 +46,7 @@ func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (po
 		if cleanShutdown && b.BaseOffset() == nextOffset && b.LeaderEpoch() >= epochBefore {
 			position = previousPosition
 		}
-		return false, &CorruptError{Path: seg.Path(), Position: at, Reason: fmt.Sprintf(
+		return false, &CorruptSegmentError{Path: seg.DataFilePath(), Position: at, Reason: fmt.Sprintf(
 			"offset %d with leader epoch %d follows offset %d with leader epoch %d", b.BaseOffset(), b.LeaderEpoch(), nextOffset-1, epoch)}
 	})
 	return position, reason

@@ -86,9 +86,9 @@ func (m *Metrics) initCompactionMetrics() {
 	})
 }
 
-// observeCleanerScan records the highest dirty ratio and the number of damaged logs that the
+// setCleanerGauges records the highest dirty ratio and the number of damaged logs that the
 // log cleaner found.
-func (m *Metrics) observeCleanerScan(ratio float64, damaged int) {
+func (m *Metrics) setCleanerGauges(ratio float64, damaged int) {
 	if m != nil {
 		m.DirtyRatio.Set(ratio)
 		m.UncompactableLogs.Set(float64(damaged))

@@ -55,7 +55,7 @@ func TestLogIsTheModel(t *testing.T) {
 
 // model is a log and what must be in it.
 type model struct {
-	disk  *vfs.Mem
+	disk  *vfs.MemFS
 	fs    *vfs.FaultFS // Of disk.
 	cfg   Config
 	store *Store
@@ -107,7 +107,7 @@ func (m *model) append(rt *rapid.T) {
 func (m *model) produce(rt *rapid.T) {
 	pid := int64(rapid.IntRange(0, 2).Draw(rt, "producer"))
 	next := int32(0)
-	for _, e := range m.log.Producers() {
+	for _, e := range m.log.ProducerStates() {
 		if e.ProducerID == pid && e.LastSequence >= 0 {
 			next = e.LastSequence + 1
 		}
@@ -138,7 +138,7 @@ func (m *model) replicate(rt *rapid.T) {
 // fail is replicate on a disk that refuses the batches: nothing has changed.
 func (m *model) fail(rt *rapid.T) {
 	sent, _ := m.fromLeader(rt)
-	m.fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: rapid.IntRange(0, 100).Draw(rt, "written")})
+	m.fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, PartialBytes: rapid.IntRange(0, 100).Draw(rt, "written")})
 	defer m.fs.ClearRules()
 	if err := m.log.AppendAsFollower(m.now, sent); !errors.Is(err, syscall.ENOSPC) {
 		rt.Fatalf("append on a full disk: %v", err)
@@ -257,8 +257,8 @@ func (m *model) restart(rt *rapid.T) {
 // compare reads the log in every way.
 func (m *model) compare(rt *rapid.T) {
 	l := m.log
-	if l.StartOffset() != m.start || l.End().Offset != m.end {
-		rt.Fatalf("log [%d, %d), want [%d, %d)", l.StartOffset(), l.End().Offset, m.start, m.end)
+	if l.StartOffset() != m.start || l.EndPosition().Offset != m.end {
+		rt.Fatalf("log [%d, %d), want [%d, %d)", l.StartOffset(), l.EndPosition().Offset, m.start, m.end)
 	}
 	i := slices.IndexFunc(m.batches, func(b batch.Batch) bool { return b.LastOffset() >= m.start })
 	want := m.batches
@@ -291,7 +291,7 @@ func (m *model) compareRead(rt *rapid.T, want []batch.Batch) {
 	l := m.log
 	from := rapid.Int64Range(m.start, m.end).Draw(rt, "from")
 	limit := rapid.SampledFrom([]int{0, 1, 100, 500, 1 << 20}).Draw(rt, "max bytes")
-	upTo := rapid.SampledFrom([]LogPosition{l.End(), l.HighWatermark(), l.LastStablePosition()}).Draw(rt, "up to")
+	upTo := rapid.SampledFrom([]LogPosition{l.EndPosition(), l.HighWatermark(), l.LastStablePosition()}).Draw(rt, "up to")
 	span, err := l.Read(from, limit, upTo, true)
 	if err != nil {
 		rt.Fatal(err)

@@ -16,9 +16,9 @@ import (
 // empty if the first batch does not fit or if there is no record below upTo.
 //
 // If from is below the start or above the end of the log, the error is an *OffsetOutOfRangeError.
-func (l *Log) Read(from int64, maxBytes int, upTo LogPosition, minOne bool) (span Span, err error) {
+func (l *Log) Read(from int64, maxBytes int, upTo LogPosition, minOne bool) (span BatchSpan, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
-		span, err = l.readFromState(st, from, maxBytes, upTo, minOne)
+		span, err = l.readBatchSpan(st, from, maxBytes, upTo, minOne)
 		return err
 	})
 	return span, err
@@ -40,19 +40,19 @@ func (l *Log) retryIfSegmentRemoved(do func(*logState) error) error {
 	}
 }
 
-func (l *Log) readFromState(st *logState, from int64, maxBytes int, upTo LogPosition, minOne bool) (Span, error) {
+func (l *Log) readBatchSpan(st *logState, from int64, maxBytes int, upTo LogPosition, minOne bool) (BatchSpan, error) {
 	if from < st.start || from > st.end.Offset {
-		return Span{}, &OffsetOutOfRangeError{from, st.start, st.end.Offset}
+		return BatchSpan{}, &OffsetOutOfRangeError{from, st.start, st.end.Offset}
 	}
 	if upTo.Offset > st.end.Offset {
 		upTo = st.end // The log was truncated after the caller obtained upTo.
 	}
 	if from >= upTo.Offset {
-		return Span{}, nil
+		return BatchSpan{}, nil
 	}
 	seg, p, limit, ok, err := l.locateBatchForRead(st, from, upTo)
 	if err != nil {
-		return Span{}, l.wrapIOError("read", err)
+		return BatchSpan{}, l.wrapIOError("read", err)
 	}
 	n := int64(max(maxBytes, 0))
 	switch {
@@ -62,37 +62,37 @@ func (l *Log) readFromState(st *logState, from int64, maxBytes int, upTo LogPosi
 		n = 0
 	}
 	if ok {
-		limit = seg.NextDamagePosition(p.Position, limit)
+		limit = seg.NextDamagedRangeStart(p.Position, limit)
 	}
 	n = min(n, limit-p.Position)
 	if !ok || n <= 0 {
-		return Span{}, nil
+		return BatchSpan{}, nil
 	}
 	held := int64(0)
 	if n > p.SizeBytes && p.Position+n < limit {
 		end, err := l.lastBatchBoundary(seg, p, p.Position+n)
 		if err != nil {
-			return Span{}, l.wrapIOError("read", err)
+			return BatchSpan{}, l.wrapIOError("read", err)
 		}
 		held, n = p.Position+n-end, end-p.Position
 	}
 	handle, err := seg.PinDataFile()
 	if err != nil {
-		return Span{}, l.wrapIOError("read", err)
+		return BatchSpan{}, l.wrapIOError("read", err)
 	}
-	return Span{&pinnedSegmentRange{seg: seg, handle: handle, at: LogPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
+	return BatchSpan{&pinnedSegmentRange{seg: seg, handle: handle, at: LogPosition{from, seg.BaseOffset(), p.Position}, n: n, held: held}}, nil
 }
 
 // lastBatchBoundary returns the last byte position at or below limit where a batch ends. The search
 // starts after the batch "first", which must end below limit.
 func (l *Log) lastBatchBoundary(seg *segment.Segment, first segment.BatchPosition, limit int64) (int64, error) {
 	l.mu.Lock()
-	end, ok := l.mu.recent.lastBatchEnd(seg.BaseOffset(), limit)
+	end, ok := l.mu.recent.lastBatchBoundary(seg.BaseOffset(), limit)
 	l.mu.Unlock()
 	if ok {
 		return end, nil
 	}
-	return seg.LastBatchBoundary(first.Position+first.SizeBytes, limit)
+	return seg.FindLastBatchBoundary(first.Position+first.SizeBytes, limit)
 }
 
 // locateBatchForRead finds the first batch whose last offset is at least the given offset. It also
@@ -118,7 +118,7 @@ func (l *Log) locateBatchForRead(st *logState, offset int64, upTo LogPosition) (
 			break
 		}
 		p, ok, err := seg.LocateBatch(offset, limit)
-		if _, corrupt := errors.AsType[*CorruptError](err); corrupt && i+1 < len(st.segments) {
+		if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt && i+1 < len(st.segments) {
 			continue // No valid batch follows in this segment.
 		}
 		if ok || err != nil {
@@ -168,7 +168,7 @@ func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batc
 		}
 		limit := s.readLimitInSegment(i, s.end)
 		p, ok, err := seg.LocateBatch(from, limit)
-		if _, corrupt := errors.AsType[*CorruptError](err); corrupt && past {
+		if _, corrupt := errors.AsType[*CorruptSegmentError](err); corrupt && past {
 			continue // No valid batch follows in this segment.
 		}
 		if err != nil {
@@ -191,11 +191,11 @@ func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batc
 
 // ForEachBatchHeaderInSpan calls visit for the header of each batch in a span, until visit returns
 // false or a header is damaged. A header is valid until visit returns.
-func (l *Log) ForEachBatchHeaderInSpan(s Span, visit func(batch.Batch) bool) error {
+func (l *Log) ForEachBatchHeaderInSpan(s BatchSpan, visit func(batch.Batch) bool) error {
 	if s.r == nil {
 		return nil
 	}
-	if err := s.r.seg.ForEachBatchHeaderBetween(s.r.at.Position, s.r.at.Position+s.r.n, visit); err != nil {
+	if err := s.r.seg.ForEachBatchHeaderInRange(s.r.at.Position, s.r.at.Position+s.r.n, visit); err != nil {
 		return l.wrapIOError("read", err)
 	}
 	return nil
@@ -224,12 +224,12 @@ func (l *Log) AbortedTxns(from, upTo int64) ([]producer.AbortedTxn, error) {
 // AbortedTxnsInSpan returns the aborted transactions that a read_committed consumer needs to filter
 // the given range of batches. Like Kafka, it may also return transactions that end after this
 // range. It returns ErrSegmentRemoved if the span's segment is no longer in the log.
-func (l *Log) AbortedTxnsInSpan(s Span) ([]producer.AbortedTxn, error) {
+func (l *Log) AbortedTxnsInSpan(s BatchSpan) ([]producer.AbortedTxn, error) {
 	if s.r == nil {
 		return nil, nil
 	}
 	var found []producer.AbortedTxn
-	upTo, err := l.offsetUpperBoundAt(l.state.Load(), s.r.seg, s.r.at.Position+s.r.n)
+	upTo, err := l.offsetUpperBoundForPosition(l.state.Load(), s.r.seg, s.r.at.Position+s.r.n)
 	if err == nil {
 		found, err = l.AbortedTxns(s.r.at.Offset, upTo)
 	}
@@ -253,7 +253,7 @@ func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []pr
 		if !ok {
 			return nil
 		}
-		end, err := l.offsetUpperBoundAt(st, seg, p.Position)
+		end, err := l.offsetUpperBoundForPosition(st, seg, p.Position)
 		if err == nil {
 			found, err = l.AbortedTxns(from, end)
 		}
@@ -262,10 +262,10 @@ func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []pr
 	return found, err
 }
 
-// offsetUpperBoundAt returns an offset that is higher than every offset in the batches that begin
+// offsetUpperBoundForPosition returns an offset that is higher than every offset in the batches that begin
 // before the given byte position in seg.
-func (l *Log) offsetUpperBoundAt(st *logState, seg *segment.Segment, position int64) (int64, error) {
-	offset, ok, err := seg.OffsetUpperBoundAt(position)
+func (l *Log) offsetUpperBoundForPosition(st *logState, seg *segment.Segment, position int64) (int64, error) {
+	offset, ok, err := seg.OffsetUpperBoundForPosition(position)
 	switch i := st.segmentIndexOf(seg.BaseOffset()); {
 	case err != nil:
 		return 0, l.wrapIOError("read", err)

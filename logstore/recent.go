@@ -66,9 +66,9 @@ func (r *batchPositionCache) logPositionOf(offset int64) (LogPosition, bool) {
 	return LogPosition{offset, p.Segment, p.Position}, ok
 }
 
-// lastBatchEnd returns the last byte position at or below limit where a batch of the segment ends.
+// lastBatchBoundary returns the last byte position at or below limit where a batch of the segment ends.
 // It returns false on a cache miss.
-func (r *batchPositionCache) lastBatchEnd(segment, limit int64) (int64, bool) {
+func (r *batchPositionCache) lastBatchBoundary(segment, limit int64) (int64, bool) {
 	for i := len(r.batches) - 1; i >= 0; i-- {
 		if p := r.batches[i]; p.Segment == segment && p.Position <= limit {
 			if end := p.Position + p.sizeBytes; end <= limit {

@@ -28,7 +28,7 @@ func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 		run  func([]segmentRetentionInfo, *Config, time.Time) int
 	}{
 		{"log start", true, func(s []segmentRetentionInfo, _ *Config, _ time.Time) int {
-			return countSegmentsBelowStart(s, l.StartOffset())
+			return countSegmentsBelowStartOffset(s, l.StartOffset())
 		}},
 		{"retention.bytes", cfg.Delete && cfg.RetentionBytes >= 0, func(s []segmentRetentionInfo, c *Config, _ time.Time) int {
 			return countSegmentsOverSizeLimit(s, c.RetentionBytes)
@@ -44,7 +44,7 @@ func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 		if err != nil {
 			return removed, l.wrapIOError("retention", err)
 		}
-		n := min(rule.run(segs, cfg, now), countCommittedSegments(segs, l.HighWatermark().Offset))
+		n := min(rule.run(segs, cfg, now), countSegmentsBelowHighWatermark(segs, l.HighWatermark().Offset))
 		if n == 0 {
 			continue
 		}
@@ -104,9 +104,9 @@ func (l *Log) newestRecordTime(s *segment.Segment) (time.Time, error) {
 // Each retention rule below returns how many of the oldest segments to remove. A rule stops at
 // the first segment that must be kept.
 
-// countSegmentsBelowStart counts segments that are wholly below the log start.
-func countSegmentsBelowStart(segs []segmentRetentionInfo, start int64) int {
-	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool { return !r.active && r.end <= start })
+// countSegmentsBelowStartOffset counts segments that are wholly below the log start.
+func countSegmentsBelowStartOffset(segs []segmentRetentionInfo, start int64) int {
+	return countOldestSegmentsWhile(segs, func(r segmentRetentionInfo) bool { return !r.active && r.end <= start })
 }
 
 // countSegmentsOverSizeLimit counts segments that can be removed without making the log smaller than limit.
@@ -116,7 +116,7 @@ func countSegmentsOverSizeLimit(segs []segmentRetentionInfo, limit int64) int {
 		surplus += r.bytes
 	}
 	surplus -= limit
-	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool {
+	return countOldestSegmentsWhile(segs, func(r segmentRetentionInfo) bool {
 		if surplus < r.bytes {
 			return false
 		}
@@ -127,16 +127,16 @@ func countSegmentsOverSizeLimit(segs []segmentRetentionInfo, limit int64) int {
 
 // countExpiredSegments counts segments whose newest record is older than age.
 func countExpiredSegments(segs []segmentRetentionInfo, age time.Duration, now time.Time) int {
-	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool { return now.Sub(r.newest) > age })
+	return countOldestSegmentsWhile(segs, func(r segmentRetentionInfo) bool { return now.Sub(r.newest) > age })
 }
 
-// countCommittedSegments counts the segments that end at or below the high watermark. It does not
+// countSegmentsBelowHighWatermark counts the segments that end at or below the high watermark. It does not
 // count the active segment if that segment is empty.
-func countCommittedSegments(segs []segmentRetentionInfo, hw int64) int {
-	return countLeadingSegments(segs, func(r segmentRetentionInfo) bool { return r.end <= hw && (!r.active || r.bytes > 0) })
+func countSegmentsBelowHighWatermark(segs []segmentRetentionInfo, hw int64) int {
+	return countOldestSegmentsWhile(segs, func(r segmentRetentionInfo) bool { return r.end <= hw && (!r.active || r.bytes > 0) })
 }
 
-func countLeadingSegments(segs []segmentRetentionInfo, goes func(segmentRetentionInfo) bool) int {
+func countOldestSegmentsWhile(segs []segmentRetentionInfo, goes func(segmentRetentionInfo) bool) int {
 	for i, r := range segs {
 		if !goes(r) {
 			return i
@@ -165,12 +165,12 @@ func (l *Log) removeOldestSegments(now time.Time, n int) error {
 	return nil
 }
 
-// removeDroppedSegmentFiles deletes the files of segments that retention has removed from the log.
+// deleteFilesOfRemovedSegments deletes the files of segments that retention has removed from the log.
 // The new log start offset must already be durable.
 //
 // The metadata log does not store its start offset; it starts at its oldest segment file. Its
 // segments are therefore deleted one at a time, so that a crash cannot leave a gap.
-func (l *Log) removeDroppedSegmentFiles(now time.Time) error {
+func (l *Log) deleteFilesOfRemovedSegments(now time.Time) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
 	if err := l.checkWritableLocked(); err != nil {

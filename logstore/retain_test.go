@@ -46,11 +46,11 @@ func TestRetentionRules(t *testing.T) {
 		"age: young one shields an old":                 {aged(9, 1, 9, 0), age, 1},
 		"age: a record from the future pins":            {aged(-1, 9), age, 0},
 		"age: the active one too":                       {aged(9), age, 1},
-		"start: inside the second":                      {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStart(s, 15) }, 1},
-		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStart(s, 20) }, 2},
-		"start: the active one stays":                   {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStart(s, 30) }, 2},
-		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countCommittedSegments(s, 25) }, 2},
-		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []segmentRetentionInfo) int { return countCommittedSegments(s, 30) }, 2},
+		"start: inside the second":                      {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 15) }, 1},
+		"start: at the beginning of the third":          {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 20) }, 2},
+		"start: the active one stays":                   {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowStartOffset(s, 30) }, 2},
+		"committed: up to the high watermark":           {sized(1, 1, 1), func(s []segmentRetentionInfo) int { return countSegmentsBelowHighWatermark(s, 25) }, 2},
+		"committed: an empty active one stays":          {sized(1, 1, 0), func(s []segmentRetentionInfo) int { return countSegmentsBelowHighWatermark(s, 30) }, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := tc.rule(tc.segments); got != tc.want {
@@ -119,8 +119,8 @@ func TestDeleteAllRecords(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, fs, Config{ProducerIDExpiry: 1 << 62})
-	if l.StartOffset() != 10 || l.End().Offset != 11 || len(l.Producers()) != 1 {
-		t.Errorf("start %d, end %d, producers %v", l.StartOffset(), l.End().Offset, l.Producers())
+	if l.StartOffset() != 10 || l.EndPosition().Offset != 11 || len(l.ProducerStates()) != 1 {
+		t.Errorf("start %d, end %d, producers %v", l.StartOffset(), l.EndPosition().Offset, l.ProducerStates())
 	}
 }
 
@@ -172,7 +172,7 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	s, l := open(fs)
 	for l.SegmentCount() < 6 {
 		b := records(1, t0, "value")
-		b.SetBaseOffset(l.End().Offset)
+		b.SetBaseOffset(l.EndPosition().Offset)
 		if err := l.AppendAsFollower(t0, b); err != nil {
 			t.Fatal(err)
 		}
@@ -180,7 +180,7 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	end := l.End().Offset
+	end := l.EndPosition().Offset
 	l.SetHighWatermark(end)
 	if err := l.AdvanceStartOffset(l.state.Load().activeSegment().BaseOffset()); err != nil {
 		t.Fatal(err)
@@ -192,7 +192,7 @@ func TestMetadataRetentionLeavesNoHole(t *testing.T) {
 		for seed := range uint64(20) {
 			for _, mode := range vfs.CrashModes() {
 				_, after := open(disk.SimulateCrash(rand.New(rand.NewPCG(seed, 0)), mode))
-				if got := after.End().Offset; got != end {
+				if got := after.EndPosition().Offset; got != end {
 					t.Fatalf("seed %d, %v: the log ends at %d, was flushed up to %d", seed, mode, got, end)
 				}
 			}

@@ -10,17 +10,17 @@ import (
 )
 
 // shouldRollSegment reports whether a new segment must begin before x is appended.
-func (l *Log) shouldRollSegment(now time.Time, x batchRange) (bool, error) {
+func (l *Log) shouldRollSegment(now time.Time, x batchSummary) (bool, error) {
 	cfg := l.config.Load()
 	active := l.state.Load().activeSegment()
 	size := active.Size()
-	if size > cfg.SegmentBytes-x.sizeBytes || !active.HasIndexRoom(x.last, cfg.SegmentIndexBytes) {
+	if size > cfg.SegmentBytes-x.sizeBytes || !active.HasIndexCapacity(x.last, cfg.SegmentIndexBytes) {
 		return size > 0 || x.last-active.BaseOffset() > maxRelative, nil
 	}
 	if size == 0 {
 		return false, nil
 	}
-	waited, err := active.AgeForRoll(x.newest, now)
+	waited, err := active.AgeForRollCheck(x.newest, now)
 	// Add the time that a test has skipped between the segment's first batch and the new one.
 	newest := time.UnixMilli(x.newest)
 	skipped := max(0, l.store.opt.SkippedSince(newest.Add(-waited))-l.store.opt.SkippedSince(newest))
@@ -49,7 +49,7 @@ func (l *Log) roll(now time.Time, base int64) error {
 	}
 	fresh := segment.New(l.pool, l.dir, base, l.config.Load().IndexIntervalBytes, now)
 	if err := fresh.CreateDataFile(l.preallocationBytes()); err != nil {
-		return l.removeUnfinishedSegment(fresh, err)
+		return l.removePartlyCreatedSegment(fresh, err)
 	}
 	l.sync.names.recordChange()
 	l.sealSegment(old)
@@ -82,10 +82,10 @@ func (l *Log) syncBeforeRoll(st *logState) error {
 	return l.syncDirectories()
 }
 
-// removeUnfinishedSegment durably removes the files of a new segment whose creation failed. The files
+// removePartlyCreatedSegment durably removes the files of a new segment whose creation failed. The files
 // must not reappear after a crash, because the old segment stays active and may grow past the
 // new segment's base offset.
-func (l *Log) removeUnfinishedSegment(fresh *segment.Segment, why error) error {
+func (l *Log) removePartlyCreatedSegment(fresh *segment.Segment, why error) error {
 	l.sync.names.recordChange()
 	if err := errors.Join(fresh.Remove(), l.syncDirectories()); err != nil {
 		return l.markFailed(errors.Join(why, err))

@@ -56,8 +56,8 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 		t.Fatal(err)
 	}
 	disks.SetBeforeCallHook(func(vfs.Call) { calls++ })
-	disks.Inject(rule)
-	disks.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: fmt.Sprintf("%020d.log", c.base), Err: syscall.ENOSPC, Times: -1})
+	disks.AddRule(rule)
+	disks.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: fmt.Sprintf("%020d.log", c.base), Err: syscall.ENOSPC, Times: -1})
 	if err := l.AppendAsFollower(t0, c.refused); err == nil {
 		t.Fatal("appended on a full disk")
 	}
@@ -93,7 +93,7 @@ func (c rollCase) run(t *testing.T, rule vfs.FaultRule, flushed bool) (calls int
 
 // restart opens the log, which has the first sure batches of want at least, and lets it go
 // on.
-func (c rollCase) restart(t *testing.T, disk *vfs.Mem, cfg Config, want []batch.Batch, sure int) {
+func (c rollCase) restart(t *testing.T, disk *vfs.MemFS, cfg Config, want []batch.Batch, sure int) {
 	t.Helper()
 	s, l := openLog(t, disk, cfg)
 	got := batchesOf(t, l)
@@ -101,7 +101,7 @@ func (c rollCase) restart(t *testing.T, disk *vfs.Mem, cfg Config, want []batch.
 		t.Fatalf("%d batches, want %d to %d", len(got), sure, len(want))
 	}
 	want = want[:len(got)]
-	if end := l.End().Offset; len(got) == 1 && end == c.base && sure == 1 {
+	if end := l.EndPosition().Offset; len(got) == 1 && end == c.base && sure == 1 {
 		// The segment was begun, its batch not written; nothing is missing below.
 	} else if end != want[len(want)-1].NextOffset() {
 		t.Fatalf("log ends at %d, its last batch at %d", end, want[len(want)-1].NextOffset())

@@ -65,7 +65,7 @@ func runScript(t *testing.T, text string) string {
 			out.WriteString(line)
 			s.fs.StartTrace(dataDir)
 			answer := s.run(strings.Fields(command))
-			out.WriteString(indent(answer, "  ") + indent(s.fs.TakeTrace(), "    "))
+			out.WriteString(indent(answer, "  ") + indent(s.fs.DrainTrace(), "    "))
 		case strings.HasPrefix(line, "#"), strings.TrimSpace(line) == "":
 			out.WriteString(line)
 		}
@@ -89,7 +89,7 @@ func indent(text, by string) string {
 
 type script struct {
 	t     *testing.T
-	disk  *vfs.Mem
+	disk  *vfs.MemFS
 	fs    *vfs.FaultFS
 	cfg   Config
 	store *Store
@@ -103,7 +103,7 @@ func (s *script) open() {
 	s.fs = vfs.NewFaultFS(s.disk)
 	s.store, s.log = openLog(s.t, s.fs, s.cfg)
 	s.seqs = map[int64]int32{}
-	for _, e := range s.log.Producers() {
+	for _, e := range s.log.ProducerStates() {
 		s.seqs[e.ProducerID] = e.LastSequence + 1
 	}
 }
@@ -190,7 +190,7 @@ func (s *script) append(b batch.Batch) (string, error) {
 }
 
 func (s *script) read(from int64, maxBytes int) (string, error) {
-	span, err := s.log.Read(from, maxBytes, s.log.End(), true)
+	span, err := s.log.Read(from, maxBytes, s.log.EndPosition(), true)
 	if err != nil {
 		return "", err
 	}
@@ -202,7 +202,7 @@ func (s *script) read(from int64, maxBytes int) (string, error) {
 	var out bytes.Buffer
 	fmt.Fprintf(&out, "%d bytes of segment %d at %d:", len(buf), span.StartPosition().Segment, span.StartPosition().Position)
 	for rest := buf; len(rest) > 0; {
-		b, after, err := batch.ParseNext(rest)
+		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			fmt.Fprintf(&out, " and %d bytes", len(rest))
 			break
@@ -223,7 +223,7 @@ func (s *script) state() string {
 	for _, e := range l.mu.epochs {
 		fmt.Fprintf(&out, "epoch %d from %d\n", e.Epoch, e.Start)
 	}
-	for _, p := range l.Producers() {
+	for _, p := range l.ProducerStates() {
 		fmt.Fprintf(&out, "producer %d: sequence %d at offset %d, transaction from %d\n", p.ProducerID, p.LastSequence, p.LastOffset, p.TxnFirst)
 	}
 	return out.String()

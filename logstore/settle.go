@@ -100,7 +100,7 @@ func planCompactionRecovery(entries []fs.DirEntry, swapRange func(base int64) (e
 	}
 	for _, e := range entries {
 		base, kind, ok := segment.ParseFileName(e.Name())
-		if ok && !e.IsDir() && base >= lo && base < hi && !isTransientFile(kind) {
+		if ok && !e.IsDir() && base >= lo && base < hi && !hasTemporaryFileSuffix(kind) {
 			plan.remove = append(plan.remove, e.Name())
 		}
 	}
@@ -117,5 +117,5 @@ func (l *Log) endOffsetOfSwapFile(base int64) (end int64, err error) {
 	s := segment.Open(l.pool, l.dir, base, 0, segment.FileSizes{Log: info.Size()}, time.Time{})
 	s.SetFileNameSuffix(segment.SwapSuffix)
 	defer s.CloseIdleFiles()
-	return s.End()
+	return s.ScanForEndOffset()
 }

@@ -103,7 +103,7 @@ func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
 		return err
 	}
 	l.mu.Lock()
-	p.InheritVerificationGuardCounter(l.mu.producers)
+	p.CopyVerificationGuardCounter(l.mu.producers)
 	l.mu.producers = p
 	l.mu.Unlock()
 	return nil
@@ -111,7 +111,7 @@ func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
 
 // rebuildProducerState returns the producer state as of the offset "end". It loads the newest valid
 // producer snapshot at or below that offset, and replays the batches after the snapshot.
-func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*producer.State, error) {
+func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*producer.StateManager, error) {
 	p := producer.New(l.config.Load().ProducerIDExpiry)
 	p.Reset(min(st.firstOffset(), end)) // Include records below the log start: they cannot be read, but they are part of the producers' state.
 	at := len(l.writer.snapshots)
@@ -125,7 +125,7 @@ func (l *Log) rebuildProducerState(now time.Time, st *logState, end int64) (*pro
 			p.LoadSnapshot(entries, offset, now.UnixMilli())
 			break
 		}
-		if _, damaged := errors.AsType[*producer.SnapshotError](err); !damaged && !errors.Is(err, fs.ErrNotExist) {
+		if _, damaged := errors.AsType[*producer.CorruptSnapshotError](err); !damaged && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 		l.logger.Warn("damaged producer snapshot deleted, using an older one",
@@ -146,7 +146,7 @@ func (l *Log) readProducerSnapshot(offset int64) ([]producer.StateEntry, error) 
 }
 
 // replayBatchesIntoProducerState applies the batches up to offset end to the producer state p.
-func replayBatchesIntoProducerState(p *producer.State, st *logState, end int64) error {
+func replayBatchesIntoProducerState(p *producer.StateManager, st *logState, end int64) error {
 	var failed error
 	err := st.forEachBatch(p.AppliedEndOffset(), end, true, func(b batch.Batch, err error) bool {
 		var m *producer.TxnMarker
@@ -171,7 +171,7 @@ func (l *Log) reloadProducerState(now time.Time, end int64) error {
 		return err
 	}
 	l.mu.Lock()
-	l.mu.producers.OnHighWatermark(st.hw.Offset)
+	l.mu.producers.RemoveReplicatedTxns(st.hw.Offset)
 	l.mu.Unlock()
 	l.updateAndPublishState(func(*logState) {})
 	return l.takeProducerSnapshot(l.writer.tail)

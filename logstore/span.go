@@ -9,16 +9,16 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// Span is a range of whole batches in a segment file. The file stays open and mapped until
+// BatchSpan is a range of whole batches in a segment file. The file stays open and mapped until
 // Release, even if the log is truncated or deleted.
 //
 // The zero Span is empty. Calling Release on one copy of a Span releases all copies.
-type Span struct{ r *pinnedSegmentRange }
+type BatchSpan struct{ r *pinnedSegmentRange }
 
 type pinnedSegmentRange struct {
 	seg      *segment.Segment
 	handle   *segment.FileHandle
-	mapping  *mmap.Mapping // Memory mapping of the file; pinned by Span.AppendMappedBuffers.
+	mapping  *mmap.Mapping // Memory mapping of the file; pinned by BatchSpan.AppendMappedBuffers.
 	bytes    []byte        // The span's bytes within the memory mapping.
 	at       LogPosition   // First offset asked for, and position of the first batch.
 	n        int64
@@ -27,7 +27,7 @@ type pinnedSegmentRange struct {
 }
 
 // Len returns the length in bytes.
-func (s Span) Len() int {
+func (s BatchSpan) Len() int {
 	if s.r == nil {
 		return 0
 	}
@@ -37,7 +37,7 @@ func (s Span) Len() int {
 // OmittedPartialBatchBytes returns how many bytes of the next batch would still fit within the
 // fetch size limit. Kafka sends such a partial batch and counts it towards fetch.min.bytes. This
 // broker does not send it, because clients ignore it.
-func (s Span) OmittedPartialBatchBytes() int {
+func (s BatchSpan) OmittedPartialBatchBytes() int {
 	if s.r == nil {
 		return 0
 	}
@@ -46,16 +46,16 @@ func (s Span) OmittedPartialBatchBytes() int {
 
 // StartPosition returns the offset at which the read started, and the file position of the first
 // batch that was read. It returns the zero LogPosition if nothing was read.
-func (s Span) StartPosition() LogPosition {
+func (s BatchSpan) StartPosition() LogPosition {
 	if s.r == nil {
 		return LogPosition{}
 	}
 	return s.r.at
 }
 
-// Narrow reduces the span and all its copies to the bytes in [from, to). Both positions must be batch
+// ShrinkToByteRange reduces the span and all its copies to the bytes in [from, to). Both positions must be batch
 // boundaries. Call it before AppendMappedBuffers.
-func (s Span) Narrow(from, to int) {
+func (s BatchSpan) ShrinkToByteRange(from, to int) {
 	s.r.at.Position += int64(from)
 	s.r.n, s.r.held = int64(to-from), 0
 }
@@ -64,7 +64,7 @@ func (s Span) Narrow(from, to int) {
 // slices. Pass the slices only to system calls such as writev, because Go code that reads them
 // crashes if the file is truncated. If the file cannot be mapped, it returns dst unchanged and
 // false. Only one goroutine may call it.
-func (s Span) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
+func (s BatchSpan) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 	if s.r == nil {
 		return dst, true
 	}
@@ -82,7 +82,7 @@ func (s Span) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 // File returns the descriptor of the segment file and the byte position at which the batches start,
 // for use with sendfile. ok is false if the Span is empty or the file system has no descriptors.
 // The descriptor is valid until Release.
-func (s Span) File() (fd uintptr, offset int64, ok bool) {
+func (s BatchSpan) File() (fd uintptr, offset int64, ok bool) {
 	if s.r == nil {
 		return 0, 0, false
 	}
@@ -91,7 +91,7 @@ func (s Span) File() (fd uintptr, offset int64, ok bool) {
 }
 
 // ReadAt implements io.ReaderAt. off is relative to the start of the file range that s covers.
-func (s Span) ReadAt(p []byte, off int64) (int, error) {
+func (s BatchSpan) ReadAt(p []byte, off int64) (int, error) {
 	if s.r == nil || off >= s.r.n {
 		return 0, io.EOF
 	}
@@ -107,7 +107,7 @@ func (s Span) ReadAt(p []byte, off int64) (int, error) {
 }
 
 // CopyTo copies this range of the segment file into p, which must have at least s.Len() bytes.
-func (s Span) CopyTo(p []byte) error {
+func (s BatchSpan) CopyTo(p []byte) error {
 	if s.r == nil {
 		return nil
 	}
@@ -118,7 +118,7 @@ func (s Span) CopyTo(p []byte) error {
 // Release ends this reader's use of the segment file and its memory mapping. It also drops the
 // mapped pages from the process's resident memory; they stay in the page cache. Further calls do
 // nothing.
-func (s Span) Release() {
+func (s BatchSpan) Release() {
 	r := s.r
 	if r == nil || r.released.Swap(true) {
 		return

@@ -24,7 +24,7 @@ func onDisk(t testing.TB, o Options, cfg Config) (*Store, *Log) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.CloseWithoutFlush() })
-	if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, DirLoadAction) { return cfg, KeepLog }); err != nil {
+	if err := s.Load(context.Background(), func(string, int32, [16]byte) (Config, PartitionDirAction) { return cfg, KeepLog }); err != nil {
 		t.Fatal(err)
 	}
 	l, err := s.CreateLog("t", 0, testID, cfg)
@@ -43,7 +43,7 @@ func TestSpan(t *testing.T) {
 		mustAppend(t, l, b)
 		want = append(want, b...)
 	}
-	span, err := l.Read(20, 1000, l.End(), true)
+	span, err := l.Read(20, 1000, l.EndPosition(), true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,10 +77,10 @@ func TestSpan(t *testing.T) {
 	}
 	span.Release()
 	span.Release()
-	if (Span{}).Len() != 0 {
+	if (BatchSpan{}).Len() != 0 {
 		t.Error("an empty span has a length")
 	}
-	(Span{}).Release()
+	(BatchSpan{}).Release()
 }
 
 // throughPipe sends buffers by one writev.
@@ -120,7 +120,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 	s, l := onDisk(t, Options{MaxFiles: 2, MaxMaps: 1}, Config{SegmentBytes: 200, FileDeleteDelay: time.Nanosecond})
 	b := records(2, t0, "first")
 	mustAppend(t, l, b)
-	span, err := l.Read(0, 1000, l.End(), true)
+	span, err := l.Read(0, 1000, l.EndPosition(), true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func TestSpanOutlivesItsSegment(t *testing.T) {
 		mustAppend(t, l, records(2, t0, "more"))
 	}
 	for i := range int64(20) { // Opens more files than are allowed.
-		other, err := l.Read(i*2, 10, l.End(), true)
+		other, err := l.Read(i*2, 10, l.EndPosition(), true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -242,7 +242,7 @@ func readSome(l *Log) error {
 	if err := span.CopyTo(buf); err != nil || len(buf) == 0 {
 		return nil //nolint:nilerr // Truncated under the reader: an error is right.
 	}
-	if b, _, err := batch.ParseNext(buf); err == nil && b.NextOffset() <= from {
+	if b, _, err := batch.ParseFirstBatch(buf); err == nil && b.NextOffset() <= from {
 		return &OffsetOutOfRangeError{Want: from, Start: b.BaseOffset(), End: b.NextOffset()}
 	}
 	_, _ = span.AppendMappedBuffers(nil)
@@ -256,9 +256,9 @@ func TestSpanEndsWithBatch(t *testing.T) {
 	for i := range 100 {
 		mustAppend(t, l, records(1+i%3, t0, "value"))
 	}
-	for _, from := range []int64{0, 60, l.End().Offset - 12} {
+	for _, from := range []int64{0, 60, l.EndPosition().Offset - 12} {
 		for limit := range 1000 {
-			span, err := l.Read(from, limit, l.End(), true)
+			span, err := l.Read(from, limit, l.EndPosition(), true)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -269,7 +269,7 @@ func TestSpanEndsWithBatch(t *testing.T) {
 			span.Release()
 			batches, rest := 0, buf
 			for ; len(rest) > 0; batches++ {
-				if _, rest, err = batch.ParseNext(rest); err != nil {
+				if _, rest, err = batch.ParseFirstBatch(rest); err != nil {
 					t.Fatalf("from %d, %d bytes: %v", from, limit, err)
 				}
 			}

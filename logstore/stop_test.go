@@ -59,7 +59,9 @@ func TestStopIsDurable(t *testing.T) {
 func TestRestartIsDurable(t *testing.T) {
 	disk := vfs.NewMemFS()
 	_, l := openLog(t, disk, Config{})
-	unled := func() batch.Batch { return replicated(t, l, stamped(l.End().Offset, batch.NoLeaderEpoch, "value")) }
+	unled := func() batch.Batch {
+		return replicated(t, l, stamped(l.EndPosition().Offset, batch.NoLeaderEpoch, "value"))
+	}
 	unled()
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
@@ -68,8 +70,8 @@ func TestRestartIsDurable(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, after := openLog(t, disk.SimulateCrash(nil, vfs.CrashLoseAll), Config{})
-	if after.StartOffset() != 9 || after.End().Offset != 9 {
-		t.Errorf("log [%d, %d) after a power cut, want [9, 9)", after.StartOffset(), after.End().Offset)
+	if after.StartOffset() != 9 || after.EndPosition().Offset != 9 {
+		t.Errorf("log [%d, %d) after a power cut, want [9, 9)", after.StartOffset(), after.EndPosition().Offset)
 	}
 	want := unled()
 	if err := l.Flush(); err != nil {
@@ -86,7 +88,7 @@ func TestFlushAfterKill(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	unled := stamped(0, batch.NoLeaderEpoch, "value") // So that no epoch has to be written.
-	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC})
 	if err := l.AppendAsFollower(t0, unled); err == nil {
 		t.Fatal("appended on a full disk")
 	}
@@ -125,7 +127,7 @@ func stopWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
 	want, flushed := w.content(), w.flushed
 	var made atomic.Int64 // Logs are closed at the same time.
 	w.fs.SetBeforeCallHook(func(vfs.Call) { made.Add(1) })
-	w.fs.Inject(rule)
+	w.fs.AddRule(rule)
 	_ = w.store.Close(7) // What it says is not to the point: a later call may have failed.
 	w.fs.SetBeforeCallHook(nil)
 	w.fs.ClearRules()
@@ -147,7 +149,7 @@ func stopWithFault(t *testing.T, seed uint64, rule vfs.FaultRule) (calls int) {
 type stopWorld struct {
 	t       *testing.T
 	rng     *rand.Rand
-	disk    *vfs.Mem
+	disk    *vfs.MemFS
 	fs      *vfs.FaultFS
 	cfg     Config
 	store   *Store
@@ -209,9 +211,9 @@ func (w *stopWorld) work(n int) {
 			w.must(l.Flush())
 			w.flushed[l.Dir()] = l.writer.tail // A cut batch leaves a gap behind it.
 		case p < 72:
-			l.SetHighWatermark(l.End().Offset)
+			l.SetHighWatermark(l.EndPosition().Offset)
 		case p < 78:
-			to := max(l.StartOffset(), l.End().Offset-w.rng.Int64N(12))
+			to := max(l.StartOffset(), l.EndPosition().Offset-w.rng.Int64N(12))
 			if l.topic == metadataTopic { // The quorum truncates only between batches, so its log has no gaps.
 				for b, err := range l.Batches(to, to+1) {
 					w.must(err)
@@ -243,7 +245,7 @@ func (w *stopWorld) work(n int) {
 // append adds a batch of some kind.
 func (w *stopWorld) append(l *Log) {
 	pid, next, open := int64(w.rng.IntN(3)), int32(0), false
-	for _, e := range l.Producers() {
+	for _, e := range l.ProducerStates() {
 		if e.ProducerID == pid {
 			next, open = e.LastSequence+1, e.TxnFirst >= 0
 		}
@@ -267,7 +269,7 @@ func (w *stopWorld) append(l *Log) {
 
 func mustAppendAs(t *testing.T, l *Log, b batch.Batch, epoch int32) {
 	t.Helper()
-	b.SetBaseOffset(l.End().Offset)
+	b.SetBaseOffset(l.EndPosition().Offset)
 	b.SetLeaderEpoch(epoch)
 	if err := l.AppendAsFollower(t0, b); err != nil {
 		t.Fatal(err)
@@ -293,7 +295,7 @@ func (w *stopWorld) content() map[string]stopped {
 		aborted, err := l.AbortedTxns(l.StartOffset(), math.MaxInt64)
 		w.must(err)
 		producers := ""
-		for _, e := range l.Producers() {
+		for _, e := range l.ProducerStates() {
 			producers += fmt.Sprintf("%+v\n", e)
 		}
 		// A truncation through a batch leaves a gap at the end that no restart knows of.
@@ -327,7 +329,7 @@ func epochsBelow(l *Log, end int64) (list checkpoint.LeaderEpochList) {
 
 // compareStart opens the store. After a clean stop all is as it was, but for the high
 // watermark of the metadata log, which is in no checkpoint; else what was flushed is.
-func (w *stopWorld) compareStart(disk *vfs.Mem, want map[string]stopped, flushed map[string]int64, clean bool) {
+func (w *stopWorld) compareStart(disk *vfs.MemFS, want map[string]stopped, flushed map[string]int64, clean bool) {
 	w.t.Helper()
 	reads := 0
 	fs := vfs.NewFaultFS(disk)

@@ -114,7 +114,7 @@ type Store struct {
 	clean       bool
 	loadBegun   bool // Load was called, and may have changed logs.
 
-	logsToLoad atomic.Int64 // See LogsToLoad.
+	logsToLoad atomic.Int64 // See RemainingLogsToLoad.
 
 	// These maps hold the per-partition data that Open read from the checkpoint files and the manifest
 	// file. They are nil after Load.
@@ -126,7 +126,7 @@ type Store struct {
 
 		logs     map[partitionKey]*Log
 		metadata *Log
-		toDelete []pendingDelete
+		toDelete []pendingFileDeletion
 		failed   map[partitionKey]*failedLog
 		loaded   bool // Load has succeeded.
 		closed   bool
@@ -170,12 +170,12 @@ const lockName = ".lock"
 // Open opens and locks a data directory, and creates it if necessary. It reads meta.properties
 // and the checkpoints, and removes the clean shutdown file. It opens no log.
 //
-// Errors are *DirLockedError, *DirNotWritableError and *NewerFormatError.
+// Errors are *DirLockedError, *DirNotWritableError and *FormatTooNewError.
 func Open(o Options) (*Store, error) {
 	o = o.withDefaults()
 	s := &Store{opt: o, fs: o.FS, dir: o.Dir, logger: o.Logger, metrics: o.Metrics, brokerEpoch: -1, cleanerTurn: make(chan struct{}, 1)}
 	s.pool = segment.NewFilePool(o.FS, o.MaxFiles, o.MaxMaps)
-	s.pool.OnDamage = s.logDamagedRecords
+	s.pool.OnDamage = s.logSegmentDamage
 	s.random.Rand = o.Rand
 	binary.NativeEndian.PutUint64(s.cleanerSecret[:], o.Rand.Uint64())
 	binary.NativeEndian.PutUint64(s.cleanerSecret[8:], o.Rand.Uint64())
@@ -192,7 +192,7 @@ func Open(o Options) (*Store, error) {
 		return nil, &DirNotWritableError{s.dir, err}
 	}
 	s.lock = lock
-	if err := s.readTopLevelFiles(); err != nil {
+	if err := s.readDataDirMetadata(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return s, nil
@@ -218,29 +218,29 @@ func makeDir(fsys vfs.FS, path string) error {
 	return fsys.SyncDir(parent)
 }
 
-// readTopLevelFiles reads the top-level files of the data directory, such as meta.properties and the
+// readDataDirMetadata reads the top-level files of the data directory, such as meta.properties and the
 // checkpoints.
-func (s *Store) readTopLevelFiles() error {
+func (s *Store) readDataDirMetadata() error {
 	m, err := checkpoint.ReadMetaProperties(s.fs, s.path(checkpoint.MetaProperties))
 	switch {
 	case err == nil:
 		s.meta, s.formatted = MetaProperties{m.ClusterID, m.NodeID, m.Directory}, true
 	case !errors.Is(err, fs.ErrNotExist):
-		return toNewerFormatError(err)
+		return toFormatTooNewError(err)
 	}
 	if s.opt.Accept != nil {
 		if err := s.opt.Accept(s.meta, s.formatted); err != nil {
 			return err
 		}
 	}
-	s.sameBoot = s.checkNoRebootSinceLastUse()
+	s.sameBoot = s.compareAndUpdateBootID()
 	manifest, err := s.readAndDeleteShutdownManifest()
 	if err != nil {
 		return err
 	}
-	s.brokerEpoch, s.clean, err = checkpoint.ReadAndRemoveCleanShutdown(s.fs, s.dir)
+	s.brokerEpoch, s.clean, err = checkpoint.ReadAndRemoveCleanShutdownFile(s.fs, s.dir)
 	if err != nil {
-		return toNewerFormatError(err)
+		return toFormatTooNewError(err)
 	}
 	if !s.clean {
 		// Sync the directory, because a killed process may have left unsynced directory
@@ -281,10 +281,10 @@ func (s *Store) readTopLevelFiles() error {
 	return nil
 }
 
-// checkNoRebootSinceLastUse reports whether the machine has stayed up since the directory was last used. If
+// compareAndUpdateBootID reports whether the machine has stayed up since the directory was last used. If
 // so, even unsynced writes are intact. It compares the current boot id with the one in the
 // lock file, and returns false if the system has no boot id.
-func (s *Store) checkNoRebootSinceLastUse() bool {
+func (s *Store) compareAndUpdateBootID() bool {
 	id := vfs.BootID(s.fs)
 	if id == "" {
 		return false
@@ -308,17 +308,17 @@ func (s *Store) checkNoRebootSinceLastUse() bool {
 // otherwise. Such an error is not fatal, because the store can recompute the offsets.
 func errIfCheckpointCorrupt(err error) error {
 	_, damaged := errors.AsType[*checkpoint.CorruptFileError](err)
-	_, version := errors.AsType[*checkpoint.VersionError](err)
+	_, version := errors.AsType[*checkpoint.UnknownVersionError](err)
 	if damaged || version {
 		return err
 	}
 	return nil
 }
 
-// toNewerFormatError converts a *checkpoint.VersionError to a *NewerFormatError.
-func toNewerFormatError(err error) error {
-	if v, ok := errors.AsType[*checkpoint.VersionError](err); ok {
-		return &NewerFormatError{v.Path, v.Version, v.Max}
+// toFormatTooNewError converts a *checkpoint.UnknownVersionError to a *FormatTooNewError.
+func toFormatTooNewError(err error) error {
+	if v, ok := errors.AsType[*checkpoint.UnknownVersionError](err); ok {
+		return &FormatTooNewError{v.Path, v.Version, v.Max}
 	}
 	return err
 }
@@ -348,7 +348,7 @@ func (s *Store) Format(m MetaProperties) error {
 func (s *Store) WasCleanShutdown() (brokerEpoch int64, clean bool) { return s.brokerEpoch, s.clean }
 
 // DiskUsage returns the size of the volume in bytes, and how many bytes may still be written.
-func (s *Store) DiskUsage() (total, usable int64, err error) { return vfs.Usage(s.fs, s.dir) }
+func (s *Store) DiskUsage() (total, usable int64, err error) { return vfs.DiskUsage(s.fs, s.dir) }
 
 // Log returns the log of a partition, if it exists.
 func (s *Store) Log(topic string, partition int32) (*Log, bool) {
@@ -446,7 +446,7 @@ func (s *Store) closeAndRenameLog(l *Log, suffix string) error {
 	}
 	l.dir.SetPath(to)
 	if suffix == deleteSuffix {
-		s.deleteLater(s.now().Add(l.config.Load().FileDeleteDelay), to)
+		s.scheduleFileDeletion(s.now().Add(l.config.Load().FileDeleteDelay), to)
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return l.wrapIOError("delete", err)

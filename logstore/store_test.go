@@ -41,7 +41,7 @@ func TestStoreRefusesNewerFormat(t *testing.T) {
 	if err := vfs.WriteFileAtomic(fs, dataDir+"/meta.properties", []byte("version=2\ncluster.id=x\nnode.id=1\n")); err != nil {
 		t.Fatal(err)
 	}
-	var newer *NewerFormatError
+	var newer *FormatTooNewError
 	if _, err := Open(Options{Dir: dataDir, FS: fs}); !errors.As(err, &newer) || !strings.Contains(err.Error(), "meta.properties") {
 		t.Error(err)
 	}
@@ -152,7 +152,7 @@ func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(stop)
-	keep := func(string, int32, [16]byte) (Config, DirLoadAction) { return Config{}, KeepLog }
+	keep := func(string, int32, [16]byte) (Config, PartitionDirAction) { return Config{}, KeepLog }
 	if err := s.Load(ctx, keep); !errors.Is(err, stop) {
 		t.Fatal("load:", err)
 	}
@@ -162,8 +162,8 @@ func TestCloseAfterUnfinishedLoad(t *testing.T) {
 	if _, clean := s.WasCleanShutdown(); clean {
 		t.Error("the stop was marked as a clean one")
 	}
-	if l.StartOffset() != 2 || l.HighWatermark().Offset != 4 || l.End().Offset != 5 {
-		t.Errorf("the log is [%d, %d), committed below %d", l.StartOffset(), l.End().Offset, l.HighWatermark().Offset)
+	if l.StartOffset() != 2 || l.HighWatermark().Offset != 4 || l.EndPosition().Offset != 5 {
+		t.Errorf("the log is [%d, %d), committed below %d", l.StartOffset(), l.EndPosition().Offset, l.HighWatermark().Offset)
 	}
 	closeStore(t, s)
 	if _, clean := openStore(t, fs, Config{}).WasCleanShutdown(); !clean {
@@ -176,7 +176,7 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 	s, l := openLog(t, fs, Config{FileDeleteDelay: time.Minute})
 	want := records(3, t0, "old")
 	mustAppend(t, l, want)
-	span, err := l.Read(0, 1000, l.End(), true)
+	span, err := l.Read(0, 1000, l.EndPosition(), true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -246,11 +246,11 @@ func TestStrays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = s.Load(context.Background(), func(_ string, partition int32, id [16]byte) (Config, DirLoadAction) {
+	err = s.Load(context.Background(), func(_ string, partition int32, id [16]byte) (Config, PartitionDirAction) {
 		if id != testID {
 			t.Errorf("topic id %v", id)
 		}
-		return Config{}, DirLoadAction(partition)
+		return Config{}, PartitionDirAction(partition)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -282,10 +282,10 @@ func TestCreateTouchesNoDisk(t *testing.T) {
 	if err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Read(0, 100, l.End(), true); err != nil {
+	if _, err := l.Read(0, 100, l.EndPosition(), true); err != nil {
 		t.Fatal(err)
 	}
-	if trace := fs.TakeTrace(); trace != "" {
+	if trace := fs.DrainTrace(); trace != "" {
 		t.Errorf("an empty log did\n%s", trace)
 	}
 }
@@ -297,7 +297,7 @@ func TestDirectoryInTheWay(t *testing.T) {
 	fs := vfs.NewFaultFS(disk)
 	s, l := openLog(t, fs, Config{})
 	mustAppend(t, l, records(3, t0, "old"))
-	fs.Inject(vfs.FaultRule{Op: vfs.OpRename, Path: "t-0", Err: os.ErrPermission})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpRename, Path: "t-0", Err: os.ErrPermission})
 	if err := s.DeleteLog(l); err == nil {
 		t.Fatal("delete succeeded")
 	}
@@ -305,7 +305,7 @@ func TestDirectoryInTheWay(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fs.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "t-0/partition.metadata.tmp", Err: os.ErrPermission})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "t-0/partition.metadata.tmp", Err: os.ErrPermission})
 	if _, err := l.Append(t0, records(1, t0, "new"), 1, 0); err == nil {
 		t.Fatal("append without partition.metadata succeeded")
 	}
@@ -315,8 +315,8 @@ func TestDirectoryInTheWay(t *testing.T) {
 	}
 	closeStore(t, s)
 	_, l = openLog(t, disk, Config{})
-	if l.End().Offset != 1 || l.TopicID() != [16]byte{9} {
-		t.Errorf("log ends at %d, topic id %v", l.End().Offset, l.TopicID())
+	if l.EndPosition().Offset != 1 || l.TopicID() != [16]byte{9} {
+		t.Errorf("log ends at %d, topic id %v", l.EndPosition().Offset, l.TopicID())
 	}
 }
 
@@ -335,7 +335,7 @@ func TestIdleRestartWritesNoOffsets(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeStore(t, s)
-	trace := fs.TakeTrace()
+	trace := fs.DrainTrace()
 	for _, name := range []string{checkpoint.HighWatermarks, checkpoint.LogStarts} {
 		if strings.Contains(trace, name) {
 			t.Errorf("%s is written again:\n%s", name, trace)

@@ -20,12 +20,12 @@ import (
 // metadataTopic is the topic of the metadata log, which OpenMetadataLog opens. Load ignores it.
 const metadataTopic = "__cluster_metadata"
 
-// DirLoadAction says what Load does with a partition's directory.
-type DirLoadAction int
+// PartitionDirAction says what Load does with a partition's directory.
+type PartitionDirAction int
 
 const (
 	// KeepLog opens the log.
-	KeepLog DirLoadAction = iota
+	KeepLog PartitionDirAction = iota
 	// KeepStray renames the directory with the suffix -stray. It is for a partition that the
 	// metadata does not assign to this broker; an operator decides what to do with the data.
 	KeepStray
@@ -40,7 +40,7 @@ const progressInterval = 10 * time.Second
 // partition, with the topic id from the partition's directory, or zero if the id is unknown.
 // After an unclean shutdown, Load scans the segments that may not have been synced and logs
 // its progress.
-func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id [16]byte) (Config, DirLoadAction)) error {
+func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32, id [16]byte) (Config, PartitionDirAction)) error {
 	began := s.now()
 	s.loadBegun = true
 	found, err := s.scanPartitionDirs()
@@ -67,8 +67,8 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 	return nil
 }
 
-// LogsToLoad returns how many logs Load still has to open. Any goroutine may call it.
-func (s *Store) LogsToLoad() int64 { return s.logsToLoad.Load() }
+// RemainingLogsToLoad returns how many logs Load still has to open. Any goroutine may call it.
+func (s *Store) RemainingLogsToLoad() int64 { return s.logsToLoad.Load() }
 
 // scanPartitionDirs returns the partitions in the directory, and schedules deleted ones for removal.
 func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
@@ -84,7 +84,7 @@ func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 		topic, partition, kind, reason := parseDirName(e.Name())
 		switch path := s.path(e.Name()); {
 		case kind == deletedDir:
-			s.deleteLater(s.now().Add(Config{}.withDefaults().FileDeleteDelay), path)
+			s.scheduleFileDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), path)
 		case reason != "":
 			s.logger.Warn("directory ignored: its name is not <topic>-<partition>", slog.String("path", path), slog.String("reason", reason))
 		case kind == strayDir:
@@ -114,7 +114,7 @@ type failedLog struct {
 
 // loadPartition opens the log of one partition. If its files are damaged beyond repair, only that
 // partition stays offline. A later CreateLog call for the partition returns the load error.
-func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, DirLoadAction)) error {
+func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte) (Config, PartitionDirAction)) error {
 	path := s.path(partitionDirName(key.topic, key.partition))
 	files, unsettled, err := listFiles(s.fs, path)
 	if err != nil {
@@ -125,7 +125,7 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	id := r.topicID
 	if !same {
 		recorded := [16]byte{}
-		if known && sameLogFiles(files, r.files) {
+		if known && haveSameLogFiles(files, r.files) {
 			recorded = r.topicID
 		}
 		if id, err = s.readTopicID(path, recorded); err != nil {
@@ -152,11 +152,11 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 		err = l.load(s.now(), s.clean, s.points[key], nil)
 	}
 	if err != nil {
-		err = fmt.Errorf("open %s: %w", path, toNewerFormatError(err))
+		err = fmt.Errorf("open %s: %w", path, toFormatTooNewError(err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if isBadFileContentError(err) {
+	if isCorruptOrOldFormatError(err) {
 		l.closeIdleFiles()
 		s.mu.failed[key] = &failedLog{id, s.points[key], err}
 		s.logger.Error("log cannot be opened, the partition is offline; correct the cause and restart", slog.String("path", path), slog.Any("err", err))
@@ -168,10 +168,10 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	return err
 }
 
-// isBadFileContentError reports whether an error is about the content of a log's files. Other errors are
+// isCorruptOrOldFormatError reports whether an error is about the content of a log's files. Other errors are
 // about the disk.
-func isBadFileContentError(err error) bool {
-	_, corrupt := errors.AsType[*CorruptError](err)
+func isCorruptOrOldFormatError(err error) bool {
+	_, corrupt := errors.AsType[*CorruptSegmentError](err)
 	_, batch := errors.AsType[*batch.CorruptError](err)
 	_, old := errors.AsType[*OldMessageFormatError](err)
 	return corrupt || batch || old
@@ -206,7 +206,7 @@ func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 }
 
 // renameUnassignedPartitionDir renames the directory of a partition that does not belong to this broker.
-func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep DirLoadAction) error {
+func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep PartitionDirAction) error {
 	suffix := straySuffix
 	if keep == KeepDelete {
 		suffix = deleteSuffix
@@ -217,7 +217,7 @@ func (s *Store) renameUnassignedPartitionDir(key partitionKey, path string, keep
 	}
 	s.logger.Warn("directory renamed because its partition is not assigned to this broker", slog.String("from", path), slog.String("to", to))
 	if keep == KeepDelete {
-		s.deleteLater(s.now().Add(Config{}.withDefaults().FileDeleteDelay), to)
+		s.scheduleFileDeletion(s.now().Add(Config{}.withDefaults().FileDeleteDelay), to)
 	}
 	return s.fs.SyncDir(s.dir)
 }
@@ -237,7 +237,7 @@ func (s *Store) OpenMetadataLog(cfg Config) (*Log, error) {
 		return nil, err
 	default:
 		if err := l.load(s.now(), s.clean, checkpointOffsets{}, nil); err != nil {
-			return nil, fmt.Errorf("open %s: %w", l.Dir(), toNewerFormatError(err))
+			return nil, fmt.Errorf("open %s: %w", l.Dir(), toFormatTooNewError(err))
 		}
 	}
 	s.mu.Lock()

@@ -73,7 +73,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 	if err := seg.Truncate(to, now); err != nil {
 		return err
 	}
-	if l.writer.tail, err = seg.End(); err != nil {
+	if l.writer.tail, err = seg.ScanForEndOffset(); err != nil {
 		return err
 	}
 	// Lower the recovery point on disk. If it stayed above the new end of the log, crash
@@ -213,7 +213,7 @@ func (l *Log) scheduleSegmentDeletion(now time.Time, doomed []*segment.Segment) 
 	for _, s := range doomed {
 		l.store.metrics.countRemovedBytes(s.Size())
 		paths, err := s.MarkDeleted()
-		l.store.deleteLater(due, paths...)
+		l.store.scheduleFileDeletion(due, paths...)
 		if err != nil {
 			return l.wrapIOError("remove a segment", err)
 		}

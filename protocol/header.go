@@ -24,13 +24,13 @@ type RequestHeader struct {
 	ClientID []byte
 }
 
-// HeaderError reports a frame that does not start with a valid request header.
-type HeaderError struct {
+// RequestHeaderError reports a frame that does not start with a valid request header.
+type RequestHeaderError struct {
 	Key    int16 // API key from the first two bytes; -1 if the frame is shorter.
 	Reason string
 }
 
-func (e *HeaderError) Error() string {
+func (e *RequestHeaderError) Error() string {
 	return fmt.Sprintf("malformed request header: %s (best guess of the API: %d %s)", e.Reason, e.Key, kmsg.NameForKey(e.Key))
 }
 
@@ -42,16 +42,16 @@ func (e *HeaderError) Error() string {
 // respond to ApiVersions and include the client id in a warning.
 func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 	if len(frame) < 2 {
-		return h, nil, &HeaderError{Key: -1, Reason: "no API key"}
+		return h, nil, &RequestHeaderError{Key: -1, Reason: "no API key"}
 	}
 	h.Key = int16(binary.BigEndian.Uint16(frame))
 	if len(frame) < MinRequestBytes {
-		return h, nil, &HeaderError{Key: h.Key, Reason: fmt.Sprintf("%d bytes are too few", len(frame))}
+		return h, nil, &RequestHeaderError{Key: h.Key, Reason: fmt.Sprintf("%d bytes are too few", len(frame))}
 	}
 	h.Version = int16(binary.BigEndian.Uint16(frame[2:]))
 	h.Correlation = int32(binary.BigEndian.Uint32(frame[4:]))
 	if !isKnownAPI(h.Key) {
-		return h, nil, &HeaderError{Key: h.Key, Reason: "unknown API key"}
+		return h, nil, &RequestHeaderError{Key: h.Key, Reason: "unknown API key"}
 	}
 
 	// The client id never has a compact length, even in flexible headers.
@@ -59,7 +59,7 @@ func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 	body = frame[MinRequestBytes:]
 	switch {
 	case n < -1 || n > len(body):
-		return h, nil, &HeaderError{Key: h.Key, Reason: fmt.Sprintf("client id of length %d in %d bytes", n, len(body))}
+		return h, nil, &RequestHeaderError{Key: h.Key, Reason: fmt.Sprintf("client id of length %d in %d bytes", n, len(body))}
 	case n >= 0:
 		h.ClientID, body = body[:n:n], body[n:]
 	}
@@ -67,7 +67,7 @@ func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 		return h, body, nil
 	}
 	if body, err = skipTags(body); err != nil {
-		return h, nil, &HeaderError{Key: h.Key, Reason: err.Error()}
+		return h, nil, &RequestHeaderError{Key: h.Key, Reason: err.Error()}
 	}
 	return h, body, nil
 }

@@ -136,9 +136,9 @@ func TestLimits(t *testing.T) {
 		"produce before login":       {0, 1 << 20, false, 512 << 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := l.Check(tc.size, tc.auth)
+			err := l.CheckOverallLimit(tc.size, tc.auth)
 			if err == nil {
-				err = l.CheckForAPI(tc.key, tc.size)
+				err = l.CheckPerAPILimit(tc.key, tc.size)
 			}
 			if tc.max == 0 {
 				if err != nil {

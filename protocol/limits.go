@@ -79,9 +79,9 @@ func (e *FrameSizeError) wrongProtocolHint() string {
 	return ""
 }
 
-// Check returns an error if size is outside the limits that apply to all requests, regardless
+// CheckOverallLimit returns an error if size is outside the limits that apply to all requests, regardless
 // of their API.
-func (l FrameSizeLimits) Check(size int64, authenticated bool) error {
+func (l FrameSizeLimits) CheckOverallLimit(size int64, authenticated bool) error {
 	most := int64(max(l.Produce, l.Other))
 	if !authenticated {
 		most = int64(l.Unauthenticated)
@@ -92,8 +92,8 @@ func (l FrameSizeLimits) Check(size int64, authenticated bool) error {
 	return nil
 }
 
-// CheckForAPI returns an error if size exceeds the request size limit of the given API.
-func (l FrameSizeLimits) CheckForAPI(key int16, size int64) error {
+// CheckPerAPILimit returns an error if size exceeds the request size limit of the given API.
+func (l FrameSizeLimits) CheckPerAPILimit(key int16, size int64) error {
 	if key != int16(kmsg.Produce) && size > int64(l.Other) {
 		return &FrameSizeError{Key: key, Size: size, Max: int64(l.Other)}
 	}

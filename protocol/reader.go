@@ -36,7 +36,7 @@ type FrameReader struct {
 	pool    *BufferPool
 	reserve ReserveMemoryFunc
 	small   [512]byte // Large enough for most requests without records.
-	first   []byte    // Buffer for a frame's first read: f.small, or a larger one from growInitialBuffer.
+	first   []byte    // Buffer for a frame's first read: f.small, or a larger one from growInitialReadBuffer.
 
 	buf  *Buffer // From the pool; nil while nothing is buffered.
 	r, w int     // buf.B[r:w] is buffered and not consumed.
@@ -65,7 +65,7 @@ func (f *FrameReader) Buffered() int { return f.w - f.r }
 
 // HasCompleteFrame reports whether a whole frame is buffered, so that NextFrame and Peek do not block.
 func (f *FrameReader) HasCompleteFrame() bool {
-	return f.Buffered() >= sizeBytes && int64(f.Buffered()-sizeBytes) >= f.frameSize()
+	return f.Buffered() >= sizeBytes && int64(f.Buffered()-sizeBytes) >= f.peekFrameSize()
 }
 
 // NextFrame waits for the next frame and returns its API key. It first skips any unread part of
@@ -78,23 +78,23 @@ func (f *FrameReader) NextFrame(l FrameSizeLimits, authenticated bool) (key int1
 		return 0, err
 	}
 	f.ReleaseBuffer()
-	if err := f.awaitBytes(sizeBytes); err != nil {
+	if err := f.waitUntilBuffered(sizeBytes); err != nil {
 		return 0, err
 	}
-	size := f.frameSize()
-	if err := l.Check(size, authenticated); err != nil {
+	size := f.peekFrameSize()
+	if err := l.CheckOverallLimit(size, authenticated); err != nil {
 		return 0, err
 	}
-	if err := f.awaitBytes(sizeBytes + 2); err != nil {
+	if err := f.waitUntilBuffered(sizeBytes + 2); err != nil {
 		return 0, err
 	}
 	key = int16(binary.BigEndian.Uint16(f.buf.B[f.r+sizeBytes:]))
-	if err := l.CheckForAPI(key, size); err != nil {
+	if err := l.CheckPerAPILimit(key, size); err != nil {
 		return 0, err
 	}
 	f.r += sizeBytes
 	f.left = int(size)
-	f.growInitialBuffer(sizeBytes + f.left)
+	f.growInitialReadBuffer(sizeBytes + f.left)
 	return key, nil
 }
 
@@ -102,10 +102,10 @@ func (f *FrameReader) NextFrame(l FrameSizeLimits, authenticated bool) (key int1
 // The previous frame must have been read completely. The result is valid until the next call on the
 // FrameReader.
 func (f *FrameReader) ReadRawFrame(maxBytes int) ([]byte, error) {
-	if err := f.awaitBytes(sizeBytes); err != nil {
+	if err := f.waitUntilBuffered(sizeBytes); err != nil {
 		return nil, err
 	}
-	size := f.frameSize()
+	size := f.peekFrameSize()
 	if size < 0 || size > int64(maxBytes) {
 		return nil, &FrameSizeError{Key: -1, Size: size, Max: int64(maxBytes)}
 	}
@@ -115,11 +115,11 @@ func (f *FrameReader) ReadRawFrame(maxBytes int) ([]byte, error) {
 	return frame, err
 }
 
-// growInitialBuffer grows the buffer that receives the start of each frame to at least n bytes.
+// growInitialReadBuffer grows the buffer that receives the start of each frame to at least n bytes.
 // Later frames of this size then need only one read. For a client that sends many small requests, a
 // second read would cost about 10% of the processing time. The buffer does not grow for frames
 // larger than SmallBuffer, which need several reads anyway.
-func (f *FrameReader) growInitialBuffer(n int) {
+func (f *FrameReader) growInitialReadBuffer(n int) {
 	if len(f.first) < n && n <= SmallBuffer {
 		f.first = make([]byte, 1<<bits.Len(uint(n-1)))
 	}
@@ -135,7 +135,7 @@ func (f *FrameReader) Peek(n int) ([]byte, error) {
 	if n < 0 || n > f.left {
 		return nil, ErrFrameEnd
 	}
-	if err := f.awaitBytes(n); err != nil {
+	if err := f.waitUntilBuffered(n); err != nil {
 		if errors.Is(err, io.EOF) && f.left > 0 {
 			err = io.ErrUnexpectedEOF
 		}
@@ -206,12 +206,12 @@ func (f *FrameReader) PushBackByte(b byte) {
 	f.r, f.w = 0, 1
 }
 
-func (f *FrameReader) frameSize() int64 {
+func (f *FrameReader) peekFrameSize() int64 {
 	return int64(int32(binary.BigEndian.Uint32(f.buf.B[f.r:])))
 }
 
-// awaitBytes waits until n bytes are buffered.
-func (f *FrameReader) awaitBytes(n int) error {
+// waitUntilBuffered waits until n bytes are buffered.
+func (f *FrameReader) waitUntilBuffered(n int) error {
 	for f.Buffered() < n {
 		if err := f.fillBuffer(n); err != nil {
 			if errors.Is(err, io.EOF) && f.Buffered() > 0 {

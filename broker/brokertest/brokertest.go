@@ -34,14 +34,14 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 		t.Fatal(err)
 	}
 	if o.Logger == nil {
-		o.Logger = newFailureLogger(t)
+		o.Logger = newTestLogger(t)
 	}
 	cluster, err := testcluster.Start(o.Config)
-	return bindToTest(t, cluster, err)
+	return newClusterForTest(t, cluster, err)
 }
 
-// bindToTest stops a new cluster at the end of the test. It fails the test if the cluster has not started.
-func bindToTest(t testing.TB, cluster *testcluster.Cluster, startErr error) *Cluster {
+// newClusterForTest stops a new cluster at the end of the test. It fails the test if the cluster has not started.
+func newClusterForTest(t testing.TB, cluster *testcluster.Cluster, startErr error) *Cluster {
 	t.Helper()
 	if startErr != nil {
 		t.Fatal(startErr)
@@ -54,8 +54,8 @@ func bindToTest(t testing.TB, cluster *testcluster.Cluster, startErr error) *Clu
 	return &Cluster{t, cluster, testcluster.DefaultWaitTimeout}
 }
 
-// newFailureLogger returns a logger whose last lines are printed if the test fails.
-func newFailureLogger(t testing.TB) *slog.Logger {
+// newTestLogger returns a logger whose last lines are printed if the test fails.
+func newTestLogger(t testing.TB) *slog.Logger {
 	tail := new(logTail)
 	t.Cleanup(func() {
 		if log := tail.String(); t.Failed() && log != "" {

@@ -75,17 +75,17 @@ func (c *Cluster) Group(group string) GroupState {
 // ProduceRequestTopicPartition.Records and FetchResponseTopicPartition.RecordBatches. Hooks
 // can use it to see what a client writes or reads. Partition is always zero. In a Produce
 // request the offsets are not final, because the broker assigns them.
-func BatchRecords(batches []byte) ([]Record, error) { return testcluster.BatchRecords(batches) }
+func BatchRecords(batches []byte) ([]Record, error) { return testcluster.DecodeRecordBatches(batches) }
 
 // Do sends any request directly to a running node, without a client or connection, and returns the
 // response. It uses the newest supported version of the request. Hooks do not see the request. Do
 // also works while Cut disconnects the clients. Use Do for requests that Cluster has no method for.
 func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return c.cluster.Do(ctx, req)
+	return c.cluster.SendToAnyNode(ctx, req)
 }
 
 // DoAt is like Do, but sends the request to a specific node, such as a leader or a
 // coordinator.
 func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
-	return c.cluster.DoAt(ctx, node, req)
+	return c.cluster.SendToNode(ctx, node, req)
 }

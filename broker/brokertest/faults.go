@@ -67,18 +67,18 @@ func (c *Cluster) Resume(nodes ...int) {
 // nodes.
 func (c *Cluster) Cut(nodes ...int) {
 	c.t.Helper()
-	c.failOnError(c.cluster.Cut(nodes...))
+	c.failOnError(c.cluster.PartitionNetwork(nodes...))
 }
 
 // Heal undoes all earlier calls of Cut.
-func (c *Cluster) Heal() { c.cluster.Heal() }
+func (c *Cluster) Heal() { c.cluster.HealNetwork() }
 
 // Advance lets time pass at once, as if no client did anything in that time. Members of groups,
 // transactions and offsets expire, and retention and compaction run. The clocks of clients and the
 // timeouts between nodes are not affected; a testing/synctest bubble moves those too.
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
-	c.failOnError(c.cluster.Advance(c.t.Context(), d))
+	c.failOnError(c.cluster.AdvanceClock(c.t.Context(), d))
 }
 
 // SetMaxVersions replaces the option MaxVersions until the next Reset. Connections break, so that clients

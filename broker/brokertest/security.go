@@ -27,7 +27,7 @@ func TLS() Option { return func(o *options) { o.TLS = true } }
 
 // ACLs turns authorization on: a user may do only what an ACL allows. The users named in superUsers
 // may do everything. The methods of Cluster may also do everything, so a test can create ACLs with
-// Cluster.Do. This option requires the option Users.
+// Cluster.SendToAnyNode. This option requires the option Users.
 func ACLs(superUsers ...string) Option {
 	return func(o *options) { o.ACLs, o.SuperUsers = true, append(o.SuperUsers, superUsers...) }
 }

@@ -37,6 +37,6 @@ func (c *Cluster) Restore(s *Snapshot) {
 // It listens on free ports.
 func Fork(t testing.TB, s *Snapshot) *Cluster {
 	t.Helper()
-	cluster, err := testcluster.Fork(s, testcluster.ForkConfig{Logger: newFailureLogger(t), ReportDefect: t.Errorf})
-	return bindToTest(t, cluster, err)
+	cluster, err := testcluster.StartFromSnapshot(s, testcluster.SnapshotStartConfig{Logger: newTestLogger(t), ReportDefect: t.Errorf})
+	return newClusterForTest(t, cluster, err)
 }

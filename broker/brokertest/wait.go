@@ -45,7 +45,7 @@ func (c *Cluster) WaitForStableGroup(group string, members int) GroupState {
 // WaitForGroupAtEnd waits until a group has committed offsets past all CommittedRecords of a topic.
 func (c *Cluster) WaitForGroupAtEnd(group, topic string) GroupState {
 	c.t.Helper()
-	state, err := c.cluster.WaitForGroupAtEnd(c.t.Context(), c.waitTimeout, group, topic)
+	state, err := c.cluster.WaitForGroupCaughtUp(c.t.Context(), c.waitTimeout, group, topic)
 	c.failOnError(err)
 	return state
 }
@@ -70,14 +70,14 @@ func (c *Cluster) WaitForTransactionEnd(transactionalID string) (committed bool)
 // WaitForRequests waits until at least count requests have matched a hook.
 func (c *Cluster) WaitForRequests(h *Hook, count int) {
 	c.t.Helper()
-	c.failOnError(testcluster.WaitForCount(c.t.Context(), c.waitTimeout, h.Count, count))
+	c.failOnError(testcluster.WaitForRequestCount(c.t.Context(), c.waitTimeout, h.Count, count))
 }
 
 // Leader returns the node that leads a partition. If the leader is down or cut off from the
 // majority, it waits for the next one.
 func (c *Cluster) Leader(topic string, partition int32) int {
 	c.t.Helper()
-	id, err := c.cluster.Leader(c.t.Context(), c.waitTimeout, topic, partition)
+	id, err := c.cluster.WaitForLeader(c.t.Context(), c.waitTimeout, topic, partition)
 	if err != nil {
 		c.t.Fatalf("topic %s partition %d: %v", topic, partition, err)
 	}
@@ -87,7 +87,7 @@ func (c *Cluster) Leader(topic string, partition int32) int {
 // Controller returns the node of the active controller. During an election it waits.
 func (c *Cluster) Controller() int {
 	c.t.Helper()
-	id, err := c.cluster.Controller(c.t.Context(), c.waitTimeout)
+	id, err := c.cluster.WaitForController(c.t.Context(), c.waitTimeout)
 	c.failOnError(err)
 	return id
 }
@@ -101,5 +101,5 @@ func (c *Cluster) Controller() int {
 // two live nodes cannot reach each other.
 func (c *Cluster) Settle() {
 	c.t.Helper()
-	c.failOnError(c.cluster.Settle(c.t.Context(), c.waitTimeout))
+	c.failOnError(c.cluster.WaitUntilStable(c.t.Context(), c.waitTimeout))
 }

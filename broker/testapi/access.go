@@ -31,10 +31,10 @@ func (cfg Config) rejectPublicListeners(adminAddress string, listeners []broker.
 	return nil
 }
 
-// checkNotFromWebPage refuses requests that a web page could have caused. A browser adds the header Origin to
+// rejectBrowserRequest refuses requests that a web page could have caused. A browser adds the header Origin to
 // all such requests except GET. A page can read the response to a GET only if its own domain name resolves to
 // this server (DNS rebinding), and the header Host then has that name.
-func (cfg Config) checkNotFromWebPage(r *http.Request) error {
+func (cfg Config) rejectBrowserRequest(r *http.Request) error {
 	if site := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || site != "" && site != "none" {
 		return &statusError{http.StatusForbidden, "web pages may not use the test API; send the request without the headers Origin and Sec-Fetch-Site"}
 	}

@@ -31,20 +31,20 @@ type capturedRequest struct {
 	Records  []jsonRecord `json:"records,omitzero" doc:"The records of a Produce request, as text."`
 	Held     bool         `json:"held"`
 
-	hold *requestHold // Nil if the request is only observed.
+	hold *heldRequestHandle // Nil if the request is only observed.
 }
 
-// requestHold belongs to a Kafka request that a test is holding back. It passes the test's
+// heldRequestHandle belongs to a Kafka request that a test is holding back. It passes the test's
 // decisions from the HTTP API to the goroutine that serves the request.
-type requestHold struct {
+type heldRequestHandle struct {
 	ctx       context.Context // Ends when the request is no longer held.
-	decisions chan decision
+	decisions chan heldRequestDecision
 }
 
 func (r capturedRequest) isHeld() bool { return r.hold != nil && r.hold.ctx.Err() == nil }
 
-// requestCapture stores the requests that have matched a fault. It is safe for concurrent use.
-type requestCapture struct {
+// requestRecorder stores the requests that have matched a fault. It is safe for concurrent use.
+type requestRecorder struct {
 	released chan struct{} // Closed by release, when the fault is removed.
 	release  func()
 
@@ -56,19 +56,19 @@ type requestCapture struct {
 	}
 }
 
-func newRequestCapture() *requestCapture {
+func newRequestRecorder() *requestRecorder {
 	released := make(chan struct{})
-	return &requestCapture{released: released, release: sync.OnceFunc(func() { close(released) })}
+	return &requestRecorder{released: released, release: sync.OnceFunc(func() { close(released) })}
 }
 
-func (c *requestCapture) add(r *testcluster.Request, hold *requestHold) {
+func (c *requestRecorder) add(r *testcluster.Request, hold *heldRequestHandle) {
 	captured := capturedRequest{API: r.Key().Name(), ClientID: r.ClientID, Peer: r.Peer.String(), Node: r.Node, hold: hold}
 	if body, err := json.Marshal(r.Body); err == nil && len(body) <= maxCapturedBodyBytes {
 		captured.Body = json.RawMessage(body)
 	}
 	if produce, ok := r.Body.(*kmsg.ProduceRequest); ok {
-		if records, err := testcluster.ProducedRecords(produce, maxCapturedBodyBytes); err == nil {
-			captured.Records = encodingInput{}.encodeRecords(records).Records
+		if records, err := testcluster.DecodeProducedRecords(produce, maxCapturedBodyBytes); err == nil {
+			captured.Records = recordEncodingInput{}.encodeRecords(records).Records
 		}
 	}
 	c.mu.Lock()
@@ -80,7 +80,7 @@ func (c *requestCapture) add(r *testcluster.Request, hold *requestHold) {
 	})
 }
 
-func (c *requestCapture) list() (count int, requests []capturedRequest) {
+func (c *requestRecorder) list() (count int, requests []capturedRequest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	requests = append([]capturedRequest{}, c.mu.requests...)
@@ -90,32 +90,32 @@ func (c *requestCapture) list() (count int, requests []capturedRequest) {
 	return c.mu.count, requests
 }
 
-type decision struct {
+type heldRequestDecision struct {
 	faultIDInput
 	Number int          `json:"number" min:"1" doc:"The number of the request."`
 	Action string       `json:"action" enum:"pass,serve,respond,drop" doc:"pass: stop holding. serve: let the broker process the request, return its response here and keep holding. respond: send a response. drop: close the connection."`
 	Body   kafkaMessage `json:"body,omitzero" doc:"With pass and serve: fields to replace in the request. With respond: fields to replace in the response from serve, or in an empty response."`
 
-	result chan decisionResult
+	result chan heldRequestResult
 }
 
-type decisionResult struct {
+type heldRequestResult struct {
 	response json.RawMessage
 	err      error
 }
 
 // holdRequest implements the fault action "hold". It blocks a Kafka request and applies the
 // decisions that the test sends over HTTP, until a decision finishes the request.
-func (c *requestCapture) holdRequest(ctx context.Context, r *testcluster.Request) (kmsg.Response, error) {
+func (c *requestRecorder) holdRequest(ctx context.Context, r *testcluster.Request) (kmsg.Response, error) {
 	ctx, endHold := context.WithCancel(ctx)
 	defer endHold()
-	hold := &requestHold{ctx, make(chan decision)}
+	hold := &heldRequestHandle{ctx, make(chan heldRequestDecision)}
 	c.add(r, hold)
 	held := heldRequest{request: r}
 	for {
 		select {
 		case d := <-hold.decisions:
-			var result decisionResult
+			var result heldRequestResult
 			if result.err = held.applyDecision(ctx, d); result.err == nil {
 				result.response, result.err = json.Marshal(held.response)
 			}
@@ -143,7 +143,7 @@ type heldRequest struct {
 	closeReason error
 }
 
-func (h *heldRequest) applyDecision(ctx context.Context, d decision) error {
+func (h *heldRequest) applyDecision(ctx context.Context, d heldRequestDecision) error {
 	switch {
 	case d.Action == "drop":
 		h.finished, h.closeReason = true, errors.New("the test has dropped the request")
@@ -172,12 +172,12 @@ func (h *heldRequest) applyDecision(ctx context.Context, d decision) error {
 	return h.closeReason
 }
 
-func (c call) decideHeldRequest(d decision) (kafkaResponse, error) {
+func (c operationContext) decideHeldRequest(d heldRequestDecision) (kafkaResponse, error) {
 	state, err := c.describeFault(d.faultIDInput)
 	if err != nil {
 		return kafkaResponse{}, err
 	}
-	d.result = make(chan decisionResult, 1)
+	d.result = make(chan heldRequestResult, 1)
 	if i := slices.IndexFunc(state.Requests, func(r capturedRequest) bool { return r.Number == d.Number && r.Held }); i >= 0 {
 		hold := state.Requests[i].hold
 		select {

@@ -27,8 +27,8 @@ const (
 	maxSnapshots = 256
 )
 
-// servedCluster is a cluster with the faults that were added over HTTP.
-type servedCluster struct {
+// managedCluster is a cluster with the faults that were added over HTTP.
+type managedCluster struct {
 	*testcluster.Cluster
 	name   string
 	faults faultList
@@ -42,7 +42,7 @@ type clusterState struct {
 	CACertificate string                  `json:"caCertificate,omitzero" doc:"The generated PEM certificate that TLS clients must trust."`
 }
 
-func (c *servedCluster) describe() clusterState {
+func (c *managedCluster) describe() clusterState {
 	nodes := c.DescribeNodes()
 	var addresses []string
 	for _, n := range nodes {
@@ -53,49 +53,55 @@ func (c *servedCluster) describe() clusterState {
 
 // clusterStateResult returns the cluster's current state together with err. Operations that change the
 // cluster use it as their result.
-func (c call) clusterStateResult(err error) (clusterState, error) { return c.cluster.describe(), err }
+func (c operationContext) clusterStateResult(err error) (clusterState, error) {
+	return c.cluster.describe(), err
+}
 
-func (c call) describeCluster(empty) (clusterState, error) { return c.clusterStateResult(nil) }
+func (c operationContext) describeCluster(emptyPayload) (clusterState, error) {
+	return c.clusterStateResult(nil)
+}
 
-type advertiseInput struct {
+type advertisedAddressesInput struct {
 	Advertise []string `json:"advertise,omitzero" doc:"For each node, the HOST:PORT that clients are told from now on, such as a mapped port of a container."`
 }
 
-func (c call) resetCluster(in advertiseInput) (clusterState, error) {
+func (c operationContext) resetCluster(in advertisedAddressesInput) (clusterState, error) {
 	return c.clusterStateResult(c.cluster.Reset(in.Advertise...))
 }
 
-type cutInput struct {
+type partitionNetworkInput struct {
 	Nodes []int `json:"nodes,omitzero" doc:"None: cut all clients off. One: cut it off from all other nodes. Several: cut the first off from the rest of them."`
 }
 
-func (c call) cutNetwork(in cutInput) (empty, error) { return empty{}, c.cluster.Cut(in.Nodes...) }
-
-func (c call) healNetwork(empty) (empty, error) {
-	c.cluster.Heal()
-	return empty{}, nil
+func (c operationContext) partitionNetwork(in partitionNetworkInput) (emptyPayload, error) {
+	return emptyPayload{}, c.cluster.PartitionNetwork(in.Nodes...)
 }
 
-type advanceInput struct {
+func (c operationContext) healNetwork(emptyPayload) (emptyPayload, error) {
+	c.cluster.HealNetwork()
+	return emptyPayload{}, nil
+}
+
+type advanceTimeInput struct {
 	Millis int64 `json:"ms" min:"0" max:"315360000000" doc:"The time to skip, in milliseconds."`
 }
 
-func (c call) advanceTime(in advanceInput) (empty, error) {
-	return empty{}, c.cluster.Advance(c.ctx, time.Duration(in.Millis)*time.Millisecond)
+func (c operationContext) advanceTime(in advanceTimeInput) (emptyPayload, error) {
+	return emptyPayload{}, c.cluster.AdvanceClock(c.ctx, time.Duration(in.Millis)*time.Millisecond)
 }
 
-type versionsInput struct {
+type versionLimitsInput struct {
 	KafkaVersion string           `json:"kafkaVersion,omitzero" doc:"A release of Kafka, such as 2.8. Default: all versions are offered."`
 	MaxVersions  map[string]int16 `json:"maxVersions,omitzero" doc:"The highest version of single APIs, by name; -1 turns an API off."`
 }
 
-func (in versionsInput) toLimits() (testcluster.VersionLimits, error) {
+func (in versionLimitsInput) toLimits() (testcluster.VersionLimits, error) {
 	release := kversion.FromString(in.KafkaVersion)
 	if release == nil && in.KafkaVersion != "" {
 		return nil, fmt.Errorf("kafkaVersion %q is unknown; name a release such as 2.8", in.KafkaVersion)
 	}
 	for name := range in.MaxVersions {
-		if apiName(name).key() < 0 {
+		if kafkaAPIName(name).key() < 0 {
 			return nil, fmt.Errorf("maxVersions has the unknown API %q; use a name such as Produce", name)
 		}
 	}
@@ -110,40 +116,40 @@ func (in versionsInput) toLimits() (testcluster.VersionLimits, error) {
 	}, nil
 }
 
-func (c call) emulateVersion(in versionsInput) (empty, error) {
+func (c operationContext) limitAPIVersions(in versionLimitsInput) (emptyPayload, error) {
 	limits, err := in.toLimits()
 	if err == nil {
 		c.cluster.SetMaxVersions(limits)
 	}
-	return empty{}, err
+	return emptyPayload{}, err
 }
 
-type nameInput struct {
+type resourceNameInput struct {
 	Name string `json:"name"`
 }
 
-// checkUsableInPath rejects names that cannot be part of a URL path, because the DELETE request has
+// validateURLSafe rejects names that cannot be part of a URL path, because the DELETE request has
 // the name in its path.
-func (in nameInput) checkUsableInPath() error {
+func (in resourceNameInput) validateURLSafe() error {
 	if strings.Trim(in.Name, ".") == "" || url.PathEscape(in.Name) != in.Name || len(in.Name) > 200 {
 		return errors.New("use a name of 1 to 200 letters, digits, dashes and underscores")
 	}
 	return nil
 }
 
-type newClusterInput struct {
-	nameInput
-	advertiseInput
+type clusterNameAndAddressInput struct {
+	resourceNameInput
+	advertisedAddressesInput
 	Port int `json:"port" default:"0" min:"0" max:"65535" doc:"The port of node 1; the other nodes get the following ports. 0 takes free ports."`
 }
 
-type startInput struct {
-	newClusterInput
-	versionsInput
+type startClusterInput struct {
+	clusterNameAndAddressInput
+	versionLimitsInput
 	Nodes        int                 `json:"nodes" default:"1" min:"1" max:"9" doc:"The number of nodes."`
 	Settings     map[string]string   `json:"settings,omitzero" doc:"Broker settings with Kafka's names."`
 	NodeSettings []map[string]string `json:"nodeSettings,omitzero" doc:"Further settings of node 1, node 2 and so on."`
-	Topics       []newTopicInput     `json:"topics,omitzero" doc:"Topics and records that exist after the start and after each reset."`
+	Topics       []createTopicInput  `json:"topics,omitzero" doc:"Topics and records that exist after the start and after each reset."`
 	Users        map[string]string   `json:"users,omitzero" doc:"Passwords by user name. Clients must then log in with PLAIN or SCRAM."`
 	TLS          bool                `json:"tls,omitzero" doc:"Clients must use TLS and trust caCertificate of the response."`
 	SuperUsers   []string            `json:"superUsers,omitzero" doc:"Turns ACLs on. These users may do everything."`
@@ -152,7 +158,7 @@ type startInput struct {
 	Seed         int64               `json:"seed,omitzero" min:"0" doc:"If not 0, the cluster id, topic ids and member ids are the same in each run."`
 }
 
-func (c call) startCluster(in startInput) (_ clusterState, err error) {
+func (c operationContext) startCluster(in startClusterInput) (_ clusterState, err error) {
 	listener := testcluster.LoopbackListener(in.Port)
 	listener.Host, listener.AdvertisedHost = c.server.clientListener.Host, c.server.clientListener.AdvertisedHost
 	cfg := testcluster.Config{
@@ -177,19 +183,19 @@ func (c call) startCluster(in startInput) (_ clusterState, err error) {
 		}
 		cfg.Topics, cfg.Records = append(cfg.Topics, t.toTopic()), append(cfg.Records, testcluster.TopicRecords{Topic: t.Name, Records: records})
 	}
-	return c.server.addCluster(in.nameInput, func(log *slog.Logger) (*testcluster.Cluster, error) {
+	return c.server.addCluster(in.resourceNameInput, func(log *slog.Logger) (*testcluster.Cluster, error) {
 		cfg.Logger = log
 		return testcluster.Start(cfg)
 	})
 }
 
 // addCluster starts a cluster and makes it available under a name.
-func (s *Server) addCluster(in nameInput, start func(*slog.Logger) (*testcluster.Cluster, error)) (clusterState, error) {
+func (s *Server) addCluster(in resourceNameInput, start func(*slog.Logger) (*testcluster.Cluster, error)) (clusterState, error) {
 	if err := s.reserveClusterName(in); err != nil {
 		return clusterState{}, err
 	}
 	started, err := start(s.cfg.Broker.Logger.With(slog.String("cluster", in.Name)))
-	served := &servedCluster{Cluster: started, name: in.Name}
+	served := &managedCluster{Cluster: started, name: in.Name}
 	s.mu.Lock()
 	closed := s.mu.closed
 	if s.mu.clusters[in.Name] = served; err != nil {
@@ -205,8 +211,8 @@ func (s *Server) addCluster(in nameInput, start func(*slog.Logger) (*testcluster
 	return served.describe(), nil
 }
 
-func (s *Server) reserveClusterName(in nameInput) error {
-	if err := in.checkUsableInPath(); err != nil {
+func (s *Server) reserveClusterName(in resourceNameInput) error {
+	if err := in.validateURLSafe(); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -221,7 +227,7 @@ func (s *Server) reserveClusterName(in nameInput) error {
 	return nil
 }
 
-func (s *Server) findCluster(name string) (*servedCluster, error) {
+func (s *Server) findCluster(name string) (*managedCluster, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c := s.mu.clusters[name]; c != nil {
@@ -234,23 +240,23 @@ type nameList struct {
 	Names []string `json:"names"`
 }
 
-func listNames[V any](byName map[string]V) nameList {
+func sortedNames[V any](byName map[string]V) nameList {
 	return nameList{append([]string{}, slices.Sorted(maps.Keys(byName))...)}
 }
 
-func (c call) listClusters(empty) (nameList, error) {
+func (c operationContext) listClusters(emptyPayload) (nameList, error) {
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
-	return listNames(c.server.mu.clusters), nil
+	return sortedNames(c.server.mu.clusters), nil
 }
 
-func (c call) deleteCluster(in nameInput) (empty, error) {
+func (c operationContext) deleteCluster(in resourceNameInput) (emptyPayload, error) {
 	if in.Name == mainCluster {
-		return empty{}, errors.New("the main cluster ends only with the process; reset or stop it instead")
+		return emptyPayload{}, errors.New("the main cluster ends only with the process; reset or stop it instead")
 	}
 	doomed, err := c.server.findCluster(in.Name)
 	if err != nil {
-		return empty{}, err
+		return emptyPayload{}, err
 	}
 	err = doomed.Close()
 	c.server.mu.Lock()
@@ -258,5 +264,5 @@ func (c call) deleteCluster(in nameInput) (empty, error) {
 	if c.server.mu.clusters[in.Name] == doomed {
 		delete(c.server.mu.clusters, in.Name)
 	}
-	return empty{}, err
+	return emptyPayload{}, err
 }

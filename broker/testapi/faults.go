@@ -17,16 +17,16 @@ import (
 const maxFaults = 256
 
 type faultRule struct {
-	Action   string    `json:"action" enum:"error,delay,throttle,drop,lose-answer,close-after,observe,hold"`
-	Error    errorName `json:"error,omitzero" doc:"For the action error: Kafka's name of the error."`
-	Code     int16     `json:"errorCode,omitzero" doc:"For the action error: the number of the error, instead of its name."`
-	Millis   int       `json:"ms,omitzero" min:"1" max:"3600000" doc:"For the actions delay and throttle: the time in milliseconds."`
-	APIs     []apiName `json:"apis,omitzero" doc:"Only requests of these APIs, such as Produce."`
-	Topic    string    `json:"topic,omitzero" doc:"Only requests that name this topic."`
-	ClientID string    `json:"clientId,omitzero" doc:"Only requests with this client.id."`
-	Node     int       `json:"node,omitzero" min:"1" doc:"Only requests to this node."`
-	Skip     int       `json:"skip,omitzero" min:"0" doc:"Let this many matching requests pass first."`
-	Times    int       `json:"times,omitzero" min:"1" doc:"The number of requests to disturb. Default: no limit."`
+	Action   string         `json:"action" enum:"error,delay,throttle,drop,lose-answer,close-after,observe,hold"`
+	Error    kafkaErrorName `json:"error,omitzero" doc:"For the action error: Kafka's name of the error."`
+	Code     int16          `json:"errorCode,omitzero" doc:"For the action error: the number of the error, instead of its name."`
+	Millis   int            `json:"ms,omitzero" min:"1" max:"3600000" doc:"For the actions delay and throttle: the time in milliseconds."`
+	APIs     []kafkaAPIName `json:"apis,omitzero" doc:"Only requests of these APIs, such as Produce."`
+	Topic    string         `json:"topic,omitzero" doc:"Only requests that name this topic."`
+	ClientID string         `json:"clientId,omitzero" doc:"Only requests with this client.id."`
+	Node     int            `json:"node,omitzero" min:"1" doc:"Only requests to this node."`
+	Skip     int            `json:"skip,omitzero" min:"0" doc:"Let this many matching requests pass first."`
+	Times    int            `json:"times,omitzero" min:"1" doc:"The number of requests to disturb. Default: no limit."`
 }
 
 type faultState struct {
@@ -36,15 +36,15 @@ type faultState struct {
 	Requests []capturedRequest `json:"requests,omitzero" doc:"For the actions observe and hold: the last 100 requests, and all that are still held."`
 }
 
-// fault is a rule that intercepts Kafka requests. A test adds it through the HTTP API.
-type fault struct {
+// injectedFault is a rule that intercepts Kafka requests. A test adds it through the HTTP API.
+type injectedFault struct {
 	id      int
 	rule    faultRule
 	hook    *testcluster.Hook
-	capture *requestCapture // Nil unless the action is observe or hold.
+	capture *requestRecorder // Nil unless the action is observe or hold.
 }
 
-func (f *fault) describe() faultState {
+func (f *injectedFault) describe() faultState {
 	state := faultState{ID: f.id, faultRule: f.rule, Count: f.hook.Count()}
 	if f.capture != nil {
 		state.Count, state.Requests = f.capture.list() // The hook counts a request before it is captured.
@@ -53,7 +53,7 @@ func (f *fault) describe() faultState {
 }
 
 // remove uninstalls the fault, and resumes the requests that it has paused.
-func (f *fault) remove() {
+func (f *injectedFault) remove() {
 	f.hook.Remove()
 	if f.capture != nil {
 		f.capture.release()
@@ -61,7 +61,7 @@ func (f *fault) remove() {
 }
 
 // install adds the fault's hook to a cluster.
-func (f *fault) install(c *testcluster.Cluster) error {
+func (f *injectedFault) install(c *testcluster.Cluster) error {
 	in := f.rule
 	switch {
 	case (in.Action == "error") != (in.Error != "" || in.Code != 0):
@@ -93,10 +93,10 @@ func (f *fault) install(c *testcluster.Cluster) error {
 	case "close-after":
 		f.hook = rule.CloseAfter()
 	case "observe":
-		f.capture = newRequestCapture()
+		f.capture = newRequestRecorder()
 		f.hook = rule.Observe(func(r *testcluster.Request) { f.capture.add(r, nil) })
 	case "hold":
-		f.capture = newRequestCapture()
+		f.capture = newRequestRecorder()
 		f.hook = rule.Handle(f.capture.holdRequest)
 	}
 	return nil
@@ -107,21 +107,21 @@ type faultList struct {
 	mu struct {
 		sync.Mutex
 
-		faults []*fault // Oldest first.
+		faults []*injectedFault // Oldest first.
 		lastID int
 	}
 }
 
 // list returns the injected faults. It first drops those that are no longer installed in the
 // cluster, for example after a reset.
-func (l *faultList) list() []*fault {
+func (l *faultList) list() []*injectedFault {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.faults = slices.DeleteFunc(l.mu.faults, func(f *fault) bool { return f.hook.IsRemoved() })
+	l.mu.faults = slices.DeleteFunc(l.mu.faults, func(f *injectedFault) bool { return f.hook.IsRemoved() })
 	return slices.Clone(l.mu.faults)
 }
 
-func (l *faultList) find(id int) (*fault, error) {
+func (l *faultList) find(id int) (*injectedFault, error) {
 	for _, f := range l.list() {
 		if f.id == id {
 			return f, nil
@@ -130,14 +130,14 @@ func (l *faultList) find(id int) (*fault, error) {
 	return nil, testcluster.NotFoundError(fmt.Sprintf("there is no fault %d", id))
 }
 
-func (c call) addFault(in faultRule) (faultState, error) {
+func (c operationContext) addFault(in faultRule) (faultState, error) {
 	l := &c.cluster.faults
 	if len(l.list()) >= maxFaults {
 		return faultState{}, fmt.Errorf("the cluster has %d faults; remove some first", maxFaults)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	f := &fault{id: l.mu.lastID + 1, rule: in}
+	f := &injectedFault{id: l.mu.lastID + 1, rule: in}
 	if err := f.install(c.cluster.Cluster); err != nil {
 		return faultState{}, err
 	}
@@ -145,25 +145,25 @@ func (c call) addFault(in faultRule) (faultState, error) {
 	return f.describe(), nil
 }
 
-type faultStates struct {
+type listFaultsOutput struct {
 	Faults []faultState `json:"faults" doc:"The faults without their requests."`
 }
 
-func (c call) listFaults(empty) (faultStates, error) {
+func (c operationContext) listFaults(emptyPayload) (listFaultsOutput, error) {
 	states := []faultState{}
 	for _, f := range c.cluster.faults.list() {
 		state := f.describe()
 		state.Requests = nil
 		states = append(states, state)
 	}
-	return faultStates{states}, nil
+	return listFaultsOutput{states}, nil
 }
 
 type faultIDInput struct {
 	ID int `json:"id" min:"1" doc:"The id of the fault."`
 }
 
-func (c call) describeFault(in faultIDInput) (faultState, error) {
+func (c operationContext) describeFault(in faultIDInput) (faultState, error) {
 	f, err := c.cluster.faults.find(in.ID)
 	if err != nil {
 		return faultState{}, err
@@ -171,17 +171,17 @@ func (c call) describeFault(in faultIDInput) (faultState, error) {
 	return f.describe(), nil
 }
 
-func (c call) removeFault(in faultIDInput) (empty, error) {
+func (c operationContext) removeFault(in faultIDInput) (emptyPayload, error) {
 	f, err := c.cluster.faults.find(in.ID)
 	if err == nil {
 		f.remove()
 	}
-	return empty{}, err
+	return emptyPayload{}, err
 }
 
-func (c call) removeAllFaults(empty) (empty, error) {
+func (c operationContext) removeAllFaults(emptyPayload) (emptyPayload, error) {
 	for _, f := range c.cluster.faults.list() {
 		f.remove()
 	}
-	return empty{}, nil
+	return emptyPayload{}, nil
 }

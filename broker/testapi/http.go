@@ -53,7 +53,7 @@ func (s *Server) newHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasPrefix(r.URL.Path, BasePath) {
 			s.main.AdminHandler().ServeHTTP(w, r)
-		} else if err := s.cfg.checkNotFromWebPage(r); err != nil {
+		} else if err := s.cfg.rejectBrowserRequest(r); err != nil {
 			writeError(w, err)
 		} else if !hasRouteForPath(routes, r) {
 			writeError(w, testcluster.NotFoundError("no operation has this path; "+BasePath+"/openapi.json lists them"))
@@ -116,16 +116,16 @@ func (op *Operation) readInput(w http.ResponseWriter, r *http.Request) (map[stri
 		case inBody && location != InBody:
 			return nil, fmt.Errorf("%q belongs in the %s, not in the body", name, location)
 		case location == InPath:
-			input[name] = property.ParseText(r.PathValue(name))
+			input[name] = property.ParseParameter(r.PathValue(name))
 		case location == InQuery && len(query[name]) == 1:
-			input[name] = property.ParseText(query.Get(name))
+			input[name] = property.ParseParameter(query.Get(name))
 			query.Del(name)
 		}
 	}
 	if len(query) > 0 {
 		return nil, fmt.Errorf("unknown or repeated query parameters: %s", query.Encode())
 	}
-	_, err = op.Input.Normalize("request", input)
+	_, err = op.Input.ValidateAndFillDefaults("request", input)
 	return input, err
 }
 
@@ -155,8 +155,8 @@ func writeJSON(w http.ResponseWriter, status int, body any) {
 	_, _ = w.Write(append(text, '\n')) // An error means that the client is gone.
 }
 
-// convertByJSON stores a JSON value in the variable that target points to.
-func convertByJSON(value, target any) error {
+// decodeJSONValueInto stores a JSON value in the variable that target points to.
+func decodeJSONValueInto(value, target any) error {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return err

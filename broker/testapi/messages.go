@@ -15,11 +15,11 @@ import (
 	"github.com/moldau-broker/moldau/broker/testapi/schema"
 )
 
-// apiName is the name of an API of Kafka's protocol, such as Produce.
-type apiName string
+// kafkaAPIName is the name of an API of Kafka's protocol, such as Produce.
+type kafkaAPIName string
 
 // EnumValues implements schema.Enum.
-func (apiName) EnumValues() (names []string) {
+func (kafkaAPIName) EnumValues() (names []string) {
 	for key := range int16(kmsg.MaxKey + 1) {
 		if kmsg.RequestForKey(key) != nil {
 			names = append(names, kmsg.NameForKey(key))
@@ -29,7 +29,7 @@ func (apiName) EnumValues() (names []string) {
 }
 
 // key returns the API key, or -1 if the name is unknown.
-func (name apiName) key() kmsg.Key {
+func (name kafkaAPIName) key() kmsg.Key {
 	for key := range kmsg.Key(kmsg.MaxKey + 1) {
 		if key.Name() == string(name) {
 			return key
@@ -38,11 +38,11 @@ func (name apiName) key() kmsg.Key {
 	return -1
 }
 
-// errorName is the name of one of Kafka's error codes, such as NOT_LEADER_OR_FOLLOWER.
-type errorName string
+// kafkaErrorName is the name of one of Kafka's error codes, such as NOT_LEADER_OR_FOLLOWER.
+type kafkaErrorName string
 
 // EnumValues implements schema.Enum.
-func (errorName) EnumValues() []string { return slices.Sorted(maps.Keys(errorCodesByName())) }
+func (kafkaErrorName) EnumValues() []string { return slices.Sorted(maps.Keys(errorCodesByName())) }
 
 func errorCodesByName() map[string]int16 {
 	// Package kerr has an older name for this code.
@@ -83,7 +83,7 @@ func (m kafkaMessage) applyTo(message any) error {
 func setMessageField(field reflect.Value, value any) error {
 	list, isList := value.([]any)
 	if !isList || field.Kind() != reflect.Slice || field.Type().Elem().Kind() != reflect.Struct {
-		return convertByJSON(value, field.Addr().Interface())
+		return decodeJSONValueInto(value, field.Addr().Interface())
 	}
 	field.Set(reflect.MakeSlice(field.Type(), len(list), len(list)))
 	for i, item := range list {
@@ -103,7 +103,7 @@ func setMessageField(field reflect.Value, value any) error {
 }
 
 type kafkaRequestInput struct {
-	API  apiName      `json:"api"`
+	API  kafkaAPIName `json:"api"`
 	Body kafkaMessage `json:"body,omitzero" doc:"The fields of the request, named as in franz-go's package kmsg. Bytes are base64."`
 	Node int          `json:"node,omitzero" min:"1" doc:"The node that gets the request. Default: any."`
 }
@@ -112,15 +112,15 @@ type kafkaResponse struct {
 	Body any `json:"body" doc:"The broker's response, or null if there is none."`
 }
 
-func (c call) sendKafkaRequest(in kafkaRequestInput) (out kafkaResponse, err error) {
+func (c operationContext) sendKafkaRequest(in kafkaRequestInput) (out kafkaResponse, err error) {
 	req := in.API.key().Request()
 	if err := in.Body.applyTo(req); err != nil {
 		return out, err
 	}
 	if in.Node == 0 {
-		out.Body, err = c.cluster.Do(c.ctx, req)
+		out.Body, err = c.cluster.SendToAnyNode(c.ctx, req)
 	} else {
-		out.Body, err = c.cluster.DoAt(c.ctx, in.Node, req)
+		out.Body, err = c.cluster.SendToNode(c.ctx, in.Node, req)
 	}
 	return out, err
 }

@@ -25,7 +25,7 @@ func buildOpenAPIDocument(operations []*Operation) jsonObject {
 		"info":       jsonObject{"title": "Moldau test API", "version": "1", "summary": "Faults, waits and resets for tests of Kafka applications."},
 		"servers":    []jsonObject{{"url": BasePath}},
 		"paths":      paths,
-		"components": jsonObject{"schemas": jsonObject{"Error": schema.For(reflect.TypeFor[ErrorResponse]())}},
+		"components": jsonObject{"schemas": jsonObject{"Error": schema.FromType(reflect.TypeFor[ErrorResponse]())}},
 	}
 }
 
@@ -51,7 +51,7 @@ func (op *Operation) describeForOpenAPI() jsonObject {
 		}
 	}
 	described := jsonObject{"operationId": strings.ReplaceAll(op.Command, " ", "-"), "summary": op.Summary, "parameters": parameters, "responses": responses}
-	if body := op.Input.Select(func(name string) bool { return op.FieldLocation(name) == InBody }); len(body.Properties) > 0 {
+	if body := op.Input.FilterProperties(func(name string) bool { return op.FieldLocation(name) == InBody }); len(body.Properties) > 0 {
 		described["requestBody"] = jsonObject{"required": len(body.Required) > 0, "content": content(body)}
 	}
 	return described

@@ -46,99 +46,99 @@ func (op *Operation) FieldLocation(field string) string {
 // Operations returns all operations of the API.
 func Operations() []*Operation {
 	return []*Operation{
-		newClusterOperation("status", "GET /status", "Show the nodes and their addresses", call.describeCluster),
-		newClusterOperation("reset", "POST /reset", "Remove all topics, groups, transactions and faults", call.resetCluster),
+		newClusterOperation("status", "GET /status", "Show the nodes and their addresses", operationContext.describeCluster),
+		newClusterOperation("reset", "POST /reset", "Remove all topics, groups, transactions and faults", operationContext.resetCluster),
 
-		newClusterOperation("topics list", "GET /topics", "List the topics", call.listTopics),
-		newClusterOperation("topics create", "POST /topics", "Create a topic and wait until it is served", call.createTopic),
-		newClusterOperation("topics describe", "GET /topics/{topic}", "Show the leaders and offsets of a topic", call.describeTopic),
-		newClusterOperation("topics delete", "DELETE /topics/{topic}", "Delete a topic", call.deleteTopic),
-		newClusterOperation("produce", "POST /topics/{topic}/records", "Write records", call.produceRecords),
-		newClusterOperation("records", "GET /topics/{topic}/records", "Read records", call.readRecords),
-		newClusterOperation("group", "GET /groups/{group}", "Show the state and the offsets of a group", call.describeGroup),
-		newClusterOperation("request", "POST /requests", "Send any request of Kafka's protocol", call.sendKafkaRequest),
+		newClusterOperation("topics list", "GET /topics", "List the topics", operationContext.listTopics),
+		newClusterOperation("topics create", "POST /topics", "Create a topic and wait until it is served", operationContext.createTopic),
+		newClusterOperation("topics describe", "GET /topics/{topic}", "Show the leaders and offsets of a topic", operationContext.describeTopic),
+		newClusterOperation("topics delete", "DELETE /topics/{topic}", "Delete a topic", operationContext.deleteTopic),
+		newClusterOperation("produce", "POST /topics/{topic}/records", "Write records", operationContext.produceRecords),
+		newClusterOperation("records", "GET /topics/{topic}/records", "Read records", operationContext.readRecords),
+		newClusterOperation("group", "GET /groups/{group}", "Show the state and the offsets of a group", operationContext.describeGroup),
+		newClusterOperation("request", "POST /requests", "Send any request of Kafka's protocol", operationContext.sendKafkaRequest),
 
-		newClusterOperation("wait topic", "POST /wait/topic", "Wait until all nodes know a working leader for each partition", call.waitForTopic),
-		newClusterOperation("wait records", "POST /wait/records", "Wait until a topic has at least this many records, and return them", call.waitForRecords),
-		newClusterOperation("wait group-stable", "POST /wait/group-stable", "Wait until a group has finished its rebalance", call.waitForStableGroup),
-		newClusterOperation("wait group-end", "POST /wait/group-end", "Wait until a group has committed all records of a topic", call.waitForGroupAtEnd),
-		newClusterOperation("wait group-offset", "POST /wait/group-offset", "Wait until a group has committed this offset or a higher one", call.waitForGroupOffset),
-		newClusterOperation("wait transaction", "POST /wait/transaction", "Wait until a transaction is committed or aborted", call.waitForTransactionEnd),
-		newClusterOperation("wait fault", "POST /wait/fault", "Wait until this many requests have matched a fault", call.waitForFault),
-		newClusterOperation("wait leader", "POST /wait/leader", "Wait for the leader of a partition", call.waitForLeader),
-		newClusterOperation("wait controller", "POST /wait/controller", "Wait for the active controller", call.waitForController),
-		newClusterOperation("wait settled", "POST /wait/settled", "Wait until lost nodes have left the metadata and all others are in sync", call.waitUntilSettled),
+		newClusterOperation("wait topic", "POST /wait/topic", "Wait until all nodes know a working leader for each partition", operationContext.waitForTopic),
+		newClusterOperation("wait records", "POST /wait/records", "Wait until a topic has at least this many records, and return them", operationContext.waitForRecords),
+		newClusterOperation("wait group-stable", "POST /wait/group-stable", "Wait until a group has finished its rebalance", operationContext.waitForStableGroup),
+		newClusterOperation("wait group-end", "POST /wait/group-end", "Wait until a group has committed all records of a topic", operationContext.waitForGroupCaughtUp),
+		newClusterOperation("wait group-offset", "POST /wait/group-offset", "Wait until a group has committed this offset or a higher one", operationContext.waitForGroupOffset),
+		newClusterOperation("wait transaction", "POST /wait/transaction", "Wait until a transaction is committed or aborted", operationContext.waitForTransactionEnd),
+		newClusterOperation("wait fault", "POST /wait/fault", "Wait until this many requests have matched a fault", operationContext.waitForFaultMatches),
+		newClusterOperation("wait leader", "POST /wait/leader", "Wait for the leader of a partition", operationContext.waitForLeader),
+		newClusterOperation("wait controller", "POST /wait/controller", "Wait for the active controller", operationContext.waitForController),
+		newClusterOperation("wait settled", "POST /wait/settled", "Wait until lost nodes have left the metadata and all others are in sync", operationContext.waitUntilStable),
 
-		newClusterOperation("faults add", "POST /faults", "Disturb or observe requests of clients", call.addFault),
-		newClusterOperation("faults list", "GET /faults", "List the faults", call.listFaults),
-		newClusterOperation("faults describe", "GET /faults/{id}", "Show the requests that have matched a fault", call.describeFault),
-		newClusterOperation("faults decide", "POST /faults/{id}/requests/{number}", "Decide what happens to a held request", call.decideHeldRequest),
-		newClusterOperation("faults remove", "DELETE /faults/{id}", "Remove a fault", call.removeFault),
-		newClusterOperation("faults clear", "DELETE /faults", "Remove all faults", call.removeAllFaults),
+		newClusterOperation("faults add", "POST /faults", "Disturb or observe requests of clients", operationContext.addFault),
+		newClusterOperation("faults list", "GET /faults", "List the faults", operationContext.listFaults),
+		newClusterOperation("faults describe", "GET /faults/{id}", "Show the requests that have matched a fault", operationContext.describeFault),
+		newClusterOperation("faults decide", "POST /faults/{id}/requests/{number}", "Decide what happens to a held request", operationContext.decideHeldRequest),
+		newClusterOperation("faults remove", "DELETE /faults/{id}", "Remove a fault", operationContext.removeFault),
+		newClusterOperation("faults clear", "DELETE /faults", "Remove all faults", operationContext.removeAllFaults),
 
-		onNodes("crash", "Cut the power of nodes: they lose what was not fsynced", (*testcluster.Cluster).Crash),
-		onNodes("kill", "Stop nodes like kill -9: they keep what they have written", (*testcluster.Cluster).Kill),
-		onNodes("stop", "Shut nodes down like SIGTERM", (*testcluster.Cluster).Stop),
-		onNodes("restart", "Start nodes again with their data", (*testcluster.Cluster).Restart),
-		onNodes("pause", "Make nodes unresponsive; connections of clients stay open", (*testcluster.Cluster).Pause),
-		onNodes("resume", "End a pause", (*testcluster.Cluster).Resume),
-		newClusterOperation("cut", "POST /cut", "Break connections and refuse new ones", call.cutNetwork),
-		newClusterOperation("heal", "POST /heal", "End all cuts", call.healNetwork),
-		newClusterOperation("advance", "POST /advance", "Skip time: members, transactions, offsets and records expire", call.advanceTime),
-		newClusterOperation("emulate", "POST /emulate", "Offer only the API versions of an older Kafka until the next reset", call.emulateVersion),
+		newNodeLifecycleOperation("crash", "Cut the power of nodes: they lose what was not fsynced", (*testcluster.Cluster).Crash),
+		newNodeLifecycleOperation("kill", "Stop nodes like kill -9: they keep what they have written", (*testcluster.Cluster).Kill),
+		newNodeLifecycleOperation("stop", "Shut nodes down like SIGTERM", (*testcluster.Cluster).Stop),
+		newNodeLifecycleOperation("restart", "Start nodes again with their data", (*testcluster.Cluster).Restart),
+		newNodeLifecycleOperation("pause", "Make nodes unresponsive; connections of clients stay open", (*testcluster.Cluster).Pause),
+		newNodeLifecycleOperation("resume", "End a pause", (*testcluster.Cluster).Resume),
+		newClusterOperation("cut", "POST /cut", "Break connections and refuse new ones", operationContext.partitionNetwork),
+		newClusterOperation("heal", "POST /heal", "End all cuts", operationContext.healNetwork),
+		newClusterOperation("advance", "POST /advance", "Skip time: members, transactions, offsets and records expire", operationContext.advanceTime),
+		newClusterOperation("emulate", "POST /emulate", "Offer only the API versions of an older Kafka until the next reset", operationContext.limitAPIVersions),
 
-		newClusterOperation("snapshots save", "POST /snapshots", "Save the data of a cluster; replaces a snapshot with the same name", call.saveSnapshot),
-		newServerOperation("snapshots list", "GET /snapshots", "List the snapshots", call.listSnapshots),
-		newClusterOperation("snapshots restore", "POST /snapshots/{snapshot}/restore", "Reset a cluster to a snapshot", call.restoreSnapshot),
-		newServerOperation("snapshots fork", "POST /snapshots/{snapshot}/fork", "Serve a snapshot as another cluster on other ports", call.forkSnapshot),
-		newServerOperation("snapshots delete", "DELETE /snapshots/{snapshot}", "Delete a snapshot", call.deleteSnapshot),
-		newServerOperation("clusters start", "POST /clusters", "Start another cluster", call.startCluster),
-		newServerOperation("clusters list", "GET /clusters", "List the clusters", call.listClusters),
-		newServerOperation("clusters delete", "DELETE /clusters/{name}", "Stop a further cluster or a fork, and drop its data", call.deleteCluster),
+		newClusterOperation("snapshots save", "POST /snapshots", "Save the data of a cluster; replaces a snapshot with the same name", operationContext.saveSnapshot),
+		newServerOperation("snapshots list", "GET /snapshots", "List the snapshots", operationContext.listSnapshots),
+		newClusterOperation("snapshots restore", "POST /snapshots/{snapshot}/restore", "Reset a cluster to a snapshot", operationContext.restoreSnapshot),
+		newServerOperation("snapshots fork", "POST /snapshots/{snapshot}/fork", "Serve a snapshot as another cluster on other ports", operationContext.startClusterFromSnapshot),
+		newServerOperation("snapshots delete", "DELETE /snapshots/{snapshot}", "Delete a snapshot", operationContext.deleteSnapshot),
+		newServerOperation("clusters start", "POST /clusters", "Start another cluster", operationContext.startCluster),
+		newServerOperation("clusters list", "GET /clusters", "List the clusters", operationContext.listClusters),
+		newServerOperation("clusters delete", "DELETE /clusters/{name}", "Stop a further cluster or a fork, and drop its data", operationContext.deleteCluster),
 	}
 }
 
-// call is one running operation.
-type call struct {
+// operationContext is one running operation.
+type operationContext struct {
 	ctx     context.Context
 	server  *Server
-	cluster *servedCluster // The cluster that the request names, or the main cluster.
+	cluster *managedCluster // The cluster that the request names, or the main cluster.
 }
 
-// empty is the input or output of an operation that has no fields.
-type empty struct{}
+// emptyPayload is the input or output of an operation that has no fields.
+type emptyPayload struct{}
 
 // newServerOperation defines an operation that belongs to no cluster.
-func newServerOperation[In, Out any](command, route, summary string, handle func(call, In) (Out, error)) *Operation {
-	op := &Operation{Command: command, Summary: summary, Input: schema.For(reflect.TypeFor[In]()), output: schema.For(reflect.TypeFor[Out]())}
+func newServerOperation[In, Out any](command, route, summary string, handle func(operationContext, In) (Out, error)) *Operation {
+	op := &Operation{Command: command, Summary: summary, Input: schema.FromType(reflect.TypeFor[In]()), output: schema.FromType(reflect.TypeFor[Out]())}
 	op.Method, op.Path, _ = strings.Cut(route, " ")
 	op.run = func(ctx context.Context, s *Server, input map[string]any) (any, error) {
 		var in In
 		name, _ := input["cluster"].(string)
 		cluster, err := s.findCluster(cmp.Or(name, mainCluster))
-		if err := errors.Join(err, convertByJSON(input, &in)); err != nil {
+		if err := errors.Join(err, decodeJSONValueInto(input, &in)); err != nil {
 			return nil, err
 		}
-		return handle(call{ctx, s, cluster}, in)
+		return handle(operationContext{ctx, s, cluster}, in)
 	}
 	return op
 }
 
 // newClusterOperation defines an API operation that acts on one cluster. The query parameter "cluster"
 // selects that cluster.
-func newClusterOperation[In, Out any](command, route, summary string, handle func(call, In) (Out, error)) *Operation {
+func newClusterOperation[In, Out any](command, route, summary string, handle func(operationContext, In) (Out, error)) *Operation {
 	op := newServerOperation(command, route, summary, handle)
 	op.Input.Properties["cluster"] = &schema.Schema{Types: []string{"string"}, Default: mainCluster, Description: "The name of the cluster or fork."}
 	return op
 }
 
-type nodesInput struct {
+type nodeSelectionInput struct {
 	Nodes []int `json:"nodes,omitzero" doc:"The numbers of the nodes, from 1. Default: all nodes."`
 }
 
-// onNodes defines an operation that changes the state of nodes.
-func onNodes(command, summary string, change func(*testcluster.Cluster, ...int) error) *Operation {
-	return newClusterOperation(command, "POST /"+command, summary, func(c call, in nodesInput) (clusterState, error) {
+// newNodeLifecycleOperation defines an operation that changes the state of nodes.
+func newNodeLifecycleOperation(command, summary string, change func(*testcluster.Cluster, ...int) error) *Operation {
+	return newClusterOperation(command, "POST /"+command, summary, func(c operationContext, in nodeSelectionInput) (clusterState, error) {
 		return c.clusterStateResult(change(c.cluster.Cluster, in.Nodes...))
 	})
 }

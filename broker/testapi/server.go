@@ -56,7 +56,7 @@ type Config struct {
 type Server struct {
 	cfg      Config
 	listener net.Listener
-	main     *servedCluster
+	main     *managedCluster
 	// clientListener is the first listener of the main cluster. Additional clusters use the same host
 	// names for their listeners.
 	clientListener broker.ClientListener
@@ -65,7 +65,7 @@ type Server struct {
 		sync.Mutex
 
 		closed    bool
-		clusters  map[string]*servedCluster // A value is nil while the cluster starts.
+		clusters  map[string]*managedCluster // A value is nil while the cluster starts.
 		snapshots map[string]*testcluster.Snapshot
 	}
 }
@@ -90,8 +90,8 @@ func Start(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.listener.Close())
 	}
-	s.main = &servedCluster{Cluster: started, name: mainCluster}
-	s.mu.clusters, s.mu.snapshots = map[string]*servedCluster{mainCluster: s.main}, map[string]*testcluster.Snapshot{}
+	s.main = &managedCluster{Cluster: started, name: mainCluster}
+	s.mu.clusters, s.mu.snapshots = map[string]*managedCluster{mainCluster: s.main}, map[string]*testcluster.Snapshot{}
 	cfg.Broker.Logger.Warn("the test API is on; everybody who reaches it can read and delete all data",
 		slog.String("url", "http://"+s.Addr().String()+BasePath),
 		slog.String("data", cmp.Or(cluster.Dir, "only in memory; the data directory is not used")))

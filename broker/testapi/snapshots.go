@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/testcluster"
 )
 
-type snapshotInput struct {
+type snapshotNameInput struct {
 	Snapshot string `json:"snapshot"`
 }
 
@@ -21,37 +21,37 @@ func (s *Server) findSnapshot(name string) (*testcluster.Snapshot, error) {
 	return nil, testcluster.NotFoundError("there is no snapshot " + name)
 }
 
-func (c call) saveSnapshot(in nameInput) (empty, error) {
+func (c operationContext) saveSnapshot(in resourceNameInput) (emptyPayload, error) {
 	snapshot, err := c.cluster.Snapshot()
-	if err := errors.Join(err, in.checkUsableInPath()); err != nil {
-		return empty{}, err
+	if err := errors.Join(err, in.validateURLSafe()); err != nil {
+		return emptyPayload{}, err
 	}
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
 	if len(c.server.mu.snapshots) >= maxSnapshots && c.server.mu.snapshots[in.Name] == nil {
-		return empty{}, fmt.Errorf("there are %d snapshots; delete one first", maxSnapshots)
+		return emptyPayload{}, fmt.Errorf("there are %d snapshots; delete one first", maxSnapshots)
 	}
 	c.server.mu.snapshots[in.Name] = snapshot
-	return empty{}, nil
+	return emptyPayload{}, nil
 }
 
-func (c call) listSnapshots(empty) (nameList, error) {
+func (c operationContext) listSnapshots(emptyPayload) (nameList, error) {
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
-	return listNames(c.server.mu.snapshots), nil
+	return sortedNames(c.server.mu.snapshots), nil
 }
 
-func (c call) deleteSnapshot(in snapshotInput) (empty, error) {
+func (c operationContext) deleteSnapshot(in snapshotNameInput) (emptyPayload, error) {
 	if _, err := c.server.findSnapshot(in.Snapshot); err != nil {
-		return empty{}, err
+		return emptyPayload{}, err
 	}
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
 	delete(c.server.mu.snapshots, in.Snapshot)
-	return empty{}, nil
+	return emptyPayload{}, nil
 }
 
-func (c call) restoreSnapshot(in snapshotInput) (clusterState, error) {
+func (c operationContext) restoreSnapshot(in snapshotNameInput) (clusterState, error) {
 	snapshot, err := c.server.findSnapshot(in.Snapshot)
 	if err != nil {
 		return clusterState{}, err
@@ -59,17 +59,17 @@ func (c call) restoreSnapshot(in snapshotInput) (clusterState, error) {
 	return c.clusterStateResult(c.cluster.Restore(snapshot))
 }
 
-type forkInput struct {
-	snapshotInput
-	newClusterInput
+type startFromSnapshotInput struct {
+	snapshotNameInput
+	clusterNameAndAddressInput
 }
 
-func (c call) forkSnapshot(in forkInput) (clusterState, error) {
+func (c operationContext) startClusterFromSnapshot(in startFromSnapshotInput) (clusterState, error) {
 	snapshot, err := c.server.findSnapshot(in.Snapshot)
 	if err != nil {
 		return clusterState{}, err
 	}
-	return c.server.addCluster(in.nameInput, func(log *slog.Logger) (*testcluster.Cluster, error) {
-		return testcluster.Fork(snapshot, testcluster.ForkConfig{Port: in.Port, Advertise: in.Advertise, Logger: log})
+	return c.server.addCluster(in.resourceNameInput, func(log *slog.Logger) (*testcluster.Cluster, error) {
+		return testcluster.StartFromSnapshot(snapshot, testcluster.SnapshotStartConfig{Port: in.Port, Advertise: in.Advertise, Logger: log})
 	})
 }

@@ -31,11 +31,11 @@ type recordList struct {
 	Records []jsonRecord `json:"records"`
 }
 
-type encodingInput struct {
+type recordEncodingInput struct {
 	Encoding string `json:"encoding" default:"text" enum:"text,base64" doc:"How keys, values and header values are written. Bytes that are not UTF-8 need base64."`
 }
 
-func (e encodingInput) decodeRecords(in []jsonRecord) (out []testcluster.Record, err error) {
+func (e recordEncodingInput) decodeRecords(in []jsonRecord) (out []testcluster.Record, err error) {
 	decode := func(text *string) []byte {
 		if text == nil || err != nil {
 			return nil
@@ -62,7 +62,7 @@ func (e encodingInput) decodeRecords(in []jsonRecord) (out []testcluster.Record,
 	return out, nil
 }
 
-func (e encodingInput) encodeRecords(in []testcluster.Record) recordList {
+func (e recordEncodingInput) encodeRecords(in []testcluster.Record) recordList {
 	encode := func(data []byte) *string {
 		switch {
 		case data == nil:
@@ -82,12 +82,12 @@ func (e encodingInput) encodeRecords(in []testcluster.Record) recordList {
 	return recordList{out}
 }
 
-type topicInput struct {
+type topicNameInput struct {
 	Topic string `json:"topic"`
 }
 
-type newTopicInput struct {
-	encodingInput
+type createTopicInput struct {
+	recordEncodingInput
 	Name       string            `json:"name"`
 	Partitions int32             `json:"partitions,omitzero" min:"1" max:"10000" doc:"Default: num.partitions, which is 1."`
 	Replicas   int16             `json:"replicas,omitzero" min:"1" doc:"Default: one on each node, but at most 3."`
@@ -95,11 +95,11 @@ type newTopicInput struct {
 	Records    []jsonRecord      `json:"records,omitzero" doc:"The first records."`
 }
 
-func (in newTopicInput) toTopic() broker.Topic {
+func (in createTopicInput) toTopic() broker.Topic {
 	return broker.Topic{Name: in.Name, Partitions: cmp.Or(in.Partitions, -1), Replicas: in.Replicas, Configs: in.Configs}
 }
 
-func (c call) createTopic(in newTopicInput) (testcluster.TopicState, error) {
+func (c operationContext) createTopic(in createTopicInput) (testcluster.TopicState, error) {
 	if _, err := in.decodeRecords(in.Records); err != nil {
 		return testcluster.TopicState{}, err // Without the topic, the corrected request can succeed.
 	}
@@ -107,32 +107,32 @@ func (c call) createTopic(in newTopicInput) (testcluster.TopicState, error) {
 	if err != nil || len(in.Records) == 0 {
 		return state, err
 	}
-	if state, err = c.produceRecords(produceInput{topicInput{in.Name}, recordList{in.Records}, in.encodingInput}); err != nil {
+	if state, err = c.produceRecords(produceInput{topicNameInput{in.Name}, recordList{in.Records}, in.recordEncodingInput}); err != nil {
 		_ = c.cluster.DeleteTopic(c.ctx, in.Name) // The caller needs the first error.
 	}
 	return state, err
 }
 
-func (c call) listTopics(empty) (nameList, error) {
+func (c operationContext) listTopics(emptyPayload) (nameList, error) {
 	names, err := c.cluster.ListTopics(c.ctx)
 	return nameList{names}, err
 }
 
-func (c call) describeTopic(in topicInput) (testcluster.TopicState, error) {
+func (c operationContext) describeTopic(in topicNameInput) (testcluster.TopicState, error) {
 	return c.cluster.DescribeTopic(c.ctx, in.Topic)
 }
 
-func (c call) deleteTopic(in topicInput) (empty, error) {
-	return empty{}, c.cluster.DeleteTopic(c.ctx, in.Topic)
+func (c operationContext) deleteTopic(in topicNameInput) (emptyPayload, error) {
+	return emptyPayload{}, c.cluster.DeleteTopic(c.ctx, in.Topic)
 }
 
 type produceInput struct {
-	topicInput
+	topicNameInput
 	recordList
-	encodingInput
+	recordEncodingInput
 }
 
-func (c call) produceRecords(in produceInput) (testcluster.TopicState, error) {
+func (c operationContext) produceRecords(in produceInput) (testcluster.TopicState, error) {
 	records, err := in.decodeRecords(in.Records)
 	if err == nil {
 		err = c.cluster.Produce(c.ctx, in.Topic, records)
@@ -140,26 +140,26 @@ func (c call) produceRecords(in produceInput) (testcluster.TopicState, error) {
 	if err != nil {
 		return testcluster.TopicState{}, err
 	}
-	return c.describeTopic(in.topicInput)
+	return c.describeTopic(in.topicNameInput)
 }
 
-type readInput struct {
-	topicInput
-	encodingInput
+type readRecordsInput struct {
+	topicNameInput
+	recordEncodingInput
 	Partition  *int32 `json:"partition,omitzero" min:"0" doc:"Default: all partitions."`
 	FromOffset int64  `json:"fromOffset" default:"0" min:"0" doc:"The first offset in each partition."`
 	Isolation  string `json:"isolation" default:"read_uncommitted" enum:"read_uncommitted,read_committed" doc:"Like a consumer's isolation.level."`
 	Limit      int    `json:"limit" default:"100000" min:"1" max:"100000" doc:"The most records to return."`
 }
 
-func (in readInput) toQuery() testcluster.RecordQuery {
+func (in readRecordsInput) toQuery() testcluster.RecordQuery {
 	return testcluster.RecordQuery{
 		Topic: in.Topic, Partition: in.Partition, FromOffset: in.FromOffset, CommittedOnly: in.Isolation == "read_committed",
 		MaxRecords: in.Limit, MaxBytes: maxRecordsBytes,
 	}
 }
 
-func (c call) readRecords(in readInput) (recordList, error) {
+func (c operationContext) readRecords(in readRecordsInput) (recordList, error) {
 	records, err := c.cluster.ReadRecords(c.ctx, in.toQuery())
 	return in.encodeRecords(records), err
 }

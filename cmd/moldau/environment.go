@@ -28,7 +28,7 @@ func printEnvSettingsCommand() *cobra.Command {
 				fmt.Fprintln(cmd.ErrOrStderr(), "moldau:", w)
 			}
 			if f.writeConfig != "" {
-				return writeSettings(f.writeConfig, cfg.Settings)
+				return writePropertiesFile(f.writeConfig, cfg.Settings)
 			}
 			for name := range cfg.Settings {
 				// An unknown setting may be a password with a misspelled name.

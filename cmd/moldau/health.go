@@ -36,7 +36,7 @@ func healthCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if cfg.Settings, err = config.ResolveProviders(cfg.Settings); err != nil {
+			if cfg.Settings, err = config.ResolveProviderReferences(cfg.Settings); err != nil {
 				return err
 			}
 			name, addr, err := findHealthCheckListener(cfg.Settings)

@@ -24,7 +24,7 @@ func (f *serveFlags) newLogger(out io.Writer) (*slog.Logger, error) {
 	case "text":
 		return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level})), nil
 	case "json":
-		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: useStringMethod})), nil
+		return slog.New(slog.NewJSONHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: formatStringerAttr})), nil
 	case "kafka", "":
 		if f.rootLevel {
 			return slog.New(newContainerLogHandler(out, level)), nil
@@ -34,9 +34,9 @@ func (f *serveFlags) newLogger(out io.Writer) (*slog.Logger, error) {
 	return nil, &cli.UsageError{Err: fmt.Errorf("--log-format %s: use text, json or kafka", f.logFormat)}
 }
 
-// useStringMethod makes JSON logs show the same values as the other formats. Without it, a state would
+// formatStringerAttr makes JSON logs show the same values as the other formats. Without it, a state would
 // appear as a number, and a struct with all its fields.
-func useStringMethod(_ []string, a slog.Attr) slog.Attr {
+func formatStringerAttr(_ []string, a slog.Attr) slog.Attr {
 	if s, ok := a.Value.Any().(fmt.Stringer); ok && a.Value.Kind() != slog.KindTime {
 		return slog.String(a.Key, s.String())
 	}

@@ -102,7 +102,7 @@ func serve(ctx context.Context, f serveFlags) error {
 		cfg.Logger.Warn(w) //nolint:sloglint // Each warning is a whole sentence.
 	}
 	if f.writeConfig != "" {
-		if err := writeSettings(f.writeConfig, cfg.Settings); err != nil {
+		if err := writePropertiesFile(f.writeConfig, cfg.Settings); err != nil {
 			cfg.Logger.Warn("the settings were not written", slog.String("path", f.writeConfig), slog.Any("err", err))
 		}
 	}
@@ -151,7 +151,7 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 	var err error
 	switch {
 	case f.fromEnvironment:
-		err = f.loadEnvironment(&cfg)
+		err = f.loadContainerConfig(&cfg)
 	case f.configFile != "":
 		cfg.Settings, err = environment.ReadPropertiesFile(f.configFile)
 	case set["controller.quorum.voters"] != "" || set["controller.quorum.bootstrap.servers"] != "":
@@ -170,8 +170,8 @@ func (f *serveFlags) loadConfig() (broker.Config, error) {
 	return cfg, nil
 }
 
-// loadEnvironment fills cfg from the container's environment variables and mounted files.
-func (f *serveFlags) loadEnvironment(cfg *broker.Config) error {
+// loadContainerConfig fills cfg from the container's environment variables and mounted files.
+func (f *serveFlags) loadContainerConfig(cfg *broker.Config) error {
 	src, err := environment.ReadContainerConfig(f.configFile)
 	if err != nil {
 		return err
@@ -191,10 +191,10 @@ func (f *serveFlags) loadEnvironment(cfg *broker.Config) error {
 	return nil
 }
 
-// writeSettings writes a server.properties. It overwrites an existing file in place,
+// writePropertiesFile writes a server.properties. It overwrites an existing file in place,
 // because a container may run as a user who can write to the file but not to its
 // directory. Only the owner can read a new file, because it may contain passwords.
-func writeSettings(path string, settings map[string]string) error {
+func writePropertiesFile(path string, settings map[string]string) error {
 	return os.WriteFile(path, config.FormatProperties(settings), 0o600)
 }
 

@@ -61,10 +61,10 @@ func allClients(here string) []clientUnderTest {
 	kcat := installStep{"kcat", []string{"kcat", "-V"}, here}
 
 	python := func(name, module string) clientUnderTest {
-		return clientUnderTest{name, pinnedVersion(at("python/requirements.txt"), name+"=="), general, []installStep{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
+		return clientUnderTest{name, readPinnedVersion(at("python/requirements.txt"), name+"=="), general, []installStep{venv, pip}, []string{filepath.Join(work, "venv", "bin", "python"), at("python/run_" + module + ".py")}}
 	}
 	gone := func(name, module, program string, args ...string) clientUnderTest {
-		return clientUnderTest{name, pinnedVersion(at("go.mod"), module+" "), general, []installStep{golang}, append([]string{bin(program)}, args...)}
+		return clientUnderTest{name, readPinnedVersion(at("go.mod"), module+" "), general, []installStep{golang}, append([]string{bin(program)}, args...)}
 	}
 	java := func(name, folder, class, kind string) clientUnderTest {
 		jars := filepath.Join(work, "java-"+folder)
@@ -84,7 +84,7 @@ func allClients(here string) []clientUnderTest {
 		{"kcat", "from PATH", general, []installStep{golang, kcat}, []string{bin("kcat")}},
 		python("aiokafka", "aiokafka"),
 		python("kafka-python", "kafka_python"),
-		{"kafkajs", pinnedVersion(at("node/package.json"), `"kafkajs": "`), general, []installStep{npm}, []string{"node", at("node/run.js")}},
+		{"kafkajs", readPinnedVersion(at("node/package.json"), `"kafkajs": "`), general, []installStep{npm}, []string{"node", at("node/run.js")}},
 		gone("franz-go", "github.com/twmb/franz-go", "franzgo"),
 	}
 	for _, release := range []string{"1.0.0", "2.8.0", "4.0.0"} {
@@ -104,9 +104,9 @@ func allClients(here string) []clientUnderTest {
 	return list
 }
 
-// pinnedVersion reads a client's version from a dependency file. It finds the first line that
+// readPinnedVersion reads a client's version from a dependency file. It finds the first line that
 // starts with prefix and returns the rest of that line, or "?" if there is none.
-func pinnedVersion(file, prefix string) string {
+func readPinnedVersion(file, prefix string) string {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "?"
@@ -149,9 +149,9 @@ func (s installStep) execute(ctx context.Context) error {
 	return nil
 }
 
-// run runs a client's test scripts and returns their results. The client's other output goes
+// runTestScripts runs a client's test scripts and returns their results. The client's other output goes
 // to a file in the work directory.
-func (c clientUnderTest) run(ctx context.Context, bootstrap string, s commandLineFlags, work string) []script.Result {
+func (c clientUnderTest) runTestScripts(ctx context.Context, bootstrap string, s commandLineFlags, work string) []script.Result {
 	ctx, cancel := context.WithTimeout(ctx, allowance)
 	defer cancel()
 	args := append(append([]string{"-n", "5"}, c.command...), "--bootstrap", bootstrap, "--script", s.script)
@@ -168,7 +168,7 @@ func (c clientUnderTest) run(ctx context.Context, bootstrap string, s commandLin
 		cmd.Stderr = log
 	}
 	err := cmd.Run()
-	results, bad := readResults(&out)
+	results, bad := readScriptResults(&out)
 	if err == nil {
 		err = bad
 	}
@@ -181,8 +181,8 @@ func (c clientUnderTest) run(ctx context.Context, bootstrap string, s commandLin
 	return results
 }
 
-// readResults parses the test script results that a client's test program prints.
-func readResults(out io.Reader) ([]script.Result, error) {
+// readScriptResults parses the test script results that a client's test program prints.
+func readScriptResults(out io.Reader) ([]script.Result, error) {
 	var results []script.Result
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 1<<20)

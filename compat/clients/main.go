@@ -82,20 +82,20 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (red int, 
 
 	for _, name := range brokers {
 		begin := time.Now()
-		if err := runAgainstBroker(ctx, here, name, s, chosen, &report, progress); err != nil {
+		if err := runClientsAgainstBroker(ctx, here, name, s, chosen, &report, progress); err != nil {
 			return 0, err
 		}
 		report.Brokers[len(report.Brokers)-1].Seconds = time.Since(begin).Round(time.Second).Seconds()
 	}
-	if err := report.write(s.markdown, s.json); err != nil {
+	if err := report.writeFiles(s.markdown, s.json); err != nil {
 		return 0, err
 	}
 	_, err = io.WriteString(out, report.Markdown())
 	return report.CountUnexpectedFailures(), err
 }
 
-// runAgainstBroker runs all clients against one broker.
-func runAgainstBroker(ctx context.Context, here, name string, s commandLineFlags, chosen []clientUnderTest, report *Report, progress io.Writer) error {
+// runClientsAgainstBroker runs all clients against one broker.
+func runClientsAgainstBroker(ctx context.Context, here, name string, s commandLineFlags, chosen []clientUnderTest, report *Report, progress io.Writer) error {
 	b, err := startBroker(ctx, here, name)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func runAgainstBroker(ctx context.Context, here, name string, s commandLineFlags
 			continue
 		}
 		fmt.Fprintf(progress, "%s: %s %s\n", b.name, c.name, c.version)
-		results := c.run(ctx, b.bootstrap, s, filepath.Join(here, ".work"))
+		results := c.runTestScripts(ctx, b.bootstrap, s, filepath.Join(here, ".work"))
 		for _, r := range results {
 			if r.Error != "" {
 				fmt.Fprintf(progress, "    %s: %s\n", r.Script, r.Error)
@@ -155,9 +155,9 @@ func moduleDir() (string, error) {
 	return here, nil
 }
 
-// write writes the report to a Markdown file and a JSON file. It skips a file whose name is
+// writeFiles writes the report to a Markdown file and a JSON file. It skips a file whose name is
 // empty.
-func (r Report) write(markdown, list string) error {
+func (r Report) writeFiles(markdown, list string) error {
 	if markdown != "" {
 		if err := os.WriteFile(markdown, []byte(r.Markdown()), 0o644); err != nil {
 			return err

@@ -31,9 +31,9 @@ type ClientResults struct {
 	Results [][]script.Result `json:"results,omitempty"` // One list for each broker.
 }
 
-// scriptOutcome returns the label for a test script's result in the report table, such as "ok" or
+// scriptResultLabel returns the label for a test script's result in the report table, such as "ok" or
 // "did not run".
-func scriptOutcome(results []script.Result, name string) string {
+func scriptResultLabel(results []script.Result, name string) string {
 	i := slices.IndexFunc(results, func(r script.Result) bool { return r.Script == name })
 	switch {
 	case i < 0:
@@ -54,7 +54,7 @@ func (c ClientResults) formatScriptOutcomes(name string) string {
 	}
 	var words []string
 	for _, results := range c.Results {
-		words = append(words, scriptOutcome(results, name))
+		words = append(words, scriptResultLabel(results, name))
 	}
 	if all := slices.Compact(slices.Clone(words)); len(all) == 1 && all[0] == "–" {
 		return "–"
@@ -88,7 +88,7 @@ func (r Report) CountUnexpectedFailures() int {
 			continue
 		}
 		for _, name := range r.scriptNames(c.Kind) {
-			first, last := scriptOutcome(c.Results[0], name), scriptOutcome(c.Results[len(c.Results)-1], name)
+			first, last := scriptResultLabel(c.Results[0], name), scriptResultLabel(c.Results[len(c.Results)-1], name)
 			bad := first != "ok" && first != "–" && !(first == "did not run" && last == "did not run")
 			if bad && (len(c.Results) == 1 || first != last) {
 				red++

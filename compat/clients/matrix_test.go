@@ -63,12 +63,12 @@ func TestMarkdown(t *testing.T) {
 
 // TestRead takes lines of results and nothing else.
 func TestRead(t *testing.T) {
-	got, err := readResults(strings.NewReader(`{"script":"s","ok":true,"seconds":1}` + "\n\n" + `{"script":"t","error":"e"}`))
+	got, err := readScriptResults(strings.NewReader(`{"script":"s","ok":true,"seconds":1}` + "\n\n" + `{"script":"t","error":"e"}`))
 	if err != nil || len(got) != 2 || !got[0].OK || got[1].Error != "e" {
 		t.Errorf("read %v, %v", got, err)
 	}
 	for _, line := range []string{"panic: x", "{}"} {
-		if _, err := readResults(strings.NewReader(line)); err == nil {
+		if _, err := readScriptResults(strings.NewReader(line)); err == nil {
 			t.Errorf("%q was taken for a result", line)
 		}
 	}

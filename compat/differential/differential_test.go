@@ -13,7 +13,7 @@ import (
 // everything are all APIs that actions ask, at the versions that kmsg knows.
 func everything() apiVersionRanges {
 	all := apiVersionRanges{}
-	for _, a := range allWeightedGenerators() {
+	for _, a := range weightedRequestGenerators() {
 		all[a.api] = [2]int16{0, kmsg.RequestForKey(a.api.Int16()).MaxVersion()}
 	}
 	return all
@@ -24,7 +24,7 @@ func TestWorldsOfASeed(t *testing.T) {
 	script := func(seed uint64, world int) string {
 		v, lines := newBrokerState("p-", 1000), []string{}
 		for _, s := range (Fuzzer{Seed: seed, Steps: 40}).GenerateTestCase(world, everything()) {
-			lines = append(lines, s.apiVersionLabel()+v.normalise(s.buildRequest(v)).String())
+			lines = append(lines, s.formatAPIAndVersion()+v.normaliseMessage(s.buildRequest(v)).String())
 		}
 		return strings.Join(lines, "\n")
 	}
@@ -73,7 +73,7 @@ func TestNormalise(t *testing.T) {
 		v := newBrokerState(prefix, 1_000_000)
 		v.setProducer("p0", producer, 3)
 		v.setTopic("t0", [16]byte{topic}, 1)
-		v.symbolicName("member", member)
+		v.symbolicNameForValue("member", member)
 		return v
 	}
 	a, b := view("a-", 7, 1, "m-uuid-a"), view("b-", 4000, 2, "m-uuid-b")
@@ -154,7 +154,7 @@ func TestNormalise(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []string
-			for _, p := range compareMessageTrees(a.normalise(c.a), b.normalise(c.b)) {
+			for _, p := range compareMessageTrees(a.normaliseMessage(c.a), b.normaliseMessage(c.b)) {
 				got = append(got, p.path)
 			}
 			if diff := cmp.Diff(c.want, got); diff != "" {
@@ -227,9 +227,9 @@ func TestWhoIsNamedFirst(t *testing.T) {
 	}
 	reversed := told("z", "y", "x").(*kmsg.JoinGroupResponse)
 	slices.Reverse(reversed.Members)
-	here := newBrokerState("w.", 0).normalise(told("z", "y", "x")).String()
+	here := newBrokerState("w.", 0).normaliseMessage(told("z", "y", "x")).String()
 	for name, other := range map[string]kmsg.Response{"other ids": told("1", "2", "3"), "ids the other way round": told("x", "y", "z"), "another order": reversed} {
-		if there := newBrokerState("w.", 0).normalise(other).String(); there != here {
+		if there := newBrokerState("w.", 0).normaliseMessage(other).String(); there != here {
 			t.Errorf("%s:\n%s\n%s", name, here, there)
 		}
 	}

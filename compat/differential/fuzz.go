@@ -165,7 +165,7 @@ func (r *fuzzRun) runTestCase(ctx context.Context, n int) error {
 	}
 	d.Seed, d.World = r.Seed, n
 	steps = steps[:asked] // The steps after the difference are not needed.
-	if kafkaAgreesOnReplay(d, func() (*Difference, []TranscriptEntry, error) { return r.runSteps(ctx, steps, false) }) {
+	if matchesKafkaOnReplay(d, func() (*Difference, []TranscriptEntry, error) { return r.runSteps(ctx, steps, false) }) {
 		r.tally.KafkaVaried++
 		_, err := fmt.Fprintf(r.Out, "\nKafka agreed on replay:%s", d)
 		return err
@@ -212,12 +212,12 @@ func (d *Difference) String() string {
 	fmt.Fprintf(&b, "\n%s (seed %d, world %d)\n", d.groupingKey(), d.Seed, d.World)
 	fmt.Fprintf(&b, "  here:    %s\n  control: %s\n", truncateString(d.near[0].String(), 400), truncateString(d.near[1].String(), 400))
 	for i, l := range d.Lines {
-		fmt.Fprintf(&b, "  %2d. %s\n", l.Number, truncateLongText(l.Request))
+		fmt.Fprintf(&b, "  %2d. %s\n", l.Number, truncateForReport(l.Request))
 		switch {
 		case i == d.line:
-			fmt.Fprintf(&b, "      here:    %s\n      control: %s\n", truncateLongText(d.HereAnswer), truncateLongText(d.ThereAnswer))
+			fmt.Fprintf(&b, "      here:    %s\n      control: %s\n", truncateForReport(d.HereAnswer), truncateForReport(d.ThereAnswer))
 		case l.Answered:
-			fmt.Fprintf(&b, "      → %s\n", truncateLongText(l.Answer))
+			fmt.Fprintf(&b, "      → %s\n", truncateForReport(l.Answer))
 		default:
 			fmt.Fprintln(&b, "      → waits")
 		}
@@ -225,7 +225,7 @@ func (d *Difference) String() string {
 	return b.String()
 }
 
-func truncateLongText(s string) string { return truncateString(s, 3000) }
+func truncateForReport(s string) string { return truncateString(s, 3000) }
 
 func truncateString(s string, n int) string {
 	if len(s) <= n {

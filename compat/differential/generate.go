@@ -31,25 +31,25 @@ type requestGenerator struct {
 	joined  map[string]bool  // Members that have joined.
 }
 
-// weightedGenerator is an action that adds a few random requests to a test case. Its weight determines
+// weightedRequestGenerator is an action that adds a few random requests to a test case. Its weight determines
 // how often the generator chooses it.
-type weightedGenerator struct {
+type weightedRequestGenerator struct {
 	api    kmsg.Key // The API that the action tests.
 	weight int
 	draw   func(g *requestGenerator)
 }
 
-// allWeightedGenerators returns all actions that the request generator can choose from.
-func allWeightedGenerators() []weightedGenerator {
+// weightedRequestGenerators returns all actions that the request generator can choose from.
+func weightedRequestGenerators() []weightedRequestGenerator {
 	return slices.Concat(topicActions, configActions, dataActions, transactionActions, groupActions, consumerActions, offsetActions, otherActions)
 }
 
 // GenerateTestCase generates the requests of the random test case with the given index.
 func (f Fuzzer) GenerateTestCase(world int, offered apiVersionRanges) []RequestStep {
 	g := &requestGenerator{Rand: f.newRand(world), offered: offered, made: map[string]int32{}, began: map[string]bool{}, joined: map[string]bool{}}
-	var all []weightedGenerator
+	var all []weightedRequestGenerator
 	total := 0
-	for _, a := range allWeightedGenerators() {
+	for _, a := range weightedRequestGenerators() {
 		_, ok := offered[a.api]
 		if ok && (len(f.APIs) == 0 || slices.Contains(f.APIs, a.api.Name())) {
 			all, total = append(all, a), total+a.weight
@@ -68,8 +68,8 @@ func (f Fuzzer) GenerateTestCase(world int, offered apiVersionRanges) []RequestS
 	return g.steps
 }
 
-// randomVersion picks a random version of an API, with a bias towards the newest.
-func (g *requestGenerator) randomVersion(api kmsg.Key) int16 {
+// randomAPIVersion picks a random version of an API, with a bias towards the newest.
+func (g *requestGenerator) randomAPIVersion(api kmsg.Key) int16 {
 	lo, hi := g.offered[api][0], g.offered[api][1]
 	if api == kmsg.Produce {
 		lo = max(lo, 3) // Kafka advertises lower versions but does not support them.
@@ -83,10 +83,10 @@ func (g *requestGenerator) randomVersion(api kmsg.Key) int16 {
 // appendRequestStep adds a request with a random API version to the test case. The build callback
 // creates the request, and the learn callback records state from the response.
 func (g *requestGenerator) appendRequestStep(api kmsg.Key, build func(v *brokerState, version int16) kmsg.Request, learn func(*brokerState, kmsg.Response)) {
-	g.appendRequestStepWithVersion(api, g.randomVersion(api), build, learn)
+	g.appendRequestStepAtVersion(api, g.randomAPIVersion(api), build, learn)
 }
 
-func (g *requestGenerator) appendRequestStepWithVersion(api kmsg.Key, version int16, build func(v *brokerState, version int16) kmsg.Request, learn func(*brokerState, kmsg.Response)) {
+func (g *requestGenerator) appendRequestStepAtVersion(api kmsg.Key, version int16, build func(v *brokerState, version int16) kmsg.Request, learn func(*brokerState, kmsg.Response)) {
 	if _, ok := g.offered[api]; !ok {
 		return
 	}
@@ -121,8 +121,8 @@ func randomList[V any](g *requestGenerator, n int, draw func() V) []V {
 	return all
 }
 
-// unique removes duplicates.
-func unique[V comparable](all []V) []V {
+// removeDuplicates removes duplicates.
+func removeDuplicates[V comparable](all []V) []V {
 	var left []V
 	for _, v := range all {
 		if !slices.Contains(left, v) {
@@ -153,7 +153,7 @@ func (g *requestGenerator) randomTopic() string {
 }
 
 func (g *requestGenerator) randomTopics(n int) []string {
-	return unique(randomList(g, n, g.randomTopic))
+	return removeDuplicates(randomList(g, n, g.randomTopic))
 }
 
 // randomPartition picks a random partition of a topic. Occasionally the partition does not exist.
@@ -168,7 +168,7 @@ func (g *requestGenerator) randomPartition(topic string) int32 {
 }
 
 func (g *requestGenerator) randomPartitions(topic string) []int32 {
-	return unique(randomList(g, 2, func() int32 { return g.randomPartition(topic) }))
+	return removeDuplicates(randomList(g, 2, func() int32 { return g.randomPartition(topic) }))
 }
 
 // randomOffByOneDelta usually returns 0, and occasionally 1 or -1 to inject an off-by-one error.
@@ -188,8 +188,8 @@ func (g *requestGenerator) randomOffset() int64 {
 	return g.Int64N(12)
 }
 
-// randomlyNullString returns either a pointer to s or nil, at random.
-func (g *requestGenerator) randomlyNullString(s string) *string {
+// randomNullableString returns either a pointer to s or nil, at random.
+func (g *requestGenerator) randomNullableString(s string) *string {
 	if g.oneInNChance(2) {
 		return nil
 	}

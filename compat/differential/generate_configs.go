@@ -4,19 +4,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var configActions = []weightedGenerator{
+var configActions = []weightedRequestGenerator{
 	{kmsg.DescribeConfigs, 3, (*requestGenerator).generateDescribeConfigs},
 	{kmsg.AlterConfigs, 1, (*requestGenerator).generateAlterConfigs},
 	{kmsg.IncrementalAlterConfigs, 3, (*requestGenerator).generateIncrementalAlterConfigs},
 }
 
-// topicConfigSamples is a topic configuration key with examples of valid and invalid values.
-type topicConfigSamples struct {
+// topicConfigTestValues is a topic configuration key with examples of valid and invalid values.
+type topicConfigTestValues struct {
 	name      string
 	good, bad []string
 }
 
-var settings = []topicConfigSamples{
+var settings = []topicConfigTestValues{
 	{"cleanup.policy", []string{"delete", "compact", "compact,delete", "delete"}, []string{"none of them", "delete;compact"}},
 	{"retention.ms", []string{"-1", "172800000", "604800000"}, []string{"-2", "long", "1.5"}},
 	{"retention.bytes", []string{"-1", "1000000"}, []string{"x"}},
@@ -83,7 +83,7 @@ func (g *requestGenerator) generateDescribeConfigs() {
 		var a asked
 		a.kind, a.name = g.randomConfigResource()
 		if !g.oneInNChance(3) {
-			a.names = unique(randomList(g, 4, func() string { n, _ := g.randomConfigEntry(g.oneInNChance(10)); return n }))
+			a.names = removeDuplicates(randomList(g, 4, func() string { n, _ := g.randomConfigEntry(g.oneInNChance(10)); return n }))
 		}
 		return a
 	})

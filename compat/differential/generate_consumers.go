@@ -6,19 +6,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var consumerActions = []weightedGenerator{
+var consumerActions = []weightedRequestGenerator{
 	{kmsg.ConsumerGroupHeartbeat, 12, (*requestGenerator).generateConsumerGroupHeartbeat},
 	{kmsg.ConsumerGroupDescribe, 4, (*requestGenerator).generateConsumerGroupDescribe},
 }
 
 func (g *requestGenerator) generateConsumerGroupHeartbeat() {
-	group, name := g.randomGroup(consumerNames), pickRandom(g, memberNames[:2]...)
+	group, name := g.randomGroupID(consumerNames), pickRandom(g, memberNames[:2]...)
 	key := group + "/" + name
 	join := !g.joined[key] || g.oneInNChance(8)
 	leave := !join && g.oneInNChance(6)
 	g.joined[key] = !leave
 	off := g.randomOffByOneDelta()
-	topics := unique(randomList(g, 2, func() string { return pickRandom(g, topicNames...) }))
+	topics := removeDuplicates(randomList(g, 2, func() string { return pickRandom(g, topicNames...) }))
 	subscribe, own := join || g.oneInNChance(4), g.oneInNChance(2)
 	var assignor *string
 	if g.oneInNChance(12) {
@@ -78,20 +78,20 @@ func (g *requestGenerator) generateConsumerGroupHeartbeat() {
 				m.owned = append(m.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
 			}
 			slices.SortFunc(m.owned, func(a, b kmsg.ConsumerGroupHeartbeatRequestTopic) int {
-				return slices.Compare([]byte(v.topicIDSymbol(a.TopicID)), []byte(v.topicIDSymbol(b.TopicID)))
+				return slices.Compare([]byte(v.symbolicTopicID(a.TopicID)), []byte(v.symbolicTopicID(b.TopicID)))
 			})
 		}
 		v.members[key] = m
 	})
 }
 
-// topicIDSymbol returns the symbolic name of a topic ID.
-func (v *brokerState) topicIDSymbol(id [16]byte) string {
-	return v.symbolicName("topic", string(id[:]))
+// symbolicTopicID returns the symbolic name of a topic ID.
+func (v *brokerState) symbolicTopicID(id [16]byte) string {
+	return v.symbolicNameForValue("topic", string(id[:]))
 }
 
 func (g *requestGenerator) generateConsumerGroupDescribe() {
-	names := unique(randomList(g, 2, func() string { return g.randomGroup(consumerNames) }))
+	names := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(consumerNames) }))
 	operations := g.oneInNChance(5)
 	g.appendRequestStep(kmsg.ConsumerGroupDescribe, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()

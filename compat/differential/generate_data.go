@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var dataActions = []weightedGenerator{
+var dataActions = []weightedRequestGenerator{
 	{kmsg.Produce, 10, (*requestGenerator).generateNonIdempotentProduce},
 	{kmsg.Produce, 8, (*requestGenerator).generateIdempotentProduce},
 	{kmsg.Fetch, 8, (*requestGenerator).generateFetch},
@@ -34,7 +34,7 @@ func (g *requestGenerator) randomTopicPartition() topicPartition {
 
 // randomTopicPartitions picks up to n distinct random partitions.
 func (g *requestGenerator) randomTopicPartitions(n int) []topicPartition {
-	return unique(randomList(g, n, g.randomTopicPartition))
+	return removeDuplicates(randomList(g, n, g.randomTopicPartition))
 }
 
 // randomBatch generates a random record batch, which is usually valid.
@@ -83,13 +83,13 @@ func (g *requestGenerator) generateIdempotentProduce() {
 		b.epoch = pickRandom(g, int16(-1), 1)
 	}
 	place := g.randomTopicPartition()
-	g.generateProduce(-1, nil, []topicPartition{place}, []batchSpec{b}, advanceSequenceOnSuccess(b, place))
+	g.generateProduce(-1, nil, []topicPartition{place}, []batchSpec{b}, newAdvanceSequenceCallback(b, place))
 }
 
-// advanceSequenceOnSuccess returns a response callback that advances the producer's next sequence number if
+// newAdvanceSequenceCallback returns a response callback that advances the producer's next sequence number if
 // the batch was appended. It returns nil for a batch with a deliberately wrong sequence or
 // epoch.
-func advanceSequenceOnSuccess(b batchSpec, place topicPartition) func(*brokerState, kmsg.Response) {
+func newAdvanceSequenceCallback(b batchSpec, place topicPartition) func(*brokerState, kmsg.Response) {
 	if b.sequence != 0 || b.epoch != 0 {
 		return nil
 	}
@@ -154,7 +154,7 @@ func distinctTopics(places []topicPartition) []string {
 	for _, p := range places {
 		names = append(names, p.topic)
 	}
-	return unique(names)
+	return removeDuplicates(names)
 }
 
 // partitionsOfTopic returns the partitions of one topic.
@@ -254,8 +254,8 @@ func (g *requestGenerator) generateFetchWithSession() {
 		forget = g.randomFetchPartitions()
 	}
 	isolation, last := int8(g.IntN(2)), g.oneInNChance(12)
-	version := max(7, g.randomVersion(kmsg.Fetch))
-	g.appendRequestStepWithVersion(kmsg.Fetch, version, func(v *brokerState, version int16) kmsg.Request {
+	version := max(7, g.randomAPIVersion(kmsg.Fetch))
+	g.appendRequestStepAtVersion(kmsg.Fetch, version, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFetchRequest()
 		req.ReplicaID, req.MaxBytes, req.IsolationLevel = -1, 50<<20, isolation
 		s := v.sessions[name]

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var groupActions = []weightedGenerator{
+var groupActions = []weightedRequestGenerator{
 	{kmsg.JoinGroup, 6, (*requestGenerator).generateRandomJoinGroup},
 	{kmsg.JoinGroup, 4, (*requestGenerator).generateRebalance},
 	{kmsg.SyncGroup, 4, (*requestGenerator).generateRandomSyncGroup},
@@ -17,8 +17,8 @@ var groupActions = []weightedGenerator{
 	{kmsg.DeleteGroups, 2, (*requestGenerator).generateDeleteGroups},
 }
 
-// randomGroup picks a random group name, usually from the given list.
-func (g *requestGenerator) randomGroup(usual []string) string {
+// randomGroupID picks a random group name, usually from the given list.
+func (g *requestGenerator) randomGroupID(usual []string) string {
 	switch {
 	case g.oneInNChance(40):
 		return "!"
@@ -51,7 +51,7 @@ func staticInstanceID(v *brokerState, member string, static bool) *string {
 }
 
 func (g *requestGenerator) generateRandomJoinGroup() {
-	g.generateJoinGroup(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.oneInNChance(12))
+	g.generateJoinGroup(g.randomGroupID(classicNames), pickRandom(g, memberNames...), g.oneInNChance(12))
 }
 
 // generateJoinGroup adds the JoinGroup requests for one member to the test case. A member without an ID
@@ -68,7 +68,7 @@ func (g *requestGenerator) generateJoinGroup(group, name string, static bool) {
 	if g.oneInNChance(15) {
 		kind = pickRandom(g, "connect", "")
 	}
-	topics := unique(randomList(g, 2, func() string { return pickRandom(g, topicNames...) }))
+	topics := removeDuplicates(randomList(g, 2, func() string { return pickRandom(g, topicNames...) }))
 	junk, session, stranger := g.oneInNChance(20), int32(60000), g.oneInNChance(20)
 	if g.oneInNChance(25) {
 		session = pickRandom(g, int32(1), 0, 10_000_000, -1)
@@ -116,12 +116,12 @@ func (g *requestGenerator) generateJoinGroup(group, name string, static bool) {
 		times = 2
 	}
 	g.joined[group+"/"+name] = true
-	version := g.randomVersion(kmsg.JoinGroup)
+	version := g.randomAPIVersion(kmsg.JoinGroup)
 	if version < 4 || static {
 		times = 1
 	}
 	for range times {
-		g.appendRequestStepWithVersion(kmsg.JoinGroup, version, build, learn)
+		g.appendRequestStepAtVersion(kmsg.JoinGroup, version, build, learn)
 	}
 }
 
@@ -142,7 +142,7 @@ func (g *requestGenerator) generateRebalance() {
 }
 
 func (g *requestGenerator) generateRandomSyncGroup() {
-	g.generateSyncGroup(g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOneDelta())
+	g.generateSyncGroup(g.randomGroupID(classicNames), pickRandom(g, memberNames...), g.randomOffByOneDelta())
 }
 
 func (g *requestGenerator) generateSyncGroup(group, name string, off int32) {
@@ -184,7 +184,7 @@ func (v *brokerState) symbolicMemberName(id string) string {
 }
 
 func (g *requestGenerator) generateHeartbeat() {
-	group, name, off, static := g.randomGroup(classicNames), pickRandom(g, memberNames...), g.randomOffByOneDelta(), g.oneInNChance(12)
+	group, name, off, static := g.randomGroupID(classicNames), pickRandom(g, memberNames...), g.randomOffByOneDelta(), g.oneInNChance(12)
 	g.appendRequestStep(kmsg.Heartbeat, func(v *brokerState, version int16) kmsg.Request {
 		m := v.memberByName(group, name)
 		req := kmsg.NewPtrHeartbeatRequest()
@@ -197,8 +197,8 @@ func (g *requestGenerator) generateHeartbeat() {
 }
 
 func (g *requestGenerator) generateLeaveGroup() {
-	group, static := g.randomGroup(classicNames), g.oneInNChance(6)
-	names := unique(randomList(g, 2, func() string { return pickRandom(g, memberNames...) }))
+	group, static := g.randomGroupID(classicNames), g.oneInNChance(6)
+	names := removeDuplicates(randomList(g, 2, func() string { return pickRandom(g, memberNames...) }))
 	for _, n := range names {
 		delete(g.joined, group+"/"+n)
 	}
@@ -232,7 +232,7 @@ func (g *requestGenerator) generateLeaveGroup() {
 }
 
 func (g *requestGenerator) generateDescribeGroups() {
-	names := unique(randomList(g, 2, func() string { return g.randomGroup(classicNames) }))
+	names := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(classicNames) }))
 	operations := g.oneInNChance(5)
 	g.appendRequestStep(kmsg.DescribeGroups, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeGroupsRequest()
@@ -267,7 +267,7 @@ func (g *requestGenerator) generateListGroups() {
 }
 
 func (g *requestGenerator) generateDeleteGroups() {
-	names := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
+	names := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(groupNames) }))
 	g.appendRequestStep(kmsg.DeleteGroups, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		for _, n := range names {

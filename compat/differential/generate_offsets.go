@@ -6,14 +6,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var offsetActions = []weightedGenerator{
+var offsetActions = []weightedRequestGenerator{
 	{kmsg.OffsetCommit, 6, (*requestGenerator).generateOffsetCommit},
 	{kmsg.OffsetFetch, 6, (*requestGenerator).generateOffsetFetch},
 	{kmsg.OffsetDelete, 2, (*requestGenerator).generateOffsetDelete},
 }
 
 func (g *requestGenerator) generateOffsetCommit() {
-	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(3)
+	group, places := g.randomGroupID(groupNames), g.randomTopicPartitions(3)
 	as, off, offset := "", g.randomOffByOneDelta(), g.Int64N(30)
 	if g.oneInNChance(2) {
 		as = pickRandom(g, memberNames...)
@@ -21,7 +21,7 @@ func (g *requestGenerator) generateOffsetCommit() {
 	if g.oneInNChance(20) {
 		offset = -1
 	}
-	metadata := g.randomlyNullString("said")
+	metadata := g.randomNullableString("said")
 	if g.oneInNChance(15) {
 		long := strings.Repeat("m", 5000)
 		metadata = &long
@@ -56,7 +56,7 @@ func (g *requestGenerator) generateOffsetCommit() {
 }
 
 func (g *requestGenerator) generateOffsetFetch() {
-	groups := unique(randomList(g, 2, func() string { return g.randomGroup(groupNames) }))
+	groups := removeDuplicates(randomList(g, 2, func() string { return g.randomGroupID(groupNames) }))
 	places, all, stable := g.randomTopicPartitions(3), g.oneInNChance(4), g.oneInNChance(2)
 	as, off := "", g.randomOffByOneDelta()
 	if g.oneInNChance(5) {
@@ -104,7 +104,7 @@ func (g *requestGenerator) generateOffsetFetch() {
 }
 
 func (g *requestGenerator) generateOffsetDelete() {
-	group, places := g.randomGroup(groupNames), g.randomTopicPartitions(2)
+	group, places := g.randomGroupID(groupNames), g.randomTopicPartitions(2)
 	g.appendRequestStep(kmsg.OffsetDelete, func(v *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = v.resolveSymbolicName(group)

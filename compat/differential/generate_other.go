@@ -4,18 +4,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var otherActions = []weightedGenerator{
-	{kmsg.FindCoordinator, 2, (*requestGenerator).addFindCoordinatorRequest},
-	{kmsg.DescribeCluster, 1, (*requestGenerator).addDescribeClusterRequest},
-	{kmsg.DescribeACLs, 1, (*requestGenerator).addDescribeACLsRequest},
+var otherActions = []weightedRequestGenerator{
+	{kmsg.FindCoordinator, 2, (*requestGenerator).generateFindCoordinator},
+	{kmsg.DescribeCluster, 1, (*requestGenerator).generateDescribeCluster},
+	{kmsg.DescribeACLs, 1, (*requestGenerator).generateDescribeACLs},
 }
 
-func (g *requestGenerator) addFindCoordinatorRequest() {
+func (g *requestGenerator) generateFindCoordinator() {
 	kind := pickRandom(g, int8(0), 0, 1, 1)
 	if g.oneInNChance(15) {
 		kind = pickRandom(g, int8(3), -1)
 	}
-	names := unique(randomList(g, 2, func() string { return pickRandom(g, "g0", "x0", "c0", "!") }))
+	names := removeDuplicates(randomList(g, 2, func() string { return pickRandom(g, "g0", "x0", "c0", "!") }))
 	g.appendRequestStep(kmsg.FindCoordinator, func(v *brokerState, version int16) kmsg.Request {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorType = kind
@@ -32,7 +32,7 @@ func (g *requestGenerator) addFindCoordinatorRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addDescribeClusterRequest() {
+func (g *requestGenerator) generateDescribeCluster() {
 	operations, endpoint, fenced := g.oneInNChance(3), int8(1), g.oneInNChance(3)
 	if g.oneInNChance(8) {
 		endpoint = pickRandom(g, int8(0), 2, 9)
@@ -50,7 +50,7 @@ func (g *requestGenerator) addDescribeClusterRequest() {
 	}, nil)
 }
 
-func (g *requestGenerator) addDescribeACLsRequest() {
+func (g *requestGenerator) generateDescribeACLs() {
 	kind, pattern := pickRandom(g, kmsg.ACLResourceTypeAny, kmsg.ACLResourceTypeTopic), pickRandom(g, kmsg.ACLResourcePatternTypeAny, kmsg.ACLResourcePatternTypeLiteral)
 	g.appendRequestStep(kmsg.DescribeACLs, func(_ *brokerState, _ int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeACLsRequest()

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var topicActions = []weightedGenerator{
+var topicActions = []weightedRequestGenerator{
 	{kmsg.CreateTopics, 5, (*requestGenerator).generateRandomCreateTopics},
 	{kmsg.DeleteTopics, 3, (*requestGenerator).generateDeleteTopics},
 	{kmsg.CreatePartitions, 3, (*requestGenerator).generateCreatePartitions},

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var transactionActions = []weightedGenerator{
+var transactionActions = []weightedRequestGenerator{
 	{kmsg.EndTxn, 8, (*requestGenerator).generateTransaction},
 	{kmsg.InitProducerID, 3, (*requestGenerator).generateRandomInitProducerID},
 	{kmsg.AddPartitionsToTxn, 2, (*requestGenerator).generateRandomAddPartitionsToTxn},
@@ -68,7 +68,7 @@ func (g *requestGenerator) generateTransactionalProduce(name string, place topic
 	if g.oneInNChance(20) {
 		txn = nil
 	}
-	g.generateProduce(-1, txn, []topicPartition{place}, []batchSpec{b}, advanceSequenceOnSuccess(b, place))
+	g.generateProduce(-1, txn, []topicPartition{place}, []batchSpec{b}, newAdvanceSequenceCallback(b, place))
 }
 
 // generateInitProducerID adds an InitProducerId request to the test case. Sometimes the request includes
@@ -214,7 +214,7 @@ func (g *requestGenerator) generateRandomEndTxn() {
 
 func (g *requestGenerator) generateEndTxn(name string, commit bool, off int16) {
 	again := g.oneInNChance(10)
-	version := g.randomVersion(kmsg.EndTxn)
+	version := g.randomAPIVersion(kmsg.EndTxn)
 	build := func(v *brokerState, _ int16) kmsg.Request {
 		p := v.producerByName(name)
 		req := kmsg.NewPtrEndTxnRequest()
@@ -226,14 +226,14 @@ func (g *requestGenerator) generateEndTxn(name string, commit bool, off int16) {
 			v.setProducer(name, r.ProducerID, r.ProducerEpoch)
 		}
 	}
-	g.appendRequestStepWithVersion(kmsg.EndTxn, version, build, learn)
+	g.appendRequestStepAtVersion(kmsg.EndTxn, version, build, learn)
 	if again {
-		g.appendRequestStepWithVersion(kmsg.EndTxn, version, build, learn)
+		g.appendRequestStepAtVersion(kmsg.EndTxn, version, build, learn)
 	}
 }
 
 func (g *requestGenerator) generateDescribeTransactions() {
-	names := unique(randomList(g, 2, func() string { return pickRandom(g, "x0", "x1", "x0", "x9") }))
+	names := removeDuplicates(randomList(g, 2, func() string { return pickRandom(g, "x0", "x1", "x0", "x9") }))
 	if g.oneInNChance(15) {
 		names = append(names, "!")
 	}

@@ -60,12 +60,12 @@ var known = []KnownDifference{
 		is: func(d *Difference) bool {
 			count := countAssignedPartitions
 			if strings.Contains(d.Path, ".TargetAssignment") { // Ignore current assignments, which may differ for other reasons.
-				count = countTargetPartitions
+				count = countTargetAssignmentPartitions
 			}
 			here, there := count(d.answers[0]), count(d.answers[1])
 			// Both brokers must have assigned partitions. For a heartbeat in a group with several members,
 			// one broker is enough, because there may be fewer partitions than members.
-			given := here > 0 && there > 0 || here+there > 0 && d.API == kmsg.ConsumerGroupHeartbeat && len(d.joinedMembers()) > 1
+			given := here > 0 && there > 0 || here+there > 0 && d.API == kmsg.ConsumerGroupHeartbeat && len(d.joinedGroupMembers()) > 1
 			// In a KIP-848 consumer group, a member that uses the classic protocol receives its assignment
 			// in the SyncGroup response.
 			assigned := d.API != kmsg.SyncGroup || d.usesServerSideAssignment()
@@ -79,7 +79,7 @@ var known = []KnownDifference{
 		is: func(d *Difference) bool {
 			here, _ := strconv.Atoi(d.Here)
 			there, _ := strconv.Atoi(d.There)
-			return strings.HasSuffix(d.Path, "Epoch") && 0 < here && here < there && d.membersPreferred("range") && d.membersPreferred("uniform")
+			return strings.HasSuffix(d.Path, "Epoch") && 0 < here && here < there && d.wasAssignorRequested("range") && d.wasAssignorRequested("uniform")
 		},
 		ends: true,
 	},
@@ -88,7 +88,7 @@ var known = []KnownDifference{
 		Reference: deviations + "next-group-leader", // ClassicGroup.remove takes the first key of a HashMap.
 		is: func(d *Difference) bool {
 			return d.API == kmsg.JoinGroup && d.Path == ".LeaderID" && strings.HasPrefix(d.Here, "member-") && strings.HasPrefix(d.There, "member-") &&
-				slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+				slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 					return strings.HasPrefix(d.Lines[i].Request, "LeaveGroup") && !strings.Contains(d.Lines[i].Answer, "ErrorCode:")
 				})
 		},
@@ -113,7 +113,7 @@ var known = []KnownDifference{
 		Reference: deviations + "failed-upgrade", // Kafka's GroupMetadataManager.convertToConsumerGroup responds to waiting members even if the conversion then fails.
 		is: func(d *Difference) bool {
 			return isBlockingAPI(d.API) && d.Here == "no answer yet" && strings.Contains(d.There, "ErrorCode:REBALANCE_IN_PROGRESS") &&
-				slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+				slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 					l := d.Lines[i]
 					return i > d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "ErrorCode:GROUP_ID_NOT_FOUND")
 				})
@@ -124,7 +124,7 @@ var known = []KnownDifference{
 		Name:      "a JoinGroup that names a protocol twice",
 		Reference: "ClassicGroup.supportedProtocols counts the protocol twice, so no protocol is common to all members: UNKNOWN_SERVER_ERROR or no response, and INCONSISTENT_GROUP_PROTOCOL for members that join later",
 		is: func(d *Difference) bool {
-			return slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+			return slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 				l, failed := d.Lines[i], !d.Lines[i].Answered
 				if i == d.line {
 					failed = d.There == "no answer yet" || d.There == "UNKNOWN_SERVER_ERROR"
@@ -201,9 +201,9 @@ var divergedFetch = regexp.MustCompile(`^Fetch v1[2-9] `)
 // groupOf extracts the group ID from a formatted request.
 var groupOf = regexp.MustCompile(`\bGroup:("[^"]*")`)
 
-// requestIndexesForGroup returns the indexes in d.Lines of all requests for the consumer group in which the
+// transcriptIndexesForGroup returns the indexes in d.Lines of all requests for the consumer group in which the
 // difference occurred.
-func (d *Difference) requestIndexesForGroup() (lines []int) {
+func (d *Difference) transcriptIndexesForGroup() (lines []int) {
 	about := d.Lines[d.line].Request + d.near[0].String() + d.near[1].String()
 	for i, l := range d.Lines {
 		if m := groupOf.FindStringSubmatch(l.Request); m != nil && strings.Contains(about, m[1]) {
@@ -216,11 +216,11 @@ func (d *Difference) requestIndexesForGroup() (lines []int) {
 // memberOf matches the member id in a response to a heartbeat.
 var memberOf = regexp.MustCompile(`\bMemberID:("[^"]*"|\S+)`)
 
-// joinedMembers returns the group members that sent a successful heartbeat. If the group was
+// joinedGroupMembers returns the group members that sent a successful heartbeat. If the group was
 // converted from a classic group, the classic members are included.
-func (d *Difference) joinedMembers() map[string]bool {
+func (d *Difference) joinedGroupMembers() map[string]bool {
 	members := map[string]bool{}
-	for _, i := range d.requestIndexesForGroup() {
+	for _, i := range d.transcriptIndexesForGroup() {
 		l := d.Lines[i]
 		m := memberOf.FindStringSubmatch(l.Answer)
 		if i == d.line {
@@ -237,15 +237,15 @@ func (d *Difference) joinedMembers() map[string]bool {
 // usesServerSideAssignment reports whether the coordinator assigns the partitions of the group, because a
 // member has joined with the consumer protocol.
 func (d *Difference) usesServerSideAssignment() bool {
-	return slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+	return slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return i < d.line && strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") && strings.Contains(l.Answer, "MemberEpoch:") && !strings.Contains(l.Answer, "ErrorCode:")
 	})
 }
 
-// membersPreferred reports whether an earlier, successful heartbeat to the group has named the assignor.
-func (d *Difference) membersPreferred(assignor string) bool {
-	return slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+// wasAssignorRequested reports whether an earlier, successful heartbeat to the group has named the assignor.
+func (d *Difference) wasAssignorRequested(assignor string) bool {
+	return slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		return i < d.line && strings.Contains(l.Request, "ServerAssignor:"+strconv.Quote(assignor)) && !strings.Contains(l.Answer, "ErrorCode:")
 	})
@@ -255,7 +255,7 @@ func (d *Difference) membersPreferred(assignor string) bool {
 // responses differ.
 func memberHasLeftGroup(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
-	return who != nil && slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+	return who != nil && slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		leaves := func(m []string) bool { return strings.TrimRight(m[1], "}]") == who[1] }
 		return i > d.line && strings.HasPrefix(l.Request, "LeaveGroup") && !strings.Contains(l.Answer, "ErrorCode:") &&
@@ -267,7 +267,7 @@ func memberHasLeftGroup(d *Difference) bool {
 // the group as a dynamic member (without an instance ID).
 func wasDynamicMember(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
-	return who != nil && slices.ContainsFunc(d.requestIndexesForGroup(), func(i int) bool {
+	return who != nil && slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
 		m := memberOf.FindStringSubmatch(l.Request)
 		joins := strings.HasPrefix(l.Request, "ConsumerGroupHeartbeat") || strings.HasPrefix(l.Request, "JoinGroup")
@@ -303,9 +303,9 @@ func countAssignedPartitions(resp kmsg.Response) (n int) {
 	return n
 }
 
-// countTargetPartitions counts the partitions in the target assignments of a ConsumerGroupDescribe
+// countTargetAssignmentPartitions counts the partitions in the target assignments of a ConsumerGroupDescribe
 // response.
-func countTargetPartitions(resp kmsg.Response) (n int) {
+func countTargetAssignmentPartitions(resp kmsg.Response) (n int) {
 	if r, ok := resp.(*kmsg.ConsumerGroupDescribeResponse); ok {
 		for _, g := range r.Groups {
 			for _, m := range g.Members {

@@ -255,7 +255,7 @@ func TestStableBelowTheStart(t *testing.T) {
 	fetched := func(stable, start int64) messageTreeNode {
 		p := kmsg.NewFetchResponseTopicPartition()
 		p.LastStableOffset, p.LogStartOffset = stable, start
-		return *newBrokerState("w.", 0).normalise(&p)
+		return *newBrokerState("w.", 0).normaliseMessage(&p)
 	}
 	for name, c := range map[string]struct {
 		here, there messageTreeNode

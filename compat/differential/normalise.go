@@ -80,9 +80,9 @@ var unordered = map[string]string{
 	"FetchResponseTopicPartitionAbortedTransaction": "clients sort them",
 }
 
-// normalise converts a request or response to a tree that can be compared between brokers. It
+// normaliseMessage converts a request or response to a tree that can be compared between brokers. It
 // replaces broker-generated values, such as IDs, with symbolic names.
-func (v *brokerState) normalise(m any) *messageTreeNode {
+func (v *brokerState) normaliseMessage(m any) *messageTreeNode {
 	if f, ok := m.(*kmsg.FetchResponse); ok {
 		m = mergeFetchTopicEntries(f)
 	}
@@ -120,7 +120,7 @@ func (v *brokerState) normaliseValue(x reflect.Value, owner, field string) *mess
 		if x.Type().Elem().Kind() == reflect.Uint8 {
 			return v.normaliseBytes(x, field)
 		}
-		return v.normaliseElements(x, owner, field)
+		return v.normaliseListElements(x, owner, field)
 	case reflect.Array:
 		return v.normaliseUUID(x)
 	case reflect.String:
@@ -152,13 +152,13 @@ func (v *brokerState) normaliseStruct(x reflect.Value) *messageTreeNode {
 	return n
 }
 
-func (v *brokerState) normaliseElements(x reflect.Value, owner, field string) *messageTreeNode {
+func (v *brokerState) normaliseListElements(x reflect.Value, owner, field string) *messageTreeNode {
 	n := &messageTreeNode{list: true, zero: x.IsNil()}
 	if _, filtered := v.belongsToOtherTestCase(reflect.Zero(x.Type().Elem())); x.IsNil() && !filtered {
 		n.text = "null"
 	}
 	anyOrder := unordered[x.Type().Elem().Name()] != "" || unordered[owner+"."+field] != ""
-	for _, i := range v.normalisationOrder(x, field, anyOrder) {
+	for _, i := range v.listNormalisationOrder(x, field, anyOrder) {
 		if foreign, _ := v.belongsToOtherTestCase(x.Index(i)); foreign {
 			continue
 		}
@@ -170,11 +170,11 @@ func (v *brokerState) normaliseElements(x reflect.Value, owner, field string) *m
 	return n
 }
 
-// normalisationOrder returns the order in which to normalise the elements of a list.
+// listNormalisationOrder returns the order in which to normalise the elements of a list.
 // Broker-generated values, such as IDs, are numbered as they first appear, and both brokers must
 // get the same numbers. So if Kafka does not define the list's order, the elements are sorted by
 // the fields that the broker does not generate.
-func (v *brokerState) normalisationOrder(x reflect.Value, field string, anyOrder bool) []int {
+func (v *brokerState) listNormalisationOrder(x reflect.Value, field string, anyOrder bool) []int {
 	all := make([]int, x.Len())
 	said := make([]string, x.Len())
 	for i := range all {
@@ -246,7 +246,7 @@ func (v *brokerState) normaliseUUID(x reflect.Value) *messageTreeNode {
 	if [16]byte(b) == strangerTopic {
 		return &messageTreeNode{text: "unknown-id"}
 	}
-	return &messageTreeNode{text: v.symbolicName("topic", string(b))}
+	return &messageTreeNode{text: v.symbolicNameForValue("topic", string(b))}
 }
 
 // normaliseString replaces broker-specific strings, such as IDs and error messages, with
@@ -259,7 +259,7 @@ func (v *brokerState) normaliseString(s, field string) *messageTreeNode {
 		return &messageTreeNode{text: "said", zero: s == ""}
 	case "MemberID", "LeaderID":
 		if name := strings.TrimPrefix(s, v.prefix); s != "" && name != "nobody" && !slices.Contains(memberNames, name) {
-			return &messageTreeNode{text: v.symbolicName("member", s)}
+			return &messageTreeNode{text: v.symbolicNameForValue("member", s)}
 		}
 	}
 	return &messageTreeNode{text: strconv.Quote(strings.ReplaceAll(s, v.prefix, "")), zero: s == ""}
@@ -275,7 +275,7 @@ func (v *brokerState) normaliseNumber(i int64, _, field string) *messageTreeNode
 	case field == "CoordinatorEpoch" && i >= 0: // The epoch depends on the number of broker restarts.
 		n.text, n.zero = "an epoch", false
 	case field == "SessionID" && i != 0 && i != strangerSession:
-		n.text = v.symbolicName("session", n.text)
+		n.text = v.symbolicNameForValue("session", n.text)
 	case (field == "ProducerID" || field == "ProducerIDs" || field == "ProducerIDFilters") && i >= 0:
 		n.text, n.zero = v.symbolicProducerName(i), false
 	case (strings.Contains(field, "Timestamp") || field == "LogAppendTime") && i >= v.base && i < 1<<62:
@@ -357,8 +357,8 @@ func (n *messageTreeNode) writeFields(b *strings.Builder) {
 	b.WriteByte('}')
 }
 
-// valueDifference describes a field that differs between two normalised responses.
-type valueDifference struct {
+// fieldDifference describes a field that differs between two normalised responses.
+type fieldDifference struct {
 	path        string             // Path of the field, without list indexes.
 	here, there string             // The field's value on the broker under test and on Kafka.
 	near        [2]messageTreeNode // The struct that contains the differing field, in each response.
@@ -366,22 +366,22 @@ type valueDifference struct {
 
 // isExtraErrorMessage reports whether the broker under test returned an error message where
 // Kafka returned null. This difference is allowed.
-func (p valueDifference) isExtraErrorMessage() bool {
+func (p fieldDifference) isExtraErrorMessage() bool {
 	code := p.near[0].fieldText("ErrorCode")
 	return strings.HasSuffix(p.path, ".ErrorMessage") && p.there == "null" && code != "" && code != "0"
 }
 
 // compareMessageTrees returns the differences between two normalised responses.
-func compareMessageTrees(a, b *messageTreeNode) []valueDifference {
-	var found []valueDifference
+func compareMessageTrees(a, b *messageTreeNode) []fieldDifference {
+	var found []fieldDifference
 	collectDifferences(a, b, "", [2]*messageTreeNode{a, b}, &found)
 	return found
 }
 
-func collectDifferences(a, b *messageTreeNode, path string, near [2]*messageTreeNode, found *[]valueDifference) {
+func collectDifferences(a, b *messageTreeNode, path string, near [2]*messageTreeNode, found *[]fieldDifference) {
 	switch {
 	case a.list != b.list, len(a.names) != len(b.names), (a.text == "null") != (b.text == "null"), len(a.inside) != len(b.inside):
-		*found = append(*found, valueDifference{path, a.String(), b.String(), [2]messageTreeNode{*near[0], *near[1]}})
+		*found = append(*found, fieldDifference{path, a.String(), b.String(), [2]messageTreeNode{*near[0], *near[1]}})
 	case a.list:
 		for i := range a.inside {
 			collectDifferences(a.inside[i], b.inside[i], path+"[]", near, found)
@@ -391,7 +391,7 @@ func collectDifferences(a, b *messageTreeNode, path string, near [2]*messageTree
 			collectDifferences(a.inside[i], b.inside[i], path+"."+a.names[i], [2]*messageTreeNode{a, b}, found)
 		}
 	case a.text != b.text:
-		*found = append(*found, valueDifference{path, a.text, b.text, [2]messageTreeNode{*near[0], *near[1]}})
+		*found = append(*found, fieldDifference{path, a.text, b.text, [2]messageTreeNode{*near[0], *near[1]}})
 	}
 }
 

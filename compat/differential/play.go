@@ -84,9 +84,9 @@ func newTestCaseRun(here, there, prefix string, base int64, reread time.Duration
 	}
 }
 
-// onBothBrokers calls the given function concurrently for both brokers and waits for both calls to
+// runOnBothBrokers calls the given function concurrently for both brokers and waits for both calls to
 // return.
-func (w *testCaseRun) onBothBrokers(do func(i int, s *brokerClient)) {
+func (w *testCaseRun) runOnBothBrokers(do func(i int, s *brokerClient)) {
 	var wg sync.WaitGroup
 	for i, s := range w.sides {
 		wg.Go(func() { do(i, s) })
@@ -114,21 +114,23 @@ func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Diffe
 
 func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, error) {
 	var got [2]requestResult
-	w.onBothBrokers(func(i int, side *brokerClient) { got[i] = side.sendWithRetries(ctx, s) })
+	w.runOnBothBrokers(func(i int, side *brokerClient) { got[i] = side.sendWithRetries(ctx, s) })
 	if got[0].late != nil && got[1].late != nil {
-		w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.apiVersionLabel() + got[0].request.String()})
+		w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.formatAPIAndVersion() + got[0].request.String()})
 		w.waiting = append(w.waiting, pendingRequest{step: s, line: len(w.lines) - 1, sent: [2]kmsg.Request{got[0].sent, got[1].sent}, late: [2]chan requestResult{got[0].late, got[1].late}})
 		return nil, ctx.Err()
 	}
-	w.onBothBrokers(func(i int, _ *brokerClient) { got[i] = got[i].wait(ctx, otherLimit) })
-	w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.apiVersionLabel() + got[0].request.String()})
+	w.runOnBothBrokers(func(i int, _ *brokerClient) { got[i] = got[i].awaitPendingResponse(ctx, otherLimit) })
+	w.lines = append(w.lines, TranscriptEntry{Number: s.Number, Request: s.formatAPIAndVersion() + got[0].request.String()})
 	d := w.compareResponses(s, got, len(w.lines)-1, !s.Reads)
 	until := time.Now().Add(w.reread)
 	for d != nil && s.Reads && time.Now().Before(until) {
 		if err := sleepContext(ctx, rereadEvery); err != nil {
 			return nil, err
 		}
-		w.onBothBrokers(func(i int, side *brokerClient) { got[i] = side.sendWithRetries(ctx, s).wait(ctx, otherLimit) })
+		w.runOnBothBrokers(func(i int, side *brokerClient) {
+			got[i] = side.sendWithRetries(ctx, s).awaitPendingResponse(ctx, otherLimit)
+		})
 		d = w.compareResponses(s, got, len(w.lines)-1, false)
 	}
 	if ctx.Err() != nil {
@@ -140,7 +142,7 @@ func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, 
 	if d != nil {
 		return d, nil
 	}
-	w.onBothBrokers(func(i int, side *brokerClient) { side.awaitChangesVisible(ctx, got[i]) })
+	w.runOnBothBrokers(func(i int, side *brokerClient) { side.waitUntilChangesVisible(ctx, got[i]) })
 	return nil, ctx.Err()
 }
 
@@ -188,7 +190,7 @@ func (w *testCaseRun) compareDelayedResponses(ctx context.Context) (*Difference,
 			continue
 		}
 		var got [2]requestResult
-		w.onBothBrokers(func(i int, _ *brokerClient) {
+		w.runOnBothBrokers(func(i int, _ *brokerClient) {
 			got[i] = p.awaitResponse(ctx, i)
 			got[i].sent = p.sent[i]
 		})
@@ -221,7 +223,7 @@ func (p *pendingRequest) awaitResponse(ctx context.Context, i int) requestResult
 	if p.got[i] != nil {
 		return *p.got[i]
 	}
-	return requestResult{late: p.late[i]}.wait(ctx, otherLimit)
+	return requestResult{late: p.late[i]}.awaitPendingResponse(ctx, otherLimit)
 }
 
 // recordAndNormaliseResponse updates the tracked broker state from a response, and returns the response normalised
@@ -238,7 +240,7 @@ func (s *brokerClient) recordAndNormaliseResponse(step RequestStep, a requestRes
 	if step.learn != nil {
 		step.learn(s.view, a.response)
 	}
-	return s.view.normalise(a.response)
+	return s.view.normaliseMessage(a.response)
 }
 
 // isBlockingAPI reports whether the broker may delay its response to this API while it waits for
@@ -250,7 +252,7 @@ func (s *brokerClient) sendWithRetries(ctx context.Context, step RequestStep) re
 	until := time.Now().Add(retryLimit)
 	for {
 		a := s.sendOnce(ctx, step)
-		if a.late != nil || a.err != nil || !passing.MatchString(s.view.normalise(a.response).String()) || time.Now().After(until) {
+		if a.late != nil || a.err != nil || !passing.MatchString(s.view.normaliseMessage(a.response).String()) || time.Now().After(until) {
 			return a
 		}
 		if sleepContext(ctx, retryEvery) != nil {
@@ -262,7 +264,7 @@ func (s *brokerClient) sendWithRetries(ctx context.Context, step RequestStep) re
 func (s *brokerClient) sendOnce(ctx context.Context, step RequestStep) requestResult {
 	req := step.buildRequest(s.view)
 	a := s.roundTrip(ctx, req, isBlockingAPI(step.API))
-	a.sent, a.request = req, s.view.normalise(req)
+	a.sent, a.request = req, s.view.normaliseMessage(req)
 	return a
 }
 
@@ -286,15 +288,15 @@ func (s *brokerClient) roundTrip(ctx context.Context, req kmsg.Request, mayBlock
 	if mayBlock {
 		limit = blockAfter
 	}
-	a := requestResult{late: done}.wait(ctx, limit)
+	a := requestResult{late: done}.awaitPendingResponse(ctx, limit)
 	if a.late != nil || a.err != nil {
 		s.conn = nil
 	}
 	return a
 }
 
-// wait waits up to limit for a response that is still pending.
-func (a requestResult) wait(ctx context.Context, limit time.Duration) requestResult {
+// awaitPendingResponse waits up to limit for a response that is still pending.
+func (a requestResult) awaitPendingResponse(ctx context.Context, limit time.Duration) requestResult {
 	if a.late == nil {
 		return a
 	}
@@ -330,4 +332,6 @@ func sleepContext(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (s RequestStep) apiVersionLabel() string { return fmt.Sprintf("%s v%d ", s.API.Name(), s.Version) }
+func (s RequestStep) formatAPIAndVersion() string {
+	return fmt.Sprintf("%s v%d ", s.API.Name(), s.Version)
+}

@@ -201,12 +201,12 @@ func (v *brokerState) normaliseBatch(in []byte) *messageTreeNode {
 	rb.CRC, rb.Length, rb.Records = 0, 0, nil
 	n := v.normaliseStruct(reflect.ValueOf(rb))
 	n.names = append(n.names, "Checksum", "Holds")
-	n.inside = append(n.inside, &messageTreeNode{text: sum, zero: sum == "good"}, &messageTreeNode{text: abbreviateWithChecksum(fmt.Sprintf("%q", body))})
+	n.inside = append(n.inside, &messageTreeNode{text: sum, zero: sum == "good"}, &messageTreeNode{text: abbreviateLongText(fmt.Sprintf("%q", body))})
 	return n
 }
 
-// abbreviateWithChecksum replaces the middle of a long text by its length and checksum.
-func abbreviateWithChecksum(s string) string {
+// abbreviateLongText replaces the middle of a long text by its length and checksum.
+func abbreviateLongText(s string) string {
 	if len(s) <= 160 {
 		return s
 	}

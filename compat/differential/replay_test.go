@@ -20,7 +20,7 @@ func TestReplayExplainsOnlyChangesOfKafka(t *testing.T) {
 		"the replays fail":                {hereAnswer: "a", err: context.DeadlineExceeded},
 	} {
 		replays := 0
-		got := kafkaAgreesOnReplay(first, func() (again *Difference, _ []TranscriptEntry, _ error) {
+		got := matchesKafkaOnReplay(first, func() (again *Difference, _ []TranscriptEntry, _ error) {
 			if replays++; replays <= c.differingReplays {
 				again = first
 			}

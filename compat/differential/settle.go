@@ -17,14 +17,14 @@ const (
 	anything = -1
 )
 
-// awaitChangesVisible waits until a change that the broker has acknowledged is visible to later
+// waitUntilChangesVisible waits until a change that the broker has acknowledged is visible to later
 // requests. This is needed because Kafka responds before all of its components have applied
 // the change.
-func (s *brokerClient) awaitChangesVisible(ctx context.Context, a requestResult) {
+func (s *brokerClient) waitUntilChangesVisible(ctx context.Context, a requestResult) {
 	if a.err != nil || a.late != nil {
 		return
 	}
-	for name, partitions := range s.changedTopics(a) {
+	for name, partitions := range s.partitionCountsAfterRequest(a) {
 		s.pollUntil(ctx, func() bool { return s.allPartitionsAvailable(ctx, name, partitions) })
 	}
 	switch resp := a.response.(type) {
@@ -51,9 +51,9 @@ func (s *brokerClient) pollUntil(ctx context.Context, done func() bool) {
 	}
 }
 
-// changedTopics returns the new partition count of each topic that a request changed, keyed by
+// partitionCountsAfterRequest returns the new partition count of each topic that a request changed, keyed by
 // the topic's full name, including the prefix of this test run.
-func (s *brokerClient) changedTopics(a requestResult) map[string]int32 {
+func (s *brokerClient) partitionCountsAfterRequest(a requestResult) map[string]int32 {
 	all := map[string]int32{}
 	switch resp := a.response.(type) {
 	case *kmsg.CreateTopicsResponse:
@@ -138,7 +138,7 @@ func (s *brokerClient) isTransactionCompleting(ctx context.Context, id string) b
 
 // cleanUp deletes the resources that the test case created, on a best-effort basis.
 func (w *testCaseRun) cleanUp(ctx context.Context) {
-	w.onBothBrokers(func(_ int, s *brokerClient) {
+	w.runOnBothBrokers(func(_ int, s *brokerClient) {
 		s.conn = nil // The connection ends with the context of the test case.
 		for _, key := range slices.Sorted(maps.Keys(s.view.members)) {
 			group, name, _ := strings.Cut(key, "/")

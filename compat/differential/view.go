@@ -16,7 +16,7 @@ type brokerState struct {
 	topics    map[string]topicState
 	producers map[string]producerIDAndEpoch
 	members   map[string]groupMemberState  // By group and member, such as "g0/m1".
-	peeks     bool                         // If true, symbolicName does not register new values (see normalisationOrder).
+	peeks     bool                         // If true, symbolicNameForValue does not register new values (see listNormalisationOrder).
 	sessions  map[string]fetchSessionState // Fetch sessions.
 	symbols   map[string]map[string]string
 }
@@ -93,7 +93,7 @@ func (v *brokerState) setProducer(name string, id int64, epoch int16) {
 	if id < 0 {
 		return
 	}
-	v.symbolicName("producer", strconv.FormatInt(id, 10))
+	v.symbolicNameForValue("producer", strconv.FormatInt(id, 10))
 	if p, ok := v.producers[name]; ok && p.id == id && p.epoch == epoch {
 		return
 	}
@@ -129,9 +129,9 @@ func (v *brokerState) symbolTable(class string) map[string]string {
 	return v.symbols[class]
 }
 
-// symbolicName returns the symbolic name of a broker-generated value, such as "producer-1" for a
+// symbolicNameForValue returns the symbolic name of a broker-generated value, such as "producer-1" for a
 // producer ID. Values of the same class are numbered in order of first appearance.
-func (v *brokerState) symbolicName(class, value string) string {
+func (v *brokerState) symbolicNameForValue(class, value string) string {
 	known := v.symbolTable(class)
 	if _, ok := known[value]; !ok && v.peeks {
 		return class + "-?"

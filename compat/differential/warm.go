@@ -31,18 +31,18 @@ func (s *brokerClient) waitForCoordinators(ctx context.Context) error {
 		}
 		for _, req := range requests {
 			for until := time.Now().Add(time.Minute); ; {
-				a := s.roundTrip(ctx, req, false).wait(ctx, time.Minute)
+				a := s.roundTrip(ctx, req, false).awaitPendingResponse(ctx, time.Minute)
 				if a.late != nil {
 					return fmt.Errorf("no response to %s within a minute", kmsg.NameForKey(req.Key()))
 				}
 				if a.err != nil {
 					return a.err
 				}
-				if !passing.MatchString(s.view.normalise(a.response).String()) {
+				if !passing.MatchString(s.view.normaliseMessage(a.response).String()) {
 					break
 				}
 				if time.Now().After(until) {
-					return fmt.Errorf("the coordinators do not serve: %s", s.view.normalise(a.response))
+					return fmt.Errorf("the coordinators do not serve: %s", s.view.normaliseMessage(a.response))
 				}
 				if err := sleepContext(ctx, retryEvery); err != nil {
 					return err

@@ -24,9 +24,9 @@ func main() {
 	excluded := flag.Bool("excluded", false, "only what the control is said to fail ran, on the control: nothing of it may pass")
 	leftOut := flag.String("left-out", "", "a test of tests.allow that was not run on purpose")
 	flag.Parse()
-	rules := checkResults
+	rules := findUnexpectedResults
 	if *excluded {
-		rules = checkExcludedTests
+		rules = checkExcludedTestsFailOnKafka
 	}
 	if err := run(os.Stdin, os.Stdout, *all, *leftOut, rules); err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", *suite, err)
@@ -34,7 +34,7 @@ func main() {
 	}
 }
 
-func run(stream io.Reader, out io.Writer, all bool, leftOut string, judge testResultsCheckFunc) error {
+func run(stream io.Reader, out io.Writer, all bool, leftOut string, judge checkResultsFunc) error {
 	allow, err := readTestList("tests.allow")
 	if err != nil {
 		return err
@@ -118,13 +118,13 @@ func readTestResults(stream io.Reader) (map[string]testResult, error) {
 	return results, in.Err()
 }
 
-// testResultsCheckFunc is a function that checks test results and returns a message for each violation.
-type testResultsCheckFunc func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
+// checkResultsFunc is a function that checks test results and returns a message for each violation.
+type checkResultsFunc func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
 
-// checkExcludedTests checks the results of a run against Apache Kafka. Some tests are excluded
+// checkExcludedTestsFailOnKafka checks the results of a run against Apache Kafka. Some tests are excluded
 // because they also fail on Kafka (reason "control"). It reports each such test that passed or did
 // not run.
-func checkExcludedTests(results map[string]testResult, _, excluded map[string]string, _ bool) []string {
+func checkExcludedTestsFailOnKafka(results map[string]testResult, _, excluded map[string]string, _ bool) []string {
 	var wrong []string
 	for name, reason := range excluded {
 		if reason != "control" {
@@ -140,10 +140,10 @@ func checkExcludedTests(results map[string]testResult, _, excluded map[string]st
 	return wrong
 }
 
-// checkResults returns a message for each test that failed, was skipped without being in
+// findUnexpectedResults returns a message for each test that failed, was skipped without being in
 // tests.excluded, or is in tests.allow but did not run. The parameter "all" means that the broker
 // has every feature, so skipping an excluded test can be an error too.
-func checkResults(results map[string]testResult, allow, excluded map[string]string, all bool) []string {
+func findUnexpectedResults(results map[string]testResult, allow, excluded map[string]string, all bool) []string {
 	var wrong []string
 	for name, r := range results {
 		_, listed := excluded[name]
@@ -152,7 +152,7 @@ func checkResults(results map[string]testResult, allow, excluded map[string]stri
 			wrong = append(wrong, fmt.Sprintf("%s: %s", name, r.action))
 		case r.action == "skip" && !listed:
 			wrong = append(wrong, name+": skipped without a reason in tests.excluded")
-		case r.action == "skip" && all && isRequiredToRun(name, excluded):
+		case r.action == "skip" && all && isRequiredWithAllFeatures(name, excluded):
 			wrong = append(wrong, name+": skipped by a broker that has every feature")
 		}
 	}
@@ -165,7 +165,7 @@ func checkResults(results map[string]testResult, allow, excluded map[string]stri
 	}
 	if all {
 		for name := range excluded {
-			if _, ok := results[name]; !ok && isRequiredToRun(name, excluded) {
+			if _, ok := results[name]; !ok && isRequiredWithAllFeatures(name, excluded) {
 				wrong = append(wrong, name+": did not run")
 			}
 		}
@@ -174,10 +174,10 @@ func checkResults(results map[string]testResult, allow, excluded map[string]stri
 	return wrong
 }
 
-// isRequiredToRun reports whether a test on the exclusion list must still run when the broker
+// isRequiredWithAllFeatures reports whether a test on the exclusion list must still run when the broker
 // supports every feature. It returns false for subtests, because the test suite may skip them
 // regardless of the broker's features.
-func isRequiredToRun(name string, excluded map[string]string) bool {
+func isRequiredWithAllFeatures(name string, excluded map[string]string) bool {
 	return !strings.Contains(name, "/") && !slices.Contains([]string{"sasl", "control"}, excluded[name])
 }
 

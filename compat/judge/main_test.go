@@ -38,7 +38,7 @@ func TestJudge(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := checkResults(results, allow, excluded, tc.all); !slices.Equal(got, tc.want) {
+			if got := findUnexpectedResults(results, allow, excluded, tc.all); !slices.Equal(got, tc.want) {
 				t.Errorf("wrong %q, want %q", got, tc.want)
 			}
 		})
@@ -58,7 +58,7 @@ func TestJudgeExcluded(t *testing.T) {
 		"one did not run": {map[string]testResult{"TestB/part": {action: "fail"}}, []string{"TestA: did not run"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := checkExcludedTests(tc.results, nil, excluded, false); !slices.Equal(got, tc.want) {
+			if got := checkExcludedTestsFailOnKafka(tc.results, nil, excluded, false); !slices.Equal(got, tc.want) {
 				t.Errorf("wrong %q, want %q", got, tc.want)
 			}
 		})

@@ -39,8 +39,8 @@ func (a *apiVersionCoverage) recordResponse(key, version int16, err error) {
 // thousands.
 const mostVersions = 256
 
-// resultsInRange returns the recorded results for versions lo through hi of an API.
-func (a *apiVersionCoverage) resultsInRange(key, lo, hi int16) []APIVersionResult {
+// resultsForVersionRange returns the recorded results for versions lo through hi of an API.
+func (a *apiVersionCoverage) resultsForVersionRange(key, lo, hi int16) []APIVersionResult {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var all []APIVersionResult

@@ -13,11 +13,11 @@ func TestAnswersAreNoted(t *testing.T) {
 	a.recordResponse(3, 2, nil)
 	a.recordResponse(3, 2, io.ErrUnexpectedEOF)
 	a.recordResponse(3, 2, nil)
-	got := a.resultsInRange(3, 0, 2)
+	got := a.resultsForVersionRange(3, 0, 2)
 	if want := []APIVersionResult{{0, false, false}, {1, true, false}, {2, true, true}}; !slices.Equal(got, want) {
 		t.Errorf("noted %+v", got)
 	}
-	if n := len(a.resultsInRange(3, -32768, 32767)); n != mostVersions {
+	if n := len(a.resultsForVersionRange(3, -32768, 32767)); n != mostVersions {
 		t.Errorf("%d versions are told", n)
 	}
 }

@@ -39,8 +39,8 @@ func RequireEqualLists[V comparable](t *T, what string, got, want []V) {
 	}
 }
 
-// RequireContains fails the scenario unless a nullable string contains the expected text.
-func (t *T) RequireContains(what string, got *string, want string) {
+// RequireStringContains fails the scenario unless a nullable string contains the expected text.
+func (t *T) RequireStringContains(what string, got *string, want string) {
 	switch {
 	case got == nil:
 		t.Fatalf("%s: got null, want a text with %q", what, want)
@@ -59,8 +59,8 @@ func (t *T) RequireStringEqual(what string, got *string, want string) {
 	}
 }
 
-// RequireSingle fails the scenario unless the list has exactly one element, and returns it.
-func RequireSingle[V any](t *T, what string, list []V) V {
+// RequireOneElement fails the scenario unless the list has exactly one element, and returns it.
+func RequireOneElement[V any](t *T, what string, list []V) V {
 	if len(list) != 1 {
 		t.Fatalf("%s: got %d elements, want 1: %v", what, len(list), FormatValue(list))
 	}

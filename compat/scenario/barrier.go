@@ -48,8 +48,8 @@ func (b *metadataPropagationWaiter) awaitPropagation(t *T, req kmsg.Request) {
 	// instead of a barrier request.
 	own := &T{target: t.target, ctx: t.ctx, node: t.node, part: "waiting for all brokers to know a change"}
 	defer own.Reconnect()
-	sent := own.SendRequest(own.Conn(), 0, IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b.topic, SetConfigOp("retention.bytes", value)))
-	own.RequireNoErrorCode("alter "+b.topic, RequireSingle(own, "resources", ReceiveResponse[*kmsg.IncrementalAlterConfigsResponse](own, own.Conn(), sent).Resources).ErrorCode)
+	sent := own.SendRequest(own.Conn(), 0, NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b.topic, NewSetConfigChange("retention.bytes", value)))
+	own.RequireNoErrorCode("alter "+b.topic, RequireOneElement(own, "resources", ReceiveResponse[*kmsg.IncrementalAlterConfigsResponse](own, own.Conn(), sent).Resources).ErrorCode)
 	own.RunOnEachBroker(func() { own.WaitForTopicConfig(b.topic, "retention.bytes", value) })
 	b.done = round
 }

@@ -77,8 +77,8 @@ type Batch struct {
 	Extra     []byte // Bytes after the records, inside the batch.
 }
 
-// BatchOfValues returns a batch with these values and the keys k0, k1 and so on.
-func BatchOfValues(values ...string) Batch {
+// NewBatchFromValues returns a batch with these values and the keys k0, k1 and so on.
+func NewBatchFromValues(values ...string) Batch {
 	var b Batch
 	for i, v := range values {
 		b.Records = append(b.Records, Record{Key: fmt.Appendf(nil, "k%d", i), Value: []byte(v)})
@@ -86,8 +86,8 @@ func BatchOfValues(values ...string) Batch {
 	return b
 }
 
-// IdempotentBatch returns a batch of an idempotent producer with n records.
-func IdempotentBatch(producer int64, epoch int16, sequence int32, n int) Batch {
+// NewIdempotentBatch returns a batch of an idempotent producer with n records.
+func NewIdempotentBatch(producer int64, epoch int16, sequence int32, n int) Batch {
 	b := Batch{idempotent: true, producer: producer, Epoch: epoch, sequence: sequence}
 	for i := range n {
 		b.Records = append(b.Records, Record{Value: fmt.Appendf(nil, "s%d", sequence+int32(i))})
@@ -95,8 +95,8 @@ func IdempotentBatch(producer int64, epoch int16, sequence int32, n int) Batch {
 	return b
 }
 
-// BatchWithTimestamps returns a batch with one record for each timestamp.
-func BatchWithTimestamps(codec int16, at ...int64) Batch {
+// NewBatchFromTimestamps returns a batch with one record for each timestamp.
+func NewBatchFromTimestamps(codec int16, at ...int64) Batch {
 	b := Batch{Codec: codec}
 	for _, ts := range at {
 		b.Records = append(b.Records, Record{At: ts, Key: []byte("k"), Value: fmt.Append(nil, ts)})

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// replication is the replication factor of the topics that T.NewTopic creates, if the cluster has
+// replication is the replication factor of the topics that T.CreateUniqueTopic creates, if the cluster has
 // enough brokers.
 const replication = 3
 
@@ -47,9 +47,9 @@ func nodeIDForAddress(addr string, brokers []kmsg.MetadataResponseBroker) (int32
 // Brokers returns the brokers that the cluster had at the start of the run, sorted by node id.
 func (t *T) Brokers() []kmsg.MetadataResponseBroker { return slices.Clone(t.target.brokers) }
 
-// DefaultReplicas returns the replicas of the partitions that NewTopic creates: the broker under test,
+// DefaultReplicaIDs returns the replicas of the partitions that CreateUniqueTopic creates: the broker under test,
 // which leads them, and up to two followers.
-func (t *T) DefaultReplicas() []int32 {
+func (t *T) DefaultReplicaIDs() []int32 {
 	nodes := []int32{t.target.node}
 	for _, b := range t.target.brokers {
 		if b.NodeID != t.target.node && len(nodes) < replication {
@@ -59,14 +59,14 @@ func (t *T) DefaultReplicas() []int32 {
 	return nodes
 }
 
-// UseBroker sends the scenario's later requests to the given broker. It does not affect connections
+// SetCurrentBroker sends the scenario's later requests to the given broker. It does not affect connections
 // already returned by Dial, or the scenario's cleanup functions.
-func (t *T) UseBroker(node int32) { t.node = node }
+func (t *T) SetCurrentBroker(node int32) { t.node = node }
 
 // RunOnBroker runs f with requests going to another broker.
 func (t *T) RunOnBroker(node int32, f func()) {
-	defer t.UseBroker(t.node)
-	t.UseBroker(node)
+	defer t.SetCurrentBroker(t.node)
+	t.SetCurrentBroker(node)
 	f()
 }
 

@@ -21,11 +21,11 @@ const prepareLimit = 2 * time.Minute
 
 func (t *TargetBroker) hasMultipleBrokers() bool { return len(t.brokers) > 1 }
 
-// BecomeCoordinatorForAll makes the broker under test the coordinator of all groups and transactions in its
+// TakeOverAllCoordinators makes the broker under test the coordinator of all groups and transactions in its
 // cluster. The returned undo function restores the replica assignments of the internal topics;
-// call it even if BecomeCoordinatorForAll fails. In a single-broker cluster, BecomeCoordinatorForAll and
+// call it even if TakeOverAllCoordinators fails. In a single-broker cluster, TakeOverAllCoordinators and
 // undo do nothing.
-func (t *TargetBroker) BecomeCoordinatorForAll(ctx context.Context) (undo func(context.Context) error, err error) {
+func (t *TargetBroker) TakeOverAllCoordinators(ctx context.Context) (undo func(context.Context) error, err error) {
 	if !t.hasMultipleBrokers() {
 		return func(context.Context) error { return nil }, nil
 	}
@@ -41,7 +41,7 @@ func (t *TargetBroker) BecomeCoordinatorForAll(ctx context.Context) (undo func(c
 		})
 	}
 	return undo, t.runAsScenario(ctx, func(s *T) {
-		s.RequireNoErrorCode("create "+marker, s.TryCreateTopic(s.NewestAPIVersion(kmsg.CreateTopics, 5), CreateTopicRequest(marker, 1)).ErrorCode)
+		s.RequireNoErrorCode("create "+marker, s.TryCreateTopic(s.NewestAPIVersion(kmsg.CreateTopics, 5), NewCreateTopicsRequest(marker, 1)).ErrorCode)
 		s.RunOnEachBroker(func() { s.WaitUntil(marker, func() bool { return s.TopicExists(marker) }) })
 		t.barrier = &metadataPropagationWaiter{topic: marker, busy: make(chan struct{}, 1)}
 		for keyType, topic := range []string{OffsetsTopic, TransactionsTopic} {
@@ -51,7 +51,7 @@ func (t *TargetBroker) BecomeCoordinatorForAll(ctx context.Context) (undo func(c
 				before[topic][p.Partition] = p.Replicas
 			}
 		}
-		s.MoveCoordinatorsToBroker()
+		s.MoveCoordinatorsToCurrentBroker()
 	})
 }
 
@@ -74,11 +74,11 @@ func (t *T) WaitForCoordinator(keyType int8, key string) int32 {
 	return resp.NodeID
 }
 
-// MoveCoordinatorsToBroker makes the broker under test the coordinator of all groups and
+// MoveCoordinatorsToCurrentBroker makes the broker under test the coordinator of all groups and
 // transactions, and waits until it has loaded their state.
-func (t *T) MoveCoordinatorsToBroker() {
-	t.MoveLeaders(OffsetsTopic, t.node)
-	t.MoveLeaders(TransactionsTopic, t.node)
+func (t *T) MoveCoordinatorsToCurrentBroker() {
+	t.MovePartitionLeaders(OffsetsTopic, t.node)
+	t.MovePartitionLeaders(TransactionsTopic, t.node)
 	RetryWhileCoordinatorBusy(t, 0, kmsg.NewPtrListGroupsRequest(), func(r *kmsg.ListGroupsResponse) []int16 { return []int16{r.ErrorCode} })
 	if t.HasAPIVersion(kmsg.ListTransactions, 0) {
 		RetryWhileCoordinatorBusy(t, 0, kmsg.NewPtrListTransactionsRequest(), func(r *kmsg.ListTransactionsResponse) []int16 { return []int16{r.ErrorCode} })

@@ -86,19 +86,19 @@ func (c *Conn) Send(req kmsg.Request) (PendingRequest, error) {
 // SendRaw writes b to the connection unchanged.
 func (c *Conn) SendRaw(b []byte) error {
 	_, err := c.net.Write(b)
-	return normalizeClosedError(err)
+	return normalizeConnClosedError(err)
 }
 
 // ReadFrame reads one response and returns it without the length prefix: the correlation ID,
 // the rest of the header, and the body.
 func (c *Conn) ReadFrame() ([]byte, error) {
-	return c.readFrame(4)
+	return c.readFrameOfMinSize(4)
 }
 
-func (c *Conn) readFrame(minBytes uint32) ([]byte, error) {
+func (c *Conn) readFrameOfMinSize(minBytes uint32) ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(c.in, size[:]); err != nil {
-		return nil, normalizeClosedError(err)
+		return nil, normalizeConnClosedError(err)
 	}
 	n := binary.BigEndian.Uint32(size[:])
 	if n < minBytes || n > maxFrame {
@@ -106,19 +106,19 @@ func (c *Conn) readFrame(minBytes uint32) ([]byte, error) {
 	}
 	b := make([]byte, n)
 	_, err := io.ReadFull(c.in, b)
-	return b, normalizeClosedError(err)
+	return b, normalizeConnClosedError(err)
 }
 
 // Receive reads the next response. It returns an error if the response does not belong to the
 // pending request p.
 func (c *Conn) Receive(p PendingRequest) (kmsg.Response, error) {
 	c.exchange = &RequestResponsePair{Request: p.Request}
-	resp, err := c.receive(p)
+	resp, err := c.readResponse(p)
 	c.exchange.Response, c.exchange.Err = resp, err
 	return resp, err
 }
 
-func (c *Conn) receive(p PendingRequest) (kmsg.Response, error) {
+func (c *Conn) readResponse(p PendingRequest) (kmsg.Response, error) {
 	b, err := c.ReadFrame()
 	if err != nil {
 		return nil, err
@@ -180,9 +180,9 @@ func (c *Conn) WaitForClose() error {
 	return fmt.Errorf("the broker answered with %d bytes instead of closing the connection", len(b))
 }
 
-// normalizeClosedError returns ErrClosed for every error that means that the peer closed the
+// normalizeConnClosedError returns ErrClosed for every error that means that the peer closed the
 // connection.
-func normalizeClosedError(err error) error {
+func normalizeConnClosedError(err error) error {
 	var timeout net.Error
 	switch {
 	case err == nil:

@@ -116,7 +116,7 @@ func (m *ConsumerGroupMember) RequireHeartbeatError(what string, want *kerr.Erro
 func (t *T) DescribeConsumerGroup(group string) kmsg.ConsumerGroupDescribeResponseGroup {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = []string{group}
-	g := RequireSingle(t, "groups", RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, t.NewestAPIVersion(kmsg.ConsumerGroupDescribe, 1), req).Groups)
+	g := RequireOneElement(t, "groups", RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, t.NewestAPIVersion(kmsg.ConsumerGroupDescribe, 1), req).Groups)
 	t.RequireNoErrorCode("ConsumerGroupDescribe", g.ErrorCode)
 	return g
 }

@@ -10,7 +10,7 @@
 // The broker under test may be part of a cluster. Scenarios can ignore this, because that
 // broker leads the partitions of their topics (leaders.go) and coordinates all groups and
 // transactions (cluster.go), and because RoundTrip waits until a metadata change has reached all
-// brokers (barrier.go). Multi-broker scenarios send requests to other brokers with T.UseBroker and
+// brokers (barrier.go). Multi-broker scenarios send requests to other brokers with T.SetCurrentBroker and
 // T.RunOnBroker (brokers.go).
 //
 // If the listener has TLS or SASL, each connection is secured before a scenario gets it (security.go).

@@ -59,9 +59,9 @@ func fieldDifferences(at string, got, want reflect.Value) []string {
 	return nil
 }
 
-// BuildMessage returns a Kafka protocol struct that is initialized with its default values and then
+// BuildKafkaStruct returns a Kafka protocol struct that is initialized with its default values and then
 // modified by the set callback.
-func BuildMessage[V any, P interface {
+func BuildKafkaStruct[V any, P interface {
 	*V
 	Default()
 }](set func(v P)) V {
@@ -71,12 +71,12 @@ func BuildMessage[V any, P interface {
 	return v
 }
 
-// BuildMessagePtr returns a pointer to a new Kafka protocol struct. The struct starts with its
+// BuildKafkaStructPtr returns a pointer to a new Kafka protocol struct. The struct starts with its
 // default values, and the callback then modifies it.
-func BuildMessagePtr[V any, P interface {
+func BuildKafkaStructPtr[V any, P interface {
 	*V
 	Default()
 }](set func(v P)) P {
-	v := BuildMessage[V, P](set)
+	v := BuildKafkaStruct[V, P](set)
 	return &v
 }

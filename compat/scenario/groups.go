@@ -19,12 +19,12 @@ func (t *T) DeleteCommittedOffset(group, topic string, partition int32) (top, pa
 	if resp.ErrorCode != 0 {
 		return resp.ErrorCode, 0
 	}
-	return 0, RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
+	return 0, RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-// NewSubscribedMember creates a classic group with one member and returns the member. The member
+// JoinGroupAsConsumer creates a classic group with one member and returns the member. The member
 // subscribes to the topics in the same way as a Java consumer.
-func (t *T) NewSubscribedMember(group string, topics ...string) *ClassicGroupMember {
+func (t *T) JoinGroupAsConsumer(group string, topics ...string) *ClassicGroupMember {
 	m := t.NewClassicGroupMember(group)
 	m.Kind = "consumer"
 	m.Metadata = func(string) []byte {

@@ -31,7 +31,7 @@ func (t *T) StartReassignment(topic string, to ReplicaAssignment) {
 	req.Topics = append(req.Topics, rt)
 	resp := RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, 0, req)
 	t.RequireNoErrorCode("reassign "+topic, resp.ErrorCode)
-	for _, p := range RequireSingle(t, "topics", resp.Topics).Partitions {
+	for _, p := range RequireOneElement(t, "topics", resp.Topics).Partitions {
 		t.RequireNoErrorCode("reassign "+topic, p.ErrorCode)
 	}
 }
@@ -59,7 +59,7 @@ func (t *T) ElectPreferredLeader(topic string, partition int32) int16 {
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: []int32{partition}}}
 	resp := RoundTrip[*kmsg.ElectLeadersResponse](t, t.NewestAPIVersion(kmsg.ElectLeaders, 2), req)
 	t.RequireNoErrorCode("ElectLeaders", resp.ErrorCode)
-	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
+	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
 // reassignAndElectLeaders reassigns partitions and waits until their preferred leaders serve them.
@@ -80,9 +80,9 @@ func (t *T) reassignAndElectLeaders(topic string, to ReplicaAssignment) {
 	}
 }
 
-// MoveLeaders makes a broker the leader of all partitions of a topic. The broker also becomes
+// MovePartitionLeaders makes a broker the leader of all partitions of a topic. The broker also becomes
 // the preferred leader, so that the controller does not move the partitions back.
-func (t *T) MoveLeaders(topic string, node int32) {
+func (t *T) MovePartitionLeaders(topic string, node int32) {
 	to := ReplicaAssignment{}
 	for _, p := range t.PartitionMetadata(topic) {
 		if p.Leader != node || p.Replicas[0] != node {

@@ -54,14 +54,14 @@ func (c *Conn) LogIn(ctx context.Context, l Login, version int16) (last *kmsg.SA
 	return last, err
 }
 
-// LogInWithRawFrames authenticates with version 0 of SaslHandshake, after which the SASL messages
+// LogInWithHandshakeV0 authenticates with version 0 of SaslHandshake, after which the SASL messages
 // have a length but no Kafka header.
-func (c *Conn) LogInWithRawFrames(ctx context.Context, l Login) error {
+func (c *Conn) LogInWithHandshakeV0(ctx context.Context, l Login) error {
 	return c.exchangeSASL(ctx, l, 0, func(message []byte) ([]byte, error) {
 		if err := c.SendRaw(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...)); err != nil {
 			return nil, err
 		}
-		return c.readFrame(0)
+		return c.readFrameOfMinSize(0)
 	})
 }
 

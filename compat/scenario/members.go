@@ -68,8 +68,8 @@ func (t *T) NewClassicGroupMember(group string, protocols ...string) *ClassicGro
 	}
 }
 
-// JoinGroupRequest returns a JoinGroup request of the member.
-func (m *ClassicGroupMember) JoinGroupRequest() *kmsg.JoinGroupRequest {
+// NewJoinGroupRequest returns a JoinGroup request of the member.
+func (m *ClassicGroupMember) NewJoinGroupRequest() *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Group, req.MemberID, req.InstanceID, req.ProtocolType = m.Group, m.ID, m.Instance, m.Kind
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = m.Session, m.Rebalance
@@ -81,20 +81,22 @@ func (m *ClassicGroupMember) JoinGroupRequest() *kmsg.JoinGroupRequest {
 	return req
 }
 
-// JoinGroupVersion returns the newest advertised version of JoinGroup, at most 8.
-func (m *ClassicGroupMember) JoinGroupVersion() int16 { return m.T.NewestAPIVersion(kmsg.JoinGroup, 8) }
+// NewestJoinGroupVersion returns the newest advertised version of JoinGroup, at most 8.
+func (m *ClassicGroupMember) NewestJoinGroupVersion() int16 {
+	return m.T.NewestAPIVersion(kmsg.JoinGroup, 8)
+}
 
 // TryJoin sends one JoinGroup request and returns the response, even if it contains an error.
 func (m *ClassicGroupMember) TryJoin(version int16) *kmsg.JoinGroupResponse {
-	return RoundTripOnConn[*kmsg.JoinGroupResponse](m.T, m.Conn, version, m.JoinGroupRequest())
+	return RoundTripOnConn[*kmsg.JoinGroupResponse](m.T, m.Conn, version, m.NewJoinGroupRequest())
 }
 
 // AcquireMemberID asks the coordinator for a member id if the member needs one to join (KIP-394).
 func (m *ClassicGroupMember) AcquireMemberID() {
-	if m.ID != "" || m.Instance != nil || m.JoinGroupVersion() < 4 {
+	if m.ID != "" || m.Instance != nil || m.NewestJoinGroupVersion() < 4 {
 		return
 	}
-	resp := m.TryJoin(m.JoinGroupVersion())
+	resp := m.TryJoin(m.NewestJoinGroupVersion())
 	m.T.RequireErrorCode("the first JoinGroup", resp.ErrorCode, kerr.MemberIDRequired)
 	m.ID = resp.MemberID
 }
@@ -103,7 +105,7 @@ func (m *ClassicGroupMember) AcquireMemberID() {
 // members.
 func (m *ClassicGroupMember) SendJoin() PendingRequest {
 	m.AcquireMemberID()
-	return m.T.SendRequest(m.Conn, m.JoinGroupVersion(), m.JoinGroupRequest())
+	return m.T.SendRequest(m.Conn, m.NewestJoinGroupVersion(), m.NewJoinGroupRequest())
 }
 
 // AwaitJoinResponse reads the response to the request sent by SendJoin and stores the member id and
@@ -118,8 +120,8 @@ func (m *ClassicGroupMember) AwaitJoinResponse(p PendingRequest) *kmsg.JoinGroup
 // Join joins and waits until the rebalance is complete.
 func (m *ClassicGroupMember) Join() *kmsg.JoinGroupResponse { return m.AwaitJoinResponse(m.SendJoin()) }
 
-// SyncGroupRequest returns a SyncGroup request. Only the leader passes assignments.
-func (m *ClassicGroupMember) SyncGroupRequest(assign map[string]string) *kmsg.SyncGroupRequest {
+// NewSyncGroupRequest returns a SyncGroup request. Only the leader passes assignments.
+func (m *ClassicGroupMember) NewSyncGroupRequest(assign map[string]string) *kmsg.SyncGroupRequest {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Group, req.Generation, req.MemberID, req.InstanceID = m.Group, m.Generation, m.ID, m.Instance
 	req.ProtocolType, req.Protocol = &m.Kind, &m.Protocols[0]
@@ -133,7 +135,7 @@ func (m *ClassicGroupMember) SyncGroupRequest(assign map[string]string) *kmsg.Sy
 
 // Sync sends a SyncGroup and waits for the response.
 func (m *ClassicGroupMember) Sync(assign map[string]string) *kmsg.SyncGroupResponse {
-	return RoundTripOnConn[*kmsg.SyncGroupResponse](m.T, m.Conn, m.T.NewestAPIVersion(kmsg.SyncGroup, 4), m.SyncGroupRequest(assign))
+	return RoundTripOnConn[*kmsg.SyncGroupResponse](m.T, m.Conn, m.T.NewestAPIVersion(kmsg.SyncGroup, 4), m.NewSyncGroupRequest(assign))
 }
 
 // Heartbeat sends a heartbeat with the given API version and returns the error code.
@@ -143,8 +145,8 @@ func (m *ClassicGroupMember) Heartbeat(version int16) int16 {
 	return RoundTripOnConn[*kmsg.HeartbeatResponse](m.T, m.Conn, version, req).ErrorCode
 }
 
-// HeartbeatWithNewestVersion sends a heartbeat in the newest version and returns the error code.
-func (m *ClassicGroupMember) HeartbeatWithNewestVersion() int16 {
+// HeartbeatAtNewestVersion sends a heartbeat in the newest version and returns the error code.
+func (m *ClassicGroupMember) HeartbeatAtNewestVersion() int16 {
 	return m.Heartbeat(m.T.NewestAPIVersion(kmsg.Heartbeat, 3))
 }
 
@@ -157,7 +159,7 @@ func (m *ClassicGroupMember) Leave() int16 {
 	req.Members = append(req.Members, lm)
 	resp := RoundTripOnConn[*kmsg.LeaveGroupResponse](m.T, m.Conn, m.T.NewestAPIVersion(kmsg.LeaveGroup, 4), req)
 	m.T.RequireNoErrorCode("leave", resp.ErrorCode)
-	return RequireSingle(m.T, "members", resp.Members).ErrorCode
+	return RequireOneElement(m.T, "members", resp.Members).ErrorCode
 }
 
 // LeaveOnCleanup makes the member leave its group at the end of the scenario, because only empty
@@ -170,9 +172,9 @@ func (m *ClassicGroupMember) LeaveOnCleanup() *ClassicGroupMember {
 	return m
 }
 
-// NewStableGroupMember creates a group with one member. It returns the member after the member has
+// JoinSingleMemberGroup creates a group with one member. It returns the member after the member has
 // received its assignment.
-func (t *T) NewStableGroupMember(group string, protocols ...string) *ClassicGroupMember {
+func (t *T) JoinSingleMemberGroup(group string, protocols ...string) *ClassicGroupMember {
 	m := t.NewClassicGroupMember(group, protocols...)
 	return m.JoinAndSync()
 }
@@ -195,7 +197,7 @@ func (t *T) JoinTwoMembers(group string) (leader, follower *ClassicGroupMember) 
 	leader.Join()
 	t.RequireNoErrorCode("sync of the first", leader.Sync(map[string]string{leader.ID: "all"}).ErrorCode)
 	waiting := follower.SendJoin()
-	t.WaitUntil("the leader to hear of the second", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the leader to hear of the second", func() bool { return leader.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	again := leader.SendJoin()
 	resp := leader.AwaitJoinResponse(again)
 	follower.AwaitJoinResponse(waiting)
@@ -216,7 +218,7 @@ func (t *T) DescribeGroup(version int16, group string) kmsg.DescribeGroupsRespon
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{group}
 	resp := RoundTrip[*kmsg.DescribeGroupsResponse](t, version, req)
-	g := RequireSingle(t, "groups", resp.Groups)
+	g := RequireOneElement(t, "groups", resp.Groups)
 	RequireEqual(t, "group", g.Group, group)
 	return g
 }
@@ -233,9 +235,9 @@ type OffsetToCommit struct {
 	Metadata  *string
 }
 
-// OffsetCommitRequest returns an OffsetCommit request from a client that is not a member of the
+// NewOffsetCommitRequest returns an OffsetCommit request from a client that is not a member of the
 // group.
-func (t *T) OffsetCommitRequest(version int16, group, topic string, commits ...OffsetToCommit) *kmsg.OffsetCommitRequest {
+func (t *T) NewOffsetCommitRequest(version int16, group, topic string, commits ...OffsetToCommit) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation, req.RetentionTimeMillis = group, -1, -1
 	rt := kmsg.NewOffsetCommitRequestTopic()
@@ -255,7 +257,7 @@ func (t *T) OffsetCommitRequest(version int16, group, topic string, commits ...O
 // CommitOffsets commits offsets as a client that is not a member of the group. It returns one error
 // code for each partition in the response.
 func (t *T) CommitOffsets(version int16, group, topic string, commits ...OffsetToCommit) []int16 {
-	return t.SendOffsetCommit(version, t.OffsetCommitRequest(version, group, topic, commits...))
+	return t.SendOffsetCommit(version, t.NewOffsetCommitRequest(version, group, topic, commits...))
 }
 
 // SendOffsetCommit sends an OffsetCommit request and returns one error code for each partition in
@@ -272,20 +274,20 @@ func (t *T) SendOffsetCommit(version int16, req *kmsg.OffsetCommitRequest) []int
 
 // CommitOffset commits an offset as this member and returns the error code.
 func (m *ClassicGroupMember) CommitOffset(version int16, topic string, offset int64) int16 {
-	req := m.T.OffsetCommitRequest(version, m.Group, topic, OffsetToCommit{Offset: offset})
+	req := m.T.NewOffsetCommitRequest(version, m.Group, topic, OffsetToCommit{Offset: offset})
 	req.Generation, req.MemberID, req.InstanceID = m.Generation, m.ID, m.Instance
-	return RequireSingle(m.T, "partitions", m.T.SendOffsetCommit(version, req))
+	return RequireOneElement(m.T, "partitions", m.T.SendOffsetCommit(version, req))
 }
 
 // CommittedOffset fetches a committed offset.
 func (t *T) CommittedOffset(version int16, group, topic string, partition int32) kmsg.OffsetFetchResponseTopicPartition {
-	req := t.OffsetFetchRequest(version, group, topic, partition)
-	return RequireSingle(t, "partitions", t.SendOffsetFetch(version, req))
+	req := t.NewOffsetFetchRequest(version, group, topic, partition)
+	return RequireOneElement(t, "partitions", t.SendOffsetFetch(version, req))
 }
 
-// OffsetFetchRequest returns an OffsetFetch request for one group and one topic. It supports every
+// NewOffsetFetchRequest returns an OffsetFetch request for one group and one topic. It supports every
 // API version.
-func (t *T) OffsetFetchRequest(version int16, group, topic string, partitions ...int32) *kmsg.OffsetFetchRequest {
+func (t *T) NewOffsetFetchRequest(version int16, group, topic string, partitions ...int32) *kmsg.OffsetFetchRequest {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	if version < 8 {
 		req.Group = group

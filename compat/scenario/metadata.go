@@ -10,12 +10,12 @@ import (
 // TopicMetadata returns the metadata of one topic. It disables automatic topic creation if the
 // request version supports that.
 func (t *T) TopicMetadata(version int16, name string) kmsg.MetadataResponseTopic {
-	return RequireSingle(t, "topics", RoundTrip[*kmsg.MetadataResponse](t, version, MetadataRequest(name)).Topics)
+	return RequireOneElement(t, "topics", RoundTrip[*kmsg.MetadataResponse](t, version, NewMetadataRequest(name)).Topics)
 }
 
-// MetadataRequest returns a Metadata request for these topics. Without names it asks for no
+// NewMetadataRequest returns a Metadata request for these topics. Without names it asks for no
 // topic, only for the brokers.
-func MetadataRequest(names ...string) *kmsg.MetadataRequest {
+func NewMetadataRequest(names ...string) *kmsg.MetadataRequest {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
 	for _, name := range names {
@@ -26,9 +26,9 @@ func MetadataRequest(names ...string) *kmsg.MetadataRequest {
 	return req
 }
 
-// RequireValidBrokers fails the scenario unless the Metadata response lists valid brokers, names
+// RequireValidClusterMetadata fails the scenario unless the Metadata response lists valid brokers, names
 // one of them as the controller, and has a cluster id.
-func (t *T) RequireValidBrokers(v int16, resp *kmsg.MetadataResponse) {
+func (t *T) RequireValidClusterMetadata(v int16, resp *kmsg.MetadataResponse) {
 	if len(resp.Brokers) == 0 {
 		t.Fatalf("the response has no broker")
 	}
@@ -56,9 +56,9 @@ const (
 	ClusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
 )
 
-// BrokerMetadata returns the Metadata entry of the broker that the scenario sends its requests to.
-func (t *T) BrokerMetadata() kmsg.MetadataResponseBroker {
-	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 9), MetadataRequest())
+// CurrentBrokerMetadata returns the Metadata entry of the broker that the scenario sends its requests to.
+func (t *T) CurrentBrokerMetadata() kmsg.MetadataResponseBroker {
+	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 9), NewMetadataRequest())
 	i := slices.IndexFunc(resp.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == t.NodeID() })
 	if i < 0 {
 		t.Fatalf("Metadata does not return broker %d", t.NodeID())

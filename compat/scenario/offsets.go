@@ -30,12 +30,12 @@ func (t *T) ListOffset(version int16, topic string, at int64) kmsg.ListOffsetsRe
 // ListPartitionOffset sends a ListOffsets request for one partition and returns the partition's
 // response. The argument epoch sets CurrentLeaderEpoch; -1 disables the broker's epoch check.
 func (t *T) ListPartitionOffset(version int16, topic string, partition int32, at int64, epoch int32) kmsg.ListOffsetsResponseTopicPartition {
-	resp := RoundTrip[*kmsg.ListOffsetsResponse](t, version, ListOffsetsRequest(topic, partition, at, epoch))
-	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions)
+	resp := RoundTrip[*kmsg.ListOffsetsResponse](t, version, NewListOffsetsRequest(topic, partition, at, epoch))
+	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
-// ListOffsetsRequest returns a ListOffsets request for one partition.
-func ListOffsetsRequest(topic string, partition int32, at int64, epoch int32) *kmsg.ListOffsetsRequest {
+// NewListOffsetsRequest returns a ListOffsets request for one partition.
+func NewListOffsetsRequest(topic string, partition int32, at int64, epoch int32) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	rt := kmsg.NewListOffsetsRequestTopic()
@@ -75,5 +75,5 @@ func (t *T) OffsetForLeaderEpoch(version int16, topic string, partition, current
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	resp := RoundTrip[*kmsg.OffsetForLeaderEpochResponse](t, version, req)
-	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions)
+	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }

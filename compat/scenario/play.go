@@ -39,7 +39,7 @@ func Execute(ctx context.Context, target *TargetBroker, s Scenario) (end Result)
 	began := time.Now()
 	t := newT(limited, target)
 	t.restarts = restarts
-	if f := t.catchFailure(s.Run); f != nil {
+	if f := t.runAndRecover(s.Run); f != nil {
 		end.Failed, end.NotApplicable = !f.notApplicable, f.notApplicable
 		end.Why, end.Exchanges = f.text, f.exchanges
 	} else if t.deviation != "" {
@@ -66,23 +66,23 @@ func newT(ctx context.Context, target *TargetBroker) *T {
 	}
 }
 
-// failure is the panic value that ends a scenario early, because the scenario either failed or
+// earlyExitPanic is the panic value that ends a scenario early, because the scenario either failed or
 // does not apply to the broker.
-type failure struct {
+type earlyExitPanic struct {
 	text          string
 	notApplicable bool
 	exchanges     []RequestResponsePair
 }
 
-// catchFailure runs f and returns the failure that ended it early, or nil.
-func (t *T) catchFailure(f func(*T)) (end *failure) {
+// runAndRecover runs f and returns the failure that ended it early, or nil.
+func (t *T) runAndRecover(f func(*T)) (end *earlyExitPanic) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
-		case *failure:
+		case *earlyExitPanic:
 			end = p
 		default:
-			end = &failure{text: fmt.Sprintf("the scenario itself panicked: %v\n%s", p, debug.Stack())}
+			end = &earlyExitPanic{text: fmt.Sprintf("the scenario itself panicked: %v\n%s", p, debug.Stack())}
 		}
 	}()
 	f(t)
@@ -104,7 +104,7 @@ func (t *T) lastRequestsAndResponses() (all []RequestResponsePair) {
 func (t *T) cleanUp() (left []string) {
 	t.part, t.node = "", t.target.node
 	for _, f := range slices.Backward(t.cleanups) {
-		if end := t.catchFailure(func(*T) { f() }); end != nil {
+		if end := t.runAndRecover(func(*T) { f() }); end != nil {
 			left = append(left, end.text)
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// BatchOfSize returns a batch with one record of about n bytes.
-func BatchOfSize(n int) Batch {
+// NewBatchOfSize returns a batch with one record of about n bytes.
+func NewBatchOfSize(n int) Batch {
 	return Batch{Records: []Record{{Key: []byte("k"), Value: slices.Repeat([]byte{'x'}, n)}}}
 }
 
@@ -18,8 +18,8 @@ type PartitionToProduce struct {
 	Records   []byte
 }
 
-// ProduceRequest returns a Produce request for partitions of one topic.
-func (t *T) ProduceRequest(version int16, acks int16, topic string, portions ...PartitionToProduce) *kmsg.ProduceRequest {
+// NewProduceRequest returns a Produce request for partitions of one topic.
+func (t *T) NewProduceRequest(version int16, acks int16, topic string, portions ...PartitionToProduce) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = acks, 5000
 	rt := kmsg.NewProduceRequestTopic()
@@ -39,9 +39,9 @@ func (t *T) ProduceRequest(version int16, acks int16, topic string, portions ...
 // Produce sends a batch to partition 0 with acks=all and returns the response of the
 // partition.
 func (t *T) Produce(version int16, topic string, records []byte) kmsg.ProduceResponseTopicPartition {
-	req := t.ProduceRequest(version, -1, topic, PartitionToProduce{0, records})
+	req := t.NewProduceRequest(version, -1, topic, PartitionToProduce{0, records})
 	resp := RoundTrip[*kmsg.ProduceResponse](t, version, req)
-	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions)
+	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
 // MustProduce produces a batch to partition 0 and returns its base offset. An error fails the
@@ -61,17 +61,17 @@ type PartitionToFetch struct {
 	LastEpoch    int32 // 0 means unset.
 }
 
-// FetchRequest returns a Fetch request that uses no fetch session and does not wait for data.
-func (t *T) FetchRequest(version int16, topic string, parts ...PartitionToFetch) *kmsg.FetchRequest {
+// NewFetchRequest returns a Fetch request that uses no fetch session and does not wait for data.
+func (t *T) NewFetchRequest(version int16, topic string, parts ...PartitionToFetch) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes = -1, 0, 1, 50<<20
 	req.SessionID, req.SessionEpoch = 0, -1
-	req.Topics = append(req.Topics, t.FetchRequestTopic(version, topic, parts...))
+	req.Topics = append(req.Topics, t.NewFetchRequestTopic(version, topic, parts...))
 	return req
 }
 
-// FetchRequestTopic builds the entry for one topic in a Fetch request.
-func (t *T) FetchRequestTopic(version int16, topic string, parts ...PartitionToFetch) kmsg.FetchRequestTopic {
+// NewFetchRequestTopic builds the entry for one topic in a Fetch request.
+func (t *T) NewFetchRequestTopic(version int16, topic string, parts ...PartitionToFetch) kmsg.FetchRequestTopic {
 	rt := kmsg.NewFetchRequestTopic()
 	rt.Topic = topic
 	if version >= 13 {
@@ -97,21 +97,21 @@ func (t *T) FetchRequestTopic(version int16, topic string, parts ...PartitionToF
 
 // Fetch fetches partition 0 from an offset and does not wait for data.
 func (t *T) Fetch(version int16, topic string, offset int64) kmsg.FetchResponseTopicPartition {
-	resp := RoundTrip[*kmsg.FetchResponse](t, version, t.FetchRequest(version, topic, PartitionToFetch{Offset: offset}))
+	resp := RoundTrip[*kmsg.FetchResponse](t, version, t.NewFetchRequest(version, topic, PartitionToFetch{Offset: offset}))
 	t.RequireNoErrorCode("fetch", resp.ErrorCode)
-	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions)
+	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
 // ReadRecords returns the records of partition 0 from an offset.
 func (t *T) ReadRecords(topic string, offset int64) []DecodedRecord {
-	return t.ReadPartition(topic, 0, offset)
+	return t.ReadPartitionRecords(topic, 0, offset)
 }
 
-// ReadPartition returns the records of a partition from an offset.
-func (t *T) ReadPartition(topic string, partition int32, offset int64) []DecodedRecord {
+// ReadPartitionRecords returns the records of a partition from an offset.
+func (t *T) ReadPartitionRecords(topic string, partition int32, offset int64) []DecodedRecord {
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
-	req := t.FetchRequest(version, topic, PartitionToFetch{Partition: partition, Offset: offset})
-	p := RequireSingle(t, "partitions", RequireSingle(t, "topics", RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
+	req := t.NewFetchRequest(version, topic, PartitionToFetch{Partition: partition, Offset: offset})
+	p := RequireOneElement(t, "partitions", RequireOneElement(t, "topics", RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
 	t.RequireNoErrorCode("fetch of "+topic, p.ErrorCode)
 	return t.DecodeRecords(p.RecordBatches)
 }
@@ -146,10 +146,10 @@ func (t *T) DeletePartitionRecords(version int16, topic string, partition int32,
 	rt.Partitions = append(rt.Partitions, rp)
 	req.Topics = append(req.Topics, rt)
 	resp := RoundTrip[*kmsg.DeleteRecordsResponse](t, version, req)
-	return RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions)
+	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
 // ProduceIdempotent produces n records of an idempotent producer to partition 0.
 func (t *T) ProduceIdempotent(topic string, id int64, epoch int16, sequence int32, n int) kmsg.ProduceResponseTopicPartition {
-	return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, IdempotentBatch(id, epoch, sequence, n).Bytes())
+	return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, NewIdempotentBatch(id, epoch, sequence, n).Bytes())
 }

@@ -128,7 +128,7 @@ func (t *T) RunWhileBrokerStopped(f func()) {
 	}
 	t.Reconnect()
 	target.stopped = true
-	failed := t.catchFailure(func(*T) { f() })
+	failed := t.runAndRecover(func(*T) { f() })
 	target.stopped = false
 	// Restart the broker even if this scenario has failed or timed out, because later
 	// scenarios need it.

@@ -137,7 +137,7 @@ func TestWhoMayRestart(t *testing.T) {
 		t.Errorf("%+v, ran %v", end, ran)
 	}
 	times := 0
-	f := (&T{target: &TargetBroker{restarts: counted(&times, nil)}}).catchFailure((*T).RestartBroker)
+	f := (&T{target: &TargetBroker{restarts: counted(&times, nil)}}).runAndRecover((*T).RestartBroker)
 	if f == nil || f.notApplicable || !strings.Contains(f.text, "Scenario.Restarts") || times != 0 {
 		t.Errorf("%+v after %d restarts", f, times)
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Security says how to connect to a listener with TLS or SASL. The zero value means PLAINTEXT.
-type Security struct {
+// SecurityConfig says how to connect to a listener with TLS or SASL. The zero value means PLAINTEXT.
+type SecurityConfig struct {
 	// TLS is nil if the listener has no TLS.
 	TLS *tls.Config
 	// Admin is a super user. Its User is empty if the listener has no SASL.
@@ -20,7 +20,7 @@ type Security struct {
 
 // dial opens a connection that is ready for any request: the TLS handshake and the login are done.
 func (t *TargetBroker) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	dialer, admin := t.dialerWithTLS(t.security.TLS), t.security.Admin
+	dialer, admin := t.newDialFunc(t.security.TLS), t.security.Admin
 	if admin.User == "" {
 		return dialer(ctx, network, addr)
 	}
@@ -38,8 +38,8 @@ func (t *TargetBroker) dial(ctx context.Context, network, addr string) (net.Conn
 	return c.net, nil
 }
 
-// dialerWithTLS returns a dialer that does the TLS handshake, unless config is nil.
-func (t *TargetBroker) dialerWithTLS(config *tls.Config) DialFunc {
+// newDialFunc returns a dialer that does the TLS handshake, unless config is nil.
+func (t *TargetBroker) newDialFunc(config *tls.Config) DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := t.dialTCP(ctx, network, addr)
 		if err != nil || config == nil {
@@ -74,13 +74,13 @@ func (t *T) TLSConfig() *tls.Config {
 
 // DialWithoutLogin is like DialWithClientID, but leaves the SASL login to the caller.
 func (t *T) DialWithoutLogin(clientID string) *Conn {
-	return t.dialWithDialer(t.target.dialerWithTLS(t.target.security.TLS), clientID)
+	return t.openConn(t.target.newDialFunc(t.target.security.TLS), clientID)
 }
 
 // TryDialTLS connects with another TLS configuration, or without TLS if config is nil. It does not
 // log in. The connection is closed at the end of the scenario.
 func (t *T) TryDialTLS(config *tls.Config) (*Conn, error) {
-	c, err := dial(t.ctx, t.target.dialerWithTLS(config), t.Addr(), "moldau-compat")
+	c, err := dial(t.ctx, t.target.newDialFunc(config), t.Addr(), "moldau-compat")
 	if err == nil {
 		t.conns = append(t.conns, c)
 	}

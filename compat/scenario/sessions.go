@@ -15,7 +15,7 @@ type FetchSession struct {
 
 // SendNextFetch sends the next Fetch request of the session. The first one creates the session.
 func (s *FetchSession) SendNextFetch(change func(*kmsg.FetchRequest), parts ...PartitionToFetch) *kmsg.FetchResponse {
-	req := s.T.FetchRequest(s.Version, s.Topic, parts...)
+	req := s.T.NewFetchRequest(s.Version, s.Topic, parts...)
 	if len(parts) == 0 {
 		req.Topics = nil
 	}
@@ -45,6 +45,6 @@ func (t *T) NewFetchSession(version int16, topic string, parts ...PartitionToFet
 // MustProduceToPartition produces a batch to a partition. An error fails the scenario.
 func (t *T) MustProduceToPartition(topic string, partition int32, b Batch) {
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
-	resp := RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, PartitionToProduce{partition, b.Bytes()}))
-	t.RequireNoErrorCode("produce", RequireSingle(t, "partitions", RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode)
+	resp := RoundTrip[*kmsg.ProduceResponse](t, version, t.NewProduceRequest(version, -1, topic, PartitionToProduce{partition, b.Bytes()}))
+	t.RequireNoErrorCode("produce", RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode)
 }

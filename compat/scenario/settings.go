@@ -31,7 +31,7 @@ func (t *T) DescribeConfigs(version int16, kind kmsg.ConfigResourceType, name st
 	if change != nil {
 		change(req)
 	}
-	got := RequireSingle(t, "resources", RoundTrip[*kmsg.DescribeConfigsResponse](t, version, req).Resources)
+	got := RequireOneElement(t, "resources", RoundTrip[*kmsg.DescribeConfigsResponse](t, version, req).Resources)
 	RequireEqual(t, "resource type", got.ResourceType, kind)
 	RequireEqual(t, "resource name", got.ResourceName, name)
 	return got
@@ -70,18 +70,18 @@ type ConfigChange struct {
 	Value *string
 }
 
-// SetConfigOp returns a change that sets a config.
-func SetConfigOp(name, value string) ConfigChange {
+// NewSetConfigChange returns a change that sets a config.
+func NewSetConfigChange(name, value string) ConfigChange {
 	return ConfigChange{kmsg.IncrementalAlterConfigOpSet, name, &value}
 }
 
-// DeleteConfigOp returns a change that resets a config to its default.
-func DeleteConfigOp(name string) ConfigChange {
+// NewDeleteConfigChange returns a change that resets a config to its default.
+func NewDeleteConfigChange(name string) ConfigChange {
 	return ConfigChange{kmsg.IncrementalAlterConfigOpDelete, name, nil}
 }
 
-// IncrementalAlterConfigsRequest returns an IncrementalAlterConfigs request for one resource.
-func IncrementalAlterConfigsRequest(kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) *kmsg.IncrementalAlterConfigsRequest {
+// NewIncrementalAlterConfigsRequest returns an IncrementalAlterConfigs request for one resource.
+func NewIncrementalAlterConfigsRequest(kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) *kmsg.IncrementalAlterConfigsRequest {
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
 	rr.ResourceType, rr.ResourceName = kind, name
 	for _, c := range changes {
@@ -96,7 +96,7 @@ func IncrementalAlterConfigsRequest(kind kmsg.ConfigResourceType, name string, c
 
 // AlterConfigs changes configs of one resource and returns the response.
 func (t *T) AlterConfigs(version int16, kind kmsg.ConfigResourceType, name string, changes ...ConfigChange) kmsg.IncrementalAlterConfigsResponseResource {
-	return RequireSingle(t, "resources", RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, version, IncrementalAlterConfigsRequest(kind, name, changes...)).Resources)
+	return RequireOneElement(t, "resources", RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, version, NewIncrementalAlterConfigsRequest(kind, name, changes...)).Resources)
 }
 
 // AlterTopicConfigs changes configs of a topic. An error fails the scenario.
@@ -109,7 +109,7 @@ func (t *T) ResetConfigsOnCleanup(version int16, kind kmsg.ConfigResourceType, n
 	t.Cleanup(func() {
 		var changes []ConfigChange
 		for _, key := range keys {
-			changes = append(changes, DeleteConfigOp(key))
+			changes = append(changes, NewDeleteConfigChange(key))
 		}
 		t.RequireNoErrorCode(fmt.Sprintf("unset %v of %s %q", keys, kind, name), t.AlterConfigs(version, kind, name, changes...).ErrorCode)
 	})
@@ -135,7 +135,7 @@ func (t *T) SetConfigsAndWait(kind kmsg.ConfigResourceType, name string, setting
 	}
 	var changes []ConfigChange
 	for key, value := range values {
-		changes = append(changes, SetConfigOp(key, value))
+		changes = append(changes, NewSetConfigChange(key, value))
 	}
 	t.RequireNoErrorCode(fmt.Sprintf("set %v", settings), t.AlterConfigs(1, kind, name, changes...).ErrorCode)
 	t.ResetConfigsOnCleanup(1, kind, name, slices.Collect(maps.Keys(values))...)

@@ -30,7 +30,7 @@ type T struct {
 
 // Fatalf fails and ends the scenario.
 func (t *T) Fatalf(format string, args ...any) {
-	f := &failure{text: fmt.Sprintf(format, args...)}
+	f := &earlyExitPanic{text: fmt.Sprintf(format, args...)}
 	if t.part != "" {
 		f.text = t.part + ": " + f.text
 	}
@@ -40,7 +40,7 @@ func (t *T) Fatalf(format string, args ...any) {
 
 // SkipNotApplicable skips the rest of the scenario because the broker lacks a required feature.
 func (t *T) SkipNotApplicable(format string, args ...any) {
-	panic(&failure{text: fmt.Sprintf(format, args...), notApplicable: true})
+	panic(&earlyExitPanic{text: fmt.Sprintf(format, args...), notApplicable: true})
 }
 
 // ReportKnownDeviation records a known difference between the broker and Kafka. id identifies the row of
@@ -91,9 +91,9 @@ func (t *T) Dial() *Conn { return t.DialWithClientID("moldau-compat") }
 
 // DialWithClientID opens a new connection that uses the given client id. The connection is closed
 // at the end of the scenario.
-func (t *T) DialWithClientID(clientID string) *Conn { return t.dialWithDialer(t.target.dial, clientID) }
+func (t *T) DialWithClientID(clientID string) *Conn { return t.openConn(t.target.dial, clientID) }
 
-func (t *T) dialWithDialer(dialer DialFunc, clientID string) *Conn {
+func (t *T) openConn(dialer DialFunc, clientID string) *Conn {
 	c, err := dial(t.ctx, dialer, t.Addr(), clientID)
 	if err != nil {
 		t.Fatalf("connect: %v", err)

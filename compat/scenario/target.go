@@ -19,12 +19,12 @@ import (
 type TargetBroker struct {
 	addr     string
 	dialTCP  DialFunc
-	security Security
+	security SecurityConfig
 	versions map[int16]kmsg.ApiVersionsResponseApiKey
 	answered *apiVersionCoverage
 	node     int32
 	brokers  []kmsg.MetadataResponseBroker // Sorted by node id.
-	barrier  *metadataPropagationWaiter    // Nil unless BecomeCoordinatorForAll has found several brokers.
+	barrier  *metadataPropagationWaiter    // Nil unless TakeOverAllCoordinators has found several brokers.
 	run      string                        // Id of this run; included in generated topic and group names.
 	serial   *atomic.Int64                 // Sequence number of the most recently started scenario.
 	restarts *brokerRestartBarrier         // Nil unless SetRestartFunc was called.
@@ -36,11 +36,11 @@ type TargetBroker struct {
 // NewTargetBroker connects to the broker at addr and reads the advertised versions and the node id.
 // If dialer is nil, it uses a net.Dialer.
 func NewTargetBroker(ctx context.Context, addr string, dialer DialFunc) (*TargetBroker, error) {
-	return NewSecuredTargetBroker(ctx, addr, dialer, Security{})
+	return NewSecuredTargetBroker(ctx, addr, dialer, SecurityConfig{})
 }
 
 // NewSecuredTargetBroker is like NewTargetBroker for a listener with TLS or SASL.
-func NewSecuredTargetBroker(ctx context.Context, addr string, dialer DialFunc, security Security) (*TargetBroker, error) {
+func NewSecuredTargetBroker(ctx context.Context, addr string, dialer DialFunc, security SecurityConfig) (*TargetBroker, error) {
 	t := &TargetBroker{
 		addr: addr, dialTCP: dialer, security: security, versions: make(map[int16]kmsg.ApiVersionsResponseApiKey),
 		answered: new(apiVersionCoverage), run: strconv.FormatInt(time.Now().UnixMilli(), 36), serial: new(atomic.Int64),
@@ -88,7 +88,7 @@ func (t *TargetBroker) AdvertisedAPIs() []kmsg.ApiVersionsResponseApiKey {
 // APIVersionResults returns one result for each advertised version of an API. A result says whether
 // the broker has responded in that version, and whether the responses were well-formed.
 func (t *TargetBroker) APIVersionResults(k kmsg.ApiVersionsResponseApiKey) []APIVersionResult {
-	return t.answered.resultsInRange(k.ApiKey, k.MinVersion, k.MaxVersion)
+	return t.answered.resultsForVersionRange(k.ApiKey, k.MinVersion, k.MaxVersion)
 }
 
 // SetRestartFunc sets the function that restarts the broker with the same address and data. If none
@@ -101,7 +101,7 @@ func (t *TargetBroker) SetRestartFunc(restart func(ctx context.Context) error) {
 		if err := t.waitUntilResponsive(ctx); err != nil || !t.hasMultipleBrokers() {
 			return err
 		}
-		return t.runAsScenario(ctx, (*T).MoveCoordinatorsToBroker)
+		return t.runAsScenario(ctx, (*T).MoveCoordinatorsToCurrentBroker)
 	})
 }
 

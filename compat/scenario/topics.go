@@ -7,39 +7,39 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// NewTopic creates a topic with configs such as "retention.ms=1000" and waits until its
+// CreateUniqueTopic creates a topic with configs such as "retention.ms=1000" and waits until its
 // partitions are available. The topic is deleted at the end of the scenario.
-func (t *T) NewTopic(partitions int32, settings ...string) string {
+func (t *T) CreateUniqueTopic(partitions int32, settings ...string) string {
 	name := t.UniqueName("t")
 	t.CreateTopic(name, partitions, settings...)
 	return name
 }
 
-// NewUnlimitedRetentionTopic creates a topic with one partition and unlimited retention, so that records with
+// CreateUnlimitedRetentionTopic creates a topic with one partition and unlimited retention, so that records with
 // old timestamps are not deleted.
-func (t *T) NewUnlimitedRetentionTopic(settings ...string) string {
-	return t.NewTopic(1, append(settings, "retention.ms=-1")...)
+func (t *T) CreateUnlimitedRetentionTopic(settings ...string) string {
+	return t.CreateUniqueTopic(1, append(settings, "retention.ms=-1")...)
 }
 
 // CreateTopic creates a topic with the given name and waits until its partitions are available. The
 // topic is deleted at the end of the scenario.
 func (t *T) CreateTopic(name string, partitions int32, settings ...string) {
-	req := CreateTopicRequest(name, partitions, settings...)
+	req := NewCreateTopicsRequest(name, partitions, settings...)
 	if t.target.hasMultipleBrokers() {
 		rt := &req.Topics[0]
 		rt.NumPartitions, rt.ReplicationFactor = -1, -1
 		for p := range partitions {
-			rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: t.DefaultReplicas()})
+			rt.ReplicaAssignment = append(rt.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: t.DefaultReplicaIDs()})
 		}
 	}
 	resp := RoundTrip[*kmsg.CreateTopicsResponse](t, t.NewestAPIVersion(kmsg.CreateTopics, 5), req)
-	t.RequireNoErrorCode("create "+name, RequireSingle(t, "topics", resp.Topics).ErrorCode)
+	t.RequireNoErrorCode("create "+name, RequireOneElement(t, "topics", resp.Topics).ErrorCode)
 	t.DeleteTopicOnCleanup(name)
 	t.WaitForPartitions(name, partitions)
 }
 
-// CreateTopicRequest returns a CreateTopics request for one topic.
-func CreateTopicRequest(name string, partitions int32, settings ...string) *kmsg.CreateTopicsRequest {
+// NewCreateTopicsRequest returns a CreateTopics request for one topic.
+func NewCreateTopicsRequest(name string, partitions int32, settings ...string) *kmsg.CreateTopicsRequest {
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, 1
 	for _, s := range settings {
@@ -64,7 +64,7 @@ func (t *T) DeleteTopic(name string) int16 {
 	req.TopicNames = []string{name}
 	req.TimeoutMillis = 10000
 	resp := RoundTripOnConn[*kmsg.DeleteTopicsResponse](t, t.Dial(), t.NewestAPIVersion(kmsg.DeleteTopics, 3), req)
-	return RequireSingle(t, "topics", resp.Topics).ErrorCode
+	return RequireOneElement(t, "topics", resp.Topics).ErrorCode
 }
 
 // WaitForPartitions waits until all partitions of a topic are available, which may be later
@@ -75,7 +75,7 @@ func (t *T) WaitForPartitions(name string, partitions int32) {
 		t.RunOnEachBroker(func() {
 			t.WaitUntil("the metadata of "+name, func() bool { return len(t.PartitionMetadata(name)) >= int(partitions) })
 		})
-		t.MoveLeaders(name, t.node)
+		t.MovePartitionLeaders(name, t.node)
 	}
 	t.WaitUntil("partitions of "+name, func() bool {
 		req := kmsg.NewPtrListOffsetsRequest()
@@ -89,7 +89,7 @@ func (t *T) WaitForPartitions(name string, partitions int32) {
 		}
 		req.Topics = append(req.Topics, topic)
 		resp := RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestAPIVersion(kmsg.ListOffsets, 4), req)
-		for _, p := range RequireSingle(t, "topics", resp.Topics).Partitions {
+		for _, p := range RequireOneElement(t, "topics", resp.Topics).Partitions {
 			if p.ErrorCode != 0 {
 				return false
 			}
@@ -108,28 +108,28 @@ func (t *T) TopicID(name string) [16]byte {
 	topic.Topic = &name
 	req.Topics = append(req.Topics, topic)
 	resp := RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 12), req)
-	got := RequireSingle(t, "topics", resp.Topics)
+	got := RequireOneElement(t, "topics", resp.Topics)
 	t.RequireNoErrorCode("metadata of "+name, got.ErrorCode)
-	t.SetTopicID(name, got.TopicID)
+	t.CacheTopicID(name, got.TopicID)
 	return got.TopicID
 }
 
-// SetTopicID sets the id that TopicID returns for a topic.
-func (t *T) SetTopicID(name string, id [16]byte) {
+// CacheTopicID sets the id that TopicID returns for a topic.
+func (t *T) CacheTopicID(name string, id [16]byte) {
 	if t.topicIDs == nil {
 		t.topicIDs = make(map[string][16]byte)
 	}
 	t.topicIDs[name] = id
 }
 
-// ForgetTopicIDs clears the cached topic ids, so that TopicID sends a new Metadata request.
-func (t *T) ForgetTopicIDs() { t.topicIDs = nil }
+// ClearTopicIDCache clears the cached topic ids, so that TopicID sends a new Metadata request.
+func (t *T) ClearTopicIDCache() { t.topicIDs = nil }
 
 // TryCreateTopic sends a CreateTopics request for one topic and returns the response, even if
 // it contains an error.
 func (t *T) TryCreateTopic(version int16, req *kmsg.CreateTopicsRequest) kmsg.CreateTopicsResponseTopic {
 	resp := RoundTrip[*kmsg.CreateTopicsResponse](t, version, req)
-	got := RequireSingle(t, "topics", resp.Topics)
+	got := RequireOneElement(t, "topics", resp.Topics)
 	RequireEqual(t, "topic", got.Topic, req.Topics[0].Topic)
 	return got
 }
@@ -154,7 +154,7 @@ func (t *T) CreatePartitions(version int16, topic string, count int32, change fu
 	if change != nil {
 		change(req)
 	}
-	got := RequireSingle(t, "topics", RoundTrip[*kmsg.CreatePartitionsResponse](t, version, req).Topics)
+	got := RequireOneElement(t, "topics", RoundTrip[*kmsg.CreatePartitionsResponse](t, version, req).Topics)
 	RequireEqual(t, "topic", got.Topic, topic)
 	return got
 }

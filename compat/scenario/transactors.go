@@ -96,8 +96,8 @@ func (p *TxnProducer) AddPartitions(topic string, partitions ...int32) {
 	p.Added[topic] = true
 	version := p.T.NewestAPIVersion(kmsg.AddPartitionsToTxn, 3)
 	p.T.WaitUntil("adding "+topic, func() bool {
-		resp := RoundTrip[*kmsg.AddPartitionsToTxnResponse](p.T, version, p.AddPartitionsRequest(topic, partitions...))
-		for _, rp := range RequireSingle(p.T, "topics", resp.Topics).Partitions {
+		resp := RoundTrip[*kmsg.AddPartitionsToTxnResponse](p.T, version, p.NewAddPartitionsRequest(topic, partitions...))
+		for _, rp := range RequireOneElement(p.T, "topics", resp.Topics).Partitions {
 			if IsCoordinatorBusy(rp.ErrorCode) {
 				return false
 			}
@@ -107,8 +107,8 @@ func (p *TxnProducer) AddPartitions(topic string, partitions ...int32) {
 	})
 }
 
-// AddPartitionsRequest returns an AddPartitionsToTxn request for one topic.
-func (p *TxnProducer) AddPartitionsRequest(topic string, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
+// NewAddPartitionsRequest returns an AddPartitionsToTxn request for one topic.
+func (p *TxnProducer) NewAddPartitionsRequest(topic string, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch = p.TxnID, p.ID, p.Epoch
 	rt := kmsg.NewAddPartitionsToTxnRequestTopic()
@@ -119,7 +119,7 @@ func (p *TxnProducer) AddPartitionsRequest(topic string, partitions ...int32) *k
 
 // NextBatch returns the next batch for a partition.
 func (p *TxnProducer) NextBatch(partition int32, n int) Batch {
-	b := IdempotentBatch(p.ID, p.Epoch, p.Next[partition], n)
+	b := NewIdempotentBatch(p.ID, p.Epoch, p.Next[partition], n)
 	b.Attrs |= AttrTransactional
 	return b
 }
@@ -138,11 +138,11 @@ func (p *TxnProducer) Produce(topic string, n int, partitions ...int32) {
 	for _, i := range partitions {
 		portions = append(portions, PartitionToProduce{i, p.NextBatch(i, n).Bytes()})
 	}
-	req := p.T.ProduceRequest(p.produceVersion(), -1, topic, portions...)
+	req := p.T.NewProduceRequest(p.produceVersion(), -1, topic, portions...)
 	req.TransactionID = &p.TxnID
 	p.T.WaitUntil("producing to "+topic, func() bool {
 		resp := RoundTrip[*kmsg.ProduceResponse](p.T, p.produceVersion(), req)
-		for _, rp := range RequireSingle(p.T, "topics", resp.Topics).Partitions {
+		for _, rp := range RequireOneElement(p.T, "topics", resp.Topics).Partitions {
 			if IsCoordinatorBusy(rp.ErrorCode) { // The last transaction is not complete yet.
 				return false
 			}
@@ -185,9 +185,9 @@ func (p *TxnProducer) EndTransaction(commit bool, topics ...string) {
 
 // FetchReadCommitted fetches partition 0 with isolation level read_committed.
 func (t *T) FetchReadCommitted(topic string, offset int64) kmsg.FetchResponseTopicPartition {
-	req := t.FetchRequest(11, topic, PartitionToFetch{Offset: offset})
+	req := t.NewFetchRequest(11, topic, PartitionToFetch{Offset: offset})
 	req.IsolationLevel = 1
-	got := RequireSingle(t, "partitions", RequireSingle(t, "topics", RoundTrip[*kmsg.FetchResponse](t, 11, req).Topics).Partitions)
+	got := RequireOneElement(t, "partitions", RequireOneElement(t, "topics", RoundTrip[*kmsg.FetchResponse](t, 11, req).Topics).Partitions)
 	t.RequireNoErrorCode("fetch", got.ErrorCode)
 	return got
 }

@@ -21,7 +21,7 @@ const lastACLOperation kmsg.ACLOperation = 15
 var errTooManyRecords = newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 
 // createACLs handles CreateAcls. Creating an ACL that exists succeeds and changes nothing.
-func (s *Shard) createACLs(st *requestOrTimerContext, req *kmsg.CreateACLsRequest) ([]metadata.Record, *kmsg.CreateACLsResponse) {
+func (s *Shard) createACLs(st *handlerContext, req *kmsg.CreateACLsRequest) ([]metadata.Record, *kmsg.CreateACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	var recs []metadata.Record
 	added := map[acl.Binding]bool{}
@@ -65,7 +65,7 @@ func checkNewACL(c kmsg.CreateACLsRequestCreation) *APIError {
 		return newAPIError(kerr.InvalidRequest,
 			"Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", c.Principal)
 	}
-	return checkStringLengths(c.ResourceName, c.Principal, c.Host)
+	return checkRecordStringLengths(c.ResourceName, c.Principal, c.Host)
 }
 
 // checkACLHost validates the host of a new ACL. An address range needs a metadata.version that only
@@ -85,9 +85,9 @@ func (s *Shard) checkACLHost(host string) *APIError {
 	return nil
 }
 
-// checkStringLengths rejects strings longer than 32767 bytes, because Apache Kafka cannot read them
+// checkRecordStringLengths rejects strings longer than 32767 bytes, because Apache Kafka cannot read them
 // from a metadata record.
-func checkStringLengths(texts ...string) *APIError {
+func checkRecordStringLengths(texts ...string) *APIError {
 	for _, text := range texts {
 		if len(text) > math.MaxInt16 {
 			return newAPIError(kerr.InvalidRequest, "A name has %d bytes; the maximum is %d.", len(text), math.MaxInt16)

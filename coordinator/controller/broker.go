@@ -66,7 +66,7 @@ type registrationTimerKey struct{ id int32 }
 
 // startOrResumeRegistration registers a broker. If the changes do not fit into one batch of records, a timer
 // resumes the registration later.
-func (s *Shard) startOrResumeRegistration(st *requestOrTimerContext, j pendingRegistration) ([]metadata.Record, []coordinator.Reply) {
+func (s *Shard) startOrResumeRegistration(st *handlerContext, j pendingRegistration) ([]metadata.Record, []coordinator.Reply) {
 	id := j.req.BrokerID
 	var replies []coordinator.Reply
 	if other, ok := s.registrations[id]; ok && other.ticket != j.ticket {
@@ -91,7 +91,7 @@ func (s *Shard) startOrResumeRegistration(st *requestOrTimerContext, j pendingRe
 //
 // The response is nil if the broker is still in some ISRs from before its restart. The caller must
 // then call registerBroker again.
-func (s *Shard) registerBroker(st *requestOrTimerContext, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
+func (s *Shard) registerBroker(st *handlerContext, req *kmsg.BrokerRegistrationRequest) ([]metadata.Record, *kmsg.BrokerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerRegistrationResponse)
 	existing, _ := s.brokers.Get(req.BrokerID)
 	refusal := s.checkRegistration(st, existing, req)
@@ -101,13 +101,13 @@ func (s *Shard) registerBroker(st *requestOrTimerContext, req *kmsg.BrokerRegist
 	}
 	b := &Broker{
 		ID: req.BrokerID, Epoch: st.NextOffset, Incarnation: req.IncarnationID,
-		Rack: req.Rack, Fenced: true, Features: map[string]FeatureRange{}, Dirs: req.LogDirs,
+		Rack: req.Rack, Fenced: true, Features: map[string]FeatureLevelRange{}, Dirs: req.LogDirs,
 	}
 	for _, l := range req.Listeners {
 		b.Endpoints = append(b.Endpoints, Endpoint{Listener: l.Name, Host: l.Host, Port: l.Port, Protocol: l.SecurityProtocol})
 	}
 	for _, f := range req.Features {
-		b.Features[f.Name] = FeatureRange{f.MinSupportedVersion, f.MaxSupportedVersion}
+		b.Features[f.Name] = FeatureLevelRange{f.MinSupportedVersion, f.MaxSupportedVersion}
 	}
 	var recs []metadata.Record
 	if existing != nil && existing.Incarnation == req.IncarnationID {
@@ -115,7 +115,7 @@ func (s *Shard) registerBroker(st *requestOrTimerContext, req *kmsg.BrokerRegist
 	} else {
 		clean := existing != nil && req.Version >= 3 && req.PreviousBrokerEpoch == existing.Epoch
 		var done bool
-		if recs, done = s.removePreviousIncarnation(req.BrokerID, clean); !done {
+		if recs, done = s.removeRestartedBrokerFromISRs(req.BrokerID, clean); !done {
 			return recs, nil
 		}
 		delete(s.sessions, req.BrokerID)
@@ -128,7 +128,7 @@ func (s *Shard) registerBroker(st *requestOrTimerContext, req *kmsg.BrokerRegist
 }
 
 // checkRegistration returns the reason why a broker may not register, or nil.
-func (s *Shard) checkRegistration(st *requestOrTimerContext, existing *Broker, req *kmsg.BrokerRegistrationRequest) *APIError {
+func (s *Shard) checkRegistration(st *handlerContext, existing *Broker, req *kmsg.BrokerRegistrationRequest) *APIError {
 	if req.ClusterID != s.cfg.ClusterID {
 		return newAPIError(kerr.InconsistentClusterID, "Expected cluster ID %s, but got cluster ID %s", s.cfg.ClusterID, req.ClusterID)
 	}
@@ -170,9 +170,9 @@ func (s *Shard) checkBrokerLogDirs(req *kmsg.BrokerRegistrationRequest) *APIErro
 
 // checkBrokerFeatures rejects a broker that does not support a finalized feature level.
 func (s *Shard) checkBrokerFeatures(req *kmsg.BrokerRegistrationRequest) *APIError {
-	offered := map[string]FeatureRange{}
+	offered := map[string]FeatureLevelRange{}
 	for _, f := range req.Features {
-		offered[f.Name] = FeatureRange{f.MinSupportedVersion, f.MaxSupportedVersion}
+		offered[f.Name] = FeatureLevelRange{f.MinSupportedVersion, f.MaxSupportedVersion}
 	}
 	check := func(name string, level int16) *APIError {
 		r := offered[name]
@@ -202,19 +202,19 @@ func (s *Shard) checkBrokerFeatures(req *kmsg.BrokerRegistrationRequest) *APIErr
 	return check(metadata.FeatureKRaftVersion, s.cfg.KRaftVersion())
 }
 
-// brokerControlState is the state of a broker in the controller, as in Kafka's
+// brokerLifecycleState is the state of a broker in the controller, as in Kafka's
 // BrokerControlState.
-type brokerControlState int8
+type brokerLifecycleState int8
 
 const (
-	controlFenced brokerControlState = iota
+	controlFenced brokerLifecycleState = iota
 	controlUnfenced
 	controlShutdown // The broker's leaderships are being moved to other brokers.
 	controlStop     // The broker is fenced and may shut down now.
 )
 
 // handleBrokerHeartbeat handles BrokerHeartbeat.
-func (s *Shard) handleBrokerHeartbeat(st *requestOrTimerContext, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
+func (s *Shard) handleBrokerHeartbeat(st *handlerContext, req *kmsg.BrokerHeartbeatRequest) ([]metadata.Record, *kmsg.BrokerHeartbeatResponse) {
 	resp := req.ResponseKind().(*kmsg.BrokerHeartbeatResponse)
 	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
 	if refusal != nil {
@@ -256,7 +256,7 @@ func (s *Shard) handleBrokerHeartbeat(st *requestOrTimerContext, req *kmsg.Broke
 	return recs, resp
 }
 
-func (s *Shard) currentBrokerState(b *Broker, ses *brokerSession) brokerControlState {
+func (s *Shard) currentBrokerState(b *Broker, ses *brokerSession) brokerLifecycleState {
 	switch {
 	case ses.shutdown >= 0:
 		return controlShutdown
@@ -267,7 +267,7 @@ func (s *Shard) currentBrokerState(b *Broker, ses *brokerSession) brokerControlS
 }
 
 // nextBrokerState returns a broker's state after a heartbeat.
-func (s *Shard) nextBrokerState(current brokerControlState, b *Broker, ses *brokerSession, req *kmsg.BrokerHeartbeatRequest) brokerControlState {
+func (s *Shard) nextBrokerState(current brokerLifecycleState, b *Broker, ses *brokerSession, req *kmsg.BrokerHeartbeatRequest) brokerLifecycleState {
 	switch current {
 	case controlFenced:
 		switch {
@@ -292,7 +292,7 @@ func (s *Shard) nextBrokerState(current brokerControlState, b *Broker, ses *brok
 	}
 	// The broker may shut down once it leads no partition and all other brokers have applied
 	// the leader changes.
-	if s.leadsAnyPartition(b.ID) || ses.shutdown > s.lowestAppliedOffset() {
+	if s.leadsAnyPartition(b.ID) || ses.shutdown > s.minBrokerMetadataOffset() {
 		return controlShutdown
 	}
 	return controlStop
@@ -301,7 +301,7 @@ func (s *Shard) nextBrokerState(current brokerControlState, b *Broker, ses *brok
 // changeBrokerState returns the records for a broker's state transition, and the broker's resulting
 // state. If the records do not all fit in one batch, it returns only the first batch and the
 // unchanged state.
-func (s *Shard) changeBrokerState(st *requestOrTimerContext, current, next brokerControlState, b *Broker) ([]metadata.Record, brokerControlState) {
+func (s *Shard) changeBrokerState(st *handlerContext, current, next brokerLifecycleState, b *Broker) ([]metadata.Record, brokerLifecycleState) {
 	switch {
 	case next == controlShutdown:
 		return s.moveLeadersOffBroker(b), next
@@ -317,9 +317,9 @@ func (s *Shard) changeBrokerState(st *requestOrTimerContext, current, next broke
 	return recs, next
 }
 
-// lowestAppliedOffset returns the metadata offset that all brokers have applied. It ignores brokers
+// minBrokerMetadataOffset returns the metadata offset that all brokers have applied. It ignores brokers
 // that are fenced or shutting down.
-func (s *Shard) lowestAppliedOffset() int64 {
+func (s *Shard) minBrokerMetadataOffset() int64 {
 	lowest := int64(1<<63 - 1)
 	for b := range btreeValues(s.brokers) {
 		if ses := s.sessionForBroker(b); !b.Fenced && ses.shutdown < 0 {
@@ -358,7 +358,7 @@ const lateTimer = time.Second
 
 // fenceIfSessionExpired fences a broker whose session has expired. Each call fences only one broker, so
 // that the next call sees the newly elected leaders.
-func (s *Shard) fenceIfSessionExpired(st *requestOrTimerContext, key sessionTimerKey) []metadata.Record {
+func (s *Shard) fenceIfSessionExpired(st *handlerContext, key sessionTimerKey) []metadata.Record {
 	b, ok := s.brokers.Get(key.id)
 	if !ok || b.Fenced {
 		return nil
@@ -384,7 +384,7 @@ func (s *Shard) fenceIfSessionExpired(st *requestOrTimerContext, key sessionTime
 }
 
 // unregisterBroker handles UnregisterBroker.
-func (s *Shard) unregisterBroker(st *requestOrTimerContext, req *kmsg.UnregisterBrokerRequest) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
+func (s *Shard) unregisterBroker(st *handlerContext, req *kmsg.UnregisterBrokerRequest) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterBrokerResponse)
 	b, ok := s.brokers.Get(req.BrokerID)
 	if !ok {
@@ -405,7 +405,7 @@ func (s *Shard) unregisterBroker(st *requestOrTimerContext, req *kmsg.Unregister
 }
 
 // registerController handles ControllerRegistration.
-func (s *Shard) registerController(_ *requestOrTimerContext, req *kmsg.ControllerRegistrationRequest) ([]metadata.Record, *kmsg.ControllerRegistrationResponse) {
+func (s *Shard) registerController(_ *handlerContext, req *kmsg.ControllerRegistrationRequest) ([]metadata.Record, *kmsg.ControllerRegistrationResponse) {
 	resp := req.ResponseKind().(*kmsg.ControllerRegistrationResponse)
 	if s.level < metadata.Level37IV0 {
 		refusal := newAPIError(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
@@ -417,7 +417,7 @@ func (s *Shard) registerController(_ *requestOrTimerContext, req *kmsg.Controlle
 		r.EndPoints = append(r.EndPoints, metadata.Endpoint{Name: l.Name, Host: l.Host, Port: l.Port, SecurityProtocol: l.SecurityProtocol})
 	}
 	for _, f := range req.Features {
-		r.Features = append(r.Features, metadata.FeatureRange{
+		r.Features = append(r.Features, metadata.SupportedFeatureRange{
 			Name: f.Name, MinSupportedVersion: f.MinSupportedVersion, MaxSupportedVersion: f.MaxSupportedVersion,
 		})
 	}
@@ -446,7 +446,7 @@ func (s *Shard) unregisterController(req *kmsg.UnregisterControllerRequest) ([]m
 const ProducerIDBlock = 1000
 
 // allocateProducerIDs handles AllocateProducerIds.
-func (s *Shard) allocateProducerIDs(_ *requestOrTimerContext, req *kmsg.AllocateProducerIDsRequest) ([]metadata.Record, *kmsg.AllocateProducerIDsResponse) {
+func (s *Shard) allocateProducerIDs(_ *handlerContext, req *kmsg.AllocateProducerIDsRequest) ([]metadata.Record, *kmsg.AllocateProducerIDsResponse) {
 	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
 	if _, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch); refusal != nil {
 		resp.ErrorCode = refusal.code()

@@ -46,17 +46,17 @@ type partitionChange struct {
 // newPartitionChange returns a partitionChange that is initialized with the partition's current state.
 func (s *Shard) newPartitionChange(t *Topic, p *Partition, minISR int) *partitionChange {
 	c := &partitionChange{
-		p: p, topic: t.ID, defaultDir: s.defaultLogDir, level: s.level, elr: s.elrEnabled(), minISR: minISR,
+		p: p, topic: t.ID, defaultDir: s.defaultLogDir, level: s.level, elr: s.isELREnabled(), minISR: minISR,
 		isr: p.ISR, replicas: p.Replicas, removing: p.Removing, adding: p.Adding, eligible: p.ELR,
 		recovering: p.Recovering, unclean: metadata.NoLeader,
 	}
-	c.canHostLeader = s.canLeadPredicate(p, s.isBrokerActive)
+	c.canHostLeader = s.newLeaderCandidateFilter(p, s.isBrokerActive)
 	return c
 }
 
-// canLeadPredicate returns a function that reports whether a broker can lead the partition:
+// newLeaderCandidateFilter returns a function that reports whether a broker can lead the partition:
 // active(broker) must be true, and the replica's log directory must be online.
-func (s *Shard) canLeadPredicate(p *Partition, active func(int32) bool) func(int32) bool {
+func (s *Shard) newLeaderCandidateFilter(p *Partition, active func(int32) bool) func(int32) bool {
 	return func(broker int32) bool {
 		b, registered := s.brokers.Get(broker)
 		dir, assigned := p.replicaLogDir(broker)
@@ -66,7 +66,7 @@ func (s *Shard) canLeadPredicate(p *Partition, active func(int32) bool) func(int
 
 // toRecord returns the change as a record, or nil if nothing changes.
 func (c *partitionChange) toRecord() *metadata.PartitionChangeRecord {
-	r := metadata.NewPartitionChange(c.topic, c.p.ID)
+	r := metadata.NewPartitionChangeRecord(c.topic, c.p.ID)
 	c.completeReassignment()
 	c.updateEligibleLeaders()
 	c.electLeader(r)
@@ -76,7 +76,7 @@ func (c *partitionChange) toRecord() *metadata.PartitionChangeRecord {
 		r.Leader = c.p.Leader
 	}
 	c.writeISRToRecord(r)
-	c.recordLastKnownLeader(r)
+	c.writeLastKnownLeaderToRecord(r)
 	c.writeAssignmentToRecord(r)
 	if c.recovering != c.p.Recovering {
 		r.LeaderRecoveryState = metadata.Recovered
@@ -196,9 +196,9 @@ func (c *partitionChange) writeISRToRecord(r *metadata.PartitionChangeRecord) {
 	}
 }
 
-// recordLastKnownLeader stores the previous leader in LastKnownELR when the partition loses its
+// writeLastKnownLeaderToRecord stores the previous leader in LastKnownELR when the partition loses its
 // leader, and clears the field when a new leader is elected.
-func (c *partitionChange) recordLastKnownLeader(r *metadata.PartitionChangeRecord) {
+func (c *partitionChange) writeLastKnownLeaderToRecord(r *metadata.PartitionChangeRecord) {
 	switch {
 	case !c.elr:
 	case r.Leader == metadata.NoLeader && len(c.p.LastKnownELR) == 0:

@@ -29,7 +29,7 @@ type Config struct {
 	Tokens DelegationTokenConfig
 	// Supported holds the feature levels that this controller supports. Default
 	// SupportedFeatures().
-	Supported map[string]FeatureRange
+	Supported map[string]FeatureLevelRange
 	// NumPartitions and ReplicationFactor are used when a CreateTopics request passes -1 for these
 	// values. Both default to 1. Kafka's num.partitions and default.replication.factor.
 	NumPartitions     int32
@@ -110,28 +110,28 @@ type ConfigResource struct {
 
 // ConfigSchema validates settings. All maps are read-only.
 type ConfigSchema interface {
-	// Check validates all settings that a resource would have after a change. The two maps hold the
+	// ValidateChange validates all settings that a resource would have after a change. The two maps hold the
 	// settings before and after the change. The client sees the error's text. The error code is
 	// INVALID_CONFIG unless the error is an *APIError.
-	Check(r ConfigResource, before, after map[string]string) error
-	// IsList reports whether a setting's value is a list. Only lists support the operations APPEND and
+	ValidateChange(r ConfigResource, before, after map[string]string) error
+	// IsListTypeConfig reports whether a setting's value is a list. Only lists support the operations APPEND and
 	// SUBTRACT.
-	IsList(kind ConfigResourceType, key string) bool
+	IsListTypeConfig(kind ConfigResourceType, key string) bool
 	// DefaultValue returns a setting's default value. APPEND and SUBTRACT start from this value if
 	// the resource does not override the setting.
 	DefaultValue(kind ConfigResourceType, key string) string
-	// IsIgnored reports whether a setting is accepted but not stored.
-	IsIgnored(kind ConfigResourceType, key string) bool
-	// EffectiveTopicValue returns the effective value of a topic setting, given the topic's own
+	// IsIgnoredConfig reports whether a setting is accepted but not stored.
+	IsIgnoredConfig(kind ConfigResourceType, key string) bool
+	// EffectiveTopicConfigValue returns the effective value of a topic setting, given the topic's own
 	// settings, the per-broker settings and the cluster-wide settings.
-	EffectiveTopicValue(key string, topic, broker, cluster map[string]string) string
+	EffectiveTopicConfigValue(key string, topic, broker, cluster map[string]string) string
 	// TopicConfigs lists the settings of a topic by name, for a CreateTopics response.
 	TopicConfigs(topic, broker, cluster map[string]string) []kmsg.CreateTopicsResponseTopicConfig
 }
 
-// FeatureRange is the range of feature levels that a node supports.
-type FeatureRange struct {
+// FeatureLevelRange is the range of feature levels that a node supports.
+type FeatureLevelRange struct {
 	Min, Max int16
 }
 
-func (r FeatureRange) contains(level int16) bool { return r.Min <= level && level <= r.Max }
+func (r FeatureLevelRange) contains(level int16) bool { return r.Min <= level && level <= r.Max }

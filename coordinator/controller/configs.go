@@ -23,12 +23,12 @@ const (
 
 // localBrokerDynamicConfig returns this node's per-broker dynamic settings, without the cluster-wide ones.
 func (s *Shard) localBrokerDynamicConfig() map[string]string {
-	return s.config(ConfigResource{KindBroker, strconv.Itoa(int(s.cfg.NodeID))})
+	return s.resourceConfig(ConfigResource{KindBroker, strconv.Itoa(int(s.cfg.NodeID))})
 }
 
 // topicConfigValue returns the effective value of a topic's setting.
 func (s *Shard) topicConfigValue(topic, key string) string {
-	return s.cfg.Schema.EffectiveTopicValue(key, s.config(ConfigResource{KindTopic, topic}), s.localBrokerDynamicConfig(), s.clusterConfig())
+	return s.cfg.Schema.EffectiveTopicConfigValue(key, s.resourceConfig(ConfigResource{KindTopic, topic}), s.localBrokerDynamicConfig(), s.defaultBrokerConfig())
 }
 
 // ConfigAlteration is a change of one setting.
@@ -84,12 +84,12 @@ func (s *Shard) configRecordsForNewTopic(t *kmsg.CreateTopicsRequestTopic) (recs
 // applyConfigAlterations applies changes to a resource's settings. It returns the records and the settings
 // after the change. It does not check that the resource exists.
 func (s *Shard) applyConfigAlterations(r ConfigResource, ops []ConfigAlteration) ([]metadata.Record, map[string]string, *APIError) {
-	before := s.config(r)
+	before := s.resourceConfig(r)
 	after := map[string]string{}
 	maps.Copy(after, before)
 	var recs []metadata.Record
 	for _, op := range ops {
-		if s.cfg.Schema.IsIgnored(r.Kind, op.Key) {
+		if s.cfg.Schema.IsIgnoredConfig(r.Kind, op.Key) {
 			continue
 		}
 		old, had := before[op.Key]
@@ -120,22 +120,22 @@ func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlterat
 	if op.Op == kmsg.IncrementalAlterConfigOpSubtract {
 		word = "SUBTRACT"
 	}
-	if !s.cfg.Schema.IsList(kind, op.Key) {
+	if !s.cfg.Schema.IsListTypeConfig(kind, op.Key) {
 		return nil, newAPIError(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", word, op.Key)
 	}
 	if !had {
 		old = s.cfg.Schema.DefaultValue(kind, op.Key)
 	}
-	items := slices.DeleteFunc(splitOnCommasLikeJava(old), func(v string) bool { return v == "" })
+	items := slices.DeleteFunc(splitCommaList(old), func(v string) bool { return v == "" })
 	if op.Op == kmsg.IncrementalAlterConfigOpSubtract {
-		toRemove := countOccurrences(splitOnCommasLikeJava(*op.Value)) // As in Kafka, each item removes one occurrence.
+		toRemove := countOccurrences(splitCommaList(*op.Value)) // As in Kafka, each item removes one occurrence.
 		items = slices.DeleteFunc(items, func(v string) bool {
 			toRemove[v]--
 			return toRemove[v] >= 0
 		})
 	} else {
 		present := countOccurrences(items)
-		for _, v := range splitOnCommasLikeJava(*op.Value) {
+		for _, v := range splitCommaList(*op.Value) {
 			if present[v]++; present[v] == 1 {
 				items = append(items, v)
 			}
@@ -152,9 +152,9 @@ func countOccurrences(items []string) map[string]int {
 	return counts
 }
 
-// splitOnCommasLikeJava splits a string as Java's String.split(",") does: it drops empty parts at
+// splitCommaList splits a string as Java's String.split(",") does: it drops empty parts at
 // the end, unless the string is empty.
-func splitOnCommasLikeJava(s string) []string {
+func splitCommaList(s string) []string {
 	parts := strings.Split(s, ",")
 	for len(parts) > 1 && parts[len(parts)-1] == "" {
 		parts = parts[:len(parts)-1]
@@ -167,7 +167,7 @@ func splitOnCommasLikeJava(s string) []string {
 func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record, before, after map[string]string) *APIError {
 	for _, rec := range recs {
 		c := rec.(*metadata.ConfigRecord)
-		elrBound := c.Name == minInsyncReplicas && r.Kind == KindBroker && s.elrEnabled()
+		elrBound := c.Name == minInsyncReplicas && r.Kind == KindBroker && s.isELREnabled()
 		switch {
 		case elrBound && r.Name != "":
 			return newAPIError(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInsyncReplicas)
@@ -188,7 +188,7 @@ func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record,
 	if refusal := checkResourceName(r); refusal != nil {
 		return refusal
 	}
-	err := s.cfg.Schema.Check(r, before, after)
+	err := s.cfg.Schema.ValidateChange(r, before, after)
 	if err == nil {
 		return nil
 	}
@@ -265,7 +265,7 @@ type resourceConfigChange struct {
 
 // incrementalAlterConfigs handles IncrementalAlterConfigs. The changes to each resource are
 // applied atomically. Changes to broker loggers are handled by the brokers, not here.
-func (s *Shard) incrementalAlterConfigs(_ *requestOrTimerContext, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
+func (s *Shard) incrementalAlterConfigs(_ *handlerContext, req *kmsg.IncrementalAlterConfigsRequest) ([]metadata.Record, *kmsg.IncrementalAlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	changes := make([]resourceConfigChange, len(req.Resources))
 	for i, r := range req.Resources {
@@ -274,7 +274,7 @@ func (s *Shard) incrementalAlterConfigs(_ *requestOrTimerContext, req *kmsg.Incr
 			changes[i].ops = append(changes[i].ops, ConfigAlteration{c.Name, c.Op, c.Value})
 		}
 	}
-	recs, refusals := s.alterResourceConfigs(changes)
+	recs, refusals := s.recordsForConfigChanges(changes)
 	for i, r := range req.Resources {
 		rr := kmsg.NewIncrementalAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
@@ -288,7 +288,7 @@ func (s *Shard) incrementalAlterConfigs(_ *requestOrTimerContext, req *kmsg.Incr
 }
 
 // alterConfigs handles AlterConfigs, which replaces all settings of a resource.
-func (s *Shard) alterConfigs(_ *requestOrTimerContext, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
+func (s *Shard) alterConfigs(_ *handlerContext, req *kmsg.AlterConfigsRequest) ([]metadata.Record, *kmsg.AlterConfigsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	changes := make([]resourceConfigChange, len(req.Resources))
 	for i, r := range req.Resources {
@@ -297,7 +297,7 @@ func (s *Shard) alterConfigs(_ *requestOrTimerContext, req *kmsg.AlterConfigsReq
 			changes[i].ops = append(changes[i].ops, ConfigAlteration{c.Name, kmsg.IncrementalAlterConfigOpSet, c.Value})
 		}
 	}
-	recs, refusals := s.alterResourceConfigs(changes)
+	recs, refusals := s.recordsForConfigChanges(changes)
 	for i, r := range req.Resources {
 		rr := kmsg.NewAlterConfigsResponseResource()
 		rr.ResourceType, rr.ResourceName = r.ResourceType, r.ResourceName
@@ -310,9 +310,9 @@ func (s *Shard) alterConfigs(_ *requestOrTimerContext, req *kmsg.AlterConfigsReq
 	return recs, resp
 }
 
-// alterResourceConfigs validates the config changes of several resources. It returns the records for the
+// recordsForConfigChanges validates the config changes of several resources. It returns the records for the
 // valid changes, and one error per resource (nil on success).
-func (s *Shard) alterResourceConfigs(changes []resourceConfigChange) ([]metadata.Record, []*APIError) {
+func (s *Shard) recordsForConfigChanges(changes []resourceConfigChange) ([]metadata.Record, []*APIError) {
 	times := map[ConfigResource]int{}
 	for _, c := range changes {
 		times[c.ConfigResource]++
@@ -325,7 +325,7 @@ func (s *Shard) alterResourceConfigs(changes []resourceConfigChange) ([]metadata
 			continue
 		}
 		var r []metadata.Record
-		if r, refusals[i] = s.alterResourceConfig(c); refusals[i] == nil {
+		if r, refusals[i] = s.recordsForConfigChange(c); refusals[i] == nil {
 			recs = append(recs, r...)
 		}
 	}
@@ -339,12 +339,12 @@ func (s *Shard) alterResourceConfigs(changes []resourceConfigChange) ([]metadata
 	return recs, refusals
 }
 
-func (s *Shard) alterResourceConfig(c resourceConfigChange) ([]metadata.Record, *APIError) {
+func (s *Shard) recordsForConfigChange(c resourceConfigChange) ([]metadata.Record, *APIError) {
 	if refusal := c.checkWellFormed(); refusal != nil {
 		return nil, refusal
 	}
 	if c.replace {
-		for _, key := range slices.Sorted(maps.Keys(s.config(c.ConfigResource))) {
+		for _, key := range slices.Sorted(maps.Keys(s.resourceConfig(c.ConfigResource))) {
 			if !slices.ContainsFunc(c.ops, func(o ConfigAlteration) bool { return o.Key == key }) {
 				c.ops = append(c.ops, ConfigAlteration{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 			}
@@ -384,7 +384,7 @@ func (s *Shard) clearELR(recs []metadata.Record) []metadata.Record {
 	var out []metadata.Record
 	for _, r := range recs {
 		c, ok := r.(*metadata.ConfigRecord)
-		if !ok || c.Name != minInsyncReplicas || !s.elrEnabled() {
+		if !ok || c.Name != minInsyncReplicas || !s.isELREnabled() {
 			continue
 		}
 		clear := &metadata.ClearELRRecord{}

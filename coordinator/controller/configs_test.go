@@ -110,7 +110,7 @@ func TestAppendAndSubtract(t *testing.T) {
 		if got := c.edit(KindTopic, "t", step.edit); got.Code != 0 {
 			t.Fatalf("%+v: %v", step.edit, got)
 		}
-		if got := c.image().Config(KindTopic, "t")["cleanup.policy"]; got != step.want {
+		if got := c.image().ResourceConfig(KindTopic, "t")["cleanup.policy"]; got != step.want {
 			t.Errorf("after %+v it is %q, want %q", step.edit, got, step.want)
 		}
 	}
@@ -127,7 +127,7 @@ func TestAlterIsAllOrNothing(t *testing.T) {
 	if resp.Resources[0].ErrorCode != 40 || resp.Resources[1].ErrorCode != 0 {
 		t.Errorf("%+v", resp.Resources)
 	}
-	if a, b := c.image().Config(KindTopic, "a"), c.image().Config(KindTopic, "b"); a != nil || b["retention.ms"] != "6" {
+	if a, b := c.image().ResourceConfig(KindTopic, "a"), c.image().ResourceConfig(KindTopic, "b"); a != nil || b["retention.ms"] != "6" {
 		t.Errorf("settings %v and %v", a, b)
 	}
 }
@@ -176,14 +176,14 @@ func TestAlterConfigsReplaces(t *testing.T) {
 		if got := alter(step.validate, step.name, step.key, step.value); got != step.want {
 			t.Errorf("%s=%s: %v, want %v", step.key, step.value, got, step.want)
 		}
-		if got := c.image().Config(KindTopic, "t"); len(got) != 2 {
+		if got := c.image().ResourceConfig(KindTopic, "t"); len(got) != 2 {
 			t.Errorf("after %s=%s the settings are %v", step.key, step.value, got)
 		}
 	}
 	if got := alter(false, "t", "flush.ms", "9"); got.Code != 0 {
 		t.Fatal(got)
 	}
-	if got := c.image().Config(KindTopic, "t"); !cmp.Equal(got, map[string]string{"flush.ms": "9"}) {
+	if got := c.image().ResourceConfig(KindTopic, "t"); !cmp.Equal(got, map[string]string{"flush.ms": "9"}) {
 		t.Errorf("settings %v", got)
 	}
 }
@@ -200,7 +200,7 @@ func TestBrokerConfigs(t *testing.T) {
 			t.Errorf("%d records, want 1", c.Log.LogEndOffset()-end)
 		}
 	}
-	if got := c.image().Config(KindBroker, "1"); got["log.cleaner.threads"] != "2" {
+	if got := c.image().ResourceConfig(KindBroker, "1"); got["log.cleaner.threads"] != "2" {
 		t.Errorf("settings %v", got)
 	}
 }

@@ -16,7 +16,7 @@ const maxPartitionsPerRequest = 10_000
 
 // createTopics handles CreateTopics. Each topic succeeds or fails on its own. As in Kafka, the
 // errors for duplicate topics and for __cluster_metadata come last in the response.
-func (s *Shard) createTopics(st *requestOrTimerContext, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
+func (s *Shard) createTopics(st *handlerContext, req *kmsg.CreateTopicsRequest) ([]metadata.Record, *kmsg.CreateTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	times := map[string]int{}
 	for _, t := range req.Topics {
@@ -29,27 +29,27 @@ func (s *Shard) createTopics(st *requestOrTimerContext, req *kmsg.CreateTopicsRe
 		}
 	}
 	if refusal := s.checkPartitionLimit(wanted); refusal != nil {
-		return nil, rejectAllTopics(req, resp, refusal)
+		return nil, fillCreateTopicsErrorResponse(req, resp, refusal)
 	}
 	var recs []metadata.Record
 	for _, t := range wanted {
 		r, rt, refusal := s.createTopic(st, t)
 		if refusal != nil {
-			rt = createTopicErrorResult(t.Topic, refusal)
+			rt = newCreateTopicErrorResult(t.Topic, refusal)
 		}
 		recs = append(recs, r...)
 		resp.Topics = append(resp.Topics, rt)
 	}
 	if len(recs) > maxRecords {
-		return nil, rejectAllTopics(req, resp, errTooManyRecords)
+		return nil, fillCreateTopicsErrorResponse(req, resp, errTooManyRecords)
 	}
 	for _, t := range req.Topics {
 		switch n := times[t.Topic]; {
 		case n > 1:
 			times[t.Topic] = 0
-			resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic, newAPIError(kerr.InvalidRequest, "Duplicate topic name.")))
+			resp.Topics = append(resp.Topics, newCreateTopicErrorResult(t.Topic, newAPIError(kerr.InvalidRequest, "Duplicate topic name.")))
 		case n == 1 && t.Topic == clusterMetadataTopic:
-			resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic,
+			resp.Topics = append(resp.Topics, newCreateTopicErrorResult(t.Topic,
 				newAPIError(kerr.InvalidRequest, "Creation of internal topic %s is prohibited.", clusterMetadataTopic)))
 		}
 	}
@@ -77,16 +77,16 @@ func (s *Shard) checkPartitionLimit(topics []*kmsg.CreateTopicsRequestTopic) *AP
 	return nil
 }
 
-// rejectAllTopics fills the response with the same error for every topic.
-func rejectAllTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse, refusal *APIError) *kmsg.CreateTopicsResponse {
+// fillCreateTopicsErrorResponse fills the response with the same error for every topic.
+func fillCreateTopicsErrorResponse(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopicsResponse, refusal *APIError) *kmsg.CreateTopicsResponse {
 	resp.Topics = nil
 	for _, t := range req.Topics {
-		resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic, refusal))
+		resp.Topics = append(resp.Topics, newCreateTopicErrorResult(t.Topic, refusal))
 	}
 	return resp
 }
 
-func createTopicErrorResult(name string, refusal *APIError) kmsg.CreateTopicsResponseTopic {
+func newCreateTopicErrorResult(name string, refusal *APIError) kmsg.CreateTopicsResponseTopic {
 	rt := kmsg.NewCreateTopicsResponseTopic()
 	rt.Topic, rt.ErrorCode, rt.ErrorMessage = name, refusal.code(), refusal.messageOrNil()
 	rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{} // Kafka sends an empty list, not null.
@@ -95,7 +95,7 @@ func createTopicErrorResult(name string, refusal *APIError) kmsg.CreateTopicsRes
 
 // createTopic validates one topic and returns its records. The checks are in Kafka's
 // order.
-func (s *Shard) createTopic(st *requestOrTimerContext, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
+func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
 	rt := kmsg.NewCreateTopicsResponseTopic()
 	if refusal := s.checkNewTopic(t.Topic); refusal != nil {
 		return nil, rt, refusal
@@ -104,7 +104,7 @@ func (s *Shard) createTopic(st *requestOrTimerContext, t *kmsg.CreateTopicsReque
 	if refusal != nil {
 		return nil, rt, refusal
 	}
-	parts, refusal := s.newPartitions(st.Rand, t)
+	parts, refusal := s.buildPartitionsForNewTopic(st.Rand, t)
 	if refusal != nil {
 		return nil, rt, refusal
 	}
@@ -115,7 +115,7 @@ func (s *Shard) createTopic(st *requestOrTimerContext, t *kmsg.CreateTopicsReque
 	rt.Topic, rt.TopicID = t.Topic, id
 	if st.describable == nil || st.describable(t.Topic) {
 		rt.NumPartitions, rt.ReplicationFactor = int32(len(parts)), int16(len(parts[0].Replicas))
-		rt.Configs = s.cfg.Schema.TopicConfigs(set, s.localBrokerDynamicConfig(), s.clusterConfig())
+		rt.Configs = s.cfg.Schema.TopicConfigs(set, s.localBrokerDynamicConfig(), s.defaultBrokerConfig())
 	} else {
 		rt.ConfigErrorCode = kerr.TopicAuthorizationFailed.Code
 	}
@@ -139,9 +139,9 @@ func (s *Shard) checkNewTopic(name string) *APIError {
 	return nil
 }
 
-// newPartitions creates the partitions of a new topic. It uses the request's replica
+// buildPartitionsForNewTopic creates the partitions of a new topic. It uses the request's replica
 // assignment if there is one, and otherwise places the replicas automatically.
-func (s *Shard) newPartitions(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *APIError) {
+func (s *Shard) buildPartitionsForNewTopic(rnd *rand.Rand, t *kmsg.CreateTopicsRequestTopic) ([]*Partition, *APIError) {
 	if len(t.ReplicaAssignment) > 0 {
 		return s.partitionsFromAssignment(t)
 	}
@@ -258,7 +258,7 @@ func newUUID(rnd *rand.Rand) [16]byte {
 
 // deleteTopics handles DeleteTopics. Versions up to 5 identify topics by name; later versions
 // identify them by name or by id.
-func (s *Shard) deleteTopics(st *requestOrTimerContext, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
+func (s *Shard) deleteTopics(st *handlerContext, req *kmsg.DeleteTopicsRequest) ([]metadata.Record, *kmsg.DeleteTopicsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	topics := req.Topics
 	for _, name := range req.TopicNames {
@@ -272,7 +272,7 @@ func (s *Shard) deleteTopics(st *requestOrTimerContext, req *kmsg.DeleteTopicsRe
 			refusal = newAPIError(kerr.InvalidRequest, "This version does not support topic deletion.")
 		}
 		for _, t := range topics {
-			resp.Topics = append(resp.Topics, deleteTopicResult(t.Topic, t.TopicID, refusal))
+			resp.Topics = append(resp.Topics, newDeleteTopicResult(t.Topic, t.TopicID, refusal))
 		}
 		return nil, resp
 	}
@@ -284,26 +284,26 @@ func (s *Shard) deleteTopics(st *requestOrTimerContext, req *kmsg.DeleteTopicsRe
 		if d.refusal == nil {
 			recs = append(recs, &metadata.RemoveTopicRecord{TopicID: d.id})
 		}
-		resp.Topics = append(resp.Topics, deleteTopicResult(d.name, d.id, d.refusal))
+		resp.Topics = append(resp.Topics, newDeleteTopicResult(d.name, d.id, d.refusal))
 	}
 	if len(recs) > maxRecords {
 		resp.Topics = nil
 		for _, t := range topics {
-			resp.Topics = append(resp.Topics, deleteTopicResult(t.Topic, t.TopicID, errTooManyRecords))
+			resp.Topics = append(resp.Topics, newDeleteTopicResult(t.Topic, t.TopicID, errTooManyRecords))
 		}
 		return nil, resp
 	}
 	return recs, resp
 }
 
-func deleteTopicResult(name *string, id [16]byte, refusal *APIError) kmsg.DeleteTopicsResponseTopic {
+func newDeleteTopicResult(name *string, id [16]byte, refusal *APIError) kmsg.DeleteTopicsResponseTopic {
 	rt := kmsg.NewDeleteTopicsResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode, rt.ErrorMessage = name, id, refusal.code(), refusal.messageOrNil()
 	return rt
 }
 
-// topicDeletion is a topic to delete, or the reason why it cannot be deleted.
-type topicDeletion struct {
+// topicToDelete is a topic to delete, or the reason why it cannot be deleted.
+type topicToDelete struct {
 	name    *string
 	id      [16]byte
 	refusal *APIError
@@ -311,7 +311,7 @@ type topicDeletion struct {
 
 // findTopicsToDelete looks up the topics of a DeleteTopics request. A topic that is listed more
 // than once gets a single result.
-func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []topicDeletion {
+func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []topicToDelete {
 	names, ids := map[string]int{}, map[[16]byte]int{}
 	for _, t := range topics {
 		switch {
@@ -321,14 +321,14 @@ func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []top
 			ids[t.TopicID]++
 		}
 	}
-	var out []topicDeletion
+	var out []topicToDelete
 	for _, t := range topics {
-		var d topicDeletion
+		var d topicToDelete
 		switch {
 		case t.Topic == nil && t.TopicID == [16]byte{}:
 			d.refusal = newAPIError(kerr.InvalidRequest, "Neither topic name nor id were specified.")
 		case t.Topic != nil && t.TopicID != [16]byte{}:
-			d = topicDeletion{t.Topic, t.TopicID, newAPIError(kerr.InvalidRequest, "You may not specify both topic name and topic id.")}
+			d = topicToDelete{t.Topic, t.TopicID, newAPIError(kerr.InvalidRequest, "You may not specify both topic name and topic id.")}
 		case t.Topic == nil:
 			n := ids[t.TopicID]
 			if ids[t.TopicID] = 0; n == 0 || n == 1 && s.isTopicAlsoRequestedByName(t.TopicID, topics) {
@@ -361,29 +361,29 @@ func (s *Shard) isTopicAlsoRequestedByName(id [16]byte, topics []kmsg.DeleteTopi
 	return n == 1
 }
 
-func (s *Shard) findTopicToDeleteByID(id [16]byte, times int) topicDeletion {
+func (s *Shard) findTopicToDeleteByID(id [16]byte, times int) topicToDelete {
 	if times > 1 {
-		return topicDeletion{nil, id, newAPIError(kerr.InvalidRequest, "Duplicate topic id.")}
+		return topicToDelete{nil, id, newAPIError(kerr.InvalidRequest, "Duplicate topic id.")}
 	}
 	t, ok := s.topicByID(id)
 	if !ok {
-		return topicDeletion{nil, id, apiErrorWithDefaultMessage(kerr.UnknownTopicID)}
+		return topicToDelete{nil, id, apiErrorWithDefaultMessage(kerr.UnknownTopicID)}
 	}
-	return topicDeletion{name: new(t.Name), id: id}
+	return topicToDelete{name: new(t.Name), id: id}
 }
 
-func (s *Shard) findTopicToDeleteByName(name *string, times int, topics []kmsg.DeleteTopicsRequestTopic) topicDeletion {
+func (s *Shard) findTopicToDeleteByName(name *string, times int, topics []kmsg.DeleteTopicsRequestTopic) topicToDelete {
 	if times > 1 {
-		return topicDeletion{name: name, refusal: newAPIError(kerr.InvalidRequest, "Duplicate topic name.")}
+		return topicToDelete{name: name, refusal: newAPIError(kerr.InvalidRequest, "Duplicate topic name.")}
 	}
 	t, ok := s.topics.Get(*name)
 	if !ok {
-		return topicDeletion{name: name, refusal: apiErrorWithDefaultMessage(kerr.UnknownTopicOrPartition)}
+		return topicToDelete{name: name, refusal: apiErrorWithDefaultMessage(kerr.UnknownTopicOrPartition)}
 	}
 	for _, other := range topics {
 		if other.Topic == nil && other.TopicID == t.ID {
-			return topicDeletion{name, t.ID, newAPIError(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")}
+			return topicToDelete{name, t.ID, newAPIError(kerr.InvalidRequest, "The provided topic name maps to an ID that was already supplied.")}
 		}
 	}
-	return topicDeletion{name: name, id: t.ID}
+	return topicToDelete{name: name, id: t.ID}
 }

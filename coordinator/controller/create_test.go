@@ -124,7 +124,7 @@ func TestCreateTopicsDefaults(t *testing.T) {
 			t.Errorf("%s is %s, want %s", c.Name, got, want)
 		}
 	}
-	if got := c.image().Config(KindTopic, "t"); !cmp.Equal(got, map[string]string{"retention.ms": "5"}) {
+	if got := c.image().ResourceConfig(KindTopic, "t"); !cmp.Equal(got, map[string]string{"retention.ms": "5"}) {
 		t.Errorf("settings %v", got)
 	}
 }
@@ -228,8 +228,8 @@ func TestDeleteTopics(t *testing.T) {
 		t.Errorf("(-kafka +got)\n%s", diff)
 	}
 	im := c.image()
-	if _, ok := im.Topic("a"); ok || im.TopicCount() != 1 || im.Config(KindTopic, "a") != nil {
-		t.Errorf("%d topics are left, settings %v", im.TopicCount(), im.Config(KindTopic, "a"))
+	if _, ok := im.Topic("a"); ok || im.TopicCount() != 1 || im.ResourceConfig(KindTopic, "a") != nil {
+		t.Errorf("%d topics are left, settings %v", im.TopicCount(), im.ResourceConfig(KindTopic, "a"))
 	}
 	c.create(newTopic("a", 1, 1)) // The name is free again.
 }

@@ -30,13 +30,13 @@ var knownFeatures = map[string]featureDefinition{
 }
 
 // SupportedFeatures returns the feature levels that Kafka 4.4 supports.
-func SupportedFeatures() map[string]FeatureRange {
-	out := map[string]FeatureRange{
+func SupportedFeatures() map[string]FeatureLevelRange {
+	out := map[string]FeatureLevelRange{
 		metadata.FeatureMetadataVersion: {int16(metadata.Level33IV3), int16(metadata.NewestLevel)},
 		metadata.FeatureKRaftVersion:    {0, 1},
 	}
 	for name, f := range knownFeatures {
-		out[name] = FeatureRange{0, f.max}
+		out[name] = FeatureLevelRange{0, f.max}
 	}
 	return out
 }
@@ -47,9 +47,9 @@ func BootstrapRecords(level metadata.VersionLevel) []metadata.Record {
 	return buildFeatureRecords(level, nil)
 }
 
-// BootstrapRecordsWithLevels is like BootstrapRecords, but the given levels override the defaults. The
+// BootstrapRecordsForFeatures is like BootstrapRecords, but the given levels override the defaults. The
 // default metadata.version is the newest.
-func BootstrapRecordsWithLevels(levels map[string]int16) ([]metadata.Record, error) {
+func BootstrapRecordsForFeatures(levels map[string]int16) ([]metadata.Record, error) {
 	level := cmp.Or(metadata.VersionLevel(levels[metadata.FeatureMetadataVersion]), metadata.NewestLevel)
 	for _, name := range slices.Sorted(maps.Keys(levels)) {
 		switch supported, ok := SupportedFeatures()[name]; {
@@ -76,11 +76,11 @@ func buildFeatureRecords(level metadata.VersionLevel, overrides map[string]int16
 	return out
 }
 
-// activationRecords returns the records that a new controller writes before it handles
+// controllerActivationRecords returns the records that a new controller writes before it handles
 // requests. For an empty log these are the bootstrap records, in one metadata transaction. If
 // the previous controller left a metadata transaction open, the first record aborts that
 // transaction.
-func (s *Shard) activationRecords() []metadata.Record {
+func (s *Shard) controllerActivationRecords() []metadata.Record {
 	var out []metadata.Record
 	level := s.level
 	if s.before != nil {
@@ -105,7 +105,7 @@ func (s *Shard) activationRecords() []metadata.Record {
 	if level == 0 {
 		panic("BUG: Config.Bootstrap does not set metadata.version")
 	}
-	if level.SupportsTransactions() {
+	if level.SupportsMetadataTransactions() {
 		out = append(out, &metadata.BeginTransactionRecord{Name: new("Bootstrap records")})
 	}
 	out = append(out, s.cfg.Bootstrap...)
@@ -117,7 +117,7 @@ func (s *Shard) activationRecords() []metadata.Record {
 		// have the same value.
 		out = append(out, minISRConfigRecord(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
 	}
-	if level.SupportsTransactions() {
+	if level.SupportsMetadataTransactions() {
 		out = append(out, &metadata.EndTransactionRecord{})
 	}
 	return out
@@ -135,7 +135,7 @@ const (
 )
 
 // updateFeatures handles UpdateFeatures. All updates of a request are applied, or none.
-func (s *Shard) updateFeatures(_ *requestOrTimerContext, req *kmsg.UpdateFeaturesRequest) ([]metadata.Record, *kmsg.UpdateFeaturesResponse) {
+func (s *Shard) updateFeatures(_ *handlerContext, req *kmsg.UpdateFeaturesRequest) ([]metadata.Record, *kmsg.UpdateFeaturesResponse) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	proposed := maps.Collect(s.features.Scan)
 	proposed[metadata.FeatureMetadataVersion] = int16(s.level)
@@ -174,7 +174,7 @@ func (s *Shard) updateFeatures(_ *requestOrTimerContext, req *kmsg.UpdateFeature
 // ELR requires.
 func (s *Shard) clusterWideMinISRRecords() []metadata.Record {
 	var recs []metadata.Record
-	if _, ok := s.clusterConfig()[minInsyncReplicas]; !ok {
+	if _, ok := s.defaultBrokerConfig()[minInsyncReplicas]; !ok {
 		recs = append(recs, minISRConfigRecord(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
 	}
 	for key, set := range s.configs.Scan {
@@ -244,7 +244,7 @@ func (s *Shard) updateMetadataVersion(to metadata.VersionLevel, kind int8) (meta
 // unsupportedFeatureReason returns a message about the first node that does not support a feature
 // level, or "" if all do.
 func (s *Shard) unsupportedFeatureReason(name string, level int16) string {
-	reason := func(what string, r FeatureRange) string {
+	reason := func(what string, r FeatureLevelRange) string {
 		switch {
 		case r.contains(level):
 			return ""

@@ -56,7 +56,7 @@ func TestELRBegins(t *testing.T) {
 		})
 		cfg.MinInsyncReplicas = 2
 	})
-	if c.image().IsELREnabled() || c.image().Config(KindBroker, "") != nil {
+	if c.image().IsELREnabled() || c.image().ResourceConfig(KindBroker, "") != nil {
 		t.Fatal("it began with ELR")
 	}
 	if got := c.edit(KindBroker, "1", edit{"min.insync.replicas", 0, "3"}, edit{"log.cleaner.threads", 0, "2"}); got.Code != 0 {
@@ -68,10 +68,10 @@ func TestELRBegins(t *testing.T) {
 	if !c.image().IsELREnabled() || c.image().FeatureLevels()[metadata.FeatureELR] != 1 {
 		t.Error("it has not begun")
 	}
-	if got := c.image().Config(KindBroker, ""); !cmp.Equal(got, map[string]string{"min.insync.replicas": "2"}) {
+	if got := c.image().ResourceConfig(KindBroker, ""); !cmp.Equal(got, map[string]string{"min.insync.replicas": "2"}) {
 		t.Errorf("of all brokers: %v", got)
 	}
-	if got := c.image().Config(KindBroker, "1"); !cmp.Equal(got, map[string]string{"log.cleaner.threads": "2"}) {
+	if got := c.image().ResourceConfig(KindBroker, "1"); !cmp.Equal(got, map[string]string{"log.cleaner.threads": "2"}) {
 		t.Errorf("of broker 1: %v", got)
 	}
 }

@@ -66,7 +66,7 @@ func TestKafkaLog(t *testing.T) {
 	if diff := cmp.Diff([]string{"golden.one 5", "second-topic 2"}, topics); diff != "" {
 		t.Errorf("topics (-want +got)\n%s", diff)
 	}
-	if got := im.Config(KindTopic, "golden.one"); !cmp.Equal(got, map[string]string{"cleanup.policy": "compact,delete", "min.insync.replicas": "2"}) {
+	if got := im.ResourceConfig(KindTopic, "golden.one"); !cmp.Equal(got, map[string]string{"cleanup.policy": "compact,delete", "min.insync.replicas": "2"}) {
 		t.Errorf("settings %v", got)
 	}
 	b, ok := im.Broker(1)
@@ -161,7 +161,7 @@ func story(t *testing.T, records []coordinator.Record) []string {
 	var lines []string
 	configs := 0 // How many of the last lines are settings.
 	for _, rec := range records {
-		r, err := metadata.Decode(rec.Value)
+		r, err := metadata.DecodeRecord(rec.Value)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -33,8 +33,8 @@ type Image struct {
 // ControllerID returns the active controller's id, or -1 if it is unknown.
 func (im *Image) ControllerID() int32 { return im.controller }
 
-// Delta returns the changes to the cluster metadata since the previously published Image.
-func (im *Image) Delta() *MetadataDelta { return im.delta }
+// DeltaFromPreviousImage returns the changes to the cluster metadata since the previously published Image.
+func (im *Image) DeltaFromPreviousImage() *MetadataDelta { return im.delta }
 
 // Topic finds a topic by name.
 func (im *Image) Topic(name string) (*Topic, bool) { return im.state.topics.Get(name) }
@@ -82,9 +82,9 @@ func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 	return Endpoint{}, false
 }
 
-// Config returns the settings that were set for a resource, or nil if there are none.
-func (im *Image) Config(kind ConfigResourceType, name string) map[string]string {
-	return im.state.config(ConfigResource{kind, name})
+// ResourceConfig returns the settings that were set for a resource, or nil if there are none.
+func (im *Image) ResourceConfig(kind ConfigResourceType, name string) map[string]string {
+	return im.state.resourceConfig(ConfigResource{kind, name})
 }
 
 // ConfigResources lists the resources that have settings, sorted by kind and name.
@@ -113,7 +113,7 @@ func (im *Image) FeatureLevels() map[string]int16 {
 func (im *Image) MetadataVersion() metadata.VersionLevel { return im.state.level }
 
 // IsELREnabled reports whether eligible leader replicas are enabled (KIP-966).
-func (im *Image) IsELREnabled() bool { return im.state.elrEnabled() }
+func (im *Image) IsELREnabled() bool { return im.state.isELREnabled() }
 
 // NextProducerID returns the first producer id that is not allocated yet.
 func (im *Image) NextProducerID() int64 { return max(im.state.producerID, 0) }

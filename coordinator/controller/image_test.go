@@ -37,28 +37,28 @@ func (c *cluster) delete(name string) {
 // TestDelta: an image says what differs from the one before.
 func TestDelta(t *testing.T) {
 	c := newCluster(t, 2)
-	if d := c.images[0].Delta(); !d.Full || d.Since != -1 {
+	if d := c.images[0].DeltaFromPreviousImage(); !d.Full || d.Since != -1 {
 		t.Errorf("the first image: %+v", d)
 	}
 	c.create(newTopic("a", 1, 2, "retention.ms=5"), newTopic("b", 1, 2))
-	if d := c.image().Delta(); !cmp.Equal(names(d.Created), []string{"a", "b"}) || d.Changed != nil || d.Deleted != nil ||
+	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(names(d.Created), []string{"a", "b"}) || d.Changed != nil || d.Deleted != nil ||
 		!cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) || d.Brokers != nil || d.Features || d.Full {
 		t.Errorf("created: %+v", d)
 	}
 	c.grow("b", 2)
-	if d := c.image().Delta(); !cmp.Equal(names(d.Changed), []string{"b"}) || d.Created != nil || len(d.Changed[0].Partitions) != 2 {
+	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(names(d.Changed), []string{"b"}) || d.Created != nil || len(d.Changed[0].Partitions) != 2 {
 		t.Errorf("grown: %+v", d)
 	}
 	c.delete("a")
-	if d := c.image().Delta(); !cmp.Equal(names(d.Deleted), []string{"a"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {
+	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(names(d.Deleted), []string{"a"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {
 		t.Errorf("deleted: %+v", d)
 	}
 	c.beat(2, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
-	if d := c.image().Delta(); !cmp.Equal(d.Brokers, []int32{2}) || !cmp.Equal(names(d.Changed), []string{"b"}) {
+	if d := c.image().DeltaFromPreviousImage(); !cmp.Equal(d.Brokers, []int32{2}) || !cmp.Equal(names(d.Changed), []string{"b"}) {
 		t.Errorf("fenced: %+v", d)
 	}
 	for i := 1; i < len(c.images); i++ {
-		if got, want := c.images[i].Delta().Since, c.images[i-1].Offset; got != want {
+		if got, want := c.images[i].DeltaFromPreviousImage().Since, c.images[i-1].Offset; got != want {
 			t.Errorf("image %d leads away from %d, the one before is at %d", i, got, want)
 		}
 	}
@@ -80,17 +80,17 @@ func TestOnlyCommittedIsPublished(t *testing.T) {
 	if len(c.images) != before {
 		t.Fatalf("%d images were published of what is not committed", len(c.images)-before)
 	}
-	c.Log.CommitTo(first)
+	c.Log.CommitUpTo(first)
 	c.SubmitAndGetReply(Request{Body: kmsg.NewPtrListPartitionReassignmentsRequest()}) // Lets the shard hear of it.
-	if im := c.image(); len(c.images) != before+1 || im.Offset != first || im.TopicCount() != 2 || im.Config(KindTopic, "a") != nil {
+	if im := c.image(); len(c.images) != before+1 || im.Offset != first || im.TopicCount() != 2 || im.ResourceConfig(KindTopic, "a") != nil {
 		t.Errorf("%d images, the last at %d with %d topics", len(c.images)-before, im.Offset, im.TopicCount())
 	}
-	c.Commit()
+	c.CommitAll()
 	im := c.image()
-	if len(c.images) != before+2 || im.Offset != c.Log.LogEndOffset() || im.TopicCount() != 3 || im.Config(KindTopic, "a")["retention.ms"] != "5" {
+	if len(c.images) != before+2 || im.Offset != c.Log.LogEndOffset() || im.TopicCount() != 3 || im.ResourceConfig(KindTopic, "a")["retention.ms"] != "5" {
 		t.Errorf("%d images, the last at %d", len(c.images)-before, im.Offset)
 	}
-	if d := im.Delta(); d.Since != first || !cmp.Equal(names(d.Created), []string{"c"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {
+	if d := im.DeltaFromPreviousImage(); d.Since != first || !cmp.Equal(names(d.Created), []string{"c"}) || !cmp.Equal(d.Configs, []ConfigResource{{KindTopic, "a"}}) {
 		t.Errorf("the delta of two steps: %+v", d)
 	}
 	if diff := cmp.Diff(shown, dump(&c.images[before-1].state)); diff != "" {
@@ -105,7 +105,7 @@ func TestTransactionIsHidden(t *testing.T) {
 	replay := func(recs ...metadata.Record) {
 		t.Helper()
 		for _, rec := range recs {
-			value := metadata.Encode(rec, metadata.Level42IV1.RecordVersion(rec))
+			value := metadata.EncodeRecord(rec, metadata.Level42IV1.RecordVersion(rec))
 			if err := r.Replay(coordinator.RecordMetadata{Offset: offset}, coordinator.Record{Value: value}); err != nil {
 				t.Fatal(err)
 			}
@@ -125,12 +125,12 @@ func TestTransactionIsHidden(t *testing.T) {
 	}
 	replay(&metadata.AbortTransactionRecord{}, topic(4))
 	im, ok := r.Image(offset, 1, 1)
-	if d := im.Delta(); !ok || im.TopicCount() != 3 || !cmp.Equal(names(d.Created), []string{"t2", "t4"}) || d.Deleted != nil {
+	if d := im.DeltaFromPreviousImage(); !ok || im.TopicCount() != 3 || !cmp.Equal(names(d.Created), []string{"t2", "t4"}) || d.Deleted != nil {
 		t.Errorf("after the abort: %d topics, %+v", im.TopicCount(), d)
 	}
 	replay(&metadata.BeginTransactionRecord{}, topic(5), &metadata.RemoveTopicRecord{TopicID: [16]byte{1}}, &metadata.EndTransactionRecord{})
 	im, ok = r.Image(offset, 1, 1)
-	if d := im.Delta(); !ok || im.TopicCount() != 3 || !cmp.Equal(names(d.Created), []string{"t5"}) || !cmp.Equal(names(d.Deleted), []string{"t1"}) {
+	if d := im.DeltaFromPreviousImage(); !ok || im.TopicCount() != 3 || !cmp.Equal(names(d.Created), []string{"t5"}) || !cmp.Equal(names(d.Deleted), []string{"t1"}) {
 		t.Errorf("after the end: %d topics, %+v", im.TopicCount(), d)
 	}
 }
@@ -142,7 +142,7 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 		&metadata.BeginTransactionRecord{},
 		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 29},
 	} {
-		if err := s.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: metadata.Encode(rec, 0)}); err != nil {
+		if err := s.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: metadata.EncodeRecord(rec, 0)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -161,7 +161,7 @@ func TestOpenTransactionIsAborted(t *testing.T) {
 // not followed.
 func TestReplayRefuses(t *testing.T) {
 	id := [16]byte{1}
-	change := metadata.NewPartitionChange(id, 1)
+	change := metadata.NewPartitionChangeRecord(id, 1)
 	for name, recs := range map[string][]metadata.Record{
 		"level from the future":        {&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: int16(metadata.NewestLevel) + 1}},
 		"unknown feature":              {&metadata.FeatureLevelRecord{Name: "nosuch.version", FeatureLevel: 1}},
@@ -185,7 +185,7 @@ func TestReplayRefuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := NewImageBuilder(testCluster, nil)
 			for i, rec := range recs {
-				value := metadata.Encode(rec, metadata.Level42IV1.RecordVersion(rec))
+				value := metadata.EncodeRecord(rec, metadata.Level42IV1.RecordVersion(rec))
 				err := r.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: value})
 				if last := i == len(recs)-1; last != (err != nil) {
 					t.Errorf("record %d: %v", i, err)
@@ -283,7 +283,7 @@ func TestImagesAreReadWhileOthersAreMade(t *testing.T) {
 						t.Errorf("topic %s is not found by its id", topic.Name)
 						return
 					}
-					im.Config(KindTopic, topic.Name)
+					im.ResourceConfig(KindTopic, topic.Name)
 					n++
 				}
 				if n != im.TopicCount() {

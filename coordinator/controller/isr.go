@@ -11,7 +11,7 @@ import (
 
 // alterPartition handles AlterPartition, in which a leader proposes new ISRs for
 // partitions that it leads.
-func (s *Shard) alterPartition(_ *requestOrTimerContext, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
+func (s *Shard) alterPartition(_ *handlerContext, req *kmsg.AlterPartitionRequest) ([]metadata.Record, *kmsg.AlterPartitionResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionResponse)
 	if _, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch); refusal != nil {
 		resp.ErrorCode = refusal.code()
@@ -67,7 +67,7 @@ func (s *Shard) handleProposedISR(broker int32, t *Topic, rp *kmsg.AlterPartitio
 	after := p
 	if r != nil {
 		var err error
-		if after, err = p.withChangeApplied(r); err != nil {
+		if after, err = p.copyAndApplyChange(r); err != nil {
 			panic("BUG: " + err.Error())
 		}
 		if r.Leader != broker && r.Leader != metadata.LeaderAsBefore {
@@ -133,7 +133,7 @@ func hasDuplicates(ids []int32) bool {
 
 // assignReplicasToDirs handles AssignReplicasToDirs, with which a broker with several log
 // directories reports where its replicas are (KIP-858).
-func (s *Shard) assignReplicasToDirs(_ *requestOrTimerContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
+func (s *Shard) assignReplicasToDirs(_ *handlerContext, req *kmsg.AssignReplicasToDirsRequest) ([]metadata.Record, *kmsg.AssignReplicasToDirsResponse) {
 	resp := req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse)
 	b, refusal := s.checkBrokerEpoch(req.BrokerID, req.BrokerEpoch)
 	if refusal == nil && !s.level.SupportsReplicaLogDirs() {
@@ -189,7 +189,7 @@ func (s *Shard) assignReplicaToDir(b *Broker, dir, topic [16]byte, partition int
 	if !b.isDirOnline(dir) {
 		// The directory is offline, so this replica cannot be in sync or lead.
 		c.isr = sliceDifference(p.ISR, []int32{b.ID})
-		c.canHostLeader = s.canLeadPredicate(p, func(id int32) bool { return id != b.ID && s.isBrokerActive(id) })
+		c.canHostLeader = s.newLeaderCandidateFilter(p, func(id int32) bool { return id != b.ID && s.isBrokerActive(id) })
 		if s.isUncleanElectionAllowed(t) {
 			c.election = electUnclean
 		}

@@ -62,7 +62,7 @@ func (s *Shard) updateLeadersAndISRs(u brokerStateChange, pick func(*Partition) 
 				}
 			}
 			c := s.newPartitionChange(t, p, minISR)
-			c.canHostLeader = s.canLeadPredicate(p, active)
+			c.canHostLeader = s.newLeaderCandidateFilter(p, active)
 			c.election, c.unclean = how, u.unclean
 			c.isr = sliceDifference(p.ISR, gone)
 			if r := c.toRecord(); r != nil {
@@ -110,7 +110,7 @@ func (s *Shard) fenceBroker(b *Broker) (recs []metadata.Record, done bool) {
 }
 
 // unfenceBroker unfences a broker, and elects it as leader of partitions that have none.
-func (s *Shard) unfenceBroker(st *requestOrTimerContext, b *Broker) []metadata.Record {
+func (s *Shard) unfenceBroker(st *handlerContext, b *Broker) []metadata.Record {
 	unfenced := &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, Fenced: metadata.Unfence}
 	if b.ShuttingDown {
 		return []metadata.Record{unfenced} // Elect no leaders: the broker is still in controlled shutdown.
@@ -128,9 +128,9 @@ func (s *Shard) unfenceBroker(st *requestOrTimerContext, b *Broker) []metadata.R
 // batch.
 type electionTimerKey struct{}
 
-// electRemainingLeaders elects leaders for partitions that still have none. It is needed when
+// electMissingLeaders elects leaders for partitions that still have none. It is needed when
 // unfencing a broker causes more leader changes than fit into one record batch.
-func (s *Shard) electRemainingLeaders(st *requestOrTimerContext) []metadata.Record {
+func (s *Shard) electMissingLeaders(st *handlerContext) []metadata.Record {
 	recs, done := s.updateLeadersAndISRs(emptyBrokerStateChange(), isLeaderless)
 	if !done {
 		st.setTimer(electionTimerKey{}, st.Now)
@@ -151,12 +151,12 @@ func (s *Shard) moveLeadersOffBroker(b *Broker) []metadata.Record {
 	return recs
 }
 
-// removePreviousIncarnation removes a broker's previous incarnation from the ISRs when a new one
+// removeRestartedBrokerFromISRs removes a broker's previous incarnation from the ISRs when a new one
 // registers. If the previous one did not shut down cleanly, it may have lost unflushed
 // records.
-func (s *Shard) removePreviousIncarnation(id int32, clean bool) (recs []metadata.Record, done bool) {
+func (s *Shard) removeRestartedBrokerFromISRs(id int32, clean bool) (recs []metadata.Record, done bool) {
 	u := emptyBrokerStateChange()
-	if s.elrEnabled() && !clean {
+	if s.isELREnabled() && !clean {
 		u.unclean = id
 		return s.updateLeadersAndISRs(u, brokerInISROrELRFilter(id))
 	}
@@ -167,20 +167,20 @@ func (s *Shard) removePreviousIncarnation(id int32, clean bool) (recs []metadata
 // maxElections is the maximum number of leaders that one periodic election run elects.
 const maxElections = 1000
 
-// balanceLeaders moves leadership back to preferred replicas.
-func (s *Shard) balanceLeaders() []metadata.Record {
-	return s.electLeadersForPartitions(electPreferred, func(p *Partition) bool { return p.Leader != p.preferredLeader() }, nil)
+// electPreferredLeaders moves leadership back to preferred replicas.
+func (s *Shard) electPreferredLeaders() []metadata.Record {
+	return s.electLeadersByFilter(electPreferred, func(p *Partition) bool { return p.Leader != p.preferredLeader() }, nil)
 }
 
 // electUncleanLeaders runs unclean leader elections for leaderless partitions whose topic
 // allows them. Records may be lost.
 func (s *Shard) electUncleanLeaders() []metadata.Record {
-	return s.electLeadersForPartitions(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
+	return s.electLeadersByFilter(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
 }
 
-// electLeadersForPartitions elects leaders for the partitions that match both the partition filter
+// electLeadersByFilter elects leaders for the partitions that match both the partition filter
 // and the topic filter. A nil topic filter matches all topics.
-func (s *Shard) electLeadersForPartitions(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
+func (s *Shard) electLeadersByFilter(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
 	var recs []metadata.Record
 	for t := range btreeValues(s.topics) {
 		for _, p := range t.Partitions {
@@ -206,9 +206,9 @@ const (
 	uncleanElection   int8 = 1
 )
 
-// electLeaders handles ElectLeaders. A request without topics applies to all partitions; the
+// handleElectLeaders handles ElectLeaders. A request without topics applies to all partitions; the
 // response then omits the partitions that need no election.
-func (s *Shard) electLeaders(_ *requestOrTimerContext, req *kmsg.ElectLeadersRequest) ([]metadata.Record, *kmsg.ElectLeadersResponse) {
+func (s *Shard) handleElectLeaders(_ *handlerContext, req *kmsg.ElectLeadersRequest) ([]metadata.Record, *kmsg.ElectLeadersResponse) {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	unknown := req.ElectionType != preferredElection && req.ElectionType != uncleanElection
 	topics := req.Topics
@@ -227,7 +227,7 @@ func (s *Shard) electLeaders(_ *requestOrTimerContext, req *kmsg.ElectLeadersReq
 		rt := kmsg.NewElectLeadersResponseTopic()
 		rt.Topic = t.Topic
 		for _, id := range t.Partitions {
-			r, refusal := s.electLeader(t.Topic, id, req.ElectionType)
+			r, refusal := s.electPartitionLeader(t.Topic, id, req.ElectionType)
 			if req.Topics == nil && refusal != nil && refusal.Kerr == kerr.ElectionNotNeeded {
 				continue
 			}
@@ -250,7 +250,7 @@ func (s *Shard) electLeaders(_ *requestOrTimerContext, req *kmsg.ElectLeadersReq
 	return recs, resp
 }
 
-func (s *Shard) electLeader(topic string, partition int32, kind int8) (metadata.Record, *APIError) {
+func (s *Shard) electPartitionLeader(topic string, partition int32, kind int8) (metadata.Record, *APIError) {
 	if kind != preferredElection && kind != uncleanElection {
 		return nil, newAPIError(kerr.InvalidRequest, "Unknown election type %d", kind)
 	}

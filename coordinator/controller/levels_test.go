@@ -53,7 +53,7 @@ func TestInvalidInitialFeatureLevels(t *testing.T) {
 		{metadata.FeatureMetadataVersion: 0},
 		{metadata.FeatureMetadataVersion: int16(metadata.Level39IV0), metadata.FeatureELR: 1},
 	} {
-		if _, err := BootstrapRecordsWithLevels(levels); err == nil {
+		if _, err := BootstrapRecordsForFeatures(levels); err == nil {
 			t.Errorf("%v was accepted", levels)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // createPartitions handles CreatePartitions. Count is the topic's new total number of
 // partitions. The response lists duplicate topics first.
-func (s *Shard) createPartitions(st *requestOrTimerContext, req *kmsg.CreatePartitionsRequest) ([]metadata.Record, *kmsg.CreatePartitionsResponse) {
+func (s *Shard) createPartitions(st *handlerContext, req *kmsg.CreatePartitionsRequest) ([]metadata.Record, *kmsg.CreatePartitionsResponse) {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	respond := func(name string, refusal *APIError) {
 		rt := kmsg.NewCreatePartitionsResponseTopic()
@@ -46,7 +46,7 @@ func (s *Shard) createPartitions(st *requestOrTimerContext, req *kmsg.CreatePart
 
 // addPartitions validates the new partitions of one topic and returns their records. The argument
 // "room" is the maximum number of partitions that it may add.
-func (s *Shard) addPartitions(st *requestOrTimerContext, req *kmsg.CreatePartitionsRequestTopic, room int) ([]metadata.Record, *APIError) {
+func (s *Shard) addPartitions(st *handlerContext, req *kmsg.CreatePartitionsRequestTopic, room int) ([]metadata.Record, *APIError) {
 	t, ok := s.topics.Get(req.Topic)
 	if !ok {
 		return nil, apiErrorWithoutMessage(kerr.UnknownTopicOrPartition)

@@ -16,14 +16,14 @@ import (
 // racks and brokers, so that the same brokers do not always share partitions.
 type replicaPlacer struct {
 	rand  *rand.Rand
-	racks []*rackBrokers
+	racks []*brokersInRack
 	live  int // The number of active brokers.
 	total int
 	dealt int // Partitions placed since the last shuffle.
 	first int // The first rack to try for the next leader.
 }
 
-type rackBrokers struct {
+type brokersInRack struct {
 	name         string
 	live, fenced brokerRing
 }
@@ -58,7 +58,7 @@ func (r *brokerRing) advanceToNextPartition() {
 // rack.
 func newReplicaPlacer(rnd *rand.Rand, brokers []*Broker) *replicaPlacer {
 	p := &replicaPlacer{rand: rnd}
-	byName := map[string]*rackBrokers{}
+	byName := map[string]*brokersInRack{}
 	for _, b := range brokers {
 		var name string
 		if b.Rack != nil {
@@ -66,7 +66,7 @@ func newReplicaPlacer(rnd *rand.Rand, brokers []*Broker) *replicaPlacer {
 		}
 		r := byName[name]
 		if r == nil {
-			r = &rackBrokers{name: name}
+			r = &brokersInRack{name: name}
 			byName[name] = r
 			p.racks = append(p.racks, r)
 		}
@@ -78,7 +78,7 @@ func newReplicaPlacer(rnd *rand.Rand, brokers []*Broker) *replicaPlacer {
 		}
 		p.total++
 	}
-	slices.SortFunc(p.racks, func(a, b *rackBrokers) int { return cmp.Compare(a.name, b.name) })
+	slices.SortFunc(p.racks, func(a, b *brokersInRack) int { return cmp.Compare(a.name, b.name) })
 	for _, r := range p.racks {
 		for _, ring := range []*brokerRing{&r.live, &r.fenced} {
 			slices.Sort(ring.ids)
@@ -129,7 +129,7 @@ func (p *replicaPlacer) nextReplicas(factor int) []int32 {
 	return replicas
 }
 
-func (r *rackBrokers) nextBroker() (int32, bool) {
+func (r *brokersInRack) nextBroker() (int32, bool) {
 	if id, ok := r.live.nextBroker(); ok {
 		return id, true
 	}

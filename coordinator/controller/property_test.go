@@ -83,7 +83,7 @@ func (w *world) play(o op) {
 		w.Log.PauseCommits()
 	case "commit":
 		w.Log.ResumeCommits()
-		w.Commit()
+		w.CommitAll()
 	default:
 		if req := w.request(o); req != nil {
 			w.SubmitAndGetReply(Request{Body: req})
@@ -245,7 +245,7 @@ func (w *world) checkPartition(s *Shard, t *Topic, p *Partition, id int32) {
 		w.fail("the leader is not in the ISR of %s", where)
 	case p.Leader >= 0 && !s.isBrokerActive(p.Leader):
 		w.fail("the leader is not active in %s", where)
-	case s.elrEnabled() && slices.ContainsFunc(p.ELR, func(r int32) bool { return slices.Contains(p.ISR, r) }):
+	case s.isELREnabled() && slices.ContainsFunc(p.ELR, func(r int32) bool { return slices.Contains(p.ISR, r) }):
 		w.fail("in ISR and in ELR of %s", where)
 	}
 	key := fmt.Sprintf("%x-%d", t.ID, id)
@@ -257,7 +257,7 @@ func (w *world) checkPartition(s *Shard, t *Topic, p *Partition, id int32) {
 
 // checkDelta compares an image's delta with what a look at all of both images says.
 func (w *world) checkDelta(old, im *Image) {
-	d := im.Delta()
+	d := im.DeltaFromPreviousImage()
 	if d.Full {
 		return // After a failover.
 	}
@@ -281,7 +281,7 @@ func (w *world) checkDelta(old, im *Image) {
 		w.fail("delta of topics (-is +told)\n%s", diff)
 	}
 	for r := range im.ConfigResources() {
-		if !cmp.Equal(im.Config(r.Kind, r.Name), old.Config(r.Kind, r.Name)) && !slices.Contains(d.Configs, r) {
+		if !cmp.Equal(im.ResourceConfig(r.Kind, r.Name), old.ResourceConfig(r.Kind, r.Name)) && !slices.Contains(d.Configs, r) {
 			w.fail("settings of %+v changed, the delta has %v", r, d.Configs)
 		}
 	}
@@ -295,7 +295,7 @@ func (w *world) checkDelta(old, im *Image) {
 // end checks what a whole history must leave behind.
 func (w *world) end() string {
 	w.Log.ResumeCommits()
-	w.Commit()
+	w.CommitAll()
 	w.check()
 	live := dump(&w.shard().clusterState)
 	if got := dump(&w.ReplayIntoNewShard().(*Shard).clusterState); got != live {

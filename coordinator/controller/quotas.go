@@ -17,7 +17,7 @@ import (
 var errMutationQuota = newAPIError(kerr.ThrottlingQuotaExceeded, "The throttling quota has been exceeded.")
 
 // chargeMutationQuota counts created or deleted partitions against the client's quota.
-func (st *requestOrTimerContext) chargeMutationQuota(partitions int) *APIError {
+func (st *handlerContext) chargeMutationQuota(partitions int) *APIError {
 	if st.allowMutations != nil && !st.allowMutations(partitions) {
 		return errMutationQuota
 	}
@@ -110,7 +110,7 @@ func checkQuotaEntity(entity []metadata.QuotaEntity) *APIError {
 				return newAPIError(kerr.InvalidRequest, "%s is not a valid IP address.", *part.Name)
 			}
 		default:
-			if refusal := checkStringLengths(*part.Name); refusal != nil {
+			if refusal := checkRecordStringLengths(*part.Name); refusal != nil {
 				return refusal
 			}
 		}

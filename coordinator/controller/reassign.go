@@ -11,7 +11,7 @@ import (
 
 // alterPartitionReassignments handles AlterPartitionReassignments. It starts a reassignment of replicas, or
 // cancels one if the list of replicas is null.
-func (s *Shard) alterPartitionReassignments(_ *requestOrTimerContext, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
+func (s *Shard) alterPartitionReassignments(_ *handlerContext, req *kmsg.AlterPartitionAssignmentsRequest) ([]metadata.Record, *kmsg.AlterPartitionAssignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	mayResize := req.Version < 1 || req.AllowReplicationFactorChange
@@ -109,7 +109,7 @@ func (s *Shard) startReassignment(c *partitionChange, p *Partition, target []int
 
 // listReassignments handles ListPartitionReassignments. Without topics it lists all
 // reassignments in progress.
-func (s *Shard) listReassignments(_ *requestOrTimerContext, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
+func (s *Shard) listReassignments(_ *handlerContext, req *kmsg.ListPartitionReassignmentsRequest) ([]metadata.Record, *kmsg.ListPartitionReassignmentsResponse) {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	list := func(t *Topic, wanted func(*Partition) bool) {
 		ot := kmsg.NewListPartitionReassignmentsResponseTopic()

@@ -29,21 +29,21 @@ func isReservedDirID(id [16]byte) bool {
 // of the open transaction. An abort restores that state.
 type metadataReplayer struct {
 	clusterState
-	supported map[string]FeatureRange
+	supported map[string]FeatureLevelRange
 	changes   *deltaBuilder // The changes since the last image; nil before the first image.
 
 	before        *clusterState // The state before the open transaction; nil if none is open.
 	beforeChanges *deltaBuilder
 }
 
-func newMetadataReplayer(supported map[string]FeatureRange) *metadataReplayer {
+func newMetadataReplayer(supported map[string]FeatureLevelRange) *metadataReplayer {
 	return &metadataReplayer{clusterState: newClusterState(), supported: supported}
 }
 
 // replay applies one record. It fails if this release does not support the record, or if
 // the record contradicts the state.
 func (j *metadataReplayer) replay(offset int64, value []byte) error {
-	r, err := metadata.Decode(value)
+	r, err := metadata.DecodeRecord(value)
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (j *metadataReplayer) applySecurityRecord(r metadata.Record) error {
 	case *metadata.UserScramCredentialRecord:
 		j.credentials.Set(scramCredentialKey(r.Mechanism, r.Name), r)
 		j.changes.markSecurityChanged()
-	case *metadata.RemoveUserScramCredential:
+	case *metadata.RemoveUserScramCredentialRecord:
 		j.credentials.Delete(scramCredentialKey(r.Mechanism, r.Name))
 		j.changes.markSecurityChanged()
 	case *metadata.DelegationTokenRecord:
@@ -225,7 +225,7 @@ func (j *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChang
 	if !ok {
 		return fmt.Errorf("partition %d of %s, which has %d", r.PartitionID, t.Name, len(t.Partitions))
 	}
-	next, err := p.withChangeApplied(r)
+	next, err := p.copyAndApplyChange(r)
 	if err != nil {
 		return fmt.Errorf("partition %s-%d: %w", t.Name, p.ID, err)
 	}
@@ -234,17 +234,17 @@ func (j *metadataReplayer) applyPartitionChangeRecord(r *metadata.PartitionChang
 	return nil
 }
 
-// withChangeApplied returns a copy of the partition with the change record applied.
-func (p *Partition) withChangeApplied(r *metadata.PartitionChangeRecord) (*Partition, error) {
+// copyAndApplyChange returns a copy of the partition with the change record applied.
+func (p *Partition) copyAndApplyChange(r *metadata.PartitionChangeRecord) (*Partition, error) {
 	n := *p
 	n.PartitionEpoch++
-	replaceIfSet(&n.ISR, r.ISR)
-	replaceIfSet(&n.Replicas, r.Replicas)
-	replaceIfSet(&n.Removing, r.RemovingReplicas)
-	replaceIfSet(&n.Adding, r.AddingReplicas)
-	replaceIfSet(&n.ELR, r.ELR)
-	replaceIfSet(&n.LastKnownELR, r.LastKnownELR)
-	replaceIfSet(&n.Directories, r.Directories)
+	replaceIfNotNil(&n.ISR, r.ISR)
+	replaceIfNotNil(&n.Replicas, r.Replicas)
+	replaceIfNotNil(&n.Removing, r.RemovingReplicas)
+	replaceIfNotNil(&n.Adding, r.AddingReplicas)
+	replaceIfNotNil(&n.ELR, r.ELR)
+	replaceIfNotNil(&n.LastKnownELR, r.LastKnownELR)
+	replaceIfNotNil(&n.Directories, r.Directories)
 	if r.Leader != metadata.LeaderAsBefore {
 		n.Leader = r.Leader
 		n.LeaderEpoch++
@@ -257,7 +257,7 @@ func (p *Partition) withChangeApplied(r *metadata.PartitionChangeRecord) (*Parti
 	return &n, err
 }
 
-func replaceIfSet[T any](v *[]T, with []T) {
+func replaceIfNotNil[T any](v *[]T, with []T) {
 	if with != nil {
 		*v = nilIfEmpty(with)
 	}
@@ -310,7 +310,7 @@ func (j *metadataReplayer) applyClearELRRecord(r *metadata.ClearELRRecord) error
 func (j *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
 	resource := ConfigResource{ConfigResourceType(r.ResourceType), r.ResourceName}
 	// Copy the map, because a published metadata image may still use it.
-	next := maps.Clone(j.config(resource))
+	next := maps.Clone(j.resourceConfig(resource))
 	switch {
 	case r.Value == nil:
 		delete(next, r.Name)

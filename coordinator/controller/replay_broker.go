@@ -19,7 +19,7 @@ func (j *metadataReplayer) applyBrokerRecord(r metadata.Record) error {
 		})
 		return nil
 	case *metadata.UnregisterBrokerRecord:
-		if _, err := j.brokerWithEpoch(r.BrokerID, r.BrokerEpoch); err != nil {
+		if _, err := j.findBrokerByIDAndEpoch(r.BrokerID, r.BrokerEpoch); err != nil {
 			return err
 		}
 		j.brokers.Delete(r.BrokerID)
@@ -40,9 +40,9 @@ func (j *metadataReplayer) setBroker(b *Broker) {
 	j.changes.markBrokerChanged(b.ID)
 }
 
-// brokerWithEpoch returns the broker with the given id. It fails if the broker is not registered or
+// findBrokerByIDAndEpoch returns the broker with the given id. It fails if the broker is not registered or
 // has a different epoch.
-func (j *metadataReplayer) brokerWithEpoch(id int32, epoch int64) (*Broker, error) {
+func (j *metadataReplayer) findBrokerByIDAndEpoch(id int32, epoch int64) (*Broker, error) {
 	b, ok := j.brokers.Get(id)
 	if !ok {
 		return nil, fmt.Errorf("broker %d is not registered", id)
@@ -54,7 +54,7 @@ func (j *metadataReplayer) brokerWithEpoch(id int32, epoch int64) (*Broker, erro
 }
 
 func (j *metadataReplayer) applyRegistrationChangeRecord(r *metadata.BrokerRegistrationChangeRecord) error {
-	b, err := j.brokerWithEpoch(r.BrokerID, r.BrokerEpoch)
+	b, err := j.findBrokerByIDAndEpoch(r.BrokerID, r.BrokerEpoch)
 	if err != nil {
 		return err
 	}
@@ -93,10 +93,10 @@ func endpointsFromRecord(in []metadata.Endpoint) []Endpoint {
 	return out
 }
 
-func featureRangesFromRecord(in []metadata.FeatureRange) map[string]FeatureRange {
-	out := make(map[string]FeatureRange, len(in))
+func featureRangesFromRecord(in []metadata.SupportedFeatureRange) map[string]FeatureLevelRange {
+	out := make(map[string]FeatureLevelRange, len(in))
 	for _, f := range in {
-		out[f.Name] = FeatureRange{f.MinSupportedVersion, f.MaxSupportedVersion}
+		out[f.Name] = FeatureLevelRange{f.MinSupportedVersion, f.MaxSupportedVersion}
 	}
 	return out
 }

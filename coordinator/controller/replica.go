@@ -13,7 +13,7 @@ type ImageBuilder struct {
 
 // NewImageBuilder returns an ImageBuilder that has not replayed any records. supported holds the
 // feature levels that this node supports; nil means SupportedFeatures().
-func NewImageBuilder(clusterID string, supported map[string]FeatureRange) *ImageBuilder {
+func NewImageBuilder(clusterID string, supported map[string]FeatureLevelRange) *ImageBuilder {
 	if supported == nil {
 		supported = SupportedFeatures()
 	}
@@ -25,8 +25,8 @@ func (r *ImageBuilder) Replay(at coordinator.RecordMetadata, rec coordinator.Rec
 	return r.journal.replay(at.Offset, rec.Value)
 }
 
-// ReplayMarker does nothing, because the metadata log has no transaction markers.
-func (r *ImageBuilder) ReplayMarker(int64, int16, bool) {}
+// ReplayTxnMarker does nothing, because the metadata log has no transaction markers.
+func (r *ImageBuilder) ReplayTxnMarker(int64, int16, bool) {}
 
 // IsEmpty reports whether the builder has not yet replayed the cluster's bootstrap records, which
 // set metadata.version.

@@ -23,11 +23,11 @@ type KafkaConfigSchema struct {
 
 var _ ConfigSchema = KafkaConfigSchema{}
 
-// Check implements ConfigSchema.
-func (s KafkaConfigSchema) Check(r ConfigResource, before, after map[string]string) error {
+// ValidateChange implements ConfigSchema.
+func (s KafkaConfigSchema) ValidateChange(r ConfigResource, before, after map[string]string) error {
 	switch r.Kind {
 	case KindTopic:
-		_, err := config.ValidateTopicSettings(after, config.LayeredSettings{Static: s.Static}.TopicValues())
+		_, err := config.ValidateTopicSettings(after, config.LayeredSettings{Static: s.Static}.TopicValueLookup())
 		return err
 	case KindGroup:
 		return config.LayeredSettings{Group: after, Static: s.Static}.ValidateGroupSettings()
@@ -56,7 +56,7 @@ func checkBrokerConfigs(one bool, before, after map[string]string) error {
 		case d.Update == config.PerBroker && !one:
 			perBroker = append(perBroker, name)
 		default:
-			if _, err := d.Normalize(after[name]); err != nil {
+			if _, err := d.NormalizeValue(after[name]); err != nil {
 				return newAPIError(kerr.InvalidRequest, "%s", err.Error())
 			}
 		}
@@ -101,7 +101,7 @@ func checkClientMetricsConfigs(name string, after map[string]string) error {
 	}
 	for _, item := range config.SplitList(after[metricsMatch]) {
 		part, expr, ok := strings.Cut(item, "=")
-		_, err := pattern.Compile(strings.TrimSpace(expr))
+		_, err := pattern.CompileFullMatchRegexp(strings.TrimSpace(expr))
 		if !ok || strings.Contains(expr, "=") || !slices.Contains(matchable, strings.TrimSpace(part)) || err != nil {
 			return fmt.Errorf("Illegal client matching pattern: %s", item) //nolint:staticcheck // Kafka's words.
 		}
@@ -110,7 +110,7 @@ func checkClientMetricsConfigs(name string, after map[string]string) error {
 }
 
 // configDef returns the definition of a setting.
-func configDef(kind ConfigResourceType, key string) (*config.Definition, bool) {
+func configDef(kind ConfigResourceType, key string) (*config.SettingDefinition, bool) {
 	switch kind {
 	case KindTopic:
 		return config.LookupTopicSetting(key)
@@ -122,8 +122,8 @@ func configDef(kind ConfigResourceType, key string) (*config.Definition, bool) {
 	return nil, false
 }
 
-// IsList implements ConfigSchema.
-func (s KafkaConfigSchema) IsList(kind ConfigResourceType, key string) bool {
+// IsListTypeConfig implements ConfigSchema.
+func (s KafkaConfigSchema) IsListTypeConfig(kind ConfigResourceType, key string) bool {
 	d, ok := configDef(kind, key)
 	return ok && d.Type == config.List
 }
@@ -137,14 +137,14 @@ func (s KafkaConfigSchema) DefaultValue(kind ConfigResourceType, key string) str
 	return d.Default
 }
 
-// IsIgnored implements ConfigSchema.
-func (s KafkaConfigSchema) IsIgnored(kind ConfigResourceType, key string) bool {
+// IsIgnoredConfig implements ConfigSchema.
+func (s KafkaConfigSchema) IsIgnoredConfig(kind ConfigResourceType, key string) bool {
 	return kind == KindTopic && config.IsRemovedTopicSetting(key)
 }
 
-// EffectiveTopicValue implements ConfigSchema.
-func (s KafkaConfigSchema) EffectiveTopicValue(key string, topic, broker, cluster map[string]string) string {
-	return s.configLayers(topic, broker, cluster).TopicValues()(key)
+// EffectiveTopicConfigValue implements ConfigSchema.
+func (s KafkaConfigSchema) EffectiveTopicConfigValue(key string, topic, broker, cluster map[string]string) string {
+	return s.configLayers(topic, broker, cluster).TopicValueLookup()(key)
 }
 
 func (s KafkaConfigSchema) configLayers(topic, broker, cluster map[string]string) config.LayeredSettings {
@@ -160,7 +160,7 @@ func (s KafkaConfigSchema) TopicConfigs(topic, broker, cluster map[string]string
 			continue
 		}
 		c := kmsg.NewCreateTopicsResponseTopicConfig()
-		value, source := layers.TopicValue(d), config.SourceDefault
+		value, source := layers.EffectiveTopicValue(d), config.SourceDefault
 		if from := layers.TopicSynonyms(d); len(from) > 0 {
 			source = from[0].Source
 		}
@@ -177,9 +177,9 @@ func (s KafkaConfigSchema) TopicConfigs(topic, broker, cluster map[string]string
 // static settings.
 func (im *Image) GroupSettings(groupID string, nodeID int32, static map[string]string) config.ValueLookup {
 	return config.LayeredSettings{
-		Group:          im.Config(KindGroup, groupID),
-		Broker:         im.Config(KindBroker, strconv.Itoa(int(nodeID))),
-		ClusterDefault: im.Config(KindBroker, ""),
+		Group:          im.ResourceConfig(KindGroup, groupID),
+		Broker:         im.ResourceConfig(KindBroker, strconv.Itoa(int(nodeID))),
+		ClusterDefault: im.ResourceConfig(KindBroker, ""),
 		Static:         static,
-	}.GroupValues()
+	}.GroupValueLookup()
 }

@@ -32,7 +32,7 @@ func TestSchemaChecks(t *testing.T) {
 		"topic settings that clash": {ConfigResource{KindTopic, "t"}, nil, map[string]string{"min.compaction.lag.ms": "9", "max.compaction.lag.ms": "8"}, 40, "conflict topic config setting min.compaction.lag.ms (9) > max.compaction.lag.ms (8)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := KafkaConfigSchema{}.Check(tc.resource, tc.before, tc.after)
+			err := KafkaConfigSchema{}.ValidateChange(tc.resource, tc.before, tc.after)
 			if tc.code == 0 {
 				if err != nil {
 					t.Error(err)
@@ -67,7 +67,7 @@ func TestStaticSettings(t *testing.T) {
 		{"min.insync.replicas", map[string]string{"min.insync.replicas": "1"}, none, none, "1"},
 		{"retention.ms", none, none, none, "7200000"},
 	} {
-		if got := s.EffectiveTopicValue(tc.key, tc.topic, tc.broker, tc.cluster); got != tc.want {
+		if got := s.EffectiveTopicConfigValue(tc.key, tc.topic, tc.broker, tc.cluster); got != tc.want {
 			t.Errorf("%s of %v, %v, %v is %s, want %s", tc.key, tc.topic, tc.broker, tc.cluster, got, tc.want)
 		}
 	}
@@ -78,7 +78,7 @@ func TestStaticSettings(t *testing.T) {
 func TestDroppedSettings(t *testing.T) {
 	c := newCluster(t, 1)
 	c.create(newTopic("t", 1, 1, "message.format.version=2.8", "retention.ms=5"))
-	if got := c.image().Config(KindTopic, "t"); len(got) != 1 || got["retention.ms"] != "5" {
+	if got := c.image().ResourceConfig(KindTopic, "t"); len(got) != 1 || got["retention.ms"] != "5" {
 		t.Errorf("settings %v", got)
 	}
 }
@@ -99,7 +99,7 @@ func TestGroupSessionsOutlastHeartbeats(t *testing.T) {
 		"both": {map[string]string{"consumer.session.timeout.ms": "48000", "consumer.heartbeat.interval.ms": "47999"}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if err := s.Check(ConfigResource{KindGroup, "g"}, nil, tc.after); (err == nil) != tc.ok {
+			if err := s.ValidateChange(ConfigResource{KindGroup, "g"}, nil, tc.after); (err == nil) != tc.ok {
 				t.Errorf("got %v", err)
 			}
 		})

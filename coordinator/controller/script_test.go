@@ -163,7 +163,7 @@ func (p *scripted) partitionRequest(w []string) (any, error) {
 
 // showRecord prints what a reader of a script wants to know of a record.
 func (p *scripted) showRecord(rec coordinator.Record) string {
-	r, err := metadata.Decode(rec.Value)
+	r, err := metadata.DecodeRecord(rec.Value)
 	if err != nil {
 		return err.Error()
 	}

@@ -22,7 +22,7 @@ func TestSecurityRecords(t *testing.T) {
 	recs := []metadata.Record{
 		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, FeatureLevel: 29},
 		acl, &metadata.AccessControlEntryRecord{ID: [16]byte{2}}, &metadata.RemoveAccessControlEntryRecord{ID: [16]byte{2}},
-		scram, &metadata.UserScramCredentialRecord{Name: "a", Mechanism: 2}, &metadata.RemoveUserScramCredential{Name: "a", Mechanism: 2},
+		scram, &metadata.UserScramCredentialRecord{Name: "a", Mechanism: 2}, &metadata.RemoveUserScramCredentialRecord{Name: "a", Mechanism: 2},
 		token, &metadata.DelegationTokenRecord{TokenID: "u"}, &metadata.RemoveDelegationTokenRecord{TokenID: "u"},
 		quota(1, user, client), quota(2, client, user), // The same entity: the order of its parts means nothing.
 		quota(3, user), &metadata.ClientQuotaRecord{Entity: []metadata.QuotaEntity{user}, Name: "producer_byte_rate", Remove: true},
@@ -30,7 +30,7 @@ func TestSecurityRecords(t *testing.T) {
 	r := NewImageBuilder(testCluster, nil)
 	replayAll := func(r *ImageBuilder, recs []metadata.Record) *Image {
 		for i, rec := range recs {
-			value := metadata.Encode(rec, metadata.Level42IV1.RecordVersion(rec))
+			value := metadata.EncodeRecord(rec, metadata.Level42IV1.RecordVersion(rec))
 			if err := r.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: value}); err != nil {
 				t.Fatalf("record %d: %v", i, err)
 			}
@@ -65,7 +65,7 @@ func TestSecurityRecords(t *testing.T) {
 		t.Errorf("a snapshot loses something\n%s", diff)
 	}
 	next := replayAll(r, []metadata.Record{&metadata.RemoveAccessControlEntryRecord{ID: [16]byte{1}}})
-	if d := next.Delta(); !d.Security || d.Quotas || d.Features {
+	if d := next.DeltaFromPreviousImage(); !d.Security || d.Quotas || d.Features {
 		t.Errorf("delta %+v", d)
 	}
 }

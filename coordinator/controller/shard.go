@@ -58,19 +58,19 @@ func New(cfg Config) *Shard {
 	}
 }
 
-// requestOrTimerContext is the context for handling one request or one timer. It also collects the timers
+// handlerContext is the context for handling one request or one timer. It also collects the timers
 // that the handler sets.
-type requestOrTimerContext struct {
+type handlerContext struct {
 	coordinator.ShardCallContext
 	describable    func(topic string) bool
 	allowMutations func(partitions int) bool
 	principal      string
 	local          bool
-	timers         []coordinator.Timer
+	timers         []coordinator.TimerRequest
 }
 
-func (st *requestOrTimerContext) setTimer(key any, at time.Time) {
-	st.timers = append(st.timers, coordinator.Timer{Key: key, At: at})
+func (st *handlerContext) setTimer(key any, at time.Time) {
+	st.timers = append(st.timers, coordinator.TimerRequest{Key: key, At: at})
 }
 
 // Step implements coordinator.Shard. It handles one input, which must be a Request.
@@ -85,7 +85,7 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 		// append.
 		return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: coordinator.ErrLoading}}}
 	}
-	st := &requestOrTimerContext{ShardCallContext: m, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
+	st := &handlerContext{ShardCallContext: m, describable: req.Describable, allowMutations: req.AllowMutations, principal: req.Principal, local: req.Local}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	if r, ok := req.Body.(*kmsg.BrokerRegistrationRequest); ok {
@@ -102,77 +102,77 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 
 // handleRequest returns the response to a request, and the records that must be committed before
 // it is sent.
-func (s *Shard) handleRequest(st *requestOrTimerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
+func (s *Shard) handleRequest(st *handlerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.CreateTopicsRequest:
-		return asResponse(s.createTopics(st, req))
+		return asKmsgResponse(s.createTopics(st, req))
 	case *kmsg.DeleteTopicsRequest:
-		return asResponse(s.deleteTopics(st, req))
+		return asKmsgResponse(s.deleteTopics(st, req))
 	case *kmsg.CreatePartitionsRequest:
-		return asResponse(s.createPartitions(st, req))
+		return asKmsgResponse(s.createPartitions(st, req))
 	case *kmsg.AlterConfigsRequest:
-		return asResponse(s.alterConfigs(st, req))
+		return asKmsgResponse(s.alterConfigs(st, req))
 	case *kmsg.IncrementalAlterConfigsRequest:
-		return asResponse(s.incrementalAlterConfigs(st, req))
+		return asKmsgResponse(s.incrementalAlterConfigs(st, req))
 	case *kmsg.UpdateFeaturesRequest:
-		return asResponse(s.updateFeatures(st, req))
+		return asKmsgResponse(s.updateFeatures(st, req))
 	case *kmsg.ElectLeadersRequest:
-		return asResponse(s.electLeaders(st, req))
+		return asKmsgResponse(s.handleElectLeaders(st, req))
 	case *kmsg.AlterPartitionAssignmentsRequest:
-		return asResponse(s.alterPartitionReassignments(st, req))
+		return asKmsgResponse(s.alterPartitionReassignments(st, req))
 	case *kmsg.ListPartitionReassignmentsRequest:
-		return asResponse(s.listReassignments(st, req))
+		return asKmsgResponse(s.listReassignments(st, req))
 	case *kmsg.CreateACLsRequest:
-		return asResponse(s.createACLs(st, req))
+		return asKmsgResponse(s.createACLs(st, req))
 	case *kmsg.DeleteACLsRequest:
-		return asResponse(s.deleteACLs(req))
+		return asKmsgResponse(s.deleteACLs(req))
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
-		return asResponse(s.alterSCRAMCredentials(req))
+		return asKmsgResponse(s.alterSCRAMCredentials(req))
 	case *kmsg.AlterClientQuotasRequest:
-		return asResponse(s.alterClientQuotas(req))
+		return asKmsgResponse(s.alterClientQuotas(req))
 	case *kmsg.CreateDelegationTokenRequest:
-		return asResponse(s.createDelegationToken(st, req))
+		return asKmsgResponse(s.createDelegationToken(st, req))
 	case *kmsg.RenewDelegationTokenRequest:
-		return asResponse(s.renewDelegationToken(st, req))
+		return asKmsgResponse(s.renewDelegationToken(st, req))
 	case *kmsg.ExpireDelegationTokenRequest:
-		return asResponse(s.expireDelegationToken(st, req))
+		return asKmsgResponse(s.expireDelegationToken(st, req))
 	}
 	return s.handleNodeRequest(st, body)
 }
 
 // handleNodeRequest handles the requests that brokers and controllers send, and admin requests about
 // these nodes.
-func (s *Shard) handleNodeRequest(st *requestOrTimerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
+func (s *Shard) handleNodeRequest(st *handlerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.BrokerHeartbeatRequest:
-		return asResponse(s.handleBrokerHeartbeat(st, req))
+		return asKmsgResponse(s.handleBrokerHeartbeat(st, req))
 	case *kmsg.UnregisterBrokerRequest:
-		return asResponse(s.unregisterBroker(st, req))
+		return asKmsgResponse(s.unregisterBroker(st, req))
 	case *kmsg.UnregisterControllerRequest:
-		return asResponse(s.unregisterController(req))
+		return asKmsgResponse(s.unregisterController(req))
 	case *kmsg.ControllerRegistrationRequest:
-		return asResponse(s.registerController(st, req))
+		return asKmsgResponse(s.registerController(st, req))
 	case *kmsg.AllocateProducerIDsRequest:
-		return asResponse(s.allocateProducerIDs(st, req))
+		return asKmsgResponse(s.allocateProducerIDs(st, req))
 	case *kmsg.AlterPartitionRequest:
-		return asResponse(s.alterPartition(st, req))
+		return asKmsgResponse(s.alterPartition(st, req))
 	case *kmsg.AssignReplicasToDirsRequest:
-		return asResponse(s.assignReplicasToDirs(st, req))
+		return asKmsgResponse(s.assignReplicasToDirs(st, req))
 	}
 	panic(fmt.Sprintf("BUG: the controller does not serve %T", body))
 }
 
-// asResponse converts a response to the interface kmsg.Response.
-func asResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Record, kmsg.Response) {
+// asKmsgResponse converts a response to the interface kmsg.Response.
+func asKmsgResponse[R kmsg.Response](recs []metadata.Record, resp R) ([]metadata.Record, kmsg.Response) {
 	return recs, resp
 }
 
 // buildEffects returns instructions for the coordinator runtime: append the given records to the
 // metadata log, and set the timers in st.timers.
-func (s *Shard) buildEffects(st *requestOrTimerContext, recs []metadata.Record) coordinator.Effects {
+func (s *Shard) buildEffects(st *handlerContext, recs []metadata.Record) coordinator.Effects {
 	eff := coordinator.Effects{Timers: st.timers}
 	for _, r := range recs {
-		eff.Records = append(eff.Records, coordinator.Record{Value: metadata.Encode(r, s.level.RecordVersion(r))})
+		eff.Records = append(eff.Records, coordinator.Record{Value: metadata.EncodeRecord(r, s.level.RecordVersion(r))})
 	}
 	return eff
 }
@@ -185,7 +185,7 @@ func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.R
 		}
 		// The log rejected the records that a timer produced. Retry by firing the timer again
 		// in one second.
-		return coordinator.Effects{Timers: []coordinator.Timer{{Key: in, At: m.Now.Add(time.Second)}}}
+		return coordinator.Effects{Timers: []coordinator.TimerRequest{{Key: in, At: m.Now.Add(time.Second)}}}
 	}
 	if req, ok := in.(Request).Body.(*kmsg.BrokerRegistrationRequest); ok {
 		delete(s.registrations, req.BrokerID)
@@ -203,23 +203,23 @@ type (
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
 	s.queueImageForPublishing()
-	st := &requestOrTimerContext{ShardCallContext: m}
+	st := &handlerContext{ShardCallContext: m}
 	var recs []metadata.Record
 	var replies []coordinator.Reply
 	switch key := key.(type) {
 	case sessionTimerKey:
 		recs = s.fenceIfSessionExpired(st, key)
 	case activationTimerKey:
-		recs = s.activationRecords()
+		recs = s.controllerActivationRecords()
 	case electionTimerKey:
-		recs = s.electRemainingLeaders(st)
+		recs = s.electMissingLeaders(st)
 	case registrationTimerKey:
 		if j, ok := s.registrations[key.id]; ok {
 			recs, replies = s.startOrResumeRegistration(st, j)
 		}
 	case leaderBalanceTimerKey:
 		st.setTimer(key, m.Now.Add(s.cfg.BalanceInterval))
-		recs = s.balanceLeaders()
+		recs = s.electPreferredLeaders()
 	case uncleanElectionTimerKey:
 		st.setTimer(key, m.Now.Add(s.cfg.UncleanInterval))
 		recs = s.electUncleanLeaders()
@@ -238,14 +238,14 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 	return s.replay(at.Offset, r.Value)
 }
 
-// ReplayMarker implements coordinator.Shard. The metadata log has no transaction markers.
-func (s *Shard) ReplayMarker(int64, int16, bool) {}
+// ReplayTxnMarker implements coordinator.Shard. The metadata log has no transaction markers.
+func (s *Shard) ReplayTxnMarker(int64, int16, bool) {}
 
 // OnLoaded implements coordinator.Shard. If the log is empty, it writes the bootstrap records.
 // Every unfenced broker gets a new session, because brokers could not send heartbeats while
 // there was no controller.
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	st := &requestOrTimerContext{ShardCallContext: m}
+	st := &handlerContext{ShardCallContext: m}
 	for b := range btreeValues(s.brokers) {
 		if !b.Fenced {
 			s.sessionForBroker(b).contact = m.Now
@@ -261,7 +261,7 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	if s.cfg.Tokens.Secret != "" {
 		st.setTimer(tokenExpiryTimerKey{}, m.Now.Add(s.cfg.Tokens.CheckInterval))
 	}
-	return s.buildEffects(st, s.activationRecords())
+	return s.buildEffects(st, s.controllerActivationRecords())
 }
 
 // queueImageForPublishing takes a read-only copy of the cluster metadata and queues it for

@@ -182,7 +182,7 @@ func show(s *clusterState) string {
 func showRecord(r metadata.Record) string {
 	body, err := json.Marshal(r)
 	if err != nil { // A quota that is not a number.
-		body = fmt.Appendf(nil, "%x", metadata.Encode(r, r.RecordType().MaxVersion()))
+		body = fmt.Appendf(nil, "%x", metadata.EncodeRecord(r, r.RecordType().MaxVersion()))
 	}
 	return r.RecordType().String() + " " + string(body)
 }

@@ -16,7 +16,7 @@ import (
 func SnapshotRecords(im *Image) iter.Seq[coordinator.Record] {
 	return func(yield func(coordinator.Record) bool) {
 		for r := range im.state.snapshotRecords() {
-			value := metadata.Encode(r, im.state.level.RecordVersion(r))
+			value := metadata.EncodeRecord(r, im.state.level.RecordVersion(r))
 			if !yield(coordinator.Record{Value: value}) {
 				return
 			}
@@ -29,7 +29,7 @@ func SnapshotRecords(im *Image) iter.Seq[coordinator.Record] {
 func (s *clusterState) snapshotRecords() iter.Seq[metadata.Record] {
 	return func(yield func(metadata.Record) bool) {
 		_ = s.featureRecords(yield) && s.nodeRecords(yield) && s.topicRecords(yield) &&
-			s.configRecords(yield) && s.quotaProducerIDAndAuthRecords(yield)
+			s.configRecords(yield) && s.yieldQuotaProducerAndAuthRecords(yield)
 	}
 }
 
@@ -57,7 +57,7 @@ func (s *clusterState) nodeRecords(yield func(metadata.Record) bool) bool {
 	for c := range btreeValues(s.controllers) {
 		if !yield(&metadata.RegisterControllerRecord{
 			ControllerID: c.ID, IncarnationID: c.Incarnation,
-			EndPoints: endpointRecords(c.Endpoints), Features: featureRecords(c.Features),
+			EndPoints: toRecordEndpoints(c.Endpoints), Features: toRecordFeatureRanges(c.Features),
 		}) {
 			return false
 		}
@@ -69,7 +69,7 @@ func (s *clusterState) nodeRecords(yield func(metadata.Record) bool) bool {
 func (b *Broker) registrationRecord(level metadata.VersionLevel) *metadata.RegisterBrokerRecord {
 	r := &metadata.RegisterBrokerRecord{
 		BrokerID: b.ID, IncarnationID: b.Incarnation, BrokerEpoch: b.Epoch,
-		EndPoints: endpointRecords(b.Endpoints), Features: featureRecords(b.Features),
+		EndPoints: toRecordEndpoints(b.Endpoints), Features: toRecordFeatureRanges(b.Features),
 		Rack: b.Rack, Fenced: b.Fenced, InControlledShutdown: b.ShuttingDown,
 	}
 	if level.RegisterBrokerRecordVersion() >= 3 {
@@ -81,7 +81,7 @@ func (b *Broker) registrationRecord(level metadata.VersionLevel) *metadata.Regis
 	return r
 }
 
-func endpointRecords(in []Endpoint) []metadata.Endpoint {
+func toRecordEndpoints(in []Endpoint) []metadata.Endpoint {
 	var out []metadata.Endpoint
 	for _, e := range in {
 		out = append(out, metadata.Endpoint{Name: e.Listener, Host: e.Host, Port: e.Port, SecurityProtocol: e.Protocol})
@@ -89,10 +89,10 @@ func endpointRecords(in []Endpoint) []metadata.Endpoint {
 	return out
 }
 
-func featureRecords(in map[string]FeatureRange) []metadata.FeatureRange {
-	var out []metadata.FeatureRange
+func toRecordFeatureRanges(in map[string]FeatureLevelRange) []metadata.SupportedFeatureRange {
+	var out []metadata.SupportedFeatureRange
 	for _, name := range slices.Sorted(maps.Keys(in)) {
-		out = append(out, metadata.FeatureRange{Name: name, MinSupportedVersion: in[name].Min, MaxSupportedVersion: in[name].Max})
+		out = append(out, metadata.SupportedFeatureRange{Name: name, MinSupportedVersion: in[name].Min, MaxSupportedVersion: in[name].Max})
 	}
 	return out
 }
@@ -141,7 +141,7 @@ func (s *clusterState) configRecords(yield func(metadata.Record) bool) bool {
 	return true
 }
 
-func (s *clusterState) quotaProducerIDAndAuthRecords(yield func(metadata.Record) bool) bool {
+func (s *clusterState) yieldQuotaProducerAndAuthRecords(yield func(metadata.Record) bool) bool {
 	for r := range btreeValues(s.quotas) {
 		if !yield(r) {
 			return false

@@ -54,7 +54,7 @@ type Broker struct {
 	Rack         *string
 	Fenced       bool
 	ShuttingDown bool
-	Features     map[string]FeatureRange
+	Features     map[string]FeatureLevelRange
 	Dirs         [][16]byte // Online log directories.
 	Cordoned     [][16]byte // Directories that take no new replicas; nil until the broker reports them.
 
@@ -71,7 +71,7 @@ type Controller struct {
 	ID          int32
 	Incarnation [16]byte
 	Endpoints   []Endpoint
-	Features    map[string]FeatureRange
+	Features    map[string]FeatureLevelRange
 }
 
 // clusterState is the cluster's state after all records replayed so far. Copying it takes constant
@@ -175,14 +175,14 @@ func (s *clusterState) setPartition(t *Topic, p *Partition) {
 // name.
 func configKey(r ConfigResource) string { return string(byte(r.Kind)) + r.Name }
 
-func (s *clusterState) config(r ConfigResource) map[string]string {
+func (s *clusterState) resourceConfig(r ConfigResource) map[string]string {
 	c, _ := s.configs.Get(configKey(r))
 	return c
 }
 
-// clusterConfig returns the dynamic settings that apply to every broker.
-func (s *clusterState) clusterConfig() map[string]string {
-	return s.config(ConfigResource{KindBroker, ""})
+// defaultBrokerConfig returns the dynamic settings that apply to every broker.
+func (s *clusterState) defaultBrokerConfig() map[string]string {
+	return s.resourceConfig(ConfigResource{KindBroker, ""})
 }
 
 // featureLevel returns the finalized level of a feature, or 0 if it has none. It does not cover
@@ -195,8 +195,8 @@ func (s *clusterState) featureLevel(name string) int16 {
 	return level
 }
 
-// elrEnabled reports whether the feature eligible.leader.replicas.version is on (KIP-966).
-func (s *clusterState) elrEnabled() bool { return s.featureLevel(metadata.FeatureELR) >= 1 }
+// isELREnabled reports whether the feature eligible.leader.replicas.version is on (KIP-966).
+func (s *clusterState) isELREnabled() bool { return s.featureLevel(metadata.FeatureELR) >= 1 }
 
 // isBrokerActive reports whether a broker may be in an ISR and lead partitions.
 func (s *clusterState) isBrokerActive(id int32) bool {

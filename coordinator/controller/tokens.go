@@ -47,8 +47,8 @@ func NewCreateDelegationTokenResponse(req *kmsg.CreateDelegationTokenRequest, re
 	return resp
 }
 
-func (s *Shard) createDelegationToken(st *requestOrTimerContext, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
-	resp := NewCreateDelegationTokenResponse(req, st.principal, s.errorCodeIfTokensDisabled())
+func (s *Shard) createDelegationToken(st *handlerContext, req *kmsg.CreateDelegationTokenRequest) ([]metadata.Record, *kmsg.CreateDelegationTokenResponse) {
+	resp := NewCreateDelegationTokenResponse(req, st.principal, s.checkDelegationTokensEnabled())
 	now, id := st.Now.UnixMilli(), newUUID(st.Rand)
 	t := &metadata.DelegationTokenRecord{
 		TokenID: base64.RawURLEncoding.EncodeToString(id[:]), Owner: DelegationTokenOwner(req, st.principal), Requester: st.principal,
@@ -62,7 +62,7 @@ func (s *Shard) createDelegationToken(st *requestOrTimerContext, req *kmsg.Creat
 		if !strings.HasPrefix(principal, "User:") {
 			resp.ErrorCode = kerr.InvalidPrincipalType.Code
 		}
-		resp.ErrorCode = cmp.Or(resp.ErrorCode, checkStringLengths(principal).code())
+		resp.ErrorCode = cmp.Or(resp.ErrorCode, checkRecordStringLengths(principal).code())
 	}
 	if resp.ErrorCode != 0 {
 		return nil, resp
@@ -82,7 +82,7 @@ func clampTokenPeriodMs(requestedMs int64, limit time.Duration) int64 {
 	return min(requestedMs, limit.Milliseconds())
 }
 
-func (s *Shard) renewDelegationToken(st *requestOrTimerContext, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
+func (s *Shard) renewDelegationToken(st *handlerContext, req *kmsg.RenewDelegationTokenRequest) ([]metadata.Record, *kmsg.RenewDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	t, code := s.findDelegationToken(req.HMAC)
 	switch now := st.Now.UnixMilli(); {
@@ -90,7 +90,7 @@ func (s *Shard) renewDelegationToken(st *requestOrTimerContext, req *kmsg.RenewD
 		resp.ErrorCode = code
 	case t.ExpirationTimestamp < now:
 		resp.ErrorCode = kerr.DelegationTokenExpired.Code
-	case !mayRenewToken(&t, st.principal):
+	case !canRenewToken(&t, st.principal):
 		resp.ErrorCode = kerr.DelegationTokenOwnerMismatch.Code
 	default:
 		t.ExpirationTimestamp = min(t.MaxTimestamp, now+clampTokenPeriodMs(req.RenewTimeMillis, s.cfg.Tokens.RenewPeriod))
@@ -102,13 +102,13 @@ func (s *Shard) renewDelegationToken(st *requestOrTimerContext, req *kmsg.RenewD
 
 // expireDelegationToken handles ExpireDelegationToken. It sets the token's expiry time, or removes the token
 // if ExpiryPeriodMillis is negative.
-func (s *Shard) expireDelegationToken(st *requestOrTimerContext, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
+func (s *Shard) expireDelegationToken(st *handlerContext, req *kmsg.ExpireDelegationTokenRequest) ([]metadata.Record, *kmsg.ExpireDelegationTokenResponse) {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	t, code := s.findDelegationToken(req.HMAC)
 	switch now := st.Now.UnixMilli(); {
 	case code != 0:
 		resp.ErrorCode = code
-	case !mayRenewToken(&t, st.principal):
+	case !canRenewToken(&t, st.principal):
 		resp.ErrorCode = kerr.DelegationTokenOwnerMismatch.Code
 	case req.ExpiryPeriodMillis < 0:
 		resp.ExpiryTimestamp = now
@@ -123,12 +123,12 @@ func (s *Shard) expireDelegationToken(st *requestOrTimerContext, req *kmsg.Expir
 	return nil, resp
 }
 
-func mayRenewToken(t *metadata.DelegationTokenRecord, principal string) bool {
+func canRenewToken(t *metadata.DelegationTokenRecord, principal string) bool {
 	return t.Owner == principal || slices.Contains(t.Renewers, principal)
 }
 
-// errorCodeIfTokensDisabled returns the error code for all token requests, or 0 if tokens are enabled.
-func (s *Shard) errorCodeIfTokensDisabled() int16 {
+// checkDelegationTokensEnabled returns the error code for all token requests, or 0 if tokens are enabled.
+func (s *Shard) checkDelegationTokensEnabled() int16 {
 	switch {
 	case s.cfg.Tokens.Secret == "":
 		return kerr.DelegationTokenAuthDisabled.Code
@@ -140,7 +140,7 @@ func (s *Shard) errorCodeIfTokensDisabled() int16 {
 
 // findDelegationToken returns a copy of the token with the given HMAC, or an error code.
 func (s *Shard) findDelegationToken(mac []byte) (metadata.DelegationTokenRecord, int16) {
-	if code := s.errorCodeIfTokensDisabled(); code != 0 {
+	if code := s.checkDelegationTokensEnabled(); code != 0 {
 		return metadata.DelegationTokenRecord{}, code
 	}
 	if t, ok := s.tokens.Get(s.tokenIDsByHMAC()[sha256.Sum256(mac)]); ok {
@@ -163,7 +163,7 @@ func (s *Shard) tokenIDsByHMAC() map[[sha256.Size]byte]string {
 }
 
 // removeExpiredTokens returns the records that remove expired tokens, and schedules the next check.
-func (s *Shard) removeExpiredTokens(st *requestOrTimerContext) []metadata.Record {
+func (s *Shard) removeExpiredTokens(st *handlerContext) []metadata.Record {
 	var recs []metadata.Record
 	next := st.Now.Add(s.cfg.Tokens.CheckInterval)
 	for t := range btreeValues(s.tokens) {

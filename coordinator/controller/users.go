@@ -26,7 +26,7 @@ func (s *Shard) alterSCRAMCredentials(req *kmsg.AlterUserSCRAMCredentialsRequest
 		if _, exists := s.credentials.Get(scramCredentialKey(d.Mechanism, d.Name)); refusal == nil && !exists {
 			refusal = newAPIError(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
 		}
-		add(d.Name, &metadata.RemoveUserScramCredential{Name: d.Name, Mechanism: d.Mechanism}, refusal)
+		add(d.Name, &metadata.RemoveUserScramCredentialRecord{Name: d.Name, Mechanism: d.Mechanism}, refusal)
 	}
 	for _, u := range req.Upsertions {
 		var credential *metadata.UserScramCredentialRecord
@@ -70,7 +70,7 @@ func (s *Shard) checkSCRAMUser(user string, mechanism int8) *APIError {
 	case !scram.Mechanism(mechanism).IsValid():
 		return newAPIError(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism")
 	}
-	return checkStringLengths(user)
+	return checkRecordStringLengths(user)
 }
 
 func (s *Shard) appendBootstrapUserRecords(recs []metadata.Record) []metadata.Record {

@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// ForEachKafkaSegmentBatch calls f for each batch of a segment file that Apache Kafka wrote.
-func ForEachKafkaSegmentBatch(t *testing.T, path string, f func(batch.Batch)) {
+// ForEachBatchInSegmentFile calls f for each batch of a segment file that Apache Kafka wrote.
+func ForEachBatchInSegmentFile(t *testing.T, path string, f func(batch.Batch)) {
 	t.Helper()
 	rest, err := os.ReadFile(path)
 	if err != nil {
@@ -16,7 +16,7 @@ func ForEachKafkaSegmentBatch(t *testing.T, path string, f func(batch.Batch)) {
 	}
 	for len(rest) > 0 {
 		var b batch.Batch
-		if b, rest, err = batch.ParseNext(rest); err != nil {
+		if b, rest, err = batch.ParseFirstBatch(rest); err != nil {
 			t.Fatal(err)
 		}
 		f(b)

@@ -39,12 +39,12 @@ func NewLog() *Log { return new(Log) }
 
 // Append implements coordinator.Log.
 func (l *Log) Append(now time.Time, recs []coordinator.Record) (int64, error) {
-	return l.AppendTxn(now, -1, -1, recs)
+	return l.AppendWithProducerID(now, -1, -1, recs)
 }
 
-// AppendTxn appends the records as part of a producer's transaction, as Kafka does for
+// AppendWithProducerID appends the records as part of a producer's transaction, as Kafka does for
 // TxnOffsetCommit. Producer id -1 means no transaction.
-func (l *Log) AppendTxn(now time.Time, producerID int64, epoch int16, recs []coordinator.Record) (int64, error) {
+func (l *Log) AppendWithProducerID(now time.Time, producerID int64, epoch int16, recs []coordinator.Record) (int64, error) {
 	l.mu.Lock()
 	defer l.runCommitCallback()
 	defer l.mu.Unlock()
@@ -70,7 +70,7 @@ func (l *Log) AppendTxn(now time.Time, producerID int64, epoch int16, recs []coo
 
 // AppendTransactional implements coordinator.TxnLog.
 func (l *Log) AppendTransactional(now time.Time, w coordinator.TxnIdentity, recs []coordinator.Record) (int64, error) {
-	return l.AppendTxn(now, w.ProducerID, w.Epoch, recs)
+	return l.AppendWithProducerID(now, w.ProducerID, w.Epoch, recs)
 }
 
 // AppendTxnMarker implements coordinator.TxnLog.
@@ -82,13 +82,13 @@ func (l *Log) AppendTxnMarker(now time.Time, m coordinator.TxnMarker) error {
 	}
 	l.mu.Unlock()
 	if fail.err == nil || fail.wrote {
-		l.AppendMarker(now, m.ProducerID, m.Epoch, m.Commit)
+		l.AppendTxnMarkerForProducer(now, m.ProducerID, m.Epoch, m.Commit)
 	}
 	return fail.err
 }
 
-// AppendMarker appends the marker that ends a producer's transaction.
-func (l *Log) AppendMarker(now time.Time, producerID int64, epoch int16, commit bool) {
+// AppendTxnMarkerForProducer appends the marker that ends a producer's transaction.
+func (l *Log) AppendTxnMarkerForProducer(now time.Time, producerID int64, epoch int16, commit bool) {
 	l.mu.Lock()
 	defer l.runCommitCallback()
 	defer l.mu.Unlock()
@@ -176,14 +176,14 @@ func (l *Log) ResumeCommits() {
 	l.mu.Lock()
 	l.mu.held = false
 	l.mu.Unlock()
-	l.Commit()
+	l.CommitAll()
 }
 
-// Commit commits everything appended so far.
-func (l *Log) Commit() { l.CommitTo(l.LogEndOffset()) }
+// CommitAll commits everything appended so far.
+func (l *Log) CommitAll() { l.CommitUpTo(l.LogEndOffset()) }
 
-// CommitTo commits all records before the given offset.
-func (l *Log) CommitTo(offset int64) {
+// CommitUpTo commits all records before the given offset.
+func (l *Log) CommitUpTo(offset int64) {
 	l.mu.Lock()
 	l.mu.committed = max(l.mu.committed, min(offset, l.mu.end))
 	l.mu.Unlock()

@@ -29,7 +29,7 @@ type ShardSimulator struct {
 	last      coordinator.RequestID
 	timers    map[any]timer
 	timerSeq  int
-	pending   []outputAwaitingCommit
+	pending   []pendingReplyOrMessage
 	published int64 // The last offset given to OnCommitted.
 }
 
@@ -50,7 +50,7 @@ type timer struct {
 	seq int
 }
 
-type outputAwaitingCommit struct {
+type pendingReplyOrMessage struct {
 	end   int64
 	reply coordinator.Reply
 	send  any // If set, the entry is a message, not a reply.
@@ -127,11 +127,11 @@ func (m *ShardSimulator) ShiftWallClock(d time.Duration) {
 	}
 }
 
-// Commit commits all records in the log, and sends the replies and messages that were waiting
+// CommitAll commits all records in the log, and sends the replies and messages that were waiting
 // for the commit.
-func (m *ShardSimulator) Commit() {
-	m.Log.Commit()
-	m.sendCommittedOutputs()
+func (m *ShardSimulator) CommitAll() {
+	m.Log.CommitAll()
+	m.deliverRepliesAndMessages()
 }
 
 // Failover simulates a leader change by loading the log into a new shard. Pending requests get
@@ -155,7 +155,7 @@ func (m *ShardSimulator) loadShard() {
 	m.shard = m.ReplayIntoNewShard()
 	m.timers = make(map[any]timer)
 	m.published = -1
-	m.sendCommittedOutputs()
+	m.deliverRepliesAndMessages()
 	m.runStateTransition(0, nil, m.shard.OnLoaded)
 }
 
@@ -190,11 +190,11 @@ func (m *ShardSimulator) runStateTransition(t coordinator.RequestID, in any, dec
 	}
 	for _, r := range eff.Replies {
 		if r.To != 0 {
-			m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.LogEndOffset(), reply: r})
+			m.pending = append(m.pending, pendingReplyOrMessage{end: m.Log.LogEndOffset(), reply: r})
 		}
 	}
 	for _, message := range eff.Sends {
-		m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.LogEndOffset(), send: message})
+		m.pending = append(m.pending, pendingReplyOrMessage{end: m.Log.LogEndOffset(), send: message})
 	}
 	for _, t := range eff.Timers {
 		if delete(m.timers, t.Key); !t.At.IsZero() {
@@ -202,7 +202,7 @@ func (m *ShardSimulator) runStateTransition(t coordinator.RequestID, in any, dec
 			m.timers[t.Key] = timer{t.At, m.timerSeq}
 		}
 	}
-	m.sendCommittedOutputs()
+	m.deliverRepliesAndMessages()
 }
 
 func (m *ShardSimulator) appendRecords(eff coordinator.Effects) (int64, error) {
@@ -222,14 +222,14 @@ func (m *ShardSimulator) appendMarker(t coordinator.RequestID, marker coordinato
 	} else if err != nil {
 		panic(fmt.Sprintf("append: %v", err))
 	} else {
-		m.shard.ReplayMarker(marker.ProducerID, marker.Epoch, marker.Commit)
+		m.shard.ReplayTxnMarker(marker.ProducerID, marker.Epoch, marker.Commit)
 	}
-	m.pending = append(m.pending, outputAwaitingCommit{end: m.Log.LogEndOffset(), reply: reply})
-	m.sendCommittedOutputs()
+	m.pending = append(m.pending, pendingReplyOrMessage{end: m.Log.LogEndOffset(), reply: reply})
+	m.deliverRepliesAndMessages()
 }
 
-// sendCommittedOutputs sends the replies and messages whose records are committed.
-func (m *ShardSimulator) sendCommittedOutputs() {
+// deliverRepliesAndMessages sends the replies and messages whose records are committed.
+func (m *ShardSimulator) deliverRepliesAndMessages() {
 	committed := m.Log.CommittedOffset()
 	if p, ok := m.shard.(coordinator.CommitListener); ok && committed > m.published {
 		p.OnCommitted(committed)

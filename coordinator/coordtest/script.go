@@ -154,10 +154,10 @@ func (s ScriptRunner) runCommand(m *ShardSimulator, line string, out *strings.Bu
 	case "hold":
 		m.Log.PauseCommits()
 	case "commit":
-		m.Commit()
+		m.CommitAll()
 	case "release":
 		m.Log.ResumeCommits()
-		m.Commit()
+		m.CommitAll()
 	case "refuse":
 		m.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New(rest)})
 	case "failover":

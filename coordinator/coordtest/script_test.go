@@ -19,7 +19,7 @@ type counter struct {
 func (c *counter) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	if in == "later" {
 		c.waiter = t
-		return coordinator.Effects{Timers: []coordinator.Timer{{Key: "later", At: m.Now.Add(time.Second)}}}
+		return coordinator.Effects{Timers: []coordinator.TimerRequest{{Key: "later", At: m.Now.Add(time.Second)}}}
 	}
 	return coordinator.Effects{
 		Records: []coordinator.Record{{Key: []byte("n"), Value: fmt.Append(nil, c.n+1)}},
@@ -40,7 +40,7 @@ func (c *counter) Replay(_ coordinator.RecordMetadata, r coordinator.Record) err
 	return err
 }
 
-func (c *counter) ReplayMarker(int64, int16, bool) {}
+func (c *counter) ReplayTxnMarker(int64, int16, bool) {}
 
 func (c *counter) OnLoaded(coordinator.ShardCallContext) coordinator.Effects {
 	return coordinator.Effects{}

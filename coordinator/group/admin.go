@@ -28,7 +28,7 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 		if g == nil {
 			continue
 		}
-		state, typ, protocol := g.stateTypeAndProtocol()
+		state, typ, protocol := g.listGroupsFields()
 		// Accept both spellings of this streams group state. Kafka's broker expects not_ready, and its clients send NotReady.
 		if (wantsState(state) || state == "NotReady" && wantsState("not_ready")) && wantsType(typ) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
@@ -39,11 +39,11 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 	s.queueReply(t, resp)
 }
 
-// stateTypeAndProtocol describes the group as ListGroups does.
-func (g *group) stateTypeAndProtocol() (state, typ, protocol string) {
+// listGroupsFields describes the group as ListGroups does.
+func (g *group) listGroupsFields() (state, typ, protocol string) {
 	switch {
 	case g.consumers != nil:
-		return g.consumers.state(), consumerType, consumerProtocol
+		return g.consumers.stateName(), consumerType, consumerProtocol
 	case g.typed != nil:
 		return g.typed.State(), g.typeName, g.typeName
 	}
@@ -113,9 +113,9 @@ func (s *Shard) deleteGroups(t coordinator.RequestID, req *kmsg.DeleteGroupsRequ
 		g := s.groups[id]
 		switch {
 		case g == nil:
-			resp.Groups = append(resp.Groups, deleteGroupResult(id, kerr.GroupIDNotFound.Code))
+			resp.Groups = append(resp.Groups, newDeleteGroupResult(id, kerr.GroupIDNotFound.Code))
 		case !g.isEmpty():
-			resp.Groups = append(resp.Groups, deleteGroupResult(id, kerr.NonEmptyGroup.Code))
+			resp.Groups = append(resp.Groups, newDeleteGroupResult(id, kerr.NonEmptyGroup.Code))
 		default:
 			for _, k := range g.allOffsetKeys() {
 				s.queueRecords(offsetTombstone(k))
@@ -125,13 +125,13 @@ func (s *Shard) deleteGroups(t coordinator.RequestID, req *kmsg.DeleteGroupsRequ
 				s.cancelTimer(timerKey{sessionTimer, id, member})
 			}
 			s.undo = func(int16, error) {} // If the append fails, the group still exists and keeps its timers.
-			resp.Groups = append(resp.Groups, deleteGroupResult(id, 0))
+			resp.Groups = append(resp.Groups, newDeleteGroupResult(id, 0))
 		}
 	}
 	s.queueReply(t, resp)
 }
 
-func deleteGroupResult(id string, code int16) kmsg.DeleteGroupsResponseGroup {
+func newDeleteGroupResult(id string, code int16) kmsg.DeleteGroupsResponseGroup {
 	og := kmsg.NewDeleteGroupsResponseGroup()
 	og.Group, og.ErrorCode = id, code
 	return og

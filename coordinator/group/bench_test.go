@@ -18,7 +18,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 	req.Version, req.Group, req.MemberID, req.Generation = 4, "g", s.groups["g"].members[50].id, 1
 	b.ReportAllocs()
 	for b.Loop() {
-		s.Step(m, 1, Request{Body: req})
+		s.Step(m, 1, ClientRequest{Body: req})
 	}
 }
 
@@ -37,7 +37,7 @@ func BenchmarkCommit(b *testing.B) {
 	req.Topics = append(req.Topics, rt)
 	b.ReportAllocs()
 	for b.Loop() {
-		replay(b, s, s.Step(m, 1, Request{Body: req}))
+		replay(b, s, s.Step(m, 1, ClientRequest{Body: req}))
 	}
 }
 
@@ -67,7 +67,7 @@ func stableGroup(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext)
 		req.Version, req.Group, req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 3, "g", 10000, 60000
 		req.ProtocolType = "consumer"
 		req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription("t")}}
-		replay(tb, s, s.Step(m, coordinator.RequestID(n+1), Request{ClientID: fmt.Sprint("c", n), Body: req}))
+		replay(tb, s, s.Step(m, coordinator.RequestID(n+1), ClientRequest{ClientID: fmt.Sprint("c", n), Body: req}))
 	}
 	for s.groups["g"].state == preparing {
 		m.Now = m.Now.Add(3 * time.Second)
@@ -76,7 +76,7 @@ func stableGroup(tb testing.TB, size int) (*Shard, coordinator.ShardCallContext)
 	for _, mem := range s.groups["g"].members {
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.Generation, req.MemberID = 3, "g", 1, mem.id
-		replay(tb, s, s.Step(m, 1, Request{Body: req}))
+		replay(tb, s, s.Step(m, 1, ClientRequest{Body: req}))
 	}
 	return s, m
 }
@@ -91,7 +91,7 @@ func stableConsumers(tb testing.TB, n int) (*Shard, coordinator.ShardCallContext
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID = 1, "g", fmt.Sprintf("m%05d", i)
 		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.Topics = 60000, []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-		replay(tb, s, s.Step(m, 1, Request{Cluster: im, Body: req}))
+		replay(tb, s, s.Step(m, 1, ClientRequest{Cluster: im, Body: req}))
 	}
 	return s, m, im
 }
@@ -104,7 +104,7 @@ func BenchmarkConsumerHeartbeat(b *testing.B) {
 	req.MemberEpoch = s.groups["g"].consumers.members[req.MemberID].epoch
 	b.ReportAllocs()
 	for b.Loop() {
-		replay(b, s, s.Step(m, 1, Request{Cluster: im, Body: req}))
+		replay(b, s, s.Step(m, 1, ClientRequest{Cluster: im, Body: req}))
 	}
 }
 
@@ -116,6 +116,6 @@ func BenchmarkConsumerJoin(b *testing.B) {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 		req.Version, req.Group, req.MemberID = 1, "g", "zz"
 		req.RebalanceTimeoutMillis, req.SubscribedTopicNames, req.Topics = 60000, []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-		s.Step(m, 1, Request{Cluster: im, Body: req})
+		s.Step(m, 1, ClientRequest{Cluster: im, Body: req})
 	}
 }

@@ -32,7 +32,7 @@ type consumerGroupUpdate struct {
 	drafted bool // The field "now" is a private copy that may be modified.
 	records []coordinator.Record
 	replies []coordinator.Reply
-	timers  []coordinator.Timer
+	timers  []coordinator.TimerRequest
 	sends   []any
 	// hashedAt is the version of the cluster metadata at which the subscribed topics were last checked
 	// for changes. It is copied to the group when the update is applied.
@@ -101,9 +101,9 @@ func (ch *consumerGroupUpdate) mutableState() *consumerGroup {
 	return ch.now
 }
 
-// apply queues the records, replies and timers that this group update has collected.
+// queueEffects queues the records, replies and timers that this group update has collected.
 // coordinator.Runtime later writes the records, sends the replies and sets the timers.
-func (ch *consumerGroupUpdate) apply() {
+func (ch *consumerGroupUpdate) queueEffects() {
 	s := ch.s
 	s.queueRecords(ch.records...)
 	s.eff.Replies = append(s.eff.Replies, ch.replies...)
@@ -127,12 +127,12 @@ func (ch *consumerGroupUpdate) apply() {
 
 // updateMember stores a member's updated metadata, such as its subscription. If the update affects
 // the assignment, the group gets a new epoch and a new target assignment.
-func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq Request) *APIError {
-	changed := ch.now.members[m.id] == nil || !was.sameMetadata(m)
+func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq ClientRequest) *APIError {
+	changed := ch.now.members[m.id] == nil || !was.hasSameMetadata(m)
 	renamed := !slices.Equal(was.topics, m.topics)
 	ch.newSubscription = renamed || was.regex != m.regex
 	if changed {
-		ch.addRecords(memberRecord(ch.g.id, m))
+		ch.addRecords(memberMetadataRecord(ch.g.id, m))
 	}
 	matched, err := ch.changeSubscribedRegex(was.regex, m.regex)
 	if err != nil {
@@ -143,7 +143,7 @@ func (ch *consumerGroupUpdate) updateMember(was, m *consumerMember, rq Request) 
 		ch.mutableState().putMember(m)
 	}
 	ch.dropRegexIfUnused(ch.oldPattern)
-	ch.refreshRegexes(rq)
+	ch.maybeRequestRegexResolution(rq)
 	ch.maybeBumpGroupEpoch(renamed || matched || ch.now.epoch == 0 || ch.now.preferredAssignor(ch.defaultAssignor()) != assignor)
 	ch.computeTargetAssignment()
 	return nil
@@ -160,7 +160,7 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 		return
 	}
 	ch.hashedAt = version
-	hash := topicsHash(ch.now.allSubscribedTopics(), ch.s.cluster)
+	hash := combinedTopicMetadataHash(ch.now.allSubscribedTopics(), ch.s.cluster)
 	if !must && hash == ch.now.hash {
 		return
 	}
@@ -170,7 +170,7 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
 	if d.oldMetadata {
 		d.oldMetadata = false
-		ch.addRecords(flex.Tombstone(keyOldMetadata, ch.g.id))
+		ch.addRecords(flex.NewTombstone(keyOldMetadata, ch.g.id))
 	}
 }
 
@@ -190,7 +190,7 @@ func (ch *consumerGroupUpdate) computeTargetAssignment() {
 	name := d.preferredAssignor(ch.defaultAssignor())
 	assignor, ok := assign.AssignorByName(name)
 	if !ok { // A newer release stored an assignor that this one lacks.
-		assignor = assign.Uniform
+		assignor = assign.UniformAssignor
 	}
 	target := assignor(ch.assignorInput())
 	for _, id := range sortedKeys(d.members) {
@@ -215,7 +215,7 @@ func (ch *consumerGroupUpdate) assignorInput() assign.Group {
 	for _, id := range sortedKeys(ch.now.members) {
 		m := ch.now.members[id]
 		am := assign.Member{ID: id, Instance: m.instance, Assigned: ch.now.target[id]}
-		for _, name := range ch.now.subscribedTopicNames(m) {
+		for _, name := range ch.now.memberSubscribedTopics(m) {
 			if t, ok := ch.s.cluster.Topic(name); ok {
 				am.Topics = append(am.Topics, t.ID)
 				g.Counts[t.ID] = t.Partitions
@@ -237,7 +237,7 @@ func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.P
 	if !c.newSubscription && m.hasReachedTargetAssignment(c.epoch) {
 		return m, nil
 	}
-	for _, name := range ch.now.subscribedTopicNames(m) {
+	for _, name := range ch.now.memberSubscribedTopics(m) {
 		if t, ok := ch.s.cluster.Topic(name); ok {
 			reads[t.ID] = true
 		}
@@ -247,7 +247,7 @@ func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.P
 		return nil, NewAPIError(kerr.FencedMemberEpoch,
 			"The consumer group member is in a unknown state. The member must abandon all its partitions and rejoin.")
 	}
-	if next.sameAssignment(m) {
+	if next.hasSameAssignment(m) {
 		return next, nil
 	}
 	next.updateAssignmentEpochs(m)
@@ -279,25 +279,25 @@ func (ch *consumerGroupUpdate) replaceStaticMember(old *consumerMember, id strin
 	d.putMember(&m)
 	d.target[id] = target
 	ch.addRecords(
-		flex.Tombstone(keyCurrent, ch.g.id, old.id),
-		flex.Tombstone(keyTarget, ch.g.id, old.id),
-		flex.Tombstone(keyMember, ch.g.id, old.id),
-		memberRecord(ch.g.id, &m),
+		flex.NewTombstone(keyCurrent, ch.g.id, old.id),
+		flex.NewTombstone(keyTarget, ch.g.id, old.id),
+		flex.NewTombstone(keyMember, ch.g.id, old.id),
+		memberMetadataRecord(ch.g.id, &m),
 		targetAssignmentRecord(ch.g.id, id, target),
 		currentAssignmentRecord(ch.g.id, &m),
 	)
-	ch.cancelTimers(old.id)
+	ch.cancelMemberTimers(old.id)
 	ch.s.cfg.Logger.Info("static member was replaced", slog.String("group", ch.g.id),
 		slog.String("instance", *m.instance), slog.String("member", id), slog.String("fenced", old.id))
 	return &m
 }
 
 func (ch *consumerGroupUpdate) setTimer(key timerKey, d time.Duration) {
-	ch.timers = append(ch.timers, coordinator.Timer{Key: key, At: ch.s.now.Add(d)})
+	ch.timers = append(ch.timers, coordinator.TimerRequest{Key: key, At: ch.s.now.Add(d)})
 }
 
 func (ch *consumerGroupUpdate) cancelTimer(key timerKey) {
-	ch.timers = append(ch.timers, coordinator.Timer{Key: key})
+	ch.timers = append(ch.timers, coordinator.TimerRequest{Key: key})
 }
 
 // cancelRejoinTimer cancels the timeout within which a classic member must rejoin the group.
@@ -306,8 +306,8 @@ func (ch *consumerGroupUpdate) cancelRejoinTimer(key timerKey) {
 	ch.cancelTimer(key)
 }
 
-// cancelTimers cancels all timers of a member that is removed.
-func (ch *consumerGroupUpdate) cancelTimers(id string) {
+// cancelMemberTimers cancels all timers of a member that is removed.
+func (ch *consumerGroupUpdate) cancelMemberTimers(id string) {
 	ch.cancelRejoinTimer(timerKey{joinTimer, ch.g.id, id})
 	for _, kind := range []timerKind{sessionTimer, revokeTimer, syncTimer} {
 		ch.cancelTimer(timerKey{kind, ch.g.id, id})
@@ -320,20 +320,20 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 	d := ch.mutableState()
 	for _, m := range members {
 		ch.addRecords(
-			flex.Tombstone(keyCurrent, ch.g.id, m.id),
-			flex.Tombstone(keyTarget, ch.g.id, m.id),
-			flex.Tombstone(keyMember, ch.g.id, m.id),
+			flex.NewTombstone(keyCurrent, ch.g.id, m.id),
+			flex.NewTombstone(keyTarget, ch.g.id, m.id),
+			flex.NewTombstone(keyMember, ch.g.id, m.id),
 		)
 		d.removeMember(m.id)
 		delete(d.target, m.id)
-		ch.cancelTimers(m.id)
+		ch.cancelMemberTimers(m.id)
 	}
 	for _, m := range members {
 		ch.dropRegexIfUnused(m.regex)
 	}
 	d.epoch++
 	if v := ch.s.cluster.Version(); v >= 0 { // The version is negative until a request brings cluster metadata.
-		d.hash = topicsHash(d.allSubscribedTopics(), ch.s.cluster)
+		d.hash = combinedTopicMetadataHash(d.allSubscribedTopics(), ch.s.cluster)
 	}
 	ch.addRecords(groupEpochRecord(ch.g.id, d.epoch, d.hash))
 	if len(d.members) == 0 { // The next member need not wait for the assignment interval.
@@ -346,14 +346,14 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 func (c *consumerGroup) tombstones(group string) (out []coordinator.Record) {
 	for _, typ := range []int16{keyCurrent, keyTarget, keyMember} {
 		for _, id := range sortedKeys(c.members) {
-			out = append(out, flex.Tombstone(typ, group, id))
+			out = append(out, flex.NewTombstone(typ, group, id))
 		}
 		if typ == keyTarget {
-			out = append(out, flex.Tombstone(keyTargetEpoch, group))
+			out = append(out, flex.NewTombstone(keyTargetEpoch, group))
 		}
 	}
 	for _, regex := range sortedKeys(c.regexes) {
-		out = append(out, flex.Tombstone(keyRegex, group, regex))
+		out = append(out, flex.NewTombstone(keyRegex, group, regex))
 	}
-	return append(out, flex.Tombstone(keyOldMetadata, group), flex.Tombstone(keyEpoch, group))
+	return append(out, flex.NewTombstone(keyOldMetadata, group), flex.NewTombstone(keyEpoch, group))
 }

@@ -41,7 +41,7 @@ type group struct {
 	// persisted in the log.
 	consumers *consumerGroup
 	// typed is nil unless the group belongs to a Type. typeName is the name of that Type.
-	typed    TypedGroup
+	typed    PluginGroup
 	typeName string
 	memory   consumerGroupTransientState
 
@@ -106,18 +106,18 @@ type classicGroupMember struct {
 	sessionMs   int32
 	protocols   []kmsg.JoinGroupRequestProtocol // In order of preference.
 	assignment  []byte
-	join, sync  waitingJoinOrSyncRequest
+	join, sync  waitingJoinOrSync
 	isNew       bool // The member waits for its first rebalance.
 }
 
-// waitingJoinOrSyncRequest is a JoinGroup or SyncGroup request that has not been answered yet. The zero
+// waitingJoinOrSync is a JoinGroup or SyncGroup request that has not been answered yet. The zero
 // value means that no request is waiting.
-type waitingJoinOrSyncRequest struct {
+type waitingJoinOrSync struct {
 	ticket  coordinator.RequestID
 	version int16
 }
 
-func (w waitingJoinOrSyncRequest) isWaiting() bool { return w.ticket != 0 }
+func (w waitingJoinOrSync) isWaiting() bool { return w.ticket != 0 }
 
 func newGroup(id string, nowMs int64) *group {
 	return &group{id: id, classicGroup: classicGroup{sinceMs: nowMs}}
@@ -169,7 +169,7 @@ func (g *classicGroup) addMember(m *classicGroupMember, protocolType string) {
 	}
 	g.members = append(g.members, m)
 	g.byID[m.id] = m
-	g.adjustProtocolCounts(m, 1)
+	g.adjustProtocolSupportCounts(m, 1)
 	if m.join.isWaiting() {
 		g.joining++
 	}
@@ -186,7 +186,7 @@ func (g *classicGroup) removeMember(id string) {
 		}
 		delete(g.byID, id)
 		g.members = slices.DeleteFunc(g.members, func(x *classicGroupMember) bool { return x == m })
-		g.adjustProtocolCounts(m, -1)
+		g.adjustProtocolSupportCounts(m, -1)
 		if m.instance != nil {
 			delete(g.statics, *m.instance)
 		}
@@ -217,14 +217,14 @@ func (g *classicGroup) changeMemberID(m *classicGroupMember, id string) {
 
 // updateMember stores the protocols and timeouts of a member that joins again.
 func (g *classicGroup) updateMember(m *classicGroupMember, protocols []kmsg.JoinGroupRequestProtocol, rebalanceMs, sessionMs int32) {
-	g.adjustProtocolCounts(m, -1)
+	g.adjustProtocolSupportCounts(m, -1)
 	m.protocols, m.rebalanceMs, m.sessionMs = protocols, rebalanceMs, sessionMs
-	g.adjustProtocolCounts(m, 1)
+	g.adjustProtocolSupportCounts(m, 1)
 }
 
-// adjustProtocolCounts updates how many members support each protocol: it adds n for each protocol
+// adjustProtocolSupportCounts updates how many members support each protocol: it adds n for each protocol
 // of m. Duplicate protocol names count once.
-func (g *classicGroup) adjustProtocolCounts(m *classicGroupMember, n int) {
+func (g *classicGroup) adjustProtocolSupportCounts(m *classicGroupMember, n int) {
 	for name := range protocolNames(m.protocols) {
 		if g.supports[name] += n; g.supports[name] == 0 {
 			delete(g.supports, name)
@@ -234,7 +234,7 @@ func (g *classicGroup) adjustProtocolCounts(m *classicGroupMember, n int) {
 
 // storeWaitingJoin stores w as the member's waiting JoinGroup request. It returns the request that
 // was waiting before, if any.
-func (g *classicGroup) storeWaitingJoin(m *classicGroupMember, w waitingJoinOrSyncRequest) (before waitingJoinOrSyncRequest) {
+func (g *classicGroup) storeWaitingJoin(m *classicGroupMember, w waitingJoinOrSync) (before waitingJoinOrSync) {
 	before, m.join = m.join, w
 	if !before.isWaiting() {
 		g.joining++
@@ -244,10 +244,10 @@ func (g *classicGroup) storeWaitingJoin(m *classicGroupMember, w waitingJoinOrSy
 
 // takeWaitingJoin removes and returns the member's waiting JoinGroup request, so that the caller can
 // answer it.
-func (g *classicGroup) takeWaitingJoin(m *classicGroupMember) waitingJoinOrSyncRequest {
+func (g *classicGroup) takeWaitingJoin(m *classicGroupMember) waitingJoinOrSync {
 	w := m.join
 	if w.isWaiting() {
-		m.join = waitingJoinOrSyncRequest{}
+		m.join = waitingJoinOrSync{}
 		g.joining--
 	}
 	return w
@@ -325,7 +325,7 @@ func (g *classicGroup) startNextGeneration(nowMs int64) {
 		g.protocol = &name
 		g.transitionTo(completing, nowMs)
 	}
-	g.subscribed = g.subscriptions()
+	g.subscribed = g.subscribedTopics()
 }
 
 // rebalanceTimeout returns the longest rebalance timeout of all members.
@@ -356,15 +356,15 @@ func (m *classicGroupMember) isAwaitingJoinOrSync() bool {
 	return !m.isNew && (m.join.isWaiting() || m.sync.isWaiting())
 }
 
-func sameProtocols(a, b []kmsg.JoinGroupRequestProtocol) bool {
+func equalProtocols(a, b []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.EqualFunc(a, b, func(p, q kmsg.JoinGroupRequestProtocol) bool {
 		return p.Name == q.Name && bytes.Equal(p.Metadata, q.Metadata)
 	})
 }
 
-// isSubscribed reports whether any member subscribes to the topic. If the subscriptions are
+// isAnyMemberSubscribed reports whether any member subscribes to the topic. If the subscriptions are
 // unknown, it returns true for groups of protocol type "consumer".
-func (g *classicGroup) isSubscribed(topic string) bool {
+func (g *classicGroup) isAnyMemberSubscribed(topic string) bool {
 	if g.subscribed == nil {
 		return g.usesConsumerProtocol()
 	}
@@ -378,9 +378,9 @@ func (g *classicGroup) usesConsumerProtocol() bool { return g.protocolType == co
 // of other types, such as Kafka Connect's.
 const consumerProtocol = "consumer"
 
-// subscriptions returns the topics that the members subscribe to; nil if they are
+// subscribedTopics returns the topics that the members subscribe to; nil if they are
 // unknown.
-func (g *classicGroup) subscriptions() map[string]struct{} {
+func (g *classicGroup) subscribedTopics() map[string]struct{} {
 	if !g.usesConsumerProtocol() {
 		return nil
 	}
@@ -440,7 +440,7 @@ func classicGroupFromRecord(v *kmsg.GroupMetadataValue) classicGroup {
 	if v.Leader != nil && g.hasMember(*v.Leader) {
 		g.leader = *v.Leader
 	}
-	g.subscribed = g.subscriptions()
+	g.subscribed = g.subscribedTopics()
 	return g
 }
 

@@ -23,7 +23,7 @@ type classicSubscription struct {
 	owned  []kmsg.ConsumerMemberMetadataOwnedPartition
 }
 
-func readSubscription(metadata []byte) (s classicSubscription, ok bool) {
+func decodeClassicSubscription(metadata []byte) (s classicSubscription, ok bool) {
 	var m kmsg.ConsumerMemberMetadata
 	if err := m.ReadFrom(metadata); err != nil || m.Version < 0 {
 		return s, false
@@ -35,8 +35,8 @@ func readSubscription(metadata []byte) (s classicSubscription, ok bool) {
 	return s, true
 }
 
-// handleJoinInConsumerGroup handles a classic JoinGroup request for a KIP-848 consumer group.
-func (s *Shard) handleJoinInConsumerGroup(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+// handleClassicJoinInConsumerGroup handles a classic JoinGroup request for a KIP-848 consumer group.
+func (s *Shard) handleClassicJoinInConsumerGroup(t coordinator.RequestID, rq ClientRequest, req *kmsg.JoinGroupRequest, g *group) {
 	ch := s.newConsumerGroupUpdate(g)
 	resp, code := ch.joinClassicMember(rq, req)
 	if code != 0 {
@@ -48,7 +48,7 @@ func (s *Shard) handleJoinInConsumerGroup(t coordinator.RequestID, rq Request, r
 
 // joinClassicMember adds a classic member to the consumer group, or advances an existing member towards its
 // target assignment.
-func (ch *consumerGroupUpdate) joinClassicMember(rq Request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, int16) {
+func (ch *consumerGroupUpdate) joinClassicMember(rq ClientRequest, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, int16) {
 	c, isNew := ch.s.cfg.Consumer, req.MemberID == ""
 	id := req.MemberID
 	if isNew {
@@ -64,7 +64,7 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq Request, req *kmsg.JoinGroup
 	case isNew && req.InstanceID == nil && req.Version >= joinNeedsMemberID:
 		return joinErrorResponseForVersion(req.Version, id, kerr.MemberIDRequired.Code), 0
 	}
-	said, ok := readSubscription(req.Protocols[0].Metadata)
+	said, ok := decodeClassicSubscription(req.Protocols[0].Metadata)
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol.Code
 	}
@@ -87,7 +87,7 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq Request, req *kmsg.JoinGroup
 	if !downgraded {
 		ch.setTimer(timerKey{sessionTimer, ch.g.id, m.id}, millisToDuration(req.SessionTimeoutMillis))
 		ch.setTimer(timerKey{syncTimer, ch.g.id, m.id}, millisToDuration(req.RebalanceTimeoutMillis))
-		ch.apply()
+		ch.queueEffects()
 	}
 	resp := joinErrorResponseForVersion(req.Version, m.id, 0)
 	resp.Generation = next.epoch
@@ -98,7 +98,7 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq Request, req *kmsg.JoinGroup
 // updateAssignmentAfterJoin computes a new target assignment that includes the joining member, and
 // advances that member towards its target. If the member replaces the last member that used
 // the consumer protocol, the group is downgraded to a classic group.
-func (ch *consumerGroupUpdate) updateAssignmentAfterJoin(was, m *consumerMember, rq Request, owned assign.PartitionSet, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
+func (ch *consumerGroupUpdate) updateAssignmentAfterJoin(was, m *consumerMember, rq ClientRequest, owned assign.PartitionSet, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
 	downgraded = replaced != nil && replaced.classic == nil && ch.shouldDowngradeToClassic(1, m)
 	ch.noAssign = downgraded
 	if err := ch.updateMember(was, m, rq); err != nil {
@@ -197,9 +197,9 @@ func (c *consumerGroup) findClassicMember(id string, instance *string, generatio
 	return m, 0
 }
 
-// handleSyncInConsumerGroup handles a classic SyncGroup request for a KIP-848 consumer group.
-func (s *Shard) handleSyncInConsumerGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequest, g *group) {
-	w := waitingJoinOrSyncRequest{t, req.Version}
+// handleClassicSyncInConsumerGroup handles a classic SyncGroup request for a KIP-848 consumer group.
+func (s *Shard) handleClassicSyncInConsumerGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequest, g *group) {
+	w := waitingJoinOrSync{t, req.Version}
 	m, code := g.consumers.findClassicMember(req.MemberID, req.InstanceID, req.Generation)
 	switch {
 	case code != 0:
@@ -222,8 +222,8 @@ func (s *Shard) handleSyncInConsumerGroup(t coordinator.RequestID, req *kmsg.Syn
 	s.queueReply(t, resp)
 }
 
-// handleHeartbeatInConsumerGroup handles a Heartbeat request to a consumer group.
-func (s *Shard) handleHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatRequest) int16 {
+// handleClassicHeartbeatInConsumerGroup handles a Heartbeat request to a consumer group.
+func (s *Shard) handleClassicHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatRequest) int16 {
 	c := g.consumers
 	m, code := c.findClassicMember(req.MemberID, req.InstanceID, req.Generation)
 	if code != 0 {
@@ -275,8 +275,8 @@ func (s *Shard) startRejoinTimer(g *group, m *consumerMember) {
 	s.setTimer(timerKey{joinTimer, g.id, m.id}, millisToDuration(m.rebalanceMs))
 }
 
-// handleLeaveInConsumerGroup handles a classic LeaveGroup request for a KIP-848 consumer group.
-func (s *Shard) handleLeaveInConsumerGroup(g *group, leaving []kmsg.LeaveGroupRequestMember) (codes []int16) {
+// handleClassicLeaveInConsumerGroup handles a classic LeaveGroup request for a KIP-848 consumer group.
+func (s *Shard) handleClassicLeaveInConsumerGroup(g *group, leaving []kmsg.LeaveGroupRequestMember) (codes []int16) {
 	var gone []*consumerMember
 	for _, l := range leaving {
 		m, code := g.consumers.members[l.MemberID], int16(0)

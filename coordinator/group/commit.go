@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// OffsetCommit versions in which the coordinator's behavior changes.
+// OffsetCommitInfo versions in which the coordinator's behavior changes.
 const (
 	commitFirstRetention = 2 // The first version in which the client sets the retention time.
 	commitLastRetention  = 4 // The last version in which the client sets the retention time.
@@ -18,7 +18,7 @@ const (
 	commitNotFound       = 9 // From this version, a missing group gives GROUP_ID_NOT_FOUND.
 )
 
-// handleOffsetCommit handles OffsetCommit (8), versions 0 to 10. The caller has already validated the
+// handleOffsetCommit handles OffsetCommitInfo (8), versions 0 to 10. The caller has already validated the
 // topics, and has set both the name and the id of each.
 func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetCommitRequest) {
 	g := s.groups[req.Group]
@@ -33,12 +33,12 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 	switch {
 	case g == nil:
 	case g.typed != nil:
-		if code := g.validateCommitByGroupType(s.describeOffsetCommit(req)); code != 0 {
+		if code := g.validateCommitWithPlugin(s.newOffsetCommitInfo(req)); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
 	case g.consumers != nil:
-		if code := g.consumers.validateOffsetCommit(s.describeOffsetCommit(req)); code != 0 {
+		if code := g.consumers.validateOffsetCommit(s.newOffsetCommitInfo(req)); code != 0 {
 			s.queueReply(t, offsetCommitErrorResponse(req, code))
 			return
 		}
@@ -227,8 +227,8 @@ func (g *group) partitionsWithOffsets(topic string) []int32 {
 	return slices.Compact(ps)
 }
 
-func (s *Shard) describeOffsetCommit(req *kmsg.OffsetCommitRequest) OffsetCommit {
-	commit := OffsetCommit{
+func (s *Shard) newOffsetCommitInfo(req *kmsg.OffsetCommitRequest) OffsetCommitInfo {
+	commit := OffsetCommitInfo{
 		MemberID: req.MemberID, InstanceID: req.InstanceID, Epoch: req.Generation, Version: req.Version,
 		Partitions: map[string][]int32{},
 	}
@@ -242,7 +242,7 @@ func (s *Shard) describeOffsetCommit(req *kmsg.OffsetCommitRequest) OffsetCommit
 	return commit
 }
 
-func (c *OffsetCommit) addPartition(topicName string, p topicPartition) {
+func (c *OffsetCommitInfo) addPartition(topicName string, p topicPartition) {
 	c.Partitions[topicName] = append(c.Partitions[topicName], p.number)
 	c.partitionsByID = append(c.partitionsByID, p)
 }

@@ -39,7 +39,7 @@ type Config struct {
 	// Consumer configures groups of the consumer protocol (KIP-848).
 	Consumer ConsumerConfig
 	// NewTypes returns the further group types of one shard. Default: none.
-	NewTypes func() []Type
+	NewTypes func() []ProtocolPlugin
 	// Logger logs what happens to groups. Default: nothing is logged.
 	Logger *slog.Logger
 }

@@ -30,7 +30,7 @@ type consumerGroup struct {
 	// assignedAtMs is the time at which the target assignment was computed, or 0 if it is unknown.
 	assignedAtMs int64
 	// hash is a hash of the subscribed topics' metadata at the current group epoch. It is used to
-	// detect changes to those topics; see topicsHash.
+	// detect changes to those topics; see combinedTopicMetadataHash.
 	hash    int64
 	members map[string]*consumerMember
 	target  map[string]assign.PartitionSet // The target assignment, by member id.
@@ -130,8 +130,8 @@ func newConsumerMember(id string) *consumerMember {
 	return &consumerMember{id: id, rebalanceMs: noRebalanceLimit}
 }
 
-// state returns the name of the group's state, as ListGroups and ConsumerGroupDescribe report it.
-func (c *consumerGroup) state() string {
+// stateName returns the name of the group's state, as ListGroups and ConsumerGroupDescribe report it.
+func (c *consumerGroup) stateName() string {
 	switch {
 	case len(c.members) == 0:
 		return "Empty"
@@ -164,8 +164,8 @@ func (m *consumerMember) assignedOrRevokingPartitions() assign.PartitionSet {
 	return has
 }
 
-// assignmentEpochOf returns the member epoch in which the member got one of its partitions.
-func (m *consumerMember) assignmentEpochOf(p topicPartition) int32 {
+// partitionAssignmentEpoch returns the member epoch in which the member got one of its partitions.
+func (m *consumerMember) partitionAssignmentEpoch(p topicPartition) int32 {
 	if epoch, ok := m.assignmentEpochs[p]; ok {
 		return epoch
 	}
@@ -181,7 +181,7 @@ func (m *consumerMember) updateAssignmentEpochs(before *consumerMember) {
 		for _, n := range list {
 			p, epoch := topicPartition{topic, n}, max(m.epoch, 0)
 			if before != nil && (before.assigned.Has(topic, n) || m.revoking.Has(topic, n)) {
-				epoch = before.assignmentEpochOf(p)
+				epoch = before.partitionAssignmentEpoch(p)
 			}
 			m.assignmentEpochs[p] = epoch
 		}
@@ -279,9 +279,9 @@ func (c *consumerGroup) mutableCopy() *consumerGroup {
 	return &d
 }
 
-// subscribedTopicNames returns the sorted topics to which a member subscribes, by name or by regex.
+// memberSubscribedTopics returns the sorted topics to which a member subscribes, by name or by regex.
 // A regex that is not resolved yet adds no topics.
-func (c *consumerGroup) subscribedTopicNames(m *consumerMember) []string {
+func (c *consumerGroup) memberSubscribedTopics(m *consumerMember) []string {
 	if m.regex == "" {
 		return m.topics
 	}
@@ -320,18 +320,18 @@ func (c *consumerGroup) preferredAssignor(unset string) string {
 	return best
 }
 
-// sameMetadata reports whether m and o are equal in all fields that the member metadata record
+// hasSameMetadata reports whether m and o are equal in all fields that the member metadata record
 // stores.
-func (m *consumerMember) sameMetadata(o *consumerMember) bool {
+func (m *consumerMember) hasSameMetadata(o *consumerMember) bool {
 	same := func(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 	return same(m.instance, o.instance) && same(m.rack, o.rack) && same(m.assignor, o.assignor) &&
 		m.clientID == o.clientID && m.clientHost == o.clientHost && slices.Equal(m.topics, o.topics) &&
 		m.regex == o.regex && m.rebalanceMs == o.rebalanceMs && m.classic.equal(o.classic)
 }
 
-// sameAssignment reports whether m and o are equal in all fields that the current-assignment
+// hasSameAssignment reports whether m and o are equal in all fields that the current-assignment
 // record stores.
-func (m *consumerMember) sameAssignment(o *consumerMember) bool {
+func (m *consumerMember) hasSameAssignment(o *consumerMember) bool {
 	return m.epoch == o.epoch && m.previousEpoch == o.previousEpoch && m.state == o.state &&
 		m.assigned.Equal(o.assigned) && m.revoking.Equal(o.revoking)
 }
@@ -340,5 +340,5 @@ func (c *classicMemberMetadata) equal(o *classicMemberMetadata) bool {
 	if c == nil || o == nil {
 		return c == o
 	}
-	return c.sessionMs == o.sessionMs && sameProtocols(c.protocols, o.protocols)
+	return c.sessionMs == o.sessionMs && equalProtocols(c.protocols, o.protocols)
 }

@@ -34,7 +34,7 @@ const beatMakesNoID = 1
 // handleConsumerGroupHeartbeat handles ConsumerGroupHeartbeat (68), versions 0 and 1. Members use it to
 // join, to leave, to report their subscription and partitions, and to receive their
 // assignment.
-func (s *Shard) handleConsumerGroupHeartbeat(t coordinator.RequestID, rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
+func (s *Shard) handleConsumerGroupHeartbeat(t coordinator.RequestID, rq ClientRequest, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	err := s.validateConsumerHeartbeat(req)
 	switch {
@@ -88,7 +88,7 @@ func (s *Shard) validateConsumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatReques
 
 // joinOrUpdateConsumer handles a ConsumerGroupHeartbeat that is not a request to leave: either a join
 // or a regular heartbeat.
-func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *APIError {
+func (s *Shard) joinOrUpdateConsumer(rq ClientRequest, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) *APIError {
 	if req.MemberID == "" {
 		req.MemberID = s.newConsumerMemberID()
 	}
@@ -118,7 +118,7 @@ func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbea
 		ch.cancelRejoinTimer(timerKey{joinTimer, req.Group, m.id})
 		ch.cancelTimer(timerKey{syncTimer, req.Group, m.id})
 	}
-	ch.apply()
+	ch.queueEffects()
 	s.setTimer(timerKey{sessionTimer, req.Group, m.id}, s.consumerSessionTimeout(req.Group))
 
 	resp.MemberID, resp.MemberEpoch = &next.id, next.epoch
@@ -126,14 +126,14 @@ func (s *Shard) joinOrUpdateConsumer(rq Request, req *kmsg.ConsumerGroupHeartbea
 	full := req.RebalanceTimeoutMillis != noRebalanceLimit && owned != nil &&
 		(req.SubscribedTopicNames != nil || req.SubscribedTopicRegex != nil)
 	if joins || full || !next.assigned.Equal(was.assigned) {
-		resp.Assignment = toHeartbeatAssignment(next.assigned)
+		resp.Assignment = toHeartbeatResponseAssignment(next.assigned)
 	}
 	return nil
 }
 
 // updateFromHeartbeat copies the member's metadata from a heartbeat request into m. Fields that the request
 // omits keep their values.
-func (m *consumerMember) updateFromHeartbeat(rq Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
+func (m *consumerMember) updateFromHeartbeat(rq ClientRequest, req *kmsg.ConsumerGroupHeartbeatRequest) {
 	if req.InstanceID != nil {
 		m.instance = req.InstanceID
 	}
@@ -262,7 +262,7 @@ func (s *Shard) fenceMembers(g *group, members ...*consumerMember) {
 		return
 	}
 	ch.removeMembers(members...)
-	ch.apply()
+	ch.queueEffects()
 }
 
 // handleConsumerTimer handles an expired timeout in a consumer group, such as a member's session
@@ -376,7 +376,7 @@ func ownedPartitionsFromHeartbeat(list []kmsg.ConsumerGroupHeartbeatRequestTopic
 	return p
 }
 
-func toHeartbeatAssignment(p assign.PartitionSet) *kmsg.ConsumerGroupHeartbeatResponseAssignment {
+func toHeartbeatResponseAssignment(p assign.PartitionSet) *kmsg.ConsumerGroupHeartbeatResponseAssignment {
 	a := kmsg.NewConsumerGroupHeartbeatResponseAssignment()
 	for _, topic := range p.Topics() {
 		a.Topics = append(a.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topic, Partitions: p[topic]})

@@ -37,7 +37,7 @@ func (s *Shard) handleConsumerGroupDescribe(t coordinator.RequestID, req *kmsg.C
 }
 
 func (s *Shard) describeConsumerGroup(c *consumerGroup, og *kmsg.ConsumerGroupDescribeResponseGroup) {
-	og.State, og.Epoch, og.AssignmentEpoch = c.state(), c.epoch, c.assignmentEpoch
+	og.State, og.Epoch, og.AssignmentEpoch = c.stateName(), c.epoch, c.assignmentEpoch
 	og.AssignorName = c.preferredAssignor(s.cfg.Consumer.Assignors[0])
 	for _, id := range sortedKeys(c.members) {
 		m := c.members[id]
@@ -45,7 +45,7 @@ func (s *Shard) describeConsumerGroup(c *consumerGroup, og *kmsg.ConsumerGroupDe
 			MemberID: id, InstanceID: m.instance, RackID: m.rack, MemberEpoch: m.epoch,
 			ClientID: m.clientID, ClientHost: m.clientHost,
 			SubscribedTopics: m.topics, SubscribedTopicRegex: &m.regex,
-			Assignment: s.describeAssignment(m.assignedOrRevokingPartitions()), TargetAssignment: s.describeAssignment(c.target[id]),
+			Assignment: s.toDescribeResponseAssignment(m.assignedOrRevokingPartitions()), TargetAssignment: s.toDescribeResponseAssignment(c.target[id]),
 			MemberType: memberIsConsumer,
 		}
 		if m.classic != nil {
@@ -55,9 +55,9 @@ func (s *Shard) describeConsumerGroup(c *consumerGroup, og *kmsg.ConsumerGroupDe
 	}
 }
 
-// describeAssignment converts an assignment for a ConsumerGroupDescribe response. It omits
+// toDescribeResponseAssignment converts an assignment for a ConsumerGroupDescribe response. It omits
 // deleted topics.
-func (s *Shard) describeAssignment(p assign.PartitionSet) kmsg.Assignment {
+func (s *Shard) toDescribeResponseAssignment(p assign.PartitionSet) kmsg.Assignment {
 	a := kmsg.NewAssignment()
 	for _, id := range p.Topics() {
 		if t, ok := s.cluster.TopicByID(id); ok {

@@ -22,7 +22,7 @@ func (g *group) again(typ int16, about string) coordinator.Record {
 	case keyEpoch:
 		return groupEpochRecord(g.id, c.epoch, c.hash)
 	case keyMember:
-		return memberRecord(g.id, c.members[about])
+		return memberMetadataRecord(g.id, c.members[about])
 	case keyTargetEpoch:
 		return targetAssignmentEpochRecord(g.id, c)
 	case keyTarget:
@@ -94,7 +94,7 @@ func checkConsumerRecords(t *testing.T, path string) {
 		t.Error(err)
 	}
 	for id, g := range s.groups {
-		if g.consumers.state() != "Empty" || len(g.consumers.target)+len(g.consumers.regexes) > 0 {
+		if g.consumers.stateName() != "Empty" || len(g.consumers.target)+len(g.consumers.regexes) > 0 {
 			t.Errorf("all members left group %q, and it is %s", id, showConsumers(g))
 		}
 	}
@@ -127,7 +127,7 @@ func TestTopicsHash(t *testing.T) {
 		for _, n := range strings.Fields(names) {
 			full = append(full, "k848h1796056949"+n)
 		}
-		if got := fmt.Sprintf("%016x", uint64(topicsHash(full, im))); got != want {
+		if got := fmt.Sprintf("%016x", uint64(combinedTopicMetadataHash(full, im))); got != want {
 			t.Errorf("hash of %s is %s, Kafka's %s", names, got, want)
 		}
 	}

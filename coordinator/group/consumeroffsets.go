@@ -7,13 +7,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// commitKnowsEpochs is the first OffsetCommit version with the error STALE_MEMBER_EPOCH.
+// commitKnowsEpochs is the first OffsetCommitInfo version with the error STALE_MEMBER_EPOCH.
 const commitKnowsEpochs = 9
 
 // validateOffsetCommit returns an error code unless the member may commit these offsets. A commit
 // can overlap with a heartbeat that raises the member's epoch, so an older epoch is valid for
 // partitions that the member has owned since that epoch (KIP-1251).
-func (c *consumerGroup) validateOffsetCommit(commit OffsetCommit) int16 {
+func (c *consumerGroup) validateOffsetCommit(commit OffsetCommitInfo) int16 {
 	m := c.members[commit.MemberID]
 	switch {
 	case commit.Epoch < 0 && len(c.members) == 0:
@@ -24,16 +24,16 @@ func (c *consumerGroup) validateOffsetCommit(commit OffsetCommit) int16 {
 		return kerr.UnknownMemberID.Code
 	case !commit.Transactional && m.classic == nil && commit.Version < commitKnowsEpochs:
 		return kerr.UnsupportedVersion.Code
-	case commit.Epoch < m.epoch && m.hasOwnedPartitionsSinceCommitEpoch(commit):
+	case commit.Epoch < m.epoch && m.canCommitWithOldEpoch(commit):
 		return 0
 	}
 	return m.checkCurrentEpoch(commit.Epoch)
 }
 
-func (m *consumerMember) hasOwnedPartitionsSinceCommitEpoch(commit OffsetCommit) bool {
+func (m *consumerMember) canCommitWithOldEpoch(commit OffsetCommitInfo) bool {
 	return !slices.ContainsFunc(commit.partitionsByID, func(p topicPartition) bool {
 		owned := m.assigned.Has(p.topic, p.number) || m.revoking.Has(p.topic, p.number)
-		return !owned || m.assignmentEpochOf(p) > commit.Epoch
+		return !owned || m.partitionAssignmentEpoch(p) > commit.Epoch
 	})
 }
 
@@ -44,7 +44,7 @@ func (s *Shard) validateOffsetFetch(rg kmsg.OffsetFetchRequestGroup) int16 {
 	if g == nil || rg.MemberID == nil && rg.MemberEpoch < 0 {
 		return 0
 	}
-	if owner, ok := g.typed.(OffsetOwner); ok {
+	if owner, ok := g.typed.(OffsetCommittingGroup); ok {
 		return owner.ValidateOffsetFetch(rg.MemberID, rg.MemberEpoch)
 	}
 	if g.consumers == nil {

@@ -29,12 +29,12 @@ const (
 )
 
 func groupEpochRecord(group string, epoch int32, hash int64) coordinator.Record {
-	v := flex.EndStruct(kbin.AppendInt32(flex.NewValue(), epoch), flex.TaggedInt64(tagHash, hash))
-	return coordinator.Record{Key: flex.Key(keyEpoch, group), Value: v}
+	v := flex.AppendTaggedFields(kbin.AppendInt32(flex.NewRecordValue(), epoch), flex.NewTaggedInt64(tagHash, hash))
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyEpoch, group), Value: v}
 }
 
-func memberRecord(group string, m *consumerMember) coordinator.Record {
-	v := kbin.AppendCompactNullableString(flex.NewValue(), m.instance)
+func memberMetadataRecord(group string, m *consumerMember) coordinator.Record {
+	v := kbin.AppendCompactNullableString(flex.NewRecordValue(), m.instance)
 	v = kbin.AppendCompactNullableString(v, m.rack)
 	v = kbin.AppendCompactString(v, m.clientID)
 	v = kbin.AppendCompactString(v, m.clientHost)
@@ -43,46 +43,46 @@ func memberRecord(group string, m *consumerMember) coordinator.Record {
 	v = kbin.AppendInt32(v, m.rebalanceMs)
 	v = kbin.AppendCompactNullableString(v, m.assignor)
 	if m.classic == nil {
-		return coordinator.Record{Key: flex.Key(keyMember, group, m.id), Value: flex.EndStruct(v, flex.TaggedField{Tag: tagClassic, Value: []byte{0}})}
+		return coordinator.Record{Key: flex.EncodeRecordKey(keyMember, group, m.id), Value: flex.AppendTaggedFields(v, flex.TaggedField{Tag: tagClassic, Value: []byte{0}})}
 	}
 	c := kbin.AppendInt32([]byte{1}, m.classic.sessionMs) // The leading 1 marks the struct as not null.
 	c = kbin.AppendCompactArrayLen(c, len(m.classic.protocols))
 	for _, p := range m.classic.protocols {
 		c = kbin.AppendCompactString(c, p.Name)
-		c = flex.EndStruct(kbin.AppendCompactBytes(c, p.Metadata))
+		c = flex.AppendTaggedFields(kbin.AppendCompactBytes(c, p.Metadata))
 	}
-	return coordinator.Record{Key: flex.Key(keyMember, group, m.id), Value: flex.EndStruct(v, flex.TaggedField{Tag: tagClassic, Value: flex.EndStruct(c)})}
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyMember, group, m.id), Value: flex.AppendTaggedFields(v, flex.TaggedField{Tag: tagClassic, Value: flex.AppendTaggedFields(c)})}
 }
 
 func targetAssignmentEpochRecord(group string, c *consumerGroup) coordinator.Record {
-	v := flex.EndStruct(kbin.AppendInt32(flex.NewValue(), c.assignmentEpoch), flex.TaggedInt64(tagAssignedAt, c.assignedAtMs))
-	return coordinator.Record{Key: flex.Key(keyTargetEpoch, group), Value: v}
+	v := flex.AppendTaggedFields(kbin.AppendInt32(flex.NewRecordValue(), c.assignmentEpoch), flex.NewTaggedInt64(tagAssignedAt, c.assignedAtMs))
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyTargetEpoch, group), Value: v}
 }
 
 func targetAssignmentRecord(group, member string, p assign.PartitionSet) coordinator.Record {
 	return coordinator.Record{
-		Key: flex.Key(keyTarget, group, member), Value: flex.EndStruct(flex.AppendPartitions(flex.NewValue(), p)),
+		Key: flex.EncodeRecordKey(keyTarget, group, member), Value: flex.AppendTaggedFields(flex.AppendPartitions(flex.NewRecordValue(), p)),
 	}
 }
 
 func currentAssignmentRecord(group string, m *consumerMember) coordinator.Record {
-	v := kbin.AppendInt32(flex.NewValue(), m.epoch)
+	v := kbin.AppendInt32(flex.NewRecordValue(), m.epoch)
 	v = kbin.AppendInt32(v, m.previousEpoch)
 	v = kbin.AppendInt8(v, int8(m.state))
-	v = appendPartitions(v, m.assigned, m.assignmentEpochs)
-	v = flex.EndStruct(appendPartitions(v, m.revoking, m.assignmentEpochs))
-	return coordinator.Record{Key: flex.Key(keyCurrent, group, m.id), Value: v}
+	v = appendPartitionsAndEpochs(v, m.assigned, m.assignmentEpochs)
+	v = flex.AppendTaggedFields(appendPartitionsAndEpochs(v, m.revoking, m.assignmentEpochs))
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyCurrent, group, m.id), Value: v}
 }
 
 func resolvedRegexRecord(group, regex string, r resolvedRegex) coordinator.Record {
-	v := flex.AppendStrings(flex.NewValue(), r.topics)
+	v := flex.AppendStrings(flex.NewRecordValue(), r.topics)
 	v = kbin.AppendInt64(v, r.version)
-	v = flex.EndStruct(kbin.AppendInt64(v, r.atMs))
-	return coordinator.Record{Key: flex.Key(keyRegex, group, regex), Value: v}
+	v = flex.AppendTaggedFields(kbin.AppendInt64(v, r.atMs))
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyRegex, group, regex), Value: v}
 }
 
-// appendPartitions appends a set of partitions, with their assignment epochs unless epochs is nil.
-func appendPartitions(b []byte, p assign.PartitionSet, epochs map[topicPartition]int32) []byte {
+// appendPartitionsAndEpochs appends a set of partitions, with their assignment epochs unless epochs is nil.
+func appendPartitionsAndEpochs(b []byte, p assign.PartitionSet, epochs map[topicPartition]int32) []byte {
 	if epochs == nil {
 		return flex.AppendPartitions(b, p)
 	}
@@ -93,13 +93,13 @@ func appendPartitions(b []byte, p assign.PartitionSet, epochs map[topicPartition
 		for _, n := range p[topic] {
 			field = kbin.AppendInt32(field, epochs[topicPartition{topic, n}])
 		}
-		b = flex.EndStruct(b, flex.TaggedField{Tag: tagEpochs, Value: field})
+		b = flex.AppendTaggedFields(b, flex.TaggedField{Tag: tagEpochs, Value: field})
 	}
 	return b
 }
 
-// readPartitions reads a set of partitions. It adds their assignment epochs to epochs.
-func readPartitions(r *flex.Reader, epochs map[topicPartition]int32) assign.PartitionSet {
+// readPartitionsAndEpochs reads a set of partitions. It adds their assignment epochs to epochs.
+func readPartitionsAndEpochs(r *flex.Reader, epochs map[topicPartition]int32) assign.PartitionSet {
 	p := make(assign.PartitionSet)
 	r.ReadArray(func() {
 		topic := r.Uuid()
@@ -133,8 +133,8 @@ func readClassicMemberMetadata(r *flex.Reader) *classicMemberMetadata {
 	return c
 }
 
-// readMember decodes a member metadata record into m.
-func readMember(r *flex.Reader, m *consumerMember) {
+// readMemberMetadata decodes a member metadata record into m.
+func readMemberMetadata(r *flex.Reader, m *consumerMember) {
 	m.instance, m.rack = r.CompactNullableString(), r.CompactNullableString()
 	m.clientID, m.clientHost = r.CompactString(), r.CompactString()
 	m.topics, m.regex = r.ReadSortedStrings(), ""
@@ -156,7 +156,7 @@ func readCurrentAssignment(r *flex.Reader, m *consumerMember) {
 		m.state = unknown // A newer release wrote a state that this one does not know.
 	}
 	m.assignmentEpochs = make(map[topicPartition]int32)
-	m.assigned, m.revoking = readPartitions(r, m.assignmentEpochs), readPartitions(r, m.assignmentEpochs)
+	m.assigned, m.revoking = readPartitionsAndEpochs(r, m.assignmentEpochs), readPartitionsAndEpochs(r, m.assignmentEpochs)
 	if len(m.assignmentEpochs) == 0 {
 		m.assignmentEpochs = nil
 	}
@@ -187,7 +187,7 @@ func (s *Shard) replayConsumerGroupRecord(at coordinator.RecordMetadata, typ int
 	if g.consumers == nil {
 		g.consumers = newConsumerGroup()
 	}
-	if err := flex.ReadValue(r.Value, func(v *flex.Reader) { g.consumers.replayRecord(typ, about, v) }); err != nil {
+	if err := flex.ReadRecordValue(r.Value, func(v *flex.Reader) { g.consumers.replayRecord(typ, about, v) }); err != nil {
 		return fmt.Errorf("record of type %d of consumer group %q at offset %d: %w", typ, id, at.Offset, err)
 	}
 	return nil
@@ -206,7 +206,7 @@ func (c *consumerGroup) replayRecord(typ int16, about string, v *flex.Reader) {
 			*m = *old
 		}
 		if typ == keyMember {
-			readMember(v, m)
+			readMemberMetadata(v, m)
 		} else {
 			readCurrentAssignment(v, m)
 		}
@@ -229,7 +229,7 @@ func (s *Shard) replayConsumerGroupTombstone(g *group, typ int16, about string) 
 	switch typ {
 	case keyEpoch:
 		g.consumers, g.memory = nil, consumerGroupTransientState{}
-		s.removeGroupIfStateless(g)
+		s.removeGroupAfterTombstone(g)
 	case keyOldMetadata:
 		c.oldMetadata = false
 	case keyMember:

@@ -87,7 +87,7 @@ func (w *consumerWorld) do(f func(*coordtest.ShardSimulator)) {
 func (w *consumerWorld) ask(body kmsg.Request) (resp any) {
 	cluster := w.cluster
 	w.do(func(m *coordtest.ShardSimulator) {
-		r, ok := m.SubmitAndGetReply(Request{ClientID: "c", ClientHost: "/h", Cluster: cluster, Body: body})
+		r, ok := m.SubmitAndGetReply(ClientRequest{ClientID: "c", ClientHost: "/h", Cluster: cluster, Body: body})
 		if resp = nil; ok {
 			resp = r.Body
 		}
@@ -397,7 +397,7 @@ func (w *consumerWorld) converge(t *rapid.T) {
 	if g == nil || g.consumers == nil || len(w.clients) == 0 {
 		return
 	}
-	if state := g.consumers.state(); state != "Stable" && len(g.consumers.members) > 0 {
+	if state := g.consumers.stateName(); state != "Stable" && len(g.consumers.members) > 0 {
 		t.Fatalf("everybody was heard of, and the group is %s: %s\n%s", state, showConsumers(g), w.log.String())
 	}
 	for _, c := range w.clients {

@@ -193,7 +193,7 @@ func (c *control) send(t *testing.T, p *parser, line, prefix string, ticket int,
 	if err != nil {
 		t.Fatal(err)
 	}
-	rq := in.(Request)
+	rq := in.(ClientRequest)
 	rename(rq.Body, prefix)
 	go func() {
 		resp, err := c.ask(rq.ClientID, rq.Body)

@@ -48,7 +48,7 @@ func (s *Shard) upgradeToConsumerGroup(g *group) (*consumerGroupUpdate, *APIErro
 		}
 		ch.setTimer(timerKey{sessionTimer, g.id, m.id}, millisToDuration(m.sessionMs))
 	}
-	c.hash = topicsHash(c.allSubscribedTopics(), s.cluster)
+	c.hash = combinedTopicMetadataHash(c.allSubscribedTopics(), s.cluster)
 	ch.cancelClassicTimers()
 	ch.addRecords(groupTombstone(g.id))
 	ch.writeAllGroupRecords()
@@ -84,7 +84,7 @@ func (s *Shard) toConsumerMember(g *group, m *classicGroupMember) (*consumerMemb
 	} else {
 		name = g.electProtocol()
 	}
-	said, ok := readSubscription(m.metadataForProtocol(name))
+	said, ok := decodeClassicSubscription(m.metadataForProtocol(name))
 	if !ok {
 		return nil, groupUpgradeError(g, malformed)
 	}
@@ -130,7 +130,7 @@ func (ch *consumerGroupUpdate) writeAllGroupRecords() {
 	id, c := ch.g.id, ch.now
 	ids := sortedKeys(c.members)
 	for _, m := range ids {
-		ch.addRecords(memberRecord(id, c.members[m]))
+		ch.addRecords(memberMetadataRecord(id, c.members[m]))
 	}
 	ch.addRecords(groupEpochRecord(id, c.epoch, c.hash))
 	for _, m := range ids {
@@ -193,7 +193,7 @@ func (ch *consumerGroupUpdate) downgradeToClassic(rebalance string, gone ...*con
 	}
 	for _, id := range sortedKeys(ch.now.members) {
 		m := ch.now.members[id]
-		ch.cancelTimers(id)
+		ch.cancelMemberTimers(id)
 		if isMemberInList(m, gone) {
 			continue
 		}
@@ -204,7 +204,7 @@ func (ch *consumerGroupUpdate) downgradeToClassic(rebalance string, gone ...*con
 	}
 	name := made.electProtocol()
 	made.protocol = &name
-	made.subscribed = made.subscriptions()
+	made.subscribed = made.subscribedTopics()
 	for _, m := range made.members {
 		has := ch.now.target[m.id]
 		if rebalance != "" {
@@ -214,7 +214,7 @@ func (ch *consumerGroupUpdate) downgradeToClassic(rebalance string, gone ...*con
 	}
 	ch.addRecords(ch.now.tombstones(g.id)...)
 	ch.addRecords((&group{id: g.id, classicGroup: made}).metadataRecord())
-	ch.apply()
+	ch.queueEffects()
 	s.cfg.Logger.Info("consumer group became a classic group", slog.String("group", g.id),
 		slog.Int("generation", int(made.generation)), slog.Int("members", len(made.members)))
 

@@ -23,7 +23,7 @@ func errorCodeForFailedAppend(err error) int16 {
 // replyWithAppendError sends the error response for a request whose records could not be appended to
 // the log.
 func (s *Shard) replyWithAppendError(t coordinator.RequestID, in any, err error) {
-	rq, ok := in.(Request)
+	rq, ok := in.(ClientRequest)
 	if !ok {
 		s.eff.Replies = append(s.eff.Replies, coordinator.Reply{To: t, Err: err})
 		return
@@ -52,7 +52,7 @@ func (s *Shard) replyWithAppendError(t coordinator.RequestID, in any, err error)
 	case *kmsg.DeleteGroupsRequest:
 		resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 		for _, id := range req.Groups {
-			resp.Groups = append(resp.Groups, deleteGroupResult(id, code))
+			resp.Groups = append(resp.Groups, newDeleteGroupResult(id, code))
 		}
 		s.queueReply(t, resp)
 	default:

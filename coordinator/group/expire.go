@@ -19,12 +19,12 @@ const cleanupBytes = 128 << 10
 // broker resends TopicsDeletedEvent if it got no reply.
 type offsetCleanupProgress struct {
 	expired string // The last group that the current cleanup has finished.
-	topics  []deletedTopicsOffsetCleanup
+	topics  []topicOffsetCleanupTask
 }
 
-// deletedTopicsOffsetCleanup tracks the unfinished deletion of committed offsets for one
+// topicOffsetCleanupTask tracks the unfinished deletion of committed offsets for one
 // TopicsDeletedEvent.
-type deletedTopicsOffsetCleanup struct {
+type topicOffsetCleanupTask struct {
 	TopicsDeletedEvent
 	ticket coordinator.RequestID
 	after  string
@@ -32,7 +32,7 @@ type deletedTopicsOffsetCleanup struct {
 
 // onTopicsDeleted deletes the offsets of deleted topics.
 func (s *Shard) onTopicsDeleted(t coordinator.RequestID, in TopicsDeletedEvent) {
-	s.cleanup.topics = append(s.cleanup.topics, deletedTopicsOffsetCleanup{TopicsDeletedEvent: in, ticket: t})
+	s.cleanup.topics = append(s.cleanup.topics, topicOffsetCleanupTask{TopicsDeletedEvent: in, ticket: t})
 	if len(s.cleanup.topics) == 1 {
 		s.cleanUpDeletedTopicOffsets()
 	}
@@ -111,7 +111,7 @@ func (s *Shard) tryWriteTombstones(tombstones ...coordinator.Record) (wrote bool
 // offsets did not fit into the batch. An offset with a different topic id is kept, because it
 // belongs to a new topic with the same name.
 func (s *Shard) dropOffsetsOfDeletedTopics(g *group, d TopicsDeletedEvent) (done bool) {
-	if tracker, ok := g.typed.(TopicTracker); ok && !s.tryWriteTombstones(tracker.RecordsToForgetTopics(d.IDs)...) {
+	if tracker, ok := g.typed.(TopicDeletionHandler); ok && !s.tryWriteTombstones(tracker.TopicRemovalRecords(d.IDs)...) {
 		return false
 	}
 	var none [16]byte
@@ -184,11 +184,11 @@ func (s *Shard) isOffsetExpired(g *group, k offsetKey, c committedOffset) bool {
 // subscribesToTopic reports whether any member may be subscribed to the topic. The offsets of such a topic
 // must not be deleted.
 func (g *group) subscribesToTopic(topic string) bool {
-	if owner, ok := g.typed.(OffsetOwner); ok {
+	if owner, ok := g.typed.(OffsetCommittingGroup); ok {
 		return owner.SubscribesToTopic(topic)
 	}
 	if g.consumers != nil {
 		return g.consumers.isAnyMemberSubscribed(topic)
 	}
-	return g.isSubscribed(topic)
+	return g.isAnyMemberSubscribed(topic)
 }

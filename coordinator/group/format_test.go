@@ -124,7 +124,7 @@ func againMember(g *group, n *formattest.FieldAnnotations) coordinator.Record {
 	n.Add("value.tags", 1)
 	n.Add("value.tag", "0 of 1 bytes")
 	n.Add("value.classicMemberMetadata", map[bool]string{true: "null"}[m.classic == nil])
-	return memberRecord(g.id, m)
+	return memberMetadataRecord(g.id, m)
 }
 
 func againTargetEpoch(g *group, n *formattest.FieldAnnotations) coordinator.Record {

@@ -10,31 +10,31 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// Type implements a further type of groups, such as share groups, in a package of its own. Each
+// ProtocolPlugin implements a further type of groups, such as share groups, in a package of its own. Each
 // shard has its own instance, which stores the groups of that type. The shard stores committed
 // offsets, lists and deletes groups, and knows the type of each group id.
 //
 // The rules of coordinator.Shard apply. In particular, only Replay changes persistent state.
-type Type interface {
+type ProtocolPlugin interface {
 	// Name returns the name of the type and of its protocol, as ListGroups reports them.
 	Name() string
 	// Handle handles a request or another event of the coordinator, and replies to it. It returns
 	// false if the input is not meant for this group type.
-	Handle(c Call, t coordinator.RequestID, in any) bool
-	// OnTimer is called when a timer that was set with Call.SetTimer is due.
-	OnTimer(c Call, key any)
+	Handle(c PluginContext, t coordinator.RequestID, in any) bool
+	// OnTimer is called when a timer that was set with PluginContext.SetTimer is due.
+	OnTimer(c PluginContext, key any)
 	// OnLoaded is called once, after the log was replayed.
-	OnLoaded(c Call)
+	OnLoaded(c PluginContext)
 	// OwnsRecordType reports whether log records with this record type belong to this group type.
 	OwnsRecordType(recordType int16) bool
 	// Replay applies a record. It returns the id of the record's group.
 	Replay(at coordinator.RecordMetadata, recordType int16, r coordinator.Record) (groupID string, err error)
 	// Group returns the group with an id, or nil.
-	Group(id string) TypedGroup
+	Group(id string) PluginGroup
 }
 
-// TypedGroup is a group that another package implements, such as a share group or a streams group.
-type TypedGroup interface {
+// PluginGroup is a group that another package implements, such as a share group or a streams group.
+type PluginGroup interface {
 	// State returns the name of the group's state, as ListGroups reports it.
 	State() string
 	// IsEmpty reports whether the group has no members.
@@ -43,13 +43,13 @@ type TypedGroup interface {
 	Tombstones() []coordinator.Record
 }
 
-// OffsetOwner is a TypedGroup whose members commit offsets. If such a group is empty, it expires
+// OffsetCommittingGroup is a PluginGroup whose members commit offsets. If such a group is empty, it expires
 // with its last offset, and a classic group can replace it. Other groups reject commits and stay
 // until a client deletes them.
-type OffsetOwner interface {
-	TypedGroup
+type OffsetCommittingGroup interface {
+	PluginGroup
 	// ValidateOffsetCommit returns an error code unless the member may commit these offsets.
-	ValidateOffsetCommit(commit OffsetCommit) int16
+	ValidateOffsetCommit(commit OffsetCommitInfo) int16
 	// ValidateOffsetFetch returns an error code unless the member may fetch offsets. It is not called
 	// for requests without a member id and epoch.
 	ValidateOffsetFetch(memberID *string, epoch int32) int16
@@ -57,15 +57,15 @@ type OffsetOwner interface {
 	SubscribesToTopic(topic string) bool
 }
 
-// TopicTracker is a group that stores data about topics even while it has no members. That data
+// TopicDeletionHandler is a group that stores data about topics even while it has no members. That data
 // must be removed when a topic is deleted.
-type TopicTracker interface {
-	// RecordsToForgetTopics returns the records that remove deleted topics from the group.
-	RecordsToForgetTopics(ids [][16]byte) []coordinator.Record
+type TopicDeletionHandler interface {
+	// TopicRemovalRecords returns the records that remove deleted topics from the group.
+	TopicRemovalRecords(ids [][16]byte) []coordinator.Record
 }
 
-// OffsetCommit describes an OffsetCommit or TxnOffsetCommit request.
-type OffsetCommit struct {
+// OffsetCommitInfo describes an OffsetCommitInfo or TxnOffsetCommit request.
+type OffsetCommitInfo struct {
 	MemberID      string
 	InstanceID    *string
 	Epoch         int32
@@ -76,68 +76,70 @@ type OffsetCommit struct {
 	partitionsByID []topicPartition
 }
 
-// Call gives a group type access to the coordinator while it handles one request or event. It must
+// PluginContext gives a group type access to the coordinator while it handles one request or event. It must
 // not be used afterwards.
-type Call struct {
+type PluginContext struct {
 	s   *Shard
-	typ Type
+	typ ProtocolPlugin
 }
 
-// groupTypeTimerKey identifies a timer set by a group type, such as share or streams.
-type groupTypeTimerKey struct {
-	typ Type
+// pluginTimerKey identifies a timer set by a group type, such as share or streams.
+type pluginTimerKey struct {
+	typ ProtocolPlugin
 	key any
 }
 
 // String returns the timer's name in test scripts.
-func (k groupTypeTimerKey) String() string { return fmt.Sprint(k.typ.Name(), "/", k.key) }
+func (k pluginTimerKey) String() string { return fmt.Sprint(k.typ.Name(), "/", k.key) }
 
 // Now returns the current time.
-func (c Call) Now() time.Time { return c.s.now }
+func (c PluginContext) Now() time.Time { return c.s.now }
 
 // Logger returns the shard's logger.
-func (c Call) Logger() *slog.Logger { return c.s.cfg.Logger }
+func (c PluginContext) Logger() *slog.Logger { return c.s.cfg.Logger }
 
-// Cluster returns the newest cluster metadata. Its version is negative until the shard has received any.
-func (c Call) Cluster() ClusterMetadata { return c.s.cluster }
+// ClusterMetadata returns the newest cluster metadata. Its version is negative until the shard has received any.
+func (c PluginContext) ClusterMetadata() ClusterMetadata { return c.s.cluster }
 
-// TopicsHash returns Kafka's hash of the metadata of topics (KIP-1101). The names must be sorted.
-func (c Call) TopicsHash(names []string) int64 { return topicsHash(names, c.s.cluster) }
+// TopicMetadataHash returns Kafka's hash of the metadata of topics (KIP-1101). The names must be sorted.
+func (c PluginContext) TopicMetadataHash(names []string) int64 {
+	return combinedTopicMetadataHash(names, c.s.cluster)
+}
 
 // GroupConfigDuration reads a group setting that is given in milliseconds. It returns the given
 // default if the group has no such setting.
-func (c Call) GroupConfigDuration(groupID, name string, unset time.Duration) time.Duration {
+func (c PluginContext) GroupConfigDuration(groupID, name string, unset time.Duration) time.Duration {
 	return c.s.groupConfigDuration(groupID, name, unset)
 }
 
-// Write queues records for the coordinator's log. After the current request or event is handled,
+// QueueRecords queues records for the coordinator's log. After the current request or event is handled,
 // they are appended as one batch and applied to the state in memory.
-func (c Call) Write(records ...coordinator.Record) { c.s.queueRecords(records...) }
+func (c PluginContext) QueueRecords(records ...coordinator.Record) { c.s.queueRecords(records...) }
 
-// Reply queues a reply, which is sent when the records are committed.
-func (c Call) Reply(t coordinator.RequestID, body any) { c.s.queueReply(t, body) }
+// QueueReply queues a reply, which is sent when the records are committed.
+func (c PluginContext) QueueReply(t coordinator.RequestID, body any) { c.s.queueReply(t, body) }
 
-// Send queues a message for the broker that runs this coordinator. The broker receives it after the
+// QueueMessage queues a message for the broker that runs this coordinator. The broker receives it after the
 // records written in this call are committed.
-func (c Call) Send(message any) { c.s.eff.Sends = append(c.s.eff.Sends, message) }
+func (c PluginContext) QueueMessage(message any) { c.s.eff.Sends = append(c.s.eff.Sends, message) }
 
 // SetTimer sets or replaces a timer. The key must be comparable.
-func (c Call) SetTimer(key any, after time.Duration) {
-	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: groupTypeTimerKey{c.typ, key}, At: c.s.now.Add(after)})
+func (c PluginContext) SetTimer(key any, after time.Duration) {
+	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.TimerRequest{Key: pluginTimerKey{c.typ, key}, At: c.s.now.Add(after)})
 }
 
 // CancelTimer cancels a timer, if it is set.
-func (c Call) CancelTimer(key any) {
-	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.Timer{Key: groupTypeTimerKey{c.typ, key}})
+func (c PluginContext) CancelTimer(key any) {
+	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.TimerRequest{Key: pluginTimerKey{c.typ, key}})
 }
 
-// OnRejected registers a function that runs if the log rejects the queued records. In that case,
+// OnAppendRejected registers a function that runs if the log rejects the queued records. In that case,
 // everything queued with the records, such as replies, is dropped.
 //
 // The function may revert changes in memory, set timers, and reply with the given error code. If it
 // does not reply, the request fails with the log's error. If a timer caused the records, that timer
 // fires again after a pause.
-func (c Call) OnRejected(undo func(code int16)) {
+func (c PluginContext) OnAppendRejected(undo func(code int16)) {
 	earlier := c.s.undo
 	c.s.undo = func(code int16, err error) {
 		if undo(code); earlier != nil {
@@ -147,18 +149,18 @@ func (c Call) OnRejected(undo func(code int16)) {
 }
 
 // HasGroup reports whether a group of any type has this id.
-func (c Call) HasGroup(id string) bool { return c.s.groups[id] != nil }
+func (c PluginContext) HasGroup(id string) bool { return c.s.groups[id] != nil }
 
 // IsEmptyClassicGroup reports whether the id belongs to a classic group without members.
-func (c Call) IsEmptyClassicGroup(id string) bool {
+func (c PluginContext) IsEmptyClassicGroup(id string) bool {
 	g := c.s.groups[id]
 	return g != nil && g.isClassic() && g.isEmpty()
 }
 
 // DeleteEmptyClassicGroup deletes a classic group that has no members, so that a group of another
 // type can use its id. The committed offsets are kept.
-func (c Call) DeleteEmptyClassicGroup(id string) {
-	c.Write(groupTombstone(id))
+func (c PluginContext) DeleteEmptyClassicGroup(id string) {
+	c.QueueRecords(groupTombstone(id))
 	for _, member := range sortedKeys(c.s.groups[id].pendingJoin) {
 		c.s.cancelTimer(timerKey{sessionTimer, id, member})
 	}
@@ -168,40 +170,40 @@ func (g *group) isClassic() bool { return g.consumers == nil && g.typed == nil }
 
 // canCommitOffsets reports whether the group is of a type that has committed offsets.
 func (g *group) canCommitOffsets() bool {
-	_, ok := g.typed.(OffsetOwner)
+	_, ok := g.typed.(OffsetCommittingGroup)
 	return ok || g.typed == nil
 }
 
-// validateCommitByGroupType lets the group's type (such as streams) validate an offset commit, and
+// validateCommitWithPlugin lets the group's type (such as streams) validate an offset commit, and
 // returns the error code. Types without committed offsets give GROUP_ID_NOT_FOUND.
-func (g *group) validateCommitByGroupType(commit OffsetCommit) int16 {
-	if owner, ok := g.typed.(OffsetOwner); ok {
+func (g *group) validateCommitWithPlugin(commit OffsetCommitInfo) int16 {
+	if owner, ok := g.typed.(OffsetCommittingGroup); ok {
 		return owner.ValidateOffsetCommit(commit)
 	}
 	return kerr.GroupIDNotFound.Code
 }
 
-// dispatchToGroupType passes a request or event to the group type that handles it, such as share or
+// dispatchToPlugin passes a request or event to the group type that handles it, such as share or
 // streams.
-func (s *Shard) dispatchToGroupType(t coordinator.RequestID, in any) {
+func (s *Shard) dispatchToPlugin(t coordinator.RequestID, in any) {
 	s.undo = func(int16, error) {} // If the append fails, the timers stay as they were.
 	for _, typ := range s.types {
-		if typ.Handle(Call{s, typ}, t, in) {
+		if typ.Handle(PluginContext{s, typ}, t, in) {
 			return
 		}
 	}
 	panic(fmt.Sprintf("BUG: group shard was given %#v", in))
 }
 
-func (s *Shard) handleTypeTimer(k groupTypeTimerKey) {
-	c := Call{s, k.typ}
-	c.OnRejected(func(int16) { c.SetTimer(k.key, fenceRetry) })
+func (s *Shard) handlePluginTimer(k pluginTimerKey) {
+	c := PluginContext{s, k.typ}
+	c.OnAppendRejected(func(int16) { c.SetTimer(k.key, fenceRetry) })
 	k.typ.OnTimer(c, k.key)
 }
 
-// replayTypedRecord lets a group type (share or streams) replay one of its records. If the record
+// replayPluginRecord lets a group type (share or streams) replay one of its records. If the record
 // creates or deletes a group, it updates s.groups to match.
-func (s *Shard) replayTypedRecord(typ Type, at coordinator.RecordMetadata, recordType int16, r coordinator.Record) error {
+func (s *Shard) replayPluginRecord(typ ProtocolPlugin, at coordinator.RecordMetadata, recordType int16, r coordinator.Record) error {
 	id, err := typ.Replay(at, recordType, r)
 	if err != nil {
 		return fmt.Errorf("record of type %d of %s group %q at offset %d: %w", recordType, typ.Name(), id, at.Offset, err)
@@ -216,15 +218,15 @@ func (s *Shard) replayTypedRecord(typ Type, at coordinator.RecordMetadata, recor
 		g.typed, g.typeName = typed, typ.Name()
 	case g != nil && g.typeName == typ.Name():
 		g.typed, g.typeName = nil, ""
-		s.removeGroupIfStateless(g)
+		s.removeGroupAfterTombstone(g)
 	}
 	return nil
 }
 
-// removeGroupIfStateless removes a group after its last tombstone is replayed, unless it has
+// removeGroupAfterTombstone removes a group after its last tombstone is replayed, unless it has
 // offsets or a group of another type has replaced it. Members count as a sign of replacement,
 // because JoinGroup adds its member before the old group's tombstones are replayed.
-func (s *Shard) removeGroupIfStateless(g *group) {
+func (s *Shard) removeGroupAfterTombstone(g *group) {
 	if g.isClassic() && g.stored == nil && len(g.offsets)+len(g.open)+len(g.members)+len(g.pendingJoin) == 0 {
 		delete(s.groups, g.id)
 	}

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// topicsHash returns a hash of everything about a group's topics that matters to its
+// combinedTopicMetadataHash returns a hash of everything about a group's topics that matters to its
 // assignment: ids, names, numbers of partitions and the racks of their replicas. Kafka's
 // coordinator computes the same hash (KIP-1101), so a group that moves between Kafka and
 // Moldau needs no new assignment.
-func topicsHash(names []string, c ClusterMetadata) int64 {
+func combinedTopicMetadataHash(names []string, c ClusterMetadata) int64 {
 	var all []byte
 	for _, name := range names {
 		if t, ok := c.Topic(name); ok {
-			all = binary.LittleEndian.AppendUint64(all, topicHash(t))
+			all = binary.LittleEndian.AppendUint64(all, hashTopicMetadata(t))
 		}
 	}
 	if len(all) == 0 {
@@ -22,12 +22,12 @@ func topicsHash(names []string, c ClusterMetadata) int64 {
 	return int64(xxh3(all))
 }
 
-// topicHash returns the hash of one topic.
-func topicHash(t Topic) uint64 {
+// hashTopicMetadata returns the hash of one topic.
+func hashTopicMetadata(t Topic) uint64 {
 	b := []byte{0} // The version of the hashed format.
 	b = binary.LittleEndian.AppendUint64(b, binary.BigEndian.Uint64(t.ID[:8]))
 	b = binary.LittleEndian.AppendUint64(b, binary.BigEndian.Uint64(t.ID[8:]))
-	b = appendJavaString(b, t.Name)
+	b = appendUTF16AndLength(b, t.Name)
 	b = binary.LittleEndian.AppendUint32(b, uint32(t.Partitions))
 	for n := range t.Partitions {
 		b = binary.LittleEndian.AppendUint32(b, uint32(n))
@@ -36,7 +36,7 @@ func topicHash(t Topic) uint64 {
 		}
 		for _, rack := range slices.Sorted(slices.Values(t.Racks(n))) {
 			b = binary.LittleEndian.AppendUint32(b, uint32(utf16Len(rack)))
-			b = appendJavaString(b, rack)
+			b = appendUTF16AndLength(b, rack)
 		}
 	}
 	return xxh3(b)

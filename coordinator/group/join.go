@@ -21,7 +21,7 @@ const (
 )
 
 // handleJoinGroup handles JoinGroup (11), versions 0 to 9.
-func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest) {
+func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq ClientRequest, req *kmsg.JoinGroupRequest) {
 	session := millisToDuration(req.SessionTimeoutMillis)
 	switch {
 	case req.Group == "":
@@ -39,7 +39,7 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.J
 	}
 	g := s.groups[req.Group]
 	if g != nil && g.consumers != nil && !g.isEmpty() {
-		s.handleJoinInConsumerGroup(t, rq, req, g)
+		s.handleClassicJoinInConsumerGroup(t, rq, req, g)
 		return
 	}
 	if g != nil && g.typed != nil && (!g.isEmpty() || !g.canCommitOffsets()) {
@@ -62,7 +62,7 @@ func (s *Shard) handleJoinGroup(t coordinator.RequestID, rq Request, req *kmsg.J
 	switch {
 	case !s.hasCapacityForMember(g, req.MemberID):
 		s.queueReply(t, joinErrorResponse(req, "", kerr.GroupMaxSizeReached.Code))
-		s.removeMemberOverSizeLimit(g, req.MemberID)
+		s.removeMemberFromFullGroup(g, req.MemberID)
 	case !g.supportsProtocols(req.ProtocolType, req.Protocols):
 		s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.InconsistentGroupProtocol.Code))
 	case req.MemberID == "":
@@ -92,10 +92,10 @@ func (s *Shard) hasCapacityForMember(g *group, id string) bool {
 	return m != nil || len(g.members) < s.cfg.MaxSize
 }
 
-// removeMemberOverSizeLimit removes a member that was rejected because the group is full, so that the
+// removeMemberFromFullGroup removes a member that was rejected because the group is full, so that the
 // rebalance does not wait for it. In Kafka, the other members wait until the rebalance timeout
 // expires.
-func (s *Shard) removeMemberOverSizeLimit(g *group, id string) {
+func (s *Shard) removeMemberFromFullGroup(g *group, id string) {
 	if g.hasMember(id) || g.isPendingMember(id) {
 		g.removeMember(id)
 		s.cancelTimer(timerKey{sessionTimer, g.id, id})
@@ -104,19 +104,19 @@ func (s *Shard) removeMemberOverSizeLimit(g *group, id string) {
 }
 
 // joinNewMember handles a JoinGroup request that has no member id.
-func (s *Shard) joinNewMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+func (s *Shard) joinNewMember(t coordinator.RequestID, rq ClientRequest, req *kmsg.JoinGroupRequest, g *group) {
 	if req.InstanceID != nil {
 		id := s.newMemberID(*req.InstanceID)
 		if old, ok := g.statics[*req.InstanceID]; ok {
 			s.replaceStaticMember(t, req, g, g.byID[old], id)
 		} else {
-			s.addMember(t, rq, req, g, id)
+			s.addMemberAndRebalance(t, rq, req, g, id)
 		}
 		return
 	}
 	id := s.newMemberID(rq.ClientID)
 	if req.Version < joinNeedsMemberID {
-		s.addMember(t, rq, req, g, id)
+		s.addMemberAndRebalance(t, rq, req, g, id)
 		return
 	}
 	if g.pendingJoin == nil {
@@ -128,13 +128,13 @@ func (s *Shard) joinNewMember(t coordinator.RequestID, rq Request, req *kmsg.Joi
 }
 
 // joinExistingMember handles a JoinGroup request that has a member id.
-func (s *Shard) joinExistingMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group) {
+func (s *Shard) joinExistingMember(t coordinator.RequestID, rq ClientRequest, req *kmsg.JoinGroupRequest, g *group) {
 	if g.isPendingMember(req.MemberID) {
 		if req.InstanceID != nil { // Pending member ids are only given to dynamic members.
 			s.queueReply(t, joinErrorResponse(req, req.MemberID, kerr.UnknownMemberID.Code))
 			return
 		}
-		s.addMember(t, rq, req, g, req.MemberID)
+		s.addMemberAndRebalance(t, rq, req, g, req.MemberID)
 		return
 	}
 	if code := g.validateMember(req.MemberID, req.InstanceID); code != 0 {
@@ -142,19 +142,19 @@ func (s *Shard) joinExistingMember(t coordinator.RequestID, rq Request, req *kms
 		return
 	}
 	m := g.byID[req.MemberID]
-	same := sameProtocols(m.protocols, req.Protocols)
+	same := equalProtocols(m.protocols, req.Protocols)
 	switch {
 	case g.state == preparing:
-		s.updateMember(t, req, g, m, "a member joins")
+		s.updateMemberAndRebalance(t, req, g, m, "a member joins")
 	case g.state == completing && same, g.state == stable && same && g.leader != m.id:
 		// The client may not have received the last response, so send it again.
-		s.queueReply(t, s.joinResponse(g, m, req.Version))
+		s.queueReply(t, s.newJoinGroupResponse(g, m, req.Version))
 	case g.state == stable && g.leader == m.id:
 		// Start a rebalance, because the group leader may have noticed a change that the members'
 		// metadata does not show, such as new partitions.
-		s.updateMember(t, req, g, m, "the leader joined again")
+		s.updateMemberAndRebalance(t, req, g, m, "the leader joined again")
 	default:
-		s.updateMember(t, req, g, m, "a member's metadata changed")
+		s.updateMemberAndRebalance(t, req, g, m, "a member's metadata changed")
 	}
 }
 
@@ -176,8 +176,8 @@ func (g *classicGroup) validateMember(id string, instance *string) (code int16) 
 	return 0
 }
 
-// addMember adds a new member and starts a rebalance.
-func (s *Shard) addMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGroupRequest, g *group, id string) {
+// addMemberAndRebalance adds a new member and starts a rebalance.
+func (s *Shard) addMemberAndRebalance(t coordinator.RequestID, rq ClientRequest, req *kmsg.JoinGroupRequest, g *group, id string) {
 	m := &classicGroupMember{
 		id:          id,
 		instance:    req.InstanceID,
@@ -187,7 +187,7 @@ func (s *Shard) addMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGro
 		sessionMs:   req.SessionTimeoutMillis,
 		protocols:   req.Protocols,
 		assignment:  []byte{},
-		join:        waitingJoinOrSyncRequest{t, req.Version},
+		join:        waitingJoinOrSync{t, req.Version},
 		isNew:       true,
 	}
 	if g.state == preparing && g.previous == empty {
@@ -198,17 +198,17 @@ func (s *Shard) addMember(t coordinator.RequestID, rq Request, req *kmsg.JoinGro
 	s.startRebalanceOrCompleteJoin(g, "a new member joined"+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
 }
 
-// updateMember updates a member that joins again and starts a rebalance.
-func (s *Shard) updateMember(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *classicGroupMember, reason string) {
+// updateMemberAndRebalance updates a member that joins again and starts a rebalance.
+func (s *Shard) updateMemberAndRebalance(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *classicGroupMember, reason string) {
 	g.updateMember(m, req.Protocols, req.RebalanceTimeoutMillis, req.SessionTimeoutMillis)
-	s.storeWaitingJoin(g, m, waitingJoinOrSyncRequest{t, req.Version})
+	s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
 	s.startRebalanceOrCompleteJoin(g, reason+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
 }
 
 // storeWaitingJoin stores w as the member's waiting JoinGroup request. If an earlier JoinGroup of the
 // member is still waiting, the client has abandoned it, and it is answered with
 // REBALANCE_IN_PROGRESS. Kafka never answers the earlier request.
-func (s *Shard) storeWaitingJoin(g *group, m *classicGroupMember, w waitingJoinOrSyncRequest) {
+func (s *Shard) storeWaitingJoin(g *group, m *classicGroupMember, w waitingJoinOrSync) {
 	if before := g.storeWaitingJoin(m, w); before.isWaiting() {
 		s.queueReply(before.ticket, joinErrorResponseForVersion(before.version, m.id, kerr.RebalanceInProgress.Code))
 	}
@@ -234,15 +234,15 @@ func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroup
 		s.persistNewStaticMemberID(t, req, g, m, old, oldLeader)
 		return
 	case g.state == stable:
-		s.storeWaitingJoin(g, m, waitingJoinOrSyncRequest{t, req.Version})
+		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
 		s.startRebalanceOrCompleteJoin(g, "a static member changed the group's protocol")
 	case g.state == completing:
 		// Start a new rebalance, because the leader may be computing an assignment for the old
 		// member id.
-		s.storeWaitingJoin(g, m, waitingJoinOrSyncRequest{t, req.Version})
+		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
 		s.prepareRebalance(g, "a static member was replaced while the assignment was awaited")
 	default:
-		s.storeWaitingJoin(g, m, waitingJoinOrSyncRequest{t, req.Version})
+		s.storeWaitingJoin(g, m, waitingJoinOrSync{t, req.Version})
 		s.completeJoinIfAllJoined(g)
 	}
 }
@@ -250,7 +250,7 @@ func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroup
 // persistNewStaticMemberID finishes replacing a static member when no rebalance is needed. It writes
 // the new member id to the log, because otherwise a failover would restore the old id.
 func (s *Shard) persistNewStaticMemberID(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *classicGroupMember, old classicGroupMember, oldLeader string) {
-	resp := s.joinResponse(g, m, req.Version)
+	resp := s.newJoinGroupResponse(g, m, req.Version)
 	if leads := g.leader == m.id; req.Version >= joinSkipsAssignment {
 		resp.SkipAssignment = leads
 	} else {
@@ -265,15 +265,15 @@ func (s *Shard) persistNewStaticMemberID(t coordinator.RequestID, req *kmsg.Join
 		g.changeMemberID(m, old.id)
 		g.updateMember(m, old.protocols, old.rebalanceMs, old.sessionMs)
 		s.resetSessionTimer(g, m)
-		failed := s.joinResponse(g, m, req.Version)
+		failed := s.newJoinGroupResponse(g, m, req.Version)
 		failed.ErrorCode, failed.MemberID, failed.LeaderID, failed.Members = code, "", oldLeader, nil
 		s.queueReply(t, failed)
 	}
 }
 
-// joinResponse returns a member's JoinGroup response for the current generation. Only the
+// newJoinGroupResponse returns a member's JoinGroup response for the current generation. Only the
 // leader gets the list of members.
-func (s *Shard) joinResponse(g *group, m *classicGroupMember, version int16) *kmsg.JoinGroupResponse {
+func (s *Shard) newJoinGroupResponse(g *group, m *classicGroupMember, version int16) *kmsg.JoinGroupResponse {
 	resp := joinErrorResponseForVersion(version, m.id, 0)
 	resp.Generation = g.generation
 	resp.ProtocolType = new(g.protocolType)

@@ -21,7 +21,7 @@ const kafkasLog = "../../logstore/testdata/kafka-4.2/clean/__consumer_offsets-0/
 // (logstore/testdata/kafka-4.2/clean.__consumer_offsets.txt).
 func TestLoadsKafkasLog(t *testing.T) {
 	s := New(DefaultConfig())
-	coordtest.ForEachKafkaSegmentBatch(t, kafkasLog, func(b batch.Batch) {
+	coordtest.ForEachBatchInSegmentFile(t, kafkasLog, func(b batch.Batch) {
 		if _, err := coordinator.ReplayBatch(s, b); err != nil {
 			t.Fatal(err)
 		}
@@ -45,7 +45,7 @@ func TestLoadsKafkasLog(t *testing.T) {
 // same bytes.
 func TestWritesAsKafka(t *testing.T) {
 	groups, offsets, modern := 0, 0, 0
-	coordtest.ForEachKafkaSegmentBatch(t, kafkasLog, func(b batch.Batch) {
+	coordtest.ForEachBatchInSegmentFile(t, kafkasLog, func(b batch.Batch) {
 		if b.IsControl() {
 			return
 		}

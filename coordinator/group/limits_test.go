@@ -244,7 +244,7 @@ func TestCommitVersions(t *testing.T) {
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{
 			Topic: "t", TopicID: id, Partitions: []kmsg.OffsetCommitRequestTopicPartition{rp},
 		}}
-		eff := s.Step(coordinator.ShardCallContext{Now: coordtest.Start}, 1, Request{Body: req})
+		eff := s.Step(coordinator.ShardCallContext{Now: coordtest.Start}, 1, ClientRequest{Body: req})
 		if err := s.Replay(coordinator.RecordMetadata{ProducerID: -1}, eff.Records[0]); err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ func (s *Shard) handleHeartbeat(t coordinator.RequestID, req *kmsg.HeartbeatRequ
 	case g == nil:
 		resp.ErrorCode = kerr.UnknownMemberID.Code
 	case g.consumers != nil:
-		resp.ErrorCode = s.handleHeartbeatInConsumerGroup(g, req)
+		resp.ErrorCode = s.handleClassicHeartbeatInConsumerGroup(g, req)
 	default:
 		resp.ErrorCode = s.handleHeartbeatInClassicGroup(g, req)
 	}
@@ -61,7 +61,7 @@ func (s *Shard) handleLeaveGroup(t coordinator.RequestID, req *kmsg.LeaveGroupRe
 	g := s.groups[req.Group]
 	var codes []int16
 	if g != nil && g.consumers != nil {
-		codes = s.handleLeaveInConsumerGroup(g, leaving)
+		codes = s.handleClassicLeaveInConsumerGroup(g, leaving)
 	}
 	left := false
 	for i, l := range leaving {

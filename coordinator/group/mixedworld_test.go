@@ -110,7 +110,7 @@ func (w *mixedWorld) askVisible(t *rapid.T, body kmsg.Request) {
 	}
 	cluster := w.cluster
 	w.do(func(m *coordtest.ShardSimulator) {
-		w.last = m.SubmitInput(Request{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Visible: visible, Body: another(body)})
+		w.last = m.SubmitInput(ClientRequest{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Visible: visible, Body: another(body)})
 	})
 }
 
@@ -238,7 +238,7 @@ func (w *mixedWorld) checkTarget(c *consumerGroup) error {
 	cluster := w.machine.Shard().(*Shard).cluster
 	given := make(assign.PartitionSet)
 	for _, id := range sortedKeys(c.target) {
-		names := c.subscribedTopicNames(c.members[id])
+		names := c.memberSubscribedTopics(c.members[id])
 		for topic, list := range c.target[id] {
 			t, ok := cluster.TopicByID(topic)
 			if !ok || !slices.Contains(names, t.Name) {

@@ -20,8 +20,8 @@ type committedOffset struct {
 	at          int64    // The offset of this commit's record in __consumer_offsets.
 }
 
-// replayOffset applies the record of a committed offset, or its tombstone.
-func (s *Shard) replayOffset(at coordinator.RecordMetadata, k offsetKey, value []byte) error {
+// replayOffsetCommit applies the record of a committed offset, or its tombstone.
+func (s *Shard) replayOffsetCommit(at coordinator.RecordMetadata, k offsetKey, value []byte) error {
 	if value == nil {
 		s.dropOffset(k)
 		return nil
@@ -60,9 +60,9 @@ func (s *Shard) replayOffset(at coordinator.RecordMetadata, k offsetKey, value [
 	return nil
 }
 
-// ReplayMarker implements coordinator.Shard. When a transaction commits, its offsets take
+// ReplayTxnMarker implements coordinator.Shard. When a transaction commits, its offsets take
 // effect, unless a later commit without a transaction has replaced them.
-func (s *Shard) ReplayMarker(producerID int64, _ int16, commit bool) {
+func (s *Shard) ReplayTxnMarker(producerID int64, _ int16, commit bool) {
 	s.replayed++
 	for k, c := range s.pending[producerID] {
 		g := s.groups[k.group]
@@ -70,7 +70,7 @@ func (s *Shard) ReplayMarker(producerID int64, _ int16, commit bool) {
 		if old, ok := g.offsets[k.topic][k.partition]; commit && (!ok || old.at < c.at) {
 			g.putOffset(k, c)
 		}
-		s.removeGroupIfUnused(g)
+		s.removeUnusedGroupDuringLoad(g)
 	}
 	delete(s.pending, producerID)
 }
@@ -97,12 +97,12 @@ func (s *Shard) dropOffset(k offsetKey) {
 			delete(g.open, k.topic)
 		}
 	}
-	s.removeGroupIfUnused(g)
+	s.removeUnusedGroupDuringLoad(g)
 }
 
-// removeGroupIfUnused removes a group that has no metadata and no offsets left, but only while the
+// removeUnusedGroupDuringLoad removes a group that has no metadata and no offsets left, but only while the
 // shard is loading. After loading, such a group stays until the next cleanup, as in Kafka.
-func (s *Shard) removeGroupIfUnused(g *group) {
+func (s *Shard) removeUnusedGroupDuringLoad(g *group) {
 	if !s.loaded && g.stored == nil && g.isClassic() && len(g.offsets) == 0 && len(g.open) == 0 {
 		delete(s.groups, g.id)
 	}

@@ -132,7 +132,7 @@ func instance(t *rapid.T) *string {
 func (w *world) ask(body kmsg.Request) {
 	cluster := w.cluster
 	w.do(func(m *coordtest.ShardSimulator) {
-		w.last = m.SubmitInput(Request{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Body: another(body)})
+		w.last = m.SubmitInput(ClientRequest{ClientID: "c", ClientHost: "/10.0.0.1", Cluster: cluster, Body: another(body)})
 	})
 }
 
@@ -438,7 +438,7 @@ func refuseNone(m *coordtest.ShardSimulator) { m.Log.FailNextAppend(nil) }
 
 func release(m *coordtest.ShardSimulator) {
 	m.Log.ResumeCommits()
-	m.Commit()
+	m.CommitAll()
 }
 
 // seldom makes an action rare: it ends what had come about.

@@ -21,7 +21,7 @@ func (s *Shard) startRebalanceOrCompleteJoin(g *group, reason string) {
 // prepareRebalance starts a rebalance, in which all members have to join again.
 func (s *Shard) prepareRebalance(g *group, reason string) {
 	if g.state == completing {
-		s.resetAssignment(g, kerr.RebalanceInProgress.Code)
+		s.clearAssignmentAndFailSyncs(g, kerr.RebalanceInProgress.Code)
 	}
 	g.pendingSync = nil
 	s.cancelTimer(timerKey{kind: syncTimer, group: g.id})
@@ -30,7 +30,7 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 		slog.Int("generation", int(g.generation)), slog.Int("members", len(g.members)), slog.String("reason", reason))
 	g.transitionTo(preparing, s.nowMs())
 	if !first {
-		s.completeJoinOrWait(g)
+		s.completeJoinOrStartTimer(g)
 		return
 	}
 	g.initial = initialRebalanceDelay{
@@ -40,11 +40,11 @@ func (s *Shard) prepareRebalance(g *group, reason string) {
 	s.setTimer(timerKey{kind: joinTimer, group: g.id}, g.initial.delay)
 }
 
-// completeJoinOrWait completes the join phase of the rebalance if all members have joined.
+// completeJoinOrStartTimer completes the join phase of the rebalance if all members have joined.
 // Otherwise it sets the join timer to the longest rebalance timeout of the members.
-func (s *Shard) completeJoinOrWait(g *group) {
+func (s *Shard) completeJoinOrStartTimer(g *group) {
 	if g.haveAllMembersJoined() {
-		s.completeJoin(g)
+		s.completeJoinPhase(g)
 		return
 	}
 	s.setTimer(timerKey{kind: joinTimer, group: g.id}, g.rebalanceTimeout())
@@ -54,7 +54,7 @@ func (s *Shard) completeJoinOrWait(g *group) {
 // does nothing in the first rebalance of an empty group, which always waits for more members.
 func (s *Shard) completeJoinIfAllJoined(g *group) {
 	if g.state == preparing && g.previous != empty && g.haveAllMembersJoined() {
-		s.completeJoin(g)
+		s.completeJoinPhase(g)
 	}
 }
 
@@ -68,12 +68,12 @@ func (s *Shard) onJoinTimeout(g *group) {
 		s.setTimer(timerKey{kind: joinTimer, group: g.id}, delay)
 		return
 	}
-	s.completeJoin(g)
+	s.completeJoinPhase(g)
 }
 
-// completeJoin completes the join phase of the rebalance. It removes dynamic members that have
+// completeJoinPhase completes the join phase of the rebalance. It removes dynamic members that have
 // not rejoined. Static members stay until their session expires.
-func (s *Shard) completeJoin(g *group) {
+func (s *Shard) completeJoinPhase(g *group) {
 	g.initial = initialRebalanceDelay{}
 	s.cancelTimer(timerKey{kind: joinTimer, group: g.id})
 	for _, m := range slices.Clone(g.members) {
@@ -102,7 +102,7 @@ func (s *Shard) completeJoin(g *group) {
 	g.pendingSync = make(map[string]struct{})
 	for _, m := range g.members {
 		if w := g.takeWaitingJoin(m); w.isWaiting() {
-			s.queueReply(w.ticket, s.joinResponse(g, m, w.version))
+			s.queueReply(w.ticket, s.newJoinGroupResponse(g, m, w.version))
 		}
 		m.isNew = false
 		s.resetSessionTimer(g, m)
@@ -121,7 +121,7 @@ func (s *Shard) onSessionTimeout(g *group, id string) {
 	if g.isPendingMember(id) {
 		g.removeMember(id)
 		if g.state == preparing && g.haveAllMembersJoined() {
-			s.completeJoin(g)
+			s.completeJoinPhase(g)
 		}
 		return
 	}
@@ -137,6 +137,6 @@ func (s *Shard) onSessionTimeout(g *group, id string) {
 	case g.state == stable || g.state == completing:
 		s.startRebalanceOrCompleteJoin(g, "a member's session expired")
 	case g.state == preparing && g.haveAllMembersJoined():
-		s.completeJoin(g)
+		s.completeJoinPhase(g)
 	}
 }

@@ -105,19 +105,19 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 		if err := key.ReadFrom(r.Key); err != nil {
 			return fmt.Errorf("offset key at offset %d: %w", at.Offset, err)
 		}
-		return s.replayOffset(at, offsetKey{key.Group, key.Topic, key.Partition}, r.Value)
+		return s.replayOffsetCommit(at, offsetKey{key.Group, key.Topic, key.Partition}, r.Value)
 	case keyGroupMetadata:
 		var key kmsg.GroupMetadataKey
 		if err := key.ReadFrom(r.Key); err != nil {
 			return fmt.Errorf("group key at offset %d: %w", at.Offset, err)
 		}
-		return s.replayGroup(at, key.Group, r.Value)
+		return s.replayGroupMetadata(at, key.Group, r.Value)
 	case keyEpoch, keyOldMetadata, keyMember, keyTargetEpoch, keyTarget, keyCurrent, keyRegex:
 		return s.replayConsumerGroupRecord(at, int16(typ), r)
 	default:
 		for _, owner := range s.types {
 			if owner.OwnsRecordType(int16(typ)) {
-				return s.replayTypedRecord(owner, at, int16(typ), r)
+				return s.replayPluginRecord(owner, at, int16(typ), r)
 			}
 		}
 		s.skipUnknownRecord(at, typ)
@@ -125,10 +125,10 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 	}
 }
 
-// replayGroup applies a GroupMetadata record. While the coordinator is loading its partition, it
+// replayGroupMetadata applies a GroupMetadata record. While the coordinator is loading its partition, it
 // also restores the classic group's members and state from the record. After loading this is
 // unnecessary, because the code that wrote the record has already updated the group.
-func (s *Shard) replayGroup(at coordinator.RecordMetadata, id string, value []byte) error {
+func (s *Shard) replayGroupMetadata(at coordinator.RecordMetadata, id string, value []byte) error {
 	if value == nil {
 		if g := s.groups[id]; g != nil {
 			s.clearGroupMetadata(g, at.TimestampMs)

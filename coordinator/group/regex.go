@@ -50,7 +50,7 @@ func (r ResolveRegexRequest) MatchTopics() ResolveRegexResult {
 	compiled := make(map[string]*regexp.Regexp, len(r.Regexes))
 	for _, expr := range r.Regexes {
 		out.Topics[expr] = nil
-		if re, err := pattern.Compile(expr); err == nil { // Another release may have accepted an invalid pattern.
+		if re, err := pattern.CompileFullMatchRegexp(expr); err == nil { // Another release may have accepted an invalid pattern.
 			compiled[expr] = re
 		}
 	}
@@ -75,7 +75,7 @@ func (r ResolveRegexRequest) MatchTopics() ResolveRegexResult {
 
 // validateRegex returns an error if a pattern is invalid.
 func validateRegex(expr string) *APIError {
-	_, err := pattern.Compile(expr)
+	_, err := pattern.CompileFullMatchRegexp(expr)
 	if err == nil {
 		return nil
 	}
@@ -127,12 +127,12 @@ func (ch *consumerGroupUpdate) deleteResolvedRegex(regex string) {
 		return
 	}
 	delete(ch.mutableState().regexes, regex)
-	ch.addRecords(flex.Tombstone(keyRegex, ch.g.id, regex))
+	ch.addRecords(flex.NewTombstone(keyRegex, ch.g.id, regex))
 }
 
-// refreshRegexes asks the broker to match the group's subscription regexes against the topics. It
+// maybeRequestRegexResolution asks the broker to match the group's subscription regexes against the topics. It
 // does so if a result is missing or too old, or if the cluster metadata has changed.
-func (ch *consumerGroupUpdate) refreshRegexes(rq Request) {
+func (ch *consumerGroupUpdate) maybeRequestRegexResolution(rq ClientRequest) {
 	used := ch.now.patterns
 	if len(used) == 0 {
 		return
@@ -188,5 +188,5 @@ func (s *Shard) storeResolvedRegexes(t coordinator.RequestID, in ResolveRegexRes
 	// match a new regex were not known until now.
 	ch.hashedAt = 0
 	ch.maybeBumpGroupEpoch(differs)
-	ch.apply()
+	ch.queueEffects()
 }

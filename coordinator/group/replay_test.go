@@ -90,7 +90,7 @@ func TestTransactions(t *testing.T) {
 	}
 	save := func(l *log, producer, offset int64) {
 		r := offsetRecord(key, committedOffset{offset: offset, expireMs: -1})
-		if _, err := l.AppendTxn(coordtest.Start, producer, 0, []coordinator.Record{r}); err != nil {
+		if _, err := l.AppendWithProducerID(coordtest.Start, producer, 0, []coordinator.Record{r}); err != nil {
 			l.Fatal(err)
 		}
 	}
@@ -99,7 +99,9 @@ func TestTransactions(t *testing.T) {
 			l.Fatal(err)
 		}
 	}
-	end := func(l *log, producer int64, commit bool) { l.AppendMarker(coordtest.Start, producer, 0, commit) }
+	end := func(l *log, producer int64, commit bool) {
+		l.AppendTxnMarkerForProducer(coordtest.Start, producer, 0, commit)
+	}
 	for name, tc := range map[string]struct {
 		write  func(l *log)
 		stable string // What OffsetFetch with RequireStable says.
@@ -162,7 +164,7 @@ func TestPendingHoldsTheGroup(t *testing.T) {
 	b := newBench(t, &cfg)
 	b.want("save g t/0=5 t/1=6", "saved t/0: t/1:")
 	r := offsetRecord(offsetKey{"g", "t", 0}, committedOffset{offset: 1, expireMs: -1})
-	if _, err := b.Log.AppendTxn(b.Now(), 1, 0, []coordinator.Record{r}); err != nil {
+	if _, err := b.Log.AppendWithProducerID(b.Now(), 1, 0, []coordinator.Record{r}); err != nil {
 		t.Fatal(err)
 	}
 	b.Failover()
@@ -172,7 +174,7 @@ func TestPendingHoldsTheGroup(t *testing.T) {
 	b.want("fetch g", `offsets t/0=5 epoch=-1 ""`)
 	b.want("delete g", "deleted g:")
 	b.want("list", "groups")
-	b.Log.AppendMarker(b.Now(), 1, 0, true)
+	b.Log.AppendTxnMarkerForProducer(b.Now(), 1, 0, true)
 	b.Failover()
 	b.want("list", "groups")
 	if hard := b.shard().hard(); hard != "" {

@@ -116,7 +116,7 @@ func (p *parser) parse(line string) (any, error) {
 	if c, ok := p.set["client"]; ok {
 		client = c
 	}
-	return Request{ClientID: client, ClientHost: "/10.0.0.1", Cluster: p.cluster, Visible: p.visible(), Body: body}, p.err
+	return ClientRequest{ClientID: client, ClientHost: "/10.0.0.1", Cluster: p.cluster, Visible: p.visible(), Body: body}, p.err
 }
 
 func (p *parser) request(word string, args []string) kmsg.Request {

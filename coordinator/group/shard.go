@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// Request is a client's request to the groups of a shard. The reply is the response to
+// ClientRequest is a client's request to the groups of a shard. The reply is the response to
 // Body, in the same version.
-type Request struct {
+type ClientRequest struct {
 	// ClientID is the client id from the request header. Generated member ids start with
 	// it.
 	ClientID string
@@ -33,7 +33,7 @@ type Request struct {
 	// Visible reports whether the client may see a topic. Nil allows all topics.
 	Visible func(topic string) bool
 	// Body is one of ConsumerGroupHeartbeat, ConsumerGroupDescribe, JoinGroup, SyncGroup,
-	// Heartbeat, LeaveGroup, OffsetCommit, TxnOffsetCommit, OffsetFetch (for one group),
+	// Heartbeat, LeaveGroup, OffsetCommitInfo, TxnOffsetCommit, OffsetFetch (for one group),
 	// OffsetDelete, DescribeGroups, ListGroups and DeleteGroups, or a request of a Type. All of its
 	// groups must belong to this shard. The shard owns it from now on.
 	Body kmsg.Request
@@ -59,7 +59,7 @@ type TopicsDeletedEvent struct {
 type Shard struct {
 	cfg    Config
 	loaded bool
-	types  []Type
+	types  []ProtocolPlugin
 	groups map[string]*group
 	// pending holds the offsets of open transactions by producer id. These offsets are also
 	// stored in the log.
@@ -93,7 +93,7 @@ func New(cfg Config) *Shard {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	var types []Type
+	var types []ProtocolPlugin
 	if cfg.NewTypes != nil {
 		types = cfg.NewTypes()
 	}
@@ -109,23 +109,23 @@ func New(cfg Config) *Shard {
 // Step implements coordinator.Shard. It handles one input: a Request, TopicsDeletedEvent,
 // ResolveRegexResult, or an input of a Type.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
-	s.beginInputHandling(m)
+	s.resetCallState(m)
 	switch in := in.(type) {
-	case Request:
+	case ClientRequest:
 		s.handleRequest(t, in)
 	case TopicsDeletedEvent:
 		s.onTopicsDeleted(t, in)
-	case SummaryRequest:
-		s.summarizeGroups(t)
+	case MetricsSnapshotRequest:
+		s.replyWithMetricsSnapshots(t)
 	case ResolveRegexResult:
 		s.storeResolvedRegexes(t, in)
 	default:
-		s.dispatchToGroupType(t, in)
+		s.dispatchToPlugin(t, in)
 	}
-	return s.finishInputHandling()
+	return s.collectEffects()
 }
 
-func (s *Shard) handleRequest(t coordinator.RequestID, rq Request) {
+func (s *Shard) handleRequest(t coordinator.RequestID, rq ClientRequest) {
 	s.updateClusterMetadata(rq.Cluster)
 	switch req := rq.Body.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
@@ -155,7 +155,7 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq Request) {
 	case *kmsg.DeleteGroupsRequest:
 		s.deleteGroups(t, req)
 	default:
-		s.dispatchToGroupType(t, rq)
+		s.dispatchToPlugin(t, rq)
 	}
 }
 
@@ -164,7 +164,7 @@ func (s *Shard) handleRequest(t coordinator.RequestID, rq Request) {
 // registered an undo function.
 func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	undo, kept := s.undo, s.kept
-	s.beginInputHandling(m)
+	s.resetCallState(m)
 	if undo != nil {
 		undo(errorCodeForFailedAppend(err), err)
 	} else {
@@ -181,7 +181,7 @@ func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.R
 	// Log only at debug level, because every commit fails here while too few replicas are in
 	// sync. The coordinator runtime counts these errors.
 	s.cfg.Logger.Debug("log refused records of a group", slog.Any("err", err))
-	return s.finishInputHandling()
+	return s.collectEffects()
 }
 
 func (s *Shard) hasReplyFor(t coordinator.RequestID) bool {
@@ -227,10 +227,10 @@ func (k timerKey) String() string {
 
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
-	s.beginInputHandling(m)
-	if k, ok := key.(groupTypeTimerKey); ok {
-		s.handleTypeTimer(k)
-		return s.finishInputHandling()
+	s.resetCallState(m)
+	if k, ok := key.(pluginTimerKey); ok {
+		s.handlePluginTimer(k)
+		return s.collectEffects()
 	}
 	k := key.(timerKey)
 	g := s.groups[k.group]
@@ -249,13 +249,13 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	case k.kind == syncTimer:
 		s.onSyncTimeout(g)
 	}
-	return s.finishInputHandling()
+	return s.collectEffects()
 }
 
 // OnLoaded implements coordinator.Shard. Every member gets a new session, because it could
 // not send heartbeats while there was no coordinator.
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	s.beginInputHandling(m)
+	s.resetCallState(m)
 	s.loaded = true
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
@@ -271,18 +271,18 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 		}
 	}
 	for _, typ := range s.types {
-		typ.OnLoaded(Call{s, typ})
+		typ.OnLoaded(PluginContext{s, typ})
 	}
 	s.setTimer(timerKey{kind: cleanupTimer}, s.cfg.RetentionCheckInterval)
-	return s.finishInputHandling()
+	return s.collectEffects()
 }
 
-func (s *Shard) beginInputHandling(m coordinator.ShardCallContext) {
+func (s *Shard) resetCallState(m coordinator.ShardCallContext) {
 	s.now, s.rand = m.Now, m.Rand
 	s.eff, s.written, s.undo = coordinator.Effects{}, 0, nil
 }
 
-func (s *Shard) finishInputHandling() coordinator.Effects {
+func (s *Shard) collectEffects() coordinator.Effects {
 	s.kept = s.eff
 	return s.eff
 }
@@ -302,11 +302,11 @@ func (s *Shard) queueRecords(recs ...coordinator.Record) {
 }
 
 func (s *Shard) setTimer(key timerKey, d time.Duration) {
-	s.eff.Timers = append(s.eff.Timers, coordinator.Timer{Key: key, At: s.now.Add(d)})
+	s.eff.Timers = append(s.eff.Timers, coordinator.TimerRequest{Key: key, At: s.now.Add(d)})
 }
 
 func (s *Shard) cancelTimer(key timerKey) {
-	s.eff.Timers = append(s.eff.Timers, coordinator.Timer{Key: key})
+	s.eff.Timers = append(s.eff.Timers, coordinator.TimerRequest{Key: key})
 }
 
 // newMemberID returns a member id as Kafka generates it: a prefix and a random UUID. It shortens

@@ -245,7 +245,7 @@ func (s *Shard) soft() string {
 	for _, id := range sortedKeys(s.groups) {
 		g := s.groups[id]
 		if g.consumers != nil {
-			fmt.Fprintf(&out, "%s %s hashed at %d\n", id, g.consumers.state(), g.memory.hashedAt)
+			fmt.Fprintf(&out, "%s %s hashed at %d\n", id, g.consumers.stateName(), g.memory.hashedAt)
 			continue
 		}
 		fmt.Fprintf(&out, "%s %s gen=%d leader=%s", id, g.state, g.generation, g.leader)

@@ -2,12 +2,12 @@ package group
 
 import "github.com/moldau-broker/moldau/coordinator"
 
-// SummaryRequest asks one partition of the group coordinator to describe its groups for metrics.
+// MetricsSnapshotRequest asks one partition of the group coordinator to describe its groups for metrics.
 // The reply is a []Summary in any order.
-type SummaryRequest struct{}
+type MetricsSnapshotRequest struct{}
 
-// Summary describes a group. It shares no mutable memory with the shard.
-type Summary struct {
+// MetricsSnapshot describes a group. It shares no mutable memory with the shard.
+type MetricsSnapshot struct {
 	ID          string
 	Type, State string // As in ListGroups.
 	Members     int
@@ -23,22 +23,22 @@ type PartitionOffset struct {
 	Offset    int64
 }
 
-// MemberCounter is an optional interface of a TypedGroup. It provides the member count for metrics.
+// MemberCounter is an optional interface of a PluginGroup. It provides the member count for metrics.
 type MemberCounter interface{ MemberCount() int }
 
-func (s *Shard) summarizeGroups(t coordinator.RequestID) {
-	summaries := make([]Summary, 0, len(s.groups))
+func (s *Shard) replyWithMetricsSnapshots(t coordinator.RequestID) {
+	summaries := make([]MetricsSnapshot, 0, len(s.groups))
 	for id := range s.groups {
 		if g := s.findGroupForReadOnlyRequest(id); g != nil {
-			summaries = append(summaries, g.summarize())
+			summaries = append(summaries, g.metricsSnapshot())
 		}
 	}
 	s.queueReply(t, summaries)
 }
 
-func (g *group) summarize() Summary {
-	summary := Summary{ID: g.id, Members: len(g.members)}
-	summary.State, summary.Type, _ = g.stateTypeAndProtocol()
+func (g *group) metricsSnapshot() MetricsSnapshot {
+	summary := MetricsSnapshot{ID: g.id, Members: len(g.members)}
+	summary.State, summary.Type, _ = g.listGroupsFields()
 	if g.consumers != nil {
 		summary.Members = len(g.consumers.members)
 	} else if typed, ok := g.typed.(MemberCounter); ok {

@@ -16,7 +16,7 @@ const syncNamesProtocol = 5
 // handleSyncGroup handles SyncGroup (14), versions 0 to 5. The leader sends the assignment, and
 // every member gets its part.
 func (s *Shard) handleSyncGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequest) {
-	w := waitingJoinOrSyncRequest{t, req.Version}
+	w := waitingJoinOrSync{t, req.Version}
 	g := s.groups[req.Group]
 	switch {
 	case req.Version >= syncNamesProtocol && (req.ProtocolType == nil || req.Protocol == nil):
@@ -30,7 +30,7 @@ func (s *Shard) handleSyncGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequ
 		return
 	}
 	if g.consumers != nil {
-		s.handleSyncInConsumerGroup(t, req, g)
+		s.handleClassicSyncInConsumerGroup(t, req, g)
 		return
 	}
 	if code := g.validateSync(req); code != 0 {
@@ -48,7 +48,7 @@ func (s *Shard) handleSyncGroup(t coordinator.RequestID, req *kmsg.SyncGroupRequ
 		m.sync = w
 		delete(g.pendingSync, m.id)
 		if g.leader == m.id {
-			s.storeLeaderAssignment(g, req)
+			s.storeAssignmentFromLeader(g, req)
 		}
 	case stable:
 		delete(g.pendingSync, m.id)
@@ -70,10 +70,10 @@ func (g *classicGroup) validateSync(req *kmsg.SyncGroupRequest) int16 {
 	return 0
 }
 
-// storeLeaderAssignment stores the assignment that the group leader sent. The SyncGroup responses are sent
+// storeAssignmentFromLeader stores the assignment that the group leader sent. The SyncGroup responses are sent
 // only after the assignment's record is committed. If the log refuses the record, all members
 // have to rejoin.
-func (s *Shard) storeLeaderAssignment(g *group, req *kmsg.SyncGroupRequest) {
+func (s *Shard) storeAssignmentFromLeader(g *group, req *kmsg.SyncGroupRequest) {
 	parts := make(map[string][]byte, len(req.GroupAssignment))
 	for _, a := range req.GroupAssignment {
 		parts[a.MemberID] = a.MemberAssignment
@@ -83,12 +83,12 @@ func (s *Shard) storeLeaderAssignment(g *group, req *kmsg.SyncGroupRequest) {
 		// point into the request's network buffer.
 		m.assignment = append([]byte{}, parts[m.id]...)
 	}
-	waiting := make(map[*classicGroupMember]waitingJoinOrSyncRequest, len(g.members))
+	waiting := make(map[*classicGroupMember]waitingJoinOrSync, len(g.members))
 	for _, m := range g.members {
 		if m.sync.isWaiting() {
 			waiting[m] = m.sync
 			s.queueReply(m.sync.ticket, syncResponse(g, m, m.sync))
-			m.sync = waitingJoinOrSyncRequest{}
+			m.sync = waitingJoinOrSync{}
 			s.resetSessionTimer(g, m)
 		}
 	}
@@ -102,14 +102,14 @@ func (s *Shard) storeLeaderAssignment(g *group, req *kmsg.SyncGroupRequest) {
 		for m, w := range waiting {
 			m.sync = w
 		}
-		s.resetAssignment(g, code)
+		s.clearAssignmentAndFailSyncs(g, code)
 		s.startRebalanceOrCompleteJoin(g, "the assignment could not be written")
 	}
 }
 
-// resetAssignment clears the assignment and fails the waiting SyncGroup requests with the
+// clearAssignmentAndFailSyncs clears the assignment and fails the waiting SyncGroup requests with the
 // error code.
-func (s *Shard) resetAssignment(g *group, code int16) {
+func (s *Shard) clearAssignmentAndFailSyncs(g *group, code int16) {
 	for _, m := range g.members {
 		m.assignment = []byte{}
 		if m.sync.isWaiting() {
@@ -136,19 +136,19 @@ func (s *Shard) onSyncTimeout(g *group) {
 func (s *Shard) failWaitingSync(m *classicGroupMember, code int16) {
 	if m.sync.isWaiting() {
 		s.queueReply(m.sync.ticket, syncErrorResponse(m.sync, code))
-		m.sync = waitingJoinOrSyncRequest{}
+		m.sync = waitingJoinOrSync{}
 	}
 }
 
 // syncResponse returns the response with a member's assignment.
-func syncResponse(g *group, m *classicGroupMember, w waitingJoinOrSyncRequest) *kmsg.SyncGroupResponse {
+func syncResponse(g *group, m *classicGroupMember, w waitingJoinOrSync) *kmsg.SyncGroupResponse {
 	resp := syncErrorResponse(w, 0)
 	resp.ProtocolType, resp.Protocol = new(g.protocolType), g.protocol
 	resp.MemberAssignment = m.assignment
 	return resp
 }
 
-func syncErrorResponse(w waitingJoinOrSyncRequest, code int16) *kmsg.SyncGroupResponse {
+func syncErrorResponse(w waitingJoinOrSync, code int16) *kmsg.SyncGroupResponse {
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.Version, resp.ErrorCode = w.version, code
 	resp.MemberAssignment = []byte{} // The field cannot be null.

@@ -21,9 +21,9 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 	code := kerr.IllegalGeneration.Code
 	switch {
 	case g != nil && g.typed != nil:
-		code = g.validateCommitByGroupType(s.describeTxnOffsetCommit(req))
+		code = g.validateCommitWithPlugin(s.newTxnOffsetCommitInfo(req))
 	case g != nil && g.consumers != nil:
-		code = g.consumers.validateOffsetCommit(s.describeTxnOffsetCommit(req))
+		code = g.consumers.validateOffsetCommit(s.newTxnOffsetCommitInfo(req))
 	case g != nil:
 		code = g.validateTxnOffsetCommit(req.MemberID, req.InstanceID, req.Generation)
 	case req.Generation < 0:
@@ -91,8 +91,8 @@ func (s *Shard) writeTxnOffset(req *kmsg.TxnOffsetCommitRequest, rt kmsg.TxnOffs
 	return 0
 }
 
-func (s *Shard) describeTxnOffsetCommit(req *kmsg.TxnOffsetCommitRequest) OffsetCommit {
-	commit := OffsetCommit{
+func (s *Shard) newTxnOffsetCommitInfo(req *kmsg.TxnOffsetCommitRequest) OffsetCommitInfo {
+	commit := OffsetCommitInfo{
 		MemberID: req.MemberID, InstanceID: req.InstanceID, Epoch: req.Generation, Version: req.Version,
 		Transactional: true, Partitions: map[string][]int32{},
 	}

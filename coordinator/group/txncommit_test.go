@@ -25,7 +25,7 @@ func txnCommit(t *testing.T, m *coordtest.ShardSimulator, change func(*kmsg.TxnO
 	if change != nil {
 		change(req)
 	}
-	r, ok := m.SubmitAndGetReply(Request{Body: req, Guard: 99})
+	r, ok := m.SubmitAndGetReply(ClientRequest{Body: req, Guard: 99})
 	if !ok || r.Err != nil {
 		t.Fatalf("answered %v: %v", ok, r.Err)
 	}
@@ -41,7 +41,7 @@ func fetchOne(t *testing.T, m *coordtest.ShardSimulator) (stable, any string) {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Version, req.RequireStable = 8, requireStable
 		req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g", Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}}}
-		r, _ := m.SubmitAndGetReply(Request{Body: req})
+		r, _ := m.SubmitAndGetReply(ClientRequest{Body: req})
 		p := r.Body.(*kmsg.OffsetFetchResponse).Groups[0].Topics[0].Partitions[0]
 		out = append(out, strings.TrimSpace(fmt.Sprintf("%d %s", p.Offset, errorName(p.ErrorCode))))
 	}
@@ -123,7 +123,7 @@ func joinAlone(m *coordtest.ShardSimulator) (member string) {
 	req.Version, req.Group, req.ProtocolType = 3, "g", "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 10_000, 60_000
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription("t")}}
-	ticket := m.SubmitInput(Request{ClientID: "c", Body: req})
+	ticket := m.SubmitInput(ClientRequest{ClientID: "c", Body: req})
 	m.AdvanceClock(DefaultConfig().InitialRebalanceDelay)
 	return m.Replies[ticket].Body.(*kmsg.JoinGroupResponse).MemberID
 }
@@ -137,7 +137,7 @@ func TestTxnCommitRefusedByLog(t *testing.T) {
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	req.Group, req.Generation = "g", -1
 	req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)}}
-	if r, _ := m.SubmitAndGetReply(Request{Body: req}); !errors.Is(r.Err, fenced) {
+	if r, _ := m.SubmitAndGetReply(ClientRequest{Body: req}); !errors.Is(r.Err, fenced) {
 		t.Errorf("answered %v, %v", r.Body, r.Err)
 	}
 }
@@ -171,7 +171,7 @@ func TestTxnCommitUnwritten(t *testing.T) {
 		})
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		req.Groups = []string{"g"}
-		r, _ := m.SubmitAndGetReply(Request{Body: req})
+		r, _ := m.SubmitAndGetReply(ClientRequest{Body: req})
 		want := int16(0)
 		if generation >= 0 {
 			want = kerr.GroupIDNotFound.Code

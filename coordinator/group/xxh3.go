@@ -74,10 +74,10 @@ func xxh3(b []byte) uint64 {
 		}
 		return xxh3Avalanche(acc + xxh3Mix(b[n-16:], 136-17))
 	}
-	return xxh3Long(b)
+	return xxh3HashLongInput(b)
 }
 
-func xxh3Long(b []byte) uint64 {
+func xxh3HashLongInput(b []byte) uint64 {
 	acc := [8]uint64{prime32x3, prime64x1, prime64x2, prime64x3, prime64x4, prime32x2, prime64x5, prime32x1}
 	for i := range (len(b) - 1) / stripeBytes {
 		xxh3Accumulate(&acc, b[i*stripeBytes:], 8*(i%blockStripes))
@@ -131,8 +131,8 @@ func xxh64Avalanche(x uint64) uint64 {
 	return x ^ x>>32
 }
 
-// appendJavaString appends the UTF-16 code units of s to b, followed by their count.
-func appendJavaString(b []byte, s string) []byte {
+// appendUTF16AndLength appends the UTF-16 code units of s to b, followed by their count.
+func appendUTF16AndLength(b []byte, s string) []byte {
 	units := utf16.Encode([]rune(s))
 	for _, u := range units {
 		b = binary.LittleEndian.AppendUint16(b, u)

@@ -9,10 +9,10 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// PruneRequest asks the broker to delete the records before offset End from a partition of
+// PruneLogRequest asks the broker to delete the records before offset End from a partition of
 // __share_group_state. The broker receives the request only after the snapshots that replace these
 // records are committed.
-type PruneRequest struct{ End int64 }
+type PruneLogRequest struct{ End int64 }
 
 type timerKey string
 
@@ -34,39 +34,39 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) (eff coordinator.Effect
 	return eff
 }
 
-func (s *Shard) startCleanupTimers(now time.Time) []coordinator.Timer {
-	return []coordinator.Timer{s.nextColdSnapshotTimer(now), s.nextPruneTimer(now)}
+func (s *Shard) startCleanupTimers(now time.Time) []coordinator.TimerRequest {
+	return []coordinator.TimerRequest{s.nextColdSnapshotTimer(now), s.nextPruneTimer(now)}
 }
 
-func (s *Shard) nextColdSnapshotTimer(now time.Time) coordinator.Timer {
-	return coordinator.Timer{Key: coldSnapshotTimer, At: now.Add(s.cfg.ColdSnapshotInterval)}
+func (s *Shard) nextColdSnapshotTimer(now time.Time) coordinator.TimerRequest {
+	return coordinator.TimerRequest{Key: coldSnapshotTimer, At: now.Add(s.cfg.ColdSnapshotInterval)}
 }
 
-func (s *Shard) nextPruneTimer(now time.Time) coordinator.Timer {
-	return coordinator.Timer{Key: pruneTimer, At: now.Add(s.cfg.PruneInterval)}
+func (s *Shard) nextPruneTimer(now time.Time) coordinator.TimerRequest {
+	return coordinator.TimerRequest{Key: pruneTimer, At: now.Add(s.cfg.PruneInterval)}
 }
 
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
 	if key == coldSnapshotTimer {
-		return s.cleanUpColdStates(m)
+		return s.snapshotOrDeleteIdleStates(m)
 	}
 	end := m.NextOffset - 1
 	for _, stored := range s.states {
 		end = min(end, stored.snapshotOffset)
 	}
-	return coordinator.Effects{Sends: []any{PruneRequest{end}}, Timers: []coordinator.Timer{s.nextPruneTimer(m.Now)}}
+	return coordinator.Effects{Sends: []any{PruneLogRequest{end}}, Timers: []coordinator.TimerRequest{s.nextPruneTimer(m.Now)}}
 }
 
-// cleanUpColdStates visits the share partitions whose last snapshot is old. If the topic no longer
+// snapshotOrDeleteIdleStates visits the share partitions whose last snapshot is old. If the topic no longer
 // exists, it deletes the state. Otherwise it writes a new snapshot, if that allows old log records
 // to be pruned.
 //
 // This also covers topics that were deleted while this coordinator partition had no leader. Recent
 // snapshots are skipped, because this broker's metadata may not contain their topic yet.
-func (s *Shard) cleanUpColdStates(m coordinator.ShardCallContext) coordinator.Effects {
-	eff := coordinator.Effects{Timers: []coordinator.Timer{s.nextColdSnapshotTimer(m.Now)}}
-	oldestFirst := slices.SortedFunc(maps.Keys(s.states), func(a, b Key) int {
+func (s *Shard) snapshotOrDeleteIdleStates(m coordinator.ShardCallContext) coordinator.Effects {
+	eff := coordinator.Effects{Timers: []coordinator.TimerRequest{s.nextColdSnapshotTimer(m.Now)}}
+	oldestFirst := slices.SortedFunc(maps.Keys(s.states), func(a, b PartitionKey) int {
 		return cmp.Compare(s.states[a].snapshotOffset, s.states[b].snapshotOffset)
 	})
 	writtenBytes := 0
@@ -78,12 +78,12 @@ func (s *Shard) cleanUpColdStates(m coordinator.ShardCallContext) coordinator.Ef
 		case m.Now.Sub(time.UnixMilli(stored.writtenMs)).Abs() < s.cfg.ColdSnapshotInterval: // The clock may have gone back.
 			continue
 		case s.cfg.CountPartitions(k.TopicID) == 0:
-			record = tombstone(k)
+			record = encodeTombstone(k)
 		case onlySnapshotsFollow:
 			continue
 		default:
 			stored.snapshotEpoch, stored.writtenMs = stored.snapshotEpoch+1, m.Now.UnixMilli()
-			record = snapshotRecord(k, stored)
+			record = encodeSnapshotRecord(k, stored)
 		}
 		eff.Records = append(eff.Records, record)
 		if writtenBytes += len(record.Key) + len(record.Value); writtenBytes >= cleanupBatchBytes {

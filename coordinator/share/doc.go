@@ -14,7 +14,7 @@
 //
 //	the batches of a state are sorted, do not overlap, and do not begin before its start offset
 //	only Initialize lowers a start offset or a delivery count, so a repeated write does no harm
-//	replaying the log from any offset of a PruneRequest gives the same states as replaying all of it
+//	replaying the log from any offset of a PruneLogRequest gives the same states as replaying all of it
 //
 // Start reading at shard.go. Acquisition locks are not stored; only the partition's leader knows them.
 package share

@@ -17,52 +17,54 @@ const (
 
 const tagDeliveryCompleteCount = 0
 
-func recordKey(recordType int16, k Key) []byte {
-	return kbin.AppendInt32(kbin.AppendUuid(flex.Key(recordType, k.Group), k.TopicID), k.Partition)
+func encodeRecordKey(recordType int16, k PartitionKey) []byte {
+	return kbin.AppendInt32(kbin.AppendUuid(flex.EncodeRecordKey(recordType, k.Group), k.TopicID), k.Partition)
 }
 
-func tombstone(k Key) coordinator.Record { return coordinator.Record{Key: recordKey(keySnapshot, k)} }
+func encodeTombstone(k PartitionKey) coordinator.Record {
+	return coordinator.Record{Key: encodeRecordKey(keySnapshot, k)}
+}
 
-func snapshotRecord(k Key, stored storedState) coordinator.Record {
-	v := kbin.AppendInt32(flex.NewValue(), stored.snapshotEpoch)
+func encodeSnapshotRecord(k PartitionKey, stored storedPartitionState) coordinator.Record {
+	v := kbin.AppendInt32(flex.NewRecordValue(), stored.snapshotEpoch)
 	v = kbin.AppendInt32(v, stored.StateEpoch)
 	v = kbin.AppendInt32(v, stored.LeaderEpoch)
 	v = kbin.AppendInt64(v, stored.StartOffset)
 	v = kbin.AppendInt64(v, stored.createdMs)
 	v = kbin.AppendInt64(v, stored.writtenMs)
-	return coordinator.Record{Key: recordKey(keySnapshot, k), Value: appendBatchesAndCount(v, stored.State)}
+	return coordinator.Record{Key: encodeRecordKey(keySnapshot, k), Value: appendDeliveryProgress(v, stored.PartitionState)}
 }
 
-func updateRecord(k Key, snapshotEpoch int32, change State) coordinator.Record {
-	v := kbin.AppendInt32(flex.NewValue(), snapshotEpoch)
+func encodeUpdateRecord(k PartitionKey, snapshotEpoch int32, change PartitionState) coordinator.Record {
+	v := kbin.AppendInt32(flex.NewRecordValue(), snapshotEpoch)
 	v = kbin.AppendInt32(v, change.LeaderEpoch)
 	v = kbin.AppendInt64(v, change.StartOffset)
-	return coordinator.Record{Key: recordKey(keyUpdate, k), Value: appendBatchesAndCount(v, change)}
+	return coordinator.Record{Key: encodeRecordKey(keyUpdate, k), Value: appendDeliveryProgress(v, change)}
 }
 
-// appendBatchesAndCount appends the state batches and DeliveryCompleteCount. These are the last
+// appendDeliveryProgress appends the state batches and DeliveryCompleteCount. These are the last
 // fields of both snapshot and update records.
-func appendBatchesAndCount(v []byte, state State) []byte {
+func appendDeliveryProgress(v []byte, state PartitionState) []byte {
 	v = kbin.AppendCompactArrayLen(v, len(state.Batches))
 	for _, b := range state.Batches {
 		v = kbin.AppendInt64(kbin.AppendInt64(v, b.First), b.Last)
-		v = flex.EndStruct(kbin.AppendInt16(kbin.AppendInt8(v, b.DeliveryState), b.DeliveryCount))
+		v = flex.AppendTaggedFields(kbin.AppendInt16(kbin.AppendInt8(v, b.DeliveryState), b.DeliveryCount))
 	}
 	if state.DeliveryCompleteCount == Unknown {
-		return flex.EndStruct(v)
+		return flex.AppendTaggedFields(v)
 	}
-	return flex.EndStruct(v, flex.TaggedField{Tag: tagDeliveryCompleteCount, Value: kbin.AppendInt32(nil, state.DeliveryCompleteCount)})
+	return flex.AppendTaggedFields(v, flex.TaggedField{Tag: tagDeliveryCompleteCount, Value: kbin.AppendInt32(nil, state.DeliveryCompleteCount)})
 }
 
-// readBatchesAndCount reads the last fields of a snapshot or update record: the batches and
+// readDeliveryProgress reads the last fields of a snapshot or update record: the batches and
 // DeliveryCompleteCount. It merges the batches into state.Batches.
-func (state *State) readBatchesAndCount(v *flex.Reader) {
-	var batches []Batch
+func (state *PartitionState) readDeliveryProgress(v *flex.Reader) {
+	var batches []StateBatch
 	v.ReadArray(func() {
-		batches = append(batches, Batch{First: v.Int64(), Last: v.Int64(), DeliveryState: v.Int8(), DeliveryCount: v.Int16()})
+		batches = append(batches, StateBatch{First: v.Int64(), Last: v.Int64(), DeliveryState: v.Int8(), DeliveryCount: v.Int16()})
 		v.ReadTaggedFields(nil)
 	})
-	state.Batches = mergeBatches(state.Batches, normalizeBatches(batches, state.StartOffset), state.StartOffset)
+	state.Batches = mergeBatches(state.Batches, sortAndMergeBatches(batches, state.StartOffset), state.StartOffset)
 	state.DeliveryCompleteCount = Unknown
 	v.ReadTaggedFields(func(tag uint32, field *flex.Reader) {
 		if tag == tagDeliveryCompleteCount {
@@ -71,15 +73,15 @@ func (state *State) readBatchesAndCount(v *flex.Reader) {
 	})
 }
 
-func (stored *storedState) readSnapshot(v *flex.Reader) {
+func (stored *storedPartitionState) readSnapshot(v *flex.Reader) {
 	stored.snapshotEpoch, stored.updates = v.Int32(), 0
-	stored.State = State{StateEpoch: v.Int32(), LeaderEpoch: v.Int32(), StartOffset: v.Int64()}
+	stored.PartitionState = PartitionState{StateEpoch: v.Int32(), LeaderEpoch: v.Int32(), StartOffset: v.Int64()}
 	stored.createdMs, stored.writtenMs = v.Int64(), v.Int64()
-	stored.readBatchesAndCount(v)
+	stored.readDeliveryProgress(v)
 }
 
 // readUpdate applies an update. The value -1 means that a field does not change.
-func (stored *storedState) readUpdate(v *flex.Reader) {
+func (stored *storedPartitionState) readUpdate(v *flex.Reader) {
 	stored.snapshotEpoch = v.Int32()
 	stored.updates++
 	if epoch := v.Int32(); epoch != Unknown {
@@ -88,7 +90,7 @@ func (stored *storedState) readUpdate(v *flex.Reader) {
 	if start := v.Int64(); start != Unknown {
 		stored.StartOffset = start
 	}
-	stored.readBatchesAndCount(v)
+	stored.readDeliveryProgress(v)
 }
 
 // Replay implements coordinator.Shard. It skips unknown record types, because a newer release may
@@ -99,7 +101,7 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 	if recordType != keySnapshot && recordType != keyUpdate {
 		return nil
 	}
-	k := Key{Group: key.String(), TopicID: key.Uuid(), Partition: key.Int32()}
+	k := PartitionKey{Group: key.String(), TopicID: key.Uuid(), Partition: key.Int32()}
 	if err := key.Complete(); err != nil {
 		return fmt.Errorf("key of a share partition's record: %w", err)
 	}
@@ -109,14 +111,14 @@ func (s *Shard) Replay(at coordinator.RecordMetadata, r coordinator.Record) erro
 	}
 	stored := s.states[k]
 	if stored == nil { // In a pruned log, updates may come before the first snapshot of their state.
-		stored = &storedState{State: State{StartOffset: Unknown}, snapshotOffset: at.Offset}
+		stored = &storedPartitionState{PartitionState: PartitionState{StartOffset: Unknown}, snapshotOffset: at.Offset}
 		s.states[k] = stored
 	}
 	read := stored.readUpdate
 	if recordType == keySnapshot {
 		read, stored.snapshotOffset = stored.readSnapshot, at.Offset
 	}
-	if err := flex.ReadValue(r.Value, read); err != nil {
+	if err := flex.ReadRecordValue(r.Value, read); err != nil {
 		return fmt.Errorf("record of share partition %s: %w", k, err)
 	}
 	stored.highestLeaderEpoch = max(stored.highestLeaderEpoch, stored.LeaderEpoch)

@@ -24,43 +24,43 @@ type Config struct {
 	CountPartitions func(topicID [16]byte) int32
 }
 
-// Operation is what a Request does. Each operation is one API of Kafka.
-type Operation int8
+// PartitionStateOperation is what a Request does. Each operation is one API of Kafka.
+type PartitionStateOperation int8
 
-// The operations, with the fields of Request.State that they use.
+// The operations, with the fields of PartitionStateRequest.State that they use.
 const (
-	Initialize  Operation = iota // Creates or replaces a state: StateEpoch, StartOffset.
-	Read                         // Returns a state and fences earlier leaders: LeaderEpoch.
-	Write                        // Merges changes into a state: all fields.
-	Delete                       // Deletes a state.
-	ReadSummary                  // Returns a state without its batches.
+	Initialize  PartitionStateOperation = iota // Creates or replaces a state: StateEpoch, StartOffset.
+	Read                                       // Returns a state and fences earlier leaders: LeaderEpoch.
+	Write                                      // Merges changes into a state: all fields.
+	Delete                                     // Deletes a state.
+	ReadSummary                                // Returns a state without its batches.
 )
 
-// Request is an operation for the share coordinator. The coordinator replies with a Result.
-type Request struct {
-	Key
-	State
+// PartitionStateRequest is an operation for the share coordinator. The coordinator replies with a Result.
+type PartitionStateRequest struct {
+	PartitionKey
+	PartitionState
 
-	Operation Operation
+	Operation PartitionStateOperation
 }
 
-// Result is the reply to a Request. Only Read and ReadSummary return a state.
-type Result struct {
-	State
+// PartitionStateResult is the reply to a Request. Only Read and ReadSummary return a state.
+type PartitionStateResult struct {
+	PartitionState
 
 	ErrorCode    int16
 	ErrorMessage *string
 }
 
-// ErrorResult returns the result of a failed request.
-func ErrorResult(code int16, message string) Result {
-	return Result{ErrorCode: code, ErrorMessage: &message, State: State{DeliveryCompleteCount: Unknown}}
+// NewErrorResult returns the result of a failed request.
+func NewErrorResult(code int16, message string) PartitionStateResult {
+	return PartitionStateResult{ErrorCode: code, ErrorMessage: &message, PartitionState: PartitionState{DeliveryCompleteCount: Unknown}}
 }
 
-// storedState is the state of a share partition, plus details of the snapshot and update records
+// storedPartitionState is the state of a share partition, plus details of the snapshot and update records
 // that store it in the log.
-type storedState struct {
-	State
+type storedPartitionState struct {
+	PartitionState
 
 	snapshotEpoch int32
 	// createdMs is when a request last caused a snapshot. writtenMs is when any snapshot was last
@@ -78,18 +78,20 @@ type storedState struct {
 // coordinator.Shard and must be called as that interface says.
 type Shard struct {
 	cfg    Config
-	states map[Key]*storedState
+	states map[PartitionKey]*storedPartitionState
 }
 
 // New returns an empty Shard.
-func New(cfg Config) *Shard { return &Shard{cfg: cfg, states: map[Key]*storedState{}} }
+func New(cfg Config) *Shard {
+	return &Shard{cfg: cfg, states: map[PartitionKey]*storedPartitionState{}}
+}
 
 // Step implements coordinator.Shard.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) (eff coordinator.Effects) {
-	req := in.(Request)
+	req := in.(PartitionStateRequest)
 	result := s.validateRequest(req)
 	if result.ErrorCode == 0 {
-		result.State, eff.Records = s.executeRequest(req, m.Now.UnixMilli())
+		result.PartitionState, eff.Records = s.executeRequest(req, m.Now.UnixMilli())
 	}
 	if m.NextOffset == 0 && len(eff.Records) > 0 {
 		eff.Timers = s.startCleanupTimers(m.Now)
@@ -99,103 +101,103 @@ func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in
 }
 
 // validateRequest returns a result with an error code if the request must be rejected.
-func (s *Shard) validateRequest(req Request) Result {
-	stored, invalid := s.states[req.Key], kerr.InvalidRequest.Code
+func (s *Shard) validateRequest(req PartitionStateRequest) PartitionStateResult {
+	stored, invalid := s.states[req.PartitionKey], kerr.InvalidRequest.Code
 	hasLeaderEpoch := req.Operation == Read || req.Operation == Write
 	hasStateEpoch := req.Operation == Initialize || req.Operation == Write
 	switch {
 	case req.Partition < 0:
-		return ErrorResult(invalid, "The partition id cannot be a negative number.")
+		return NewErrorResult(invalid, "The partition id cannot be a negative number.")
 	case hasLeaderEpoch && req.LeaderEpoch < 0:
-		return ErrorResult(invalid, "The leader epoch cannot be a negative number.")
+		return NewErrorResult(invalid, "The leader epoch cannot be a negative number.")
 	case hasStateEpoch && req.StateEpoch < 0:
-		return ErrorResult(invalid, "The state epoch cannot be a negative number.")
+		return NewErrorResult(invalid, "The state epoch cannot be a negative number.")
 	case stored == nil && req.Operation == Read:
-		return ErrorResult(invalid, "Read operation on uninitialized share partition not allowed.")
+		return NewErrorResult(invalid, "Read operation on uninitialized share partition not allowed.")
 	case stored == nil && req.Operation == Write:
-		return ErrorResult(invalid, "Write operation on uninitialized share partition not allowed.")
+		return NewErrorResult(invalid, "Write operation on uninitialized share partition not allowed.")
 	case hasLeaderEpoch && req.LeaderEpoch < stored.highestLeaderEpoch:
-		return ErrorResult(kerr.FencedLeaderEpoch.Code, "The leader epoch in the request is older than the epoch on the broker.")
+		return NewErrorResult(kerr.FencedLeaderEpoch.Code, "The leader epoch in the request is older than the epoch on the broker.")
 	case hasStateEpoch && stored != nil && req.StateEpoch < stored.StateEpoch:
-		return ErrorResult(kerr.FencedStateEpoch.Code, kerr.FencedStateEpoch.Description)
+		return NewErrorResult(kerr.FencedStateEpoch.Code, kerr.FencedStateEpoch.Description)
 	case req.Partition >= s.cfg.CountPartitions(req.TopicID):
-		return ErrorResult(kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicOrPartition.Description)
+		return NewErrorResult(kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicOrPartition.Description)
 	}
-	return Result{}
+	return PartitionStateResult{}
 }
 
 // executeRequest returns the state for the reply to a valid request, and the records to write.
-func (s *Shard) executeRequest(req Request, nowMs int64) (reply State, records []coordinator.Record) {
-	stored := s.states[req.Key]
+func (s *Shard) executeRequest(req PartitionStateRequest, nowMs int64) (reply PartitionState, records []coordinator.Record) {
+	stored := s.states[req.PartitionKey]
 	switch req.Operation {
 	case Initialize:
-		records = append(records, initialSnapshotRecord(req, stored, nowMs))
+		records = append(records, encodeInitialSnapshotRecord(req, stored, nowMs))
 	case Read:
-		reply = stored.State
+		reply = stored.PartitionState
 		if req.LeaderEpoch != stored.LeaderEpoch {
-			change := stored.State
+			change := stored.PartitionState
 			change.LeaderEpoch, change.Batches = req.LeaderEpoch, nil
-			records = append(records, s.recordForChange(req.Key, change, nowMs))
+			records = append(records, s.encodeStateChangeRecord(req.PartitionKey, change, nowMs))
 		}
 	case Write:
-		records = append(records, s.recordForChange(req.Key, stateUpdateForWrite(stored.State, req.State), nowMs))
+		records = append(records, s.encodeStateChangeRecord(req.PartitionKey, computeStateUpdate(stored.PartitionState, req.PartitionState), nowMs))
 	case Delete:
 		if stored != nil {
-			records = append(records, tombstone(req.Key))
+			records = append(records, encodeTombstone(req.PartitionKey))
 		}
 	case ReadSummary:
-		reply = State{StartOffset: Unknown, DeliveryCompleteCount: Unknown}
+		reply = PartitionState{StartOffset: Unknown, DeliveryCompleteCount: Unknown}
 		if stored != nil {
-			reply = stored.State
+			reply = stored.PartitionState
 			reply.Batches = nil
 		}
 	}
 	return reply, records
 }
 
-func initialSnapshotRecord(req Request, replaced *storedState, nowMs int64) coordinator.Record {
-	initial := storedState{State: State{StateEpoch: req.StateEpoch, StartOffset: req.StartOffset}, createdMs: nowMs, writtenMs: nowMs}
+func encodeInitialSnapshotRecord(req PartitionStateRequest, replaced *storedPartitionState, nowMs int64) coordinator.Record {
+	initial := storedPartitionState{PartitionState: PartitionState{StateEpoch: req.StateEpoch, StartOffset: req.StartOffset}, createdMs: nowMs, writtenMs: nowMs}
 	if req.StartOffset == Unknown {
 		initial.DeliveryCompleteCount = Unknown
 	}
 	if replaced != nil {
 		initial.snapshotEpoch = replaced.snapshotEpoch + 1
 	}
-	return snapshotRecord(req.Key, initial)
+	return encodeSnapshotRecord(req.PartitionKey, initial)
 }
 
-// stateUpdateForWrite returns the new start offset and DeliveryCompleteCount after a write, together
+// computeStateUpdate returns the new start offset and DeliveryCompleteCount after a write, together
 // with the batches of this write only. It ignores an outdated offset or count, because a leader's
 // writes can arrive out of order.
-func stateUpdateForWrite(stored, written State) State {
+func computeStateUpdate(stored, written PartitionState) PartitionState {
 	switch {
 	case written.StartOffset > stored.StartOffset:
 		stored.StartOffset, stored.DeliveryCompleteCount = written.StartOffset, written.DeliveryCompleteCount
 	case written.StartOffset == stored.StartOffset:
 		stored.DeliveryCompleteCount = max(stored.DeliveryCompleteCount, written.DeliveryCompleteCount)
 	}
-	stored.Batches = normalizeBatches(written.Batches, stored.StartOffset)
+	stored.Batches = sortAndMergeBatches(written.Batches, stored.StartOffset)
 	return stored
 }
 
-// recordForChange returns the log record that stores a change. It is an update record, or a full
+// encodeStateChangeRecord returns the log record that stores a change. It is an update record, or a full
 // snapshot record once UpdatesPerSnapshot updates have followed the last snapshot.
-func (s *Shard) recordForChange(k Key, change State, nowMs int64) coordinator.Record {
+func (s *Shard) encodeStateChangeRecord(k PartitionKey, change PartitionState, nowMs int64) coordinator.Record {
 	stored := s.states[k]
 	if stored.updates < s.cfg.UpdatesPerSnapshot {
-		return updateRecord(k, stored.snapshotEpoch, change)
+		return encodeUpdateRecord(k, stored.snapshotEpoch, change)
 	}
 	change.Batches = mergeBatches(stored.Batches, change.Batches, change.StartOffset)
-	return snapshotRecord(k, storedState{State: change, snapshotEpoch: stored.snapshotEpoch + 1, createdMs: nowMs, writtenMs: nowMs})
+	return encodeSnapshotRecord(k, storedPartitionState{PartitionState: change, snapshotEpoch: stored.snapshotEpoch + 1, createdMs: nowMs, writtenMs: nowMs})
 }
 
 // OnAppendRejected implements coordinator.Shard.
 func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, _ any, err error) coordinator.Effects {
 	if t == 0 {
-		return coordinator.Effects{Timers: []coordinator.Timer{s.nextColdSnapshotTimer(m.Now)}}
+		return coordinator.Effects{Timers: []coordinator.TimerRequest{s.nextColdSnapshotTimer(m.Now)}}
 	}
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
 }
 
-// ReplayMarker implements coordinator.Shard. The log has no transactions.
-func (*Shard) ReplayMarker(int64, int16, bool) {}
+// ReplayTxnMarker implements coordinator.Shard. The log has no transactions.
+func (*Shard) ReplayTxnMarker(int64, int16, bool) {}

@@ -33,7 +33,7 @@ func newTestShard(updatesPerSnapshot int) *testShard {
 	}
 	s.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return New(s.cfg) }, 1)
 	s.OnEvent = func(e coordtest.ShardEvent) {
-		if prune, ok := e.Send.(PruneRequest); ok {
+		if prune, ok := e.Send.(PruneLogRequest); ok {
 			s.prunedEnd = max(s.prunedEnd, prune.End)
 		} else if e.Record != nil {
 			s.records = append(s.records, *e.Record)
@@ -44,17 +44,17 @@ func newTestShard(updatesPerSnapshot int) *testShard {
 
 func TestRecordsEqualKafkas(t *testing.T) {
 	want := coordtest.ReadHexRecords(t, "testdata/kafka-4.4-records.txt")
-	k, _ := ParseKey("compat-my2tsj5e-31.group2:with:colons:erlSB0skS5O7zY_witK6eA:0")
+	k, _ := ParsePartitionKey("compat-my2tsj5e-31.group2:with:colons:erlSB0skS5O7zY_witK6eA:0")
 	s := newTestShard(500)
 	s.ShiftWallClock(time.UnixMilli(0x01a2acaab797).Sub(s.Now()))
-	s.SubmitInput(Request{Key: k, Operation: Initialize})
-	for _, written := range []State{
-		{DeliveryCompleteCount: 7, Batches: []Batch{{1, 2, 4, 1}, {4, 8, 2, 1}}},
+	s.SubmitInput(PartitionStateRequest{PartitionKey: k, Operation: Initialize})
+	for _, written := range []PartitionState{
+		{DeliveryCompleteCount: 7, Batches: []StateBatch{{1, 2, 4, 1}, {4, 8, 2, 1}}},
 		{StartOffset: 6, DeliveryCompleteCount: 3},
-		{StartOffset: 2, DeliveryCompleteCount: 9, Batches: []Batch{{3, 3, 0, 1}}},
+		{StartOffset: 2, DeliveryCompleteCount: 9, Batches: []StateBatch{{3, 3, 0, 1}}},
 		{StartOffset: 6, DeliveryCompleteCount: 1},
 	} {
-		s.SubmitInput(Request{k, written, Write})
+		s.SubmitInput(PartitionStateRequest{k, written, Write})
 	}
 	s.partitions = 0 // The topic is deleted.
 	s.AdvanceClock(time.Hour)
@@ -70,24 +70,24 @@ type modelState struct {
 	progress                [30]int // 10 * delivery count + delivery state, or 0.
 }
 
-func (m *modelState) batches() (batches []Batch) {
+func (m *modelState) batches() (batches []StateBatch) {
 	for offset := m.start; int(offset) < len(m.progress); offset++ {
 		if p := m.progress[offset]; p != 0 && offset > m.start && p == m.progress[offset-1] {
 			batches[len(batches)-1].Last = offset
 		} else if p != 0 {
-			batches = append(batches, Batch{offset, offset, int8(p % 10), int16(p / 10)})
+			batches = append(batches, StateBatch{offset, offset, int8(p % 10), int16(p / 10)})
 		}
 	}
 	return batches
 }
 
 // applyToModel applies a request and reports whether the shard must accept it.
-func applyToModel(model map[Key]*modelState, req Request) bool {
-	switch m := model[req.Key]; {
+func applyToModel(model map[PartitionKey]*modelState, req PartitionStateRequest) bool {
+	switch m := model[req.PartitionKey]; {
 	case req.Operation == Delete:
-		delete(model, req.Key)
+		delete(model, req.PartitionKey)
 	case req.Operation == Initialize && m == nil:
-		model[req.Key] = &modelState{stateEpoch: req.StateEpoch, start: req.StartOffset}
+		model[req.PartitionKey] = &modelState{stateEpoch: req.StateEpoch, start: req.StartOffset}
 	case m == nil, req.Operation != Read && req.StateEpoch < m.stateEpoch, req.Operation != Initialize && req.LeaderEpoch < m.leaderEpoch:
 		return false
 	case req.Operation == Initialize:
@@ -105,15 +105,15 @@ func applyToModel(model map[Key]*modelState, req Request) bool {
 	return true
 }
 
-func drawRequest(t *rapid.T) Request {
+func drawRequest(t *rapid.T) PartitionStateRequest {
 	upTo := func(most int32) int32 { return rapid.Int32Range(0, most).Draw(t, "n") }
-	req := Request{
-		Key:       Key{Group: "g", Partition: upTo(1)},
-		State:     State{StateEpoch: upTo(1), LeaderEpoch: upTo(1), StartOffset: int64(upTo(10))},
-		Operation: []Operation{Write, Initialize, Write, Write, Read, Write, Delete, Write}[upTo(7)],
+	req := PartitionStateRequest{
+		PartitionKey:   PartitionKey{Group: "g", Partition: upTo(1)},
+		PartitionState: PartitionState{StateEpoch: upTo(1), LeaderEpoch: upTo(1), StartOffset: int64(upTo(10))},
+		Operation:      []PartitionStateOperation{Write, Initialize, Write, Write, Read, Write, Delete, Write}[upTo(7)],
 	}
 	for range upTo(4) {
-		req.Batches = append(req.Batches, Batch{int64(upTo(29)), 29 - int64(upTo(29)), int8(upTo(4)), 1 + int16(upTo(2))})
+		req.Batches = append(req.Batches, StateBatch{int64(upTo(29)), 29 - int64(upTo(29)), int8(upTo(4)), 1 + int16(upTo(2))})
 	}
 	return req
 }
@@ -122,7 +122,7 @@ func drawRequest(t *rapid.T) Request {
 // part of the log that is not pruned.
 func TestStatesFollowModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, model := newTestShard(rapid.IntRange(0, 4).Draw(t, "updates per snapshot")), map[Key]*modelState{}
+		s, model := newTestShard(rapid.IntRange(0, 4).Draw(t, "updates per snapshot")), map[PartitionKey]*modelState{}
 		for range 50 {
 			switch rapid.IntRange(0, 9).Draw(t, "event") {
 			case 3, 4:
@@ -133,7 +133,7 @@ func TestStatesFollowModel(t *testing.T) {
 				s.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("too few replicas")})
 			}
 			req := drawRequest(t)
-			if reply, _ := s.SubmitAndGetReply(req); reply.Err == nil && applyToModel(model, req) != (reply.Body.(Result).ErrorCode == 0) {
+			if reply, _ := s.SubmitAndGetReply(req); reply.Err == nil && applyToModel(model, req) != (reply.Body.(PartitionStateResult).ErrorCode == 0) {
 				t.Fatalf("%#v has the wrong result %+v", req, reply.Body)
 			}
 			pruned := New(s.cfg)
@@ -158,10 +158,10 @@ func TestStatesFollowModel(t *testing.T) {
 
 func TestIdleLogShrinksToOneSnapshotPerState(t *testing.T) {
 	s := newTestShard(500)
-	k := Key{Group: strings.Repeat("g", cleanupBatchBytes/30)} // The snapshots need several batches.
+	k := PartitionKey{Group: strings.Repeat("g", cleanupBatchBytes/30)} // The snapshots need several batches.
 	for k.Partition = range s.partitions {
-		s.SubmitInput(Request{Key: k, Operation: Initialize})
-		s.SubmitInput(Request{Key: k, Operation: Write})
+		s.SubmitInput(PartitionStateRequest{PartitionKey: k, Operation: Initialize})
+		s.SubmitInput(PartitionStateRequest{PartitionKey: k, Operation: Write})
 	}
 	s.Log.FailNextAppend(&coordinator.AppendRejectedError{Err: errors.New("too few replicas")})
 	s.AdvanceClock(time.Hour)
@@ -171,8 +171,8 @@ func TestIdleLogShrinksToOneSnapshotPerState(t *testing.T) {
 }
 
 func TestMergeAtExtremeOffsets(t *testing.T) {
-	got := normalizeBatches([]Batch{{math.MaxInt64, math.MaxInt64, 2, 1}, {math.MinInt64, math.MaxInt64, 0, 1}}, Unknown)
-	if diff := cmp.Diff([]Batch{{0, math.MaxInt64 - 1, 0, 1}, {math.MaxInt64, math.MaxInt64, 2, 1}}, got); diff != "" {
+	got := sortAndMergeBatches([]StateBatch{{math.MaxInt64, math.MaxInt64, 2, 1}, {math.MinInt64, math.MaxInt64, 0, 1}}, Unknown)
+	if diff := cmp.Diff([]StateBatch{{0, math.MaxInt64 - 1, 0, 1}, {math.MaxInt64, math.MaxInt64, 2, 1}}, got); diff != "" {
 		t.Error(diff)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Key identifies a share partition: one partition as one share group consumes it.
-type Key struct {
+// PartitionKey identifies a share partition: one partition as one share group consumes it.
+type PartitionKey struct {
 	Group     string
 	TopicID   [16]byte
 	Partition int32
@@ -16,12 +16,12 @@ type Key struct {
 
 // String formats the key for FindCoordinator, as "group:topicID:partition". The hash of this string
 // selects the partition of __share_group_state.
-func (k Key) String() string {
+func (k PartitionKey) String() string {
 	return k.Group + ":" + base64.RawURLEncoding.EncodeToString(k.TopicID[:]) + ":" + strconv.Itoa(int(k.Partition))
 }
 
-// ParseKey parses the result of Key.String. The group id may contain colons.
-func ParseKey(text string) (k Key, ok bool) {
+// ParsePartitionKey parses the result of PartitionKey.String. The group id may contain colons.
+func ParsePartitionKey(text string) (k PartitionKey, ok bool) {
 	rest, number := cutAtLastColon(text)
 	group, topic := cutAtLastColon(rest)
 	id, err := base64.RawURLEncoding.DecodeString(strings.TrimSuffix(topic, "=="))
@@ -29,7 +29,7 @@ func ParseKey(text string) (k Key, ok bool) {
 		return k, false
 	}
 	partition, err := strconv.ParseInt(number, 10, 32)
-	return Key{group, [16]byte(id), int32(partition)}, err == nil
+	return PartitionKey{group, [16]byte(id), int32(partition)}, err == nil
 }
 
 func cutAtLastColon(text string) (before, after string) {
@@ -40,8 +40,8 @@ func cutAtLastColon(text string) (before, after string) {
 // Unknown is the value of a start offset or a count that no partition leader has written yet.
 const Unknown = -1
 
-// State is the stored state of a share partition.
-type State struct {
+// PartitionState is the stored state of a share partition.
+type PartitionState struct {
 	StateEpoch, LeaderEpoch int32
 	// StartOffset is the first offset that may still be delivered. If it is Unknown, the partition's
 	// leader applies share.auto.offset.reset.
@@ -50,11 +50,11 @@ type State struct {
 	DeliveryCompleteCount int32
 	// Batches is never modified in place, so the coordinator can put it into replies without copying
 	// it.
-	Batches []Batch
+	Batches []StateBatch
 }
 
-// Batch is a range of offsets with the same delivery state and count.
-type Batch struct {
+// StateBatch is a range of offsets with the same delivery state and count.
+type StateBatch struct {
 	First, Last int64
 	// DeliveryState is 0 (available), 2 (acknowledged), 3 (being copied to the dead-letter topic) or
 	// 4 (archived). The coordinator only compares these numbers.
@@ -62,17 +62,17 @@ type Batch struct {
 	DeliveryCount int16
 }
 
-// compareProgress orders two batches by how far the delivery of their records has come.
-func compareProgress(a, b Batch) int {
+// compareDeliveryProgress orders two batches by how far the delivery of their records has come.
+func compareDeliveryProgress(a, b StateBatch) int {
 	return cmp.Or(cmp.Compare(a.DeliveryCount, b.DeliveryCount), cmp.Compare(a.DeliveryState, b.DeliveryState))
 }
 
-// normalizeBatches turns any batches into a sorted list without overlaps and without offsets before start.
-func normalizeBatches(batches []Batch, start int64) []Batch {
+// sortAndMergeBatches turns any batches into a sorted list without overlaps and without offsets before start.
+func sortAndMergeBatches(batches []StateBatch, start int64) []StateBatch {
 	for i := 1; i < len(batches); i++ {
 		if before := batches[i-1]; batches[i].First <= before.Last || before.First > before.Last {
 			half := len(batches) / 2
-			return mergeBatches(normalizeBatches(batches[:half], start), normalizeBatches(batches[half:], start), start)
+			return mergeBatches(sortAndMergeBatches(batches[:half], start), sortAndMergeBatches(batches[half:], start), start)
 		}
 	}
 	return mergeBatches(batches, nil, start)
@@ -81,7 +81,7 @@ func normalizeBatches(batches []Batch, start int64) []Batch {
 // mergeBatches merges two lists of batches, dropping offsets below the start offset. Each list must
 // be sorted and free of overlaps. If an offset is in both lists, the batch whose delivery is
 // further advanced wins. Adjacent batches with the same state and count are joined.
-func mergeBatches(a, b []Batch, start int64) (merged []Batch) {
+func mergeBatches(a, b []StateBatch, start int64) (merged []StateBatch) {
 	done := max(start, 0) - 1 // The last offset that needs no more work.
 	for {
 		a, b = skipBatchesUpTo(a, done), skipBatchesUpTo(b, done)
@@ -99,11 +99,11 @@ func mergeBatches(a, b []Batch, start int64) (merged []Batch) {
 			next.Last = min(next.Last, b[0].First-1)
 		default:
 			next.Last = min(next.Last, b[0].Last)
-			if compareProgress(b[0], next) > 0 {
+			if compareDeliveryProgress(b[0], next) > 0 {
 				next.DeliveryState, next.DeliveryCount = b[0].DeliveryState, b[0].DeliveryCount
 			}
 		}
-		if n := len(merged); n > 0 && next.First == done+1 && compareProgress(merged[n-1], next) == 0 {
+		if n := len(merged); n > 0 && next.First == done+1 && compareDeliveryProgress(merged[n-1], next) == 0 {
 			merged[n-1].Last = next.Last
 		} else {
 			merged = append(merged, next)
@@ -114,7 +114,7 @@ func mergeBatches(a, b []Batch, start int64) (merged []Batch) {
 
 // skipBatchesUpTo drops batches from the front of the list while they are empty or end at or before
 // the given offset.
-func skipBatchesUpTo(batches []Batch, last int64) []Batch {
+func skipBatchesUpTo(batches []StateBatch, last int64) []StateBatch {
 	for len(batches) > 0 && (batches[0].Last <= last || batches[0].Last < batches[0].First) {
 		batches = batches[1:]
 	}

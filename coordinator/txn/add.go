@@ -12,12 +12,12 @@ import (
 // checked that they exist and that the client is authorized.
 func (s *Shard) addPartitions(t coordinator.RequestID, in AddPartitionsRequest) {
 	if in.VerifyOnly {
-		s.reply(t, s.verifyPartitions(in))
+		s.reply(t, s.verifyPartitionsInTxn(in))
 		return
 	}
 	e := s.lookupTxnState(in.TransactionalID)
 	if code := e.validateAddPartitions(in); code != 0 {
-		s.reply(t, addPartitionsResponse(in, func(string, int32) int16 { return code }))
+		s.reply(t, newAddPartitionsResponse(in, func(string, int32) int16 { return code }))
 		return
 	}
 	next := *e
@@ -32,13 +32,13 @@ func (s *Shard) addPartitions(t coordinator.RequestID, in AddPartitionsRequest) 
 		s.appendStateRecord(&next)
 		s.scheduleTimeoutScan()
 	}
-	s.reply(t, addPartitionsResponse(in, func(string, int32) int16 { return 0 }))
+	s.reply(t, newAddPartitionsResponse(in, func(string, int32) int16 { return 0 }))
 }
 
 // validateAddPartitions returns an error code unless the producer may add partitions now. It checks
 // for the states PrepareCommit and PrepareAbort before it compares producer ids. In these states, a
 // client whose producer id ran out of epochs may already use its new producer id.
-func (e *txnIDState) validateAddPartitions(in AddPartitionsRequest) int16 {
+func (e *transactionalIDState) validateAddPartitions(in AddPartitionsRequest) int16 {
 	switch {
 	case in.TransactionalID == "":
 		return kerr.InvalidRequest.Code
@@ -54,7 +54,7 @@ func (e *txnIDState) validateAddPartitions(in AddPartitionsRequest) int16 {
 	return 0
 }
 
-func (e *txnIDState) containsAllPartitions(in AddPartitionsRequest) bool {
+func (e *transactionalIDState) containsAllPartitions(in AddPartitionsRequest) bool {
 	for _, topic := range in.Topics {
 		for _, p := range topic.Partitions {
 			if !e.containsPartition(topic.Topic, p) {
@@ -65,10 +65,10 @@ func (e *txnIDState) containsAllPartitions(in AddPartitionsRequest) bool {
 	return true
 }
 
-// verifyPartitions checks which partitions are in the producer's open transaction (KIP-890). A partition
+// verifyPartitionsInTxn checks which partitions are in the producer's open transaction (KIP-890). A partition
 // leader requests this check before it appends the first batch of a transaction. Without the
 // check, the partition could get a hanging transaction that is unknown to the coordinator.
-func (s *Shard) verifyPartitions(in AddPartitionsRequest) *kmsg.AddPartitionsToTxnResponseTransaction {
+func (s *Shard) verifyPartitionsInTxn(in AddPartitionsRequest) *kmsg.AddPartitionsToTxnResponseTransaction {
 	e := s.lookupTxnState(in.TransactionalID)
 	var code int16
 	switch {
@@ -81,7 +81,7 @@ func (s *Shard) verifyPartitions(in AddPartitionsRequest) *kmsg.AddPartitionsToT
 	case e.isPreparingCommitOrAbort():
 		code = kerr.ConcurrentTransactions.Code
 	}
-	return addPartitionsResponse(in, func(topic string, partition int32) int16 {
+	return newAddPartitionsResponse(in, func(topic string, partition int32) int16 {
 		if code == 0 && !e.containsPartition(topic, partition) {
 			return kerr.TransactionAbortable.Code
 		}
@@ -89,8 +89,8 @@ func (s *Shard) verifyPartitions(in AddPartitionsRequest) *kmsg.AddPartitionsToT
 	})
 }
 
-// addPartitionsResponse returns a response with a code for each partition.
-func addPartitionsResponse(in AddPartitionsRequest, code func(topic string, partition int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
+// newAddPartitionsResponse returns a response with a code for each partition.
+func newAddPartitionsResponse(in AddPartitionsRequest, code func(topic string, partition int32) int16) *kmsg.AddPartitionsToTxnResponseTransaction {
 	resp := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	resp.TransactionalID = in.TransactionalID
 	for _, topic := range in.Topics {

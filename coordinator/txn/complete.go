@@ -16,7 +16,7 @@ func (t *transaction) newWriteMarkersRequest() WriteMarkersRequest {
 		TransactionalID: t.id,
 		ProducerID:      t.producerID,
 		Epoch:           t.epoch,
-		Commit:          t.willCommit(),
+		Commit:          t.isCommittingOrCommitted(),
 		Version:         t.clientVersion,
 		Topics:          t.topics,
 	}
@@ -35,21 +35,21 @@ func (s *Shard) onMarkersWritten(in MarkersWrittenEvent) {
 
 // completeTxn writes the record that marks a transaction as complete, and returns the new
 // state.
-func (s *Shard) completeTxn(e *txnIDState) *txnIDState {
-	done := e.completedState(s.nowMs())
+func (s *Shard) completeTxn(e *transactionalIDState) *transactionalIDState {
+	done := e.stateAfterCompletion(s.nowMs())
 	s.appendStateRecord(done)
 	s.cfg.Logger.Debug("transaction was completed", slog.String("transactional_id", e.id),
-		slog.Int64("producer_id", e.producerID), slog.Int("epoch", int(e.epoch)), slog.Bool("committed", e.willCommit()))
+		slog.Int64("producer_id", e.producerID), slog.Int("epoch", int(e.epoch)), slog.Bool("committed", e.isCommittingOrCommitted()))
 	return done
 }
 
-// completedState returns the transaction's state after all markers are written. If the producer
+// stateAfterCompletion returns the transaction's state after all markers are written. If the producer
 // epoch has reached its maximum, the new state has a new producer id. The id cannot change earlier,
 // because the markers need the old id.
-func (e *txnIDState) completedState(nowMs int64) *txnIDState {
+func (e *transactionalIDState) stateAfterCompletion(nowMs int64) *transactionalIDState {
 	done := *e
 	done.status = completeAbort
-	if e.willCommit() {
+	if e.isCommittingOrCommitted() {
 		done.status = completeCommit
 	}
 	if e.nextProducerID != noID {

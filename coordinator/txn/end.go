@@ -43,7 +43,7 @@ func (s *Shard) endTxn(q pendingRequest, req *kmsg.EndTxnRequest) {
 	case v.end:
 		done, ok := s.prepareCommitOrAbort(e, req.Commit, version)
 		if !ok {
-			s.waitForProducerIDs(q)
+			s.queueRequestForProducerID(q)
 			return
 		}
 		s.replyEndTxn(q, req, done.producerID, done.epoch, 0)
@@ -56,7 +56,7 @@ func (s *Shard) endTxn(q pendingRequest, req *kmsg.EndTxnRequest) {
 
 // decideEndTxnV1 decides how to handle EndTxn from a client that keeps its epoch across
 // transactions. It cannot tell whether a delayed EndTxn belongs to the previous transaction.
-func (e *txnIDState) decideEndTxnV1(ask endTxnRequest) endTxnDecision {
+func (e *transactionalIDState) decideEndTxnV1(ask endTxnRequest) endTxnDecision {
 	switch {
 	case ask.id != e.producerID:
 		return endTxnDecision{code: kerr.InvalidProducerIDMapping.Code}
@@ -66,7 +66,7 @@ func (e *txnIDState) decideEndTxnV1(ask endTxnRequest) endTxnDecision {
 		return endTxnDecision{code: kerr.ConcurrentTransactions.Code}
 	case e.status == ongoing:
 		return endTxnDecision{end: true}
-	case e.status != empty && e.willCommit() == ask.commit:
+	case e.status != empty && e.isCommittingOrCommitted() == ask.commit:
 		return endTxnDecision{}
 	}
 	return endTxnDecision{code: kerr.InvalidTxnState.Code}
@@ -75,7 +75,7 @@ func (e *txnIDState) decideEndTxnV1(ask endTxnRequest) endTxnDecision {
 // decideEndTxnV2 decides how to handle EndTxn from a client whose epoch increases with every
 // transaction (KIP-890). A request with the previous epoch is a retry after a lost response. A
 // client that does not know whether a transaction is open may always abort.
-func (e *txnIDState) decideEndTxnV2(ask endTxnRequest) endTxnDecision {
+func (e *transactionalIDState) decideEndTxnV2(ask endTxnRequest) endTxnDecision {
 	bumped := int(ask.epoch)+1 == int(e.epoch) && e.epoch != maxEpoch // maxEpoch comes from fencing, not from EndTxn.
 	rotated := ask.id == e.prevProducerID && ask.epoch == lastEpoch && e.epoch == 0
 	switch {
@@ -87,7 +87,7 @@ func (e *txnIDState) decideEndTxnV2(ask endTxnRequest) endTxnDecision {
 	complete := e.status == completeCommit || e.status == completeAbort
 	switch {
 	case complete && (bumped || rotated):
-		if e.willCommit() == ask.commit {
+		if e.isCommittingOrCommitted() == ask.commit {
 			return endTxnDecision{}
 		}
 		return endTxnDecision{code: kerr.InvalidTxnState.Code}
@@ -102,7 +102,7 @@ func (e *txnIDState) decideEndTxnV2(ask endTxnRequest) endTxnDecision {
 // prepareCommitOrAbort writes the PrepareCommit or PrepareAbort record of e's transaction and sends the
 // markers. It returns the state that e will have when all markers are written. ok is false if
 // a new producer id is needed and none is available.
-func (s *Shard) prepareCommitOrAbort(e *txnIDState, commit bool, version int16) (done *txnIDState, ok bool) {
+func (s *Shard) prepareCommitOrAbort(e *transactionalIDState, commit bool, version int16) (done *transactionalIDState, ok bool) {
 	next := *e
 	next.status = prepareAbort
 	if commit {
@@ -126,12 +126,12 @@ func (s *Shard) prepareCommitOrAbort(e *txnIDState, commit bool, version int16) 
 		return s.completeTxn(&next), true
 	}
 	s.eff.Sends = append(s.eff.Sends, next.newWriteMarkersRequest())
-	return next.completedState(s.nowMs()), true
+	return next.stateAfterCompletion(s.nowMs()), true
 }
 
 // abortAndFenceProducer aborts e's transaction and fences the producer by bumping the epoch to a
 // value that no client has. ok is false if a new producer id is needed and none is available.
-func (s *Shard) abortAndFenceProducer(e *txnIDState) (ok bool) {
+func (s *Shard) abortAndFenceProducer(e *transactionalIDState) (ok bool) {
 	if version := s.cfg.Version(); version >= epochBump {
 		_, ok = s.prepareCommitOrAbort(e, false, version)
 		return ok

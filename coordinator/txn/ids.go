@@ -18,9 +18,9 @@ func (s *Shard) allocateProducerID() (int64, bool) {
 	return s.nextID - 1, true
 }
 
-// waitForProducerIDs queues a request until producer ids are available. The request is then handled
+// queueRequestForProducerID queues a request until producer ids are available. The request is then handled
 // again from the start, because the state may have changed.
-func (s *Shard) waitForProducerIDs(q pendingRequest) {
+func (s *Shard) queueRequestForProducerID(q pendingRequest) {
 	s.waiting = append(s.waiting, q)
 	s.requestProducerIDs()
 }

@@ -32,7 +32,7 @@ func (s *Shard) initProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest
 	next, code, ok := s.stateAfterInitProducerID(e, id, was)
 	switch {
 	case !ok:
-		s.waitForProducerIDs(q)
+		s.queueRequestForProducerID(q)
 		return
 	case code != 0:
 		s.replyInitProducerID(q, req, noID, noEpoch, code)
@@ -49,22 +49,22 @@ func (s *Shard) initProducerID(q pendingRequest, req *kmsg.InitProducerIDRequest
 
 // stateAfterInitProducerID returns the state of a transactional id after InitProducerId, or an error code. e
 // is the current state. ok is false if a new producer id is needed and none is available.
-func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerIDAndEpoch) (next *txnIDState, code int16, ok bool) {
+func (s *Shard) stateAfterInitProducerID(e *transactionalIDState, id string, was producerIDAndEpoch) (next *transactionalIDState, code int16, ok bool) {
 	switch {
 	case e == nil:
 		// The transactional id is new or has expired, so ignore the producer id that the
 		// client sends.
 		pid, ok := s.allocateProducerID()
-		return &txnIDState{
+		return &transactionalIDState{
 			transaction: transaction{id: id, producerID: pid, prevProducerID: noID, nextProducerID: noID},
 			last:        noEpoch,
 		}, 0, ok
 	case e.isPreparingCommitOrAbort():
-		// This case must come before the acceptsProducer check. If the producer epoch overflowed when the
-		// transaction ended, the client already uses a new producer id. acceptsProducer would wrongly
+		// This case must come before the isValidProducerID check. If the producer epoch overflowed when the
+		// transaction ended, the client already uses a new producer id. isValidProducerID would wrongly
 		// reject that id until the transaction is complete.
 		return nil, kerr.ConcurrentTransactions.Code, true
-	case !e.acceptsProducer(was):
+	case !e.isValidProducerID(was):
 		return nil, kerr.ProducerFenced.Code, true
 	case e.status == ongoing:
 		if !s.abortAndFenceProducer(e) {
@@ -81,16 +81,16 @@ func (s *Shard) stateAfterInitProducerID(e *txnIDState, id string, was producerI
 	return next, code, true
 }
 
-// acceptsProducer reports whether the producer id in an InitProducerId request is valid. The
+// isValidProducerID reports whether the producer id in an InitProducerId request is valid. The
 // request may carry no id or the current id. It may also carry the previous id if that id ran out
 // of epochs, because the client may have missed the new id.
-func (e *txnIDState) acceptsProducer(was producerIDAndEpoch) bool {
+func (e *transactionalIDState) isValidProducerID(was producerIDAndEpoch) bool {
 	return was.id == noID || was.id == e.producerID || was.id == e.prevProducerID && was.epoch >= lastEpoch
 }
 
 // stateWithNewProducerID returns a copy of a transactional id's state with a new producer id and epoch
 // 0. It is used when the old producer id has run out of epochs.
-func (s *Shard) stateWithNewProducerID(e *txnIDState, was producerIDAndEpoch) (*txnIDState, bool) {
+func (s *Shard) stateWithNewProducerID(e *transactionalIDState, was producerIDAndEpoch) (*transactionalIDState, bool) {
 	pid, ok := s.allocateProducerID()
 	if !ok {
 		return nil, false
@@ -106,7 +106,7 @@ func (s *Shard) stateWithNewProducerID(e *txnIDState, was producerIDAndEpoch) (*
 
 // withNextEpoch returns a copy of the state with the producer epoch incremented. If the producer is
 // retrying an increment that already happened, the epoch stays the same.
-func (e *txnIDState) withNextEpoch(was producerIDAndEpoch) (*txnIDState, int16) {
+func (e *transactionalIDState) withNextEpoch(was producerIDAndEpoch) (*transactionalIDState, int16) {
 	next := *e
 	switch {
 	case was.id != noID && was.epoch == e.last && was.epoch != e.epoch:

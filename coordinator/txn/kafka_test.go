@@ -19,7 +19,7 @@ const kafkasLog = "../../logstore/testdata/kafka-4.2/clean/__transaction_state-0
 // (logstore/testdata/kafka-4.2/clean.__transaction_state.txt).
 func TestLoadsKafkasLog(t *testing.T) {
 	s := New(DefaultConfig())
-	coordtest.ForEachKafkaSegmentBatch(t, kafkasLog, func(b batch.Batch) {
+	coordtest.ForEachBatchInSegmentFile(t, kafkasLog, func(b batch.Batch) {
 		if _, err := coordinator.ReplayBatch(s, b); err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestLoadsKafkasLog(t *testing.T) {
 // same bytes.
 func TestWritesAsKafka(t *testing.T) {
 	seen := make(map[string]int)
-	coordtest.ForEachKafkaSegmentBatch(t, kafkasLog, func(b batch.Batch) {
+	coordtest.ForEachBatchInSegmentFile(t, kafkasLog, func(b batch.Batch) {
 		it := b.Records(1 << 20)
 		defer it.Close()
 		for it.Next() {

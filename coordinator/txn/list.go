@@ -39,9 +39,9 @@ func (s *Shard) describeTransactions(t coordinator.RequestID, req *kmsg.Describe
 	s.reply(t, resp)
 }
 
-// ListRequest asks the shard for the transactional ids that match a filter. The reply is a
+// ListTransactionsRequest asks the shard for the transactional ids that match a filter. The reply is a
 // []kmsg.ListTransactionsResponseTransactionState, sorted by id.
-type ListRequest struct {
+type ListTransactionsRequest struct {
 	Filter ListFilter
 }
 
@@ -88,14 +88,14 @@ func NewListFilter(req *kmsg.ListTransactionsRequest) (f ListFilter, unknown []s
 	}
 	if p := req.TransactionalIDPattern; p != nil && *p != "" {
 		var err error
-		if f.pattern, err = pattern.Compile(*p); err != nil {
+		if f.pattern, err = pattern.CompileFullMatchRegexp(*p); err != nil {
 			return f, nil, kerr.InvalidRegularExpression.Code
 		}
 	}
 	return f, unknown, 0
 }
 
-func (f ListFilter) matches(e *txnIDState, nowMs int64) bool {
+func (f ListFilter) matches(e *transactionalIDState, nowMs int64) bool {
 	switch {
 	case len(f.producerIDs) > 0 && !f.producerIDs[e.producerID]:
 		return false

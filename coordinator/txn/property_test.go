@@ -150,7 +150,7 @@ func (w *world) record(r coordinator.Record) {
 	}
 	if was.isPreparingCommitOrAbort() {
 		switch {
-		case is.isPreparingCommitOrAbort(), is.willCommit() != was.willCommit():
+		case is.isPreparingCommitOrAbort(), is.isCommittingOrCommitted() != was.isCommittingOrCommitted():
 			w.fail("%s became %v after %v", id, is.status, was.status)
 		case len(was.topics) > 0 && !w.acked[MarkersWrittenEvent{id, was.producerID, was.epoch}]:
 			w.fail("%s is complete before its markers are written", id)
@@ -219,7 +219,7 @@ func (w *world) init(t *rapid.T) {
 	}
 	req.TransactionalID = &id
 	req.TransactionTimeoutMillis = pick(t, "timeout", int32(60_000), 5_000, 900_000, 0, 900_001)
-	w.ask(Request{Body: req})
+	w.ask(ClientRequest{Body: req})
 }
 
 func (w *world) add(t *rapid.T) {
@@ -254,13 +254,13 @@ func (w *world) end(t *rapid.T) {
 	req.Version = pick(t, "version", int16(1), 4, 5, 5, 5)
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch = c.id, c.producerIDAndEpoch.id, c.epoch
 	req.Commit = rapid.Bool().Draw(t, "commit")
-	w.ask(Request{Body: req})
+	w.ask(ClientRequest{Body: req})
 	// The answer may come later; what it rests on is now, unless it waits for an id.
 	s := w.machine.Shard().(*Shard)
 	if slices.ContainsFunc(s.waiting, func(q pendingRequest) bool { return q.ticket == w.last }) {
 		return
 	}
-	if e := s.ids[c.id]; e == nil || e.status == empty || e.status == ongoing || e.willCommit() != req.Commit {
+	if e := s.ids[c.id]; e == nil || e.status == empty || e.status == ongoing || e.isCommittingOrCommitted() != req.Commit {
 		w.decided[w.last] = fmt.Errorf("EndTxn commit=%v, and the id is now %v", req.Commit, e)
 	}
 }
@@ -290,7 +290,7 @@ func (w *world) tools(t *rapid.T) {
 	if rapid.Bool().Draw(t, "describe") {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		req.TransactionalIDs = []string{"a", "none", ""}
-		w.ask(Request{Body: req})
+		w.ask(ClientRequest{Body: req})
 		return
 	}
 	req := kmsg.NewPtrListTransactionsRequest()
@@ -299,7 +299,7 @@ func (w *world) tools(t *rapid.T) {
 	req.TransactionalIDPattern = pick(t, "pattern", nil, new("o.*"), new(""), new("("))
 	req.DurationFilterMillis = pick(t, "duration", int64(-1), 0, 1000)
 	f, _, _ := NewListFilter(req)
-	w.ask(ListRequest{Filter: f})
+	w.ask(ListTransactionsRequest{Filter: f})
 }
 
 func (w *world) failover(*rapid.T) {
@@ -358,7 +358,7 @@ func (w *world) actions() map[string]func(*rapid.T) {
 func (w *world) release() {
 	w.do(func(m *coordtest.ShardSimulator) {
 		m.Log.ResumeCommits()
-		m.Commit()
+		m.CommitAll()
 	})
 }
 

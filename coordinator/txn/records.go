@@ -129,7 +129,7 @@ func (s *Shard) setOrDeleteTxnState(id string, t *transaction) {
 		delete(s.ids, id)
 		return
 	}
-	e := &txnIDState{transaction: *t, last: noEpoch}
+	e := &transactionalIDState{transaction: *t, last: noEpoch}
 	if staged := s.staged[id]; staged != nil { // This shard has just written the record.
 		e.last = staged.last
 	}
@@ -139,6 +139,6 @@ func (s *Shard) setOrDeleteTxnState(id string, t *transaction) {
 	}
 }
 
-// ReplayMarker implements coordinator.Shard. The records of this log are never part of a
+// ReplayTxnMarker implements coordinator.Shard. The records of this log are never part of a
 // transaction.
-func (s *Shard) ReplayMarker(int64, int16, bool) {}
+func (s *Shard) ReplayTxnMarker(int64, int16, bool) {}

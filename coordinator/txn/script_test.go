@@ -76,7 +76,7 @@ func parse(command string) (any, error) {
 		if len(a.words) > 0 {
 			req.ProducerID, req.ProducerEpoch = a.producer()
 		}
-		return Request{Body: req}, a.err
+		return ClientRequest{Body: req}, a.err
 	case "add", "verify":
 		var in AddPartitionsRequest
 		in.ClientVersion, in.VerifyOnly = a.number("tv", epochBump), word == "verify"
@@ -91,7 +91,7 @@ func parse(command string) (any, error) {
 		req.Version, req.TransactionalID = a.number("v", endEpochBump), a.next()
 		req.ProducerID, req.ProducerEpoch = a.producer()
 		req.Commit = a.next() == "commit"
-		return Request{Body: req}, a.err
+		return ClientRequest{Body: req}, a.err
 	case "written":
 		in := MarkersWrittenEvent{TransactionalID: a.next()}
 		in.ProducerID, in.Epoch = a.producer()
@@ -105,7 +105,7 @@ func parse(command string) (any, error) {
 		for len(a.words) > 0 {
 			req.TransactionalIDs = append(req.TransactionalIDs, a.next())
 		}
-		return Request{Body: req}, a.err
+		return ClientRequest{Body: req}, a.err
 	case "list":
 		return parseList(a)
 	}
@@ -135,7 +135,7 @@ func parseList(a *args) (any, error) {
 	if code != 0 || len(unknown) > 0 {
 		return nil, fmt.Errorf("code %d, states %v", code, unknown)
 	}
-	return ListRequest{Filter: f}, a.err
+	return ListTransactionsRequest{Filter: f}, a.err
 }
 
 // args are a command's words in order, and those of the form name=value.

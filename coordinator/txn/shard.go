@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// Request is a client's request to the transaction coordinator. The reply is the Kafka response to
+// ClientRequest is a client's request to the transaction coordinator. The reply is the Kafka response to
 // Body, with the same API version.
-type Request struct {
+type ClientRequest struct {
 	// Body is an InitProducerID request with a transactional id, an EndTxn request or a
 	// DescribeTransactions request. All its transactional ids must map to this partition of
 	// __transaction_state. The caller must not use Body afterwards.
@@ -82,7 +82,7 @@ type ProducerIDBlockRequest struct {
 //	if requests wait for producer ids, the shard has asked for ids
 type Shard struct {
 	cfg     Config
-	ids     map[string]*txnIDState
+	ids     map[string]*transactionalIDState
 	ongoing map[string]struct{}
 
 	// The range [nextID, endID) holds the unused producer ids. The field "waiting" holds the requests
@@ -96,7 +96,7 @@ type Shard struct {
 	// list "asked" holds the requests that are being answered.
 	now    time.Time
 	eff    coordinator.Effects
-	staged map[string]*txnIDState
+	staged map[string]*transactionalIDState
 	asked  []pendingRequest
 	before revertibleShardState
 }
@@ -124,22 +124,22 @@ func New(cfg Config) *Shard {
 	}
 	return &Shard{
 		cfg:     cfg,
-		ids:     make(map[string]*txnIDState),
+		ids:     make(map[string]*transactionalIDState),
 		ongoing: make(map[string]struct{}),
-		staged:  make(map[string]*txnIDState),
+		staged:  make(map[string]*transactionalIDState),
 	}
 }
 
 // Step implements coordinator.Shard. It handles one input: a Request, AddPartitionsRequest,
-// ListRequest, SummaryRequest, MarkersWrittenEvent or ProducerIDBlock.
+// ListTransactionsRequest, ShardStatsRequest, MarkersWrittenEvent or ProducerIDBlock.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
-	s.beginStep(m)
+	s.resetStepState(m)
 	switch in := in.(type) {
 	case MarkersWrittenEvent:
 		s.onMarkersWritten(in)
 		s.reply(t, nil)
-	case SummaryRequest:
-		s.reply(t, s.summarizeTransactions())
+	case ShardStatsRequest:
+		s.reply(t, s.computeStats())
 	case ProducerIDBlock:
 		s.onProducerIDBlock(in)
 		s.reply(t, nil)
@@ -156,9 +156,9 @@ func (s *Shard) handleRequest(q pendingRequest) {
 	switch in := q.in.(type) {
 	case AddPartitionsRequest:
 		s.addPartitions(q.ticket, in)
-	case ListRequest:
+	case ListTransactionsRequest:
 		s.listTransactions(q.ticket, in.Filter)
-	case Request:
+	case ClientRequest:
 		switch req := in.Body.(type) {
 		case *kmsg.InitProducerIDRequest:
 			s.initProducerID(q, req)
@@ -179,7 +179,7 @@ func (s *Shard) handleRequest(q pendingRequest) {
 func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.RequestID, in any, err error) coordinator.Effects {
 	asked := s.asked
 	s.flags = s.before
-	s.beginStep(m)
+	s.resetStepState(m)
 	for _, q := range asked {
 		if !slices.ContainsFunc(s.waiting, func(w pendingRequest) bool { return w.ticket == q.ticket }) {
 			s.replyWithError(q, errorCodeForFailedAppend(err))
@@ -239,7 +239,7 @@ func (k timerKey) String() string {
 
 // OnTimer implements coordinator.Shard.
 func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Effects {
-	s.beginStep(m)
+	s.resetStepState(m)
 	switch k := key.(timerKey); k.kind {
 	case scanTimer:
 		s.flags.scanning = false
@@ -257,7 +257,7 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 // OnLoaded implements coordinator.Shard. It resends all outstanding markers, because it does not
 // know which of them the previous coordinator delivered.
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
-	s.beginStep(m)
+	s.resetStepState(m)
 	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
 		if e := s.ids[id]; e.isPreparingCommitOrAbort() {
 			s.eff.Sends = append(s.eff.Sends, e.newWriteMarkersRequest())
@@ -270,7 +270,7 @@ func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	return s.eff
 }
 
-func (s *Shard) beginStep(m coordinator.ShardCallContext) {
+func (s *Shard) resetStepState(m coordinator.ShardCallContext) {
 	s.now = m.Now
 	s.eff, s.asked, s.before = coordinator.Effects{}, nil, s.flags
 	clear(s.staged)
@@ -280,7 +280,7 @@ func (s *Shard) nowMs() int64 { return s.now.UnixMilli() }
 
 // lookupTxnState returns the state of a transactional id, including staged changes that are not yet in
 // the log. It returns nil if the id does not exist.
-func (s *Shard) lookupTxnState(id string) *txnIDState {
+func (s *Shard) lookupTxnState(id string) *transactionalIDState {
 	if e, ok := s.staged[id]; ok {
 		return e
 	}
@@ -289,7 +289,7 @@ func (s *Shard) lookupTxnState(id string) *txnIDState {
 
 // appendStateRecord queues a log record with the new state of a transactional id. The state takes
 // effect once the record is in the log.
-func (s *Shard) appendStateRecord(e *txnIDState) {
+func (s *Shard) appendStateRecord(e *transactionalIDState) {
 	assertValidTransition(s.lookupTxnState(e.id), e.transaction)
 	s.staged[e.id] = e
 	s.eff.Records = append(s.eff.Records, e.toRecord(s.cfg.Version()))
@@ -301,7 +301,7 @@ func (s *Shard) reply(t coordinator.RequestID, body any) {
 }
 
 func (s *Shard) setTimer(key timerKey, d time.Duration) {
-	s.eff.Timers = append(s.eff.Timers, coordinator.Timer{Key: key, At: s.now.Add(d)})
+	s.eff.Timers = append(s.eff.Timers, coordinator.TimerRequest{Key: key, At: s.now.Add(d)})
 }
 
 func millisToDuration(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }

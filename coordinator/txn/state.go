@@ -58,9 +58,9 @@ type transaction struct {
 	clientVersion int16
 }
 
-// txnIDState is the in-memory state of a transactional id. Only the embedded transaction is stored
+// transactionalIDState is the in-memory state of a transactional id. Only the embedded transaction is stored
 // in the log.
-type txnIDState struct {
+type transactionalIDState struct {
 	transaction
 
 	// last is the previous epoch if the producer itself requested the latest epoch bump, and noEpoch
@@ -84,8 +84,8 @@ func (t *transaction) isPreparingCommitOrAbort() bool {
 	return t.status == prepareCommit || t.status == prepareAbort
 }
 
-// willCommit reports whether the coordinator has decided to commit the transaction.
-func (t *transaction) willCommit() bool {
+// isCommittingOrCommitted reports whether the coordinator has decided to commit the transaction.
+func (t *transaction) isCommittingOrCommitted() bool {
 	return t.status == prepareCommit || t.status == completeCommit
 }
 
@@ -152,7 +152,7 @@ func isValidTransition(from, to kmsg.TransactionState) bool {
 
 // assertValidTransition panics if the new state of a transactional id may not follow its current
 // state.
-func assertValidTransition(from *txnIDState, to transaction) {
+func assertValidTransition(from *transactionalIDState, to transaction) {
 	switch {
 	case from == nil && to.status != empty:
 		panic(fmt.Sprintf("BUG: transactional id %q would start as %v", to.id, to.status))

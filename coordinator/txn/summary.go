@@ -2,17 +2,17 @@ package txn
 
 import "time"
 
-// SummaryRequest asks a shard to describe its transactions for metrics. The reply is a Summary.
-type SummaryRequest struct{}
+// ShardStatsRequest asks a shard to describe its transactions for metrics. The reply is a Summary.
+type ShardStatsRequest struct{}
 
-// Summary describes the transactions of a shard.
-type Summary struct {
+// ShardStats describes the transactions of a shard.
+type ShardStats struct {
 	TransactionalIDs, Open int
 	OldestOpenAge          time.Duration // 0 if no transaction is open.
 }
 
-func (s *Shard) summarizeTransactions() Summary {
-	summary := Summary{TransactionalIDs: len(s.ids), Open: len(s.ongoing)}
+func (s *Shard) computeStats() ShardStats {
+	summary := ShardStats{TransactionalIDs: len(s.ids), Open: len(s.ongoing)}
 	for id := range s.ongoing {
 		summary.OldestOpenAge = max(summary.OldestOpenAge, s.now.Sub(time.UnixMilli(s.ids[id].startMs)))
 	}

@@ -27,8 +27,8 @@ type startupSequence struct {
 	prints string // Expected output of the tools that the script calls, or empty.
 }
 
-// commandToAwaitAndRunScript returns a command that waits for a script and runs it.
-func commandToAwaitAndRunScript(test, script, runs string) string {
+// buildScriptLauncherCommand returns a command that waits for a script and runs it.
+func buildScriptLauncherCommand(test, script, runs string) string {
 	return fmt.Sprintf("while [ ! %s %s ]; do sleep 0.1; done; %s", test, script, runs)
 }
 
@@ -99,7 +99,7 @@ var formatInConfigure = joinLines(
 	`echo 'kafka-storage format --ignore-formatted -t "4L6g3nShT-eMCtK--X86sw" -c /etc/kafka/kafka.properties' >> /etc/confluent/docker/configure`,
 )
 
-func exportAdvertisedListeners(mapped, broker string) string {
+func formatAdvertisedListenersEnv(mapped, broker string) string {
 	return "export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + mapped + ",BROKER://" + broker + "\n"
 }
 
@@ -107,12 +107,12 @@ func exportAdvertisedListeners(mapped, broker string) string {
 // for Apache's image, and a current and an older one for Confluent's image.
 func javaStartupSequences() map[string]startupSequence {
 	const script = "/tmp/testcontainers_start.sh"
-	wait := []string{"sh", "-c", commandToAwaitAndRunScript("-f", script, script)}
+	wait := []string{"sh", "-c", buildScriptLauncherCommand("-f", script, script)}
 	modern := func(run string) startupSequence {
 		return startupSequence{
 			env: kraftEnv("9092", "9093"), command: wait, port: "9092/tcp", script: script, mode: 0o777, waits: kraftReady,
 			body: func(mapped, hostname, _ string) string {
-				return "#!/bin/bash\n" + exportAdvertisedListeners(mapped, hostname+":9093") + run + "\n"
+				return "#!/bin/bash\n" + formatAdvertisedListenersEnv(mapped, hostname+":9093") + run + "\n"
 			},
 		}
 	}
@@ -121,7 +121,7 @@ func javaStartupSequences() map[string]startupSequence {
 			env: env, entrypoint: wait[:1], command: wait[1:], port: "9093/tcp", script: script, mode: 0o777, waits: waits,
 			prints: prints,
 			body: func(mapped, hostname, _ string) string {
-				return "#!/bin/bash\n" + exportAdvertisedListeners(mapped, hostname+":9092") + first +
+				return "#!/bin/bash\n" + formatAdvertisedListenersEnv(mapped, hostname+":9092") + first +
 					"echo '' > /etc/confluent/docker/ensure\n/etc/confluent/docker/run\n"
 			},
 		}
@@ -141,10 +141,10 @@ func pythonStartupSequences() map[string]startupSequence {
 	const script = "/tc-start.sh"
 	of := func(env map[string]string, waits, first, prints string) startupSequence {
 		return startupSequence{
-			env: env, command: []string{"sh", "-c", commandToAwaitAndRunScript("-f", script, "sh "+script)}, port: "9093/tcp",
+			env: env, command: []string{"sh", "-c", buildScriptLauncherCommand("-f", script, "sh "+script)}, port: "9093/tcp",
 			script: script, mode: 0o644, waits: waits, prints: prints,
 			body: func(mapped, _, _ string) string {
-				return "#!/bin/bash\n" + first + exportAdvertisedListeners(mapped, "$(hostname -i):9092") +
+				return "#!/bin/bash\n" + first + formatAdvertisedListenersEnv(mapped, "$(hostname -i):9092") +
 					". /etc/confluent/docker/bash-config\n/etc/confluent/docker/configure\n/etc/confluent/docker/launch\n"
 			},
 		}
@@ -163,7 +163,7 @@ func dotnetStartupSequences() map[string]startupSequence {
 	const script = "/testcontainers.sh"
 	of := func(run string) startupSequence {
 		return startupSequence{
-			env: kraftEnv("9092", "9093"), entrypoint: []string{"/bin/sh", "-c"}, command: []string{commandToAwaitAndRunScript("-f", script, script)},
+			env: kraftEnv("9092", "9093"), entrypoint: []string{"/bin/sh", "-c"}, command: []string{buildScriptLauncherCommand("-f", script, script)},
 			port: "9092/tcp", script: script, mode: 0o755, waits: kraftReady,
 			body: func(mapped, _, ip string) string {
 				return "#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://" + mapped + ",BROKER://" + ip + ":9093,\nexec " + run + "\n"
@@ -182,10 +182,10 @@ func rustStartupSequences() map[string]startupSequence {
 	const script = "/opt/kafka/testcontainers_start.sh"
 	return map[string]startupSequence{"rust apache/kafka": {
 		env: kraftEnv("9092", "9093"), entrypoint: []string{"bash"},
-		command: []string{"-c", commandToAwaitAndRunScript("-f", script, "chmod 755 "+script+" && "+script)},
+		command: []string{"-c", buildScriptLauncherCommand("-f", script, "chmod 755 "+script+" && "+script)},
 		port:    "9092/tcp", script: script, byUser: true, waits: started,
 		body: func(mapped, _, _ string) string {
-			return "#!/usr/bin/env bash\n" + exportAdvertisedListeners(mapped, "localhost:9093") + "/etc/kafka/docker/run \n"
+			return "#!/usr/bin/env bash\n" + formatAdvertisedListenersEnv(mapped, "localhost:9093") + "/etc/kafka/docker/run \n"
 		},
 	}}
 }
@@ -197,7 +197,7 @@ func rustStartupSequences() map[string]startupSequence {
 func strimziStartupSequences() map[string]startupSequence {
 	const script = "/testcontainers_start.sh"
 	return map[string]startupSequence{"strimzi": {
-		command: []string{"sh", "-c", commandToAwaitAndRunScript("-x", script, script)},
+		command: []string{"sh", "-c", buildScriptLauncherCommand("-x", script, script)},
 		port:    "9092/tcp", script: script, mode: 700, waits: kraftReady, prints: formatted,
 		body: func(mapped, hostname, _ string) string {
 			const file = "/opt/kafka/config/kraft/server.properties"

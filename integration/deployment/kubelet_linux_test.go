@@ -37,7 +37,7 @@ type kubelet struct {
 type pod struct {
 	name    string
 	dnsName string
-	host    testbed.Host
+	host    testbed.VirtualHost
 	process *exec.Cmd
 }
 
@@ -57,7 +57,7 @@ func newKubelet(t *testing.T, r release) *kubelet {
 // startPod starts a pod, but does not publish its address.
 func (k *kubelet) startPod(ordinal int) *pod {
 	hostsCreated++
-	p := &pod{name: fmt.Sprintf("%s-%d", k.set.Name, ordinal), host: testbed.NewHost(k.t, hostsCreated)}
+	p := &pod{name: fmt.Sprintf("%s-%d", k.set.Name, ordinal), host: testbed.NewVirtualHost(k.t, hostsCreated)}
 	p.dnsName = fmt.Sprintf("%s.%s.%s.svc.cluster.local", p.name, k.set.Spec.ServiceName, namespace)
 	line := slices.Concat(p.host.Exec, []string{"unshare", "--root=" + k.mountRoot(p)}, k.container.Command, k.container.Args)
 	var output bytes.Buffer
@@ -106,7 +106,7 @@ func (k *kubelet) buildEnvironment(p *pod, ordinal int) []string {
 
 // mountRoot prepares the file system of a pod and returns its root directory.
 func (k *kubelet) mountRoot(p *pod) string {
-	root := testbed.NewDisk(k.t, 1<<20).Dir
+	root := testbed.NewRAMDisk(k.t, 1<<20).Dir
 	mount := func(from, to string) {
 		check(os.MkdirAll(root+to, 0o755))
 		check(syscall.Mount(from, root+to, "", syscall.MS_BIND|syscall.MS_REC, ""))

@@ -40,7 +40,7 @@ func TestPods(t *testing.T) {
 		build.Env, build.Stderr = append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
 		check(build.Run())
 	}
-	if !testbed.EnterNamespaces(t, "-binary-dir", *binaryDir) {
+	if !testbed.EnsureLinuxNamespaces(t, "-binary-dir", *binaryDir) {
 		return
 	}
 	for name, r := range map[string]release{

@@ -20,7 +20,7 @@ func FindAnomalies(h *History) []Anomaly {
 	c := newAnomalyChecker(h)
 	c.checkOffsetValueConflicts()
 	c.checkOffsetGaps()
-	c.checkForbiddenReads()
+	c.checkReadCommittedIsolation()
 	c.checkLostWrites()
 	c.checkPollOrder()
 	c.checkSendOrder()
@@ -129,10 +129,10 @@ func (c *anomalyChecker) checkOffsetValueConflicts() {
 	})
 }
 
-// checkForbiddenReads finds records that a read_committed client must not receive: aborted records
+// checkReadCommittedIsolation finds records that a read_committed client must not receive: aborted records
 // (G1a), records that nobody sent (phantom), and records of the client's own open transaction
 // (precommitted-read).
-func (c *anomalyChecker) checkForbiddenReads() {
+func (c *anomalyChecker) checkReadCommittedIsolation() {
 	look := func(reader *ClientOperation, r Record) {
 		switch w := c.writer[r.Value]; {
 		case w == nil:
@@ -176,7 +176,7 @@ func (c *anomalyChecker) checkLostWrites() {
 			how := "acknowledged"
 			if op.Outcome != Committed {
 				read, ok := c.read[r.Value]
-				if !ok || op.Outcome == Aborted { // checkForbiddenReads reports reads of aborted records (G1a).
+				if !ok || op.Outcome == Aborted { // checkReadCommittedIsolation reports reads of aborted records (G1a).
 					continue
 				}
 				how, r = "read", read // The sender may not know the offset.
@@ -223,9 +223,9 @@ func (c *anomalyChecker) forEachConsecutiveRecordPair(of func(*ClientOperation) 
 	}
 }
 
-// anomalyName adds the prefix "int-" (internal) to the name if the anomaly occurred within a single
+// addPrefixIfInternalAnomaly adds the prefix "int-" (internal) to the name if the anomaly occurred within a single
 // client operation.
-func anomalyName(name string, one bool) string {
+func addPrefixIfInternalAnomaly(name string, one bool) string {
 	if one {
 		return "int-" + name
 	}
@@ -240,13 +240,13 @@ func (c *anomalyChecker) checkPollOrder() {
 			return
 		}
 		if r.Offset <= before.Offset {
-			c.addAnomaly(anomalyName("nonmonotonic-poll", one), "%s: offset %d after offset %d", r.Partition, r.Offset, before.Offset)
+			c.addAnomaly(addPrefixIfInternalAnomaly("nonmonotonic-poll", one), "%s: offset %d after offset %d", r.Partition, r.Offset, before.Offset)
 			return
 		}
 		records := c.Final[r.Partition]
 		next := sort.Search(len(records), func(n int) bool { return records[n].Offset > before.Offset })
 		if next < len(records) && records[next].Offset < r.Offset {
-			c.addAnomaly(anomalyName("poll-skip", one), "%s: offset %d after offset %d, and %s is at %d",
+			c.addAnomaly(addPrefixIfInternalAnomaly("poll-skip", one), "%s: offset %d after offset %d, and %s is at %d",
 				r.Partition, r.Offset, before.Offset, records[next].Value, records[next].Offset)
 		}
 	})
@@ -258,7 +258,7 @@ func (c *anomalyChecker) checkPollOrder() {
 func (c *anomalyChecker) checkSendOrder() {
 	c.forEachConsecutiveRecordPair(func(op *ClientOperation) []Record { return op.Sends }, func(before, r *Record, one bool) {
 		if before != nil && r.Offset <= before.Offset {
-			c.addAnomaly(anomalyName("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
+			c.addAnomaly(addPrefixIfInternalAnomaly("nonmonotonic-send", one), "%s: %s at offset %d was sent after %s at offset %d",
 				r.Partition, r.Value, r.Offset, before.Value, before.Offset)
 		}
 	})
@@ -272,7 +272,7 @@ func (c *anomalyChecker) checkExactlyOnceProcessing() {
 		for _, out := range p.Out {
 			for _, r := range c.Final[out] {
 				if w := c.writer[r.Value]; w != nil {
-					derived[inputValueForOutput(w, r.Value)]++
+					derived[findInputValueOfOutput(w, r.Value)]++
 				}
 			}
 		}
@@ -293,8 +293,8 @@ func (c *anomalyChecker) checkExactlyOnceProcessing() {
 	}
 }
 
-// inputValueForOutput returns the value of the input record from which op derived the given output value.
-func inputValueForOutput(op *ClientOperation, value string) string {
+// findInputValueOfOutput returns the value of the input record from which op derived the given output value.
+func findInputValueOfOutput(op *ClientOperation, value string) string {
 	for _, r := range op.Sends {
 		if r.Value == value {
 			return r.Of

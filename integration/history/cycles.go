@@ -26,7 +26,7 @@ func (c *anomalyChecker) checkDependencyCycles() {
 	}
 	for n, op := range c.ops {
 		for _, r := range op.Polls {
-			if w := c.writer[r.Value]; w != nil && w != op { // checkForbiddenReads reports reads of an operation's own records.
+			if w := c.writer[r.Value]; w != nil && w != op { // checkReadCommittedIsolation reports reads of an operation's own records.
 				reads.SetEdge(simple.Edge{F: simple.Node(number[w]), T: simple.Node(n)})
 			}
 		}

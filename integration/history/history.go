@@ -7,7 +7,7 @@
 // and committed offsets, and FindAnomalies examines them afterwards. Each record value is unique in a
 // run and identifies its record.
 //
-// FindQueueAnomalies does the same for the deliveries and acknowledgements of a share group.
+// FindShareGroupAnomalies does the same for the deliveries and acknowledgements of a share group.
 package history
 
 import (

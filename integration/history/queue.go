@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// QueueHistory is what the producers and the members of one share group observed. All times are
+// ShareGroupHistory is what the producers and the members of one share group observed. All times are
 // measured on one clock, from the start of the run.
-type QueueHistory struct {
+type ShareGroupHistory struct {
 	LockDuration  time.Duration // share.record.lock.duration.ms
 	DeliveryLimit int           // share.delivery.count.limit
 	Produced      []Record      // The records that the broker has acknowledged.
@@ -22,7 +22,7 @@ type ShareSession struct {
 	// ConfirmedUntil is the last time at which the session was known to be open, with an unchanged
 	// leader epoch. After this time, the member may have lost its record locks.
 	ConfirmedUntil time.Duration
-	Deliveries     []Delivery
+	Deliveries     []RecordDelivery
 }
 
 // AcknowledgementType is a member's decision about a record. Except for Ignore, the values are those of the protocol.
@@ -37,8 +37,8 @@ const (
 	Renew // The member renews the lock once, and then lets it expire.
 )
 
-// Delivery is one acquisition of one record.
-type Delivery struct {
+// RecordDelivery is one acquisition of one record.
+type RecordDelivery struct {
 	Record
 	Count                    int // The delivery count in the response.
 	FetchSent, FetchAnswered time.Duration
@@ -47,18 +47,18 @@ type Delivery struct {
 	AckSent, AckAnswered     time.Duration
 }
 
-func (d Delivery) finishesRecord() bool { return d.Ack == Accept || d.Ack == Reject }
+func (d RecordDelivery) isAcceptedOrRejected() bool { return d.Ack == Accept || d.Ack == Reject }
 
-type sessionDelivery struct {
-	Delivery
+type shareSessionDelivery struct {
+	RecordDelivery
 	session *ShareSession
 }
 
-func (d sessionDelivery) String() string {
-	return fmt.Sprintf("%s in leader epoch %d: %+v", d.session.Member, d.session.LeaderEpoch, d.Delivery)
+func (d shareSessionDelivery) String() string {
+	return fmt.Sprintf("%s in leader epoch %d: %+v", d.session.Member, d.session.LeaderEpoch, d.RecordDelivery)
 }
 
-// FindQueueAnomalies returns the anomalies of a run that ended with an empty queue:
+// FindShareGroupAnomalies returns the anomalies of a run that ended with an empty queue:
 //
 //   - never-delivered: no member received a produced record.
 //   - unfinished: deliveries stopped before an accept, a reject or the delivery limit.
@@ -67,16 +67,16 @@ func (d sessionDelivery) String() string {
 //   - double-lock: a record was delivered while it was locked.
 //   - finished-redelivered: a record was delivered after a confirmed accept or reject.
 //   - count-not-raised: the delivery count did not grow after a confirmed release.
-func FindQueueAnomalies(h *QueueHistory) (found []Anomaly) {
-	byPosition := map[recordPosition][]sessionDelivery{}
+func FindShareGroupAnomalies(h *ShareGroupHistory) (found []Anomaly) {
+	byPosition := map[recordPosition][]shareSessionDelivery{}
 	for _, session := range h.Sessions {
 		for _, delivery := range session.Deliveries {
-			d, position := sessionDelivery{delivery, session}, recordPosition{delivery.Partition, delivery.Offset}
+			d, position := shareSessionDelivery{delivery, session}, recordPosition{delivery.Partition, delivery.Offset}
 			if d.Count < 1 || d.Count > h.DeliveryLimit {
 				found = append(found, Anomaly{"count-out-of-range", d.String()})
 			}
 			for _, other := range byPosition[position] {
-				if name := h.conflictBetween(other, d); name != "" {
+				if name := h.findDeliveryConflict(other, d); name != "" {
 					found = append(found, Anomaly{name, fmt.Sprintf("%v, and %v", other, d)})
 				}
 			}
@@ -85,23 +85,23 @@ func FindQueueAnomalies(h *QueueHistory) (found []Anomaly) {
 	}
 	for _, record := range h.Produced {
 		deliveries := byPosition[recordPosition{record.Partition, record.Offset}]
-		if name := h.anomalyOfRecord(record, deliveries); name != "" {
+		if name := h.findRecordAnomaly(record, deliveries); name != "" {
 			found = append(found, Anomaly{name, fmt.Sprintf("%+v has the deliveries %v", record, deliveries)})
 		}
 	}
 	return found
 }
 
-// anomalyOfRecord checks the deliveries of one record together. It returns the name of the anomaly
+// findRecordAnomaly checks the deliveries of one record together. It returns the name of the anomaly
 // that it finds, or "" if there is none.
-func (h *QueueHistory) anomalyOfRecord(record Record, deliveries []sessionDelivery) string {
-	mayBeLast := func(d sessionDelivery) bool {
-		return d.finishesRecord() && d.AckOutcome != Aborted || d.Count >= h.DeliveryLimit
+func (h *ShareGroupHistory) findRecordAnomaly(record Record, deliveries []shareSessionDelivery) string {
+	mayBeLast := func(d shareSessionDelivery) bool {
+		return d.isAcceptedOrRejected() && d.AckOutcome != Aborted || d.Count >= h.DeliveryLimit
 	}
 	switch {
 	case len(deliveries) == 0:
 		return "never-delivered"
-	case slices.ContainsFunc(deliveries, func(d sessionDelivery) bool { return d.Value != record.Value }):
+	case slices.ContainsFunc(deliveries, func(d shareSessionDelivery) bool { return d.Value != record.Value }):
 		return "wrong-value"
 	case !slices.ContainsFunc(deliveries, mayBeLast):
 		return "unfinished"
@@ -109,8 +109,8 @@ func (h *QueueHistory) anomalyOfRecord(record Record, deliveries []sessionDelive
 	return ""
 }
 
-// conflictBetween returns the name of an anomaly in two deliveries of the same record, or "".
-func (h *QueueHistory) conflictBetween(first, second sessionDelivery) string {
+// findDeliveryConflict returns the name of an anomaly in two deliveries of the same record, or "".
+func (h *ShareGroupHistory) findDeliveryConflict(first, second shareSessionDelivery) string {
 	if second.FetchAnswered < first.FetchAnswered {
 		first, second = second, first
 	}
@@ -123,12 +123,12 @@ func (h *QueueHistory) conflictBetween(first, second sessionDelivery) string {
 	// A fetch that was already waiting can also get the record after the acknowledgement. The higher count
 	// shows the order, if the lock cannot have ended before the acknowledgement was confirmed.
 	ackedWithinLock := first.AckOutcome == Committed &&
-		first.AckAnswered < min(first.FetchSent+h.shortestLockDuration(), first.session.ConfirmedUntil)
+		first.AckAnswered < min(first.FetchSent+h.minRecordLockDuration(), first.session.ConfirmedUntil)
 	afterAck = afterAck || sameLeader && ackedWithinLock && second.Count > first.Count
 	switch {
-	case sameLeader && second.FetchAnswered < min(h.earliestLockEnd(first), h.earliestLockEnd(second)):
+	case sameLeader && second.FetchAnswered < min(h.earliestRecordUnlockTime(first), h.earliestRecordUnlockTime(second)):
 		return "double-lock"
-	case afterAck && first.finishesRecord():
+	case afterAck && first.isAcceptedOrRejected():
 		return "finished-redelivered"
 	case afterAck && first.Ack == Release && second.Count <= first.Count:
 		return "count-not-raised"
@@ -136,20 +136,20 @@ func (h *QueueHistory) conflictBetween(first, second sessionDelivery) string {
 	return ""
 }
 
-// shortestLockDuration returns how long a lock lasts at least, by the clock of the history.
-func (h *QueueHistory) shortestLockDuration() time.Duration {
+// minRecordLockDuration returns how long a lock lasts at least, by the clock of the history.
+func (h *ShareGroupHistory) minRecordLockDuration() time.Duration {
 	const timerPrecision = 10 * time.Millisecond
 	return h.LockDuration - timerPrecision
 }
 
-// earliestLockEnd returns the earliest time at which the lock on a delivered record may have ended.
-func (h *QueueHistory) earliestLockEnd(d sessionDelivery) time.Duration {
-	duration := h.shortestLockDuration()
+// earliestRecordUnlockTime returns the earliest time at which the lock on a delivered record may have ended.
+func (h *ShareGroupHistory) earliestRecordUnlockTime(d shareSessionDelivery) time.Duration {
+	duration := h.minRecordLockDuration()
 	end := d.FetchSent + duration
 	switch {
 	case d.Ack == Renew && d.AckOutcome == Committed && d.AckAnswered < end:
 		end = d.AckSent + duration
-	case d.Ack == Release || d.finishesRecord():
+	case d.Ack == Release || d.isAcceptedOrRejected():
 		end = min(end, d.AckSent)
 	}
 	return min(end, d.session.ConfirmedUntil)

@@ -10,20 +10,20 @@ import (
 // redelivery is a correct history. One member has a record from second 1 and releases it in
 // second 5. Another member gets it in second 13 and accepts it. A lock lasts ten seconds.
 type redelivery struct {
-	*QueueHistory
-	first, second *Delivery
+	*ShareGroupHistory
+	first, second *RecordDelivery
 }
 
 func newRedelivery() redelivery {
 	record := Record{Partition: "p", Offset: 7, Value: "v"}
 	session := func(start time.Duration, count int, ack AcknowledgementType) *ShareSession {
-		return &ShareSession{ConfirmedUntil: time.Hour, Deliveries: []Delivery{{
+		return &ShareSession{ConfirmedUntil: time.Hour, Deliveries: []RecordDelivery{{
 			Record: record, Count: count, FetchSent: start, FetchAnswered: start + time.Second,
 			Ack: ack, AckOutcome: Committed, AckSent: start + 5*time.Second, AckAnswered: start + 6*time.Second,
 		}}}
 	}
 	first, second := session(0, 1, Release), session(12*time.Second, 2, Accept)
-	h := &QueueHistory{LockDuration: 10 * time.Second, DeliveryLimit: 5, Produced: []Record{record}, Sessions: []*ShareSession{first, second}}
+	h := &ShareGroupHistory{LockDuration: 10 * time.Second, DeliveryLimit: 5, Produced: []Record{record}, Sessions: []*ShareSession{first, second}}
 	return redelivery{h, &first.Deliveries[0], &second.Deliveries[0]}
 }
 
@@ -73,7 +73,7 @@ func TestFindQueueAnomalies(t *testing.T) {
 		tc.plant(r)
 		for range 2 { // The order of the sessions must not matter.
 			var got []string
-			for _, anomaly := range FindQueueAnomalies(r.QueueHistory) {
+			for _, anomaly := range FindShareGroupAnomalies(r.ShareGroupHistory) {
 				got = append(got, anomaly.Name)
 			}
 			if strings.Join(got, " ") != tc.want {

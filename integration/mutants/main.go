@@ -53,7 +53,7 @@ func main() {
 // fault. The faults are shuffled and numbered from 1. The parameter "after" is the number of faults
 // to skip, and "count" is the last fault to test.
 func run(ctx context.Context, root string, folders []string, after, count int, seed uint64, limit time.Duration, command []string) error {
-	commands, err := splitCommands(command)
+	commands, err := splitArgsIntoCommands(command)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func run(ctx context.Context, root string, folders []string, after, count int, s
 	defer os.RemoveAll(dir)
 
 	p := mutationTester{root: root, dir: dir, commands: commands, limit: limit}
-	if err := p.checkUnmutatedCodePasses(ctx); err != nil {
+	if err := p.runTestsWithoutMutation(ctx); err != nil {
 		return err
 	}
 	fmt.Printf("%d of %d places, seed %d, in %s\n\n", count, len(sites), seed, strings.Join(folders, ", "))
@@ -109,8 +109,8 @@ func run(ctx context.Context, root string, folders []string, after, count int, s
 	return nil
 }
 
-// splitCommands splits the arguments into commands at each --.
-func splitCommands(args []string) (commands [][]string, err error) {
+// splitArgsIntoCommands splits the arguments into commands at each --.
+func splitArgsIntoCommands(args []string) (commands [][]string, err error) {
 	for {
 		n := slices.Index(args, "--")
 		if n < 0 {
@@ -143,9 +143,9 @@ type mutationTester struct {
 	limit     time.Duration
 }
 
-// checkUnmutatedCodePasses returns an error if the test commands fail on the unmodified code, because
+// runTestsWithoutMutation returns an error if the test commands fail on the unmodified code, because
 // their failures would then say nothing about the injected faults.
-func (p mutationTester) checkUnmutatedCodePasses(ctx context.Context) error {
+func (p mutationTester) runTestsWithoutMutation(ctx context.Context) error {
 	binary, err := p.buildWithOverlay(ctx, nil)
 	if err != nil {
 		return err

@@ -91,7 +91,7 @@ func findMutationsInFile(path string, source []byte) ([]mutationSite, error) {
 	ast.Inspect(file, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.BinaryExpr:
-			if op, ok := opposite[n.Op]; ok && !isNil(n.Y) {
+			if op, ok := opposite[n.Op]; ok && !isNilIdentifier(n.Y) {
 				add("comparison", n.OpPos, n.OpPos+token.Pos(len(n.Op.String())), op.String())
 			}
 			if one, ok := n.Y.(*ast.BasicLit); ok && one.Value == "1" && (n.Op == token.ADD || n.Op == token.SUB) {
@@ -134,7 +134,7 @@ func addStatementRemovalMutation(s ast.Stmt, add func(kind string, from, to toke
 	}
 }
 
-func isNil(e ast.Expr) bool {
+func isNilIdentifier(e ast.Expr) bool {
 	id, ok := e.(*ast.Ident)
 	return ok && id.Name == "nil"
 }

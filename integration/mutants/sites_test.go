@@ -65,7 +65,7 @@ func TestCommands(t *testing.T) {
 		"a --":        nil,
 		"-- a":        nil,
 	} {
-		got, err := splitCommands(strings.Fields(text))
+		got, err := splitArgsIntoCommands(strings.Fields(text))
 		if (err != nil) != (want == nil) {
 			t.Errorf("%q: %v", text, err)
 		}

@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// Disk is a file system in memory with a fixed size.
-type Disk struct {
+// RAMDisk is a file system in memory with a fixed size.
+type RAMDisk struct {
 	Dir string // The mount point.
 }
 
-// NewDisk mounts an empty in-memory file system. It is unmounted when the test ends.
-func NewDisk(t *testing.T, sizeBytes int64) Disk {
+// NewRAMDisk mounts an empty in-memory file system. It is unmounted when the test ends.
+func NewRAMDisk(t *testing.T, sizeBytes int64) RAMDisk {
 	t.Helper()
-	d := Disk{Dir: t.TempDir()}
+	d := RAMDisk{Dir: t.TempDir()}
 	runCommand(t, "mount", "-t", "tmpfs", "-o", fmt.Sprint("size=", sizeBytes), "disk", d.Dir)
 	t.Cleanup(func() { runCommand(t, "umount", "--lazy", d.Dir) })
 	return d
@@ -25,7 +25,7 @@ func NewDisk(t *testing.T, sizeBytes int64) Disk {
 
 // Fill uses up all free space. A file can still grow to the end of its last page, so the first
 // write that fails is usually written in part.
-func (d Disk) Fill(t *testing.T) {
+func (d RAMDisk) Fill(t *testing.T) {
 	t.Helper()
 	f, err := os.Create(d.fillerFilePath())
 	if err != nil {
@@ -40,12 +40,12 @@ func (d Disk) Fill(t *testing.T) {
 	}
 }
 
-// UndoFill gives back the space that Fill took.
-func (d Disk) UndoFill(t *testing.T) {
+// RemoveFillerFile gives back the space that Fill took.
+func (d RAMDisk) RemoveFillerFile(t *testing.T) {
 	t.Helper()
 	if err := os.Remove(d.fillerFilePath()); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (d Disk) fillerFilePath() string { return filepath.Join(d.Dir, "filler") }
+func (d RAMDisk) fillerFilePath() string { return filepath.Join(d.Dir, "filler") }

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// Host is a network namespace with one address.
-type Host struct {
+// VirtualHost is a network namespace with one address.
+type VirtualHost struct {
 	IP string
 	// Exec is the command prefix that runs a program in the host's network namespace.
 	Exec []string
@@ -15,9 +15,9 @@ type Host struct {
 
 // Router is the network namespace of the test process, which routes packets between the other
 // hosts.
-var Router = Host{IP: "10.0.0.254"}
+var Router = VirtualHost{IP: "10.0.0.254"}
 
-func startRouter(t *testing.T) {
+func setUpNetworkRouting(t *testing.T) {
 	t.Helper()
 	runCommand(t, "mount", "-t", "tmpfs", "run", "/run") // The ip command stores its namespaces in /run.
 	runCommand(t, "ip", "link", "set", "lo", "up")
@@ -27,11 +27,11 @@ func startRouter(t *testing.T) {
 	}
 }
 
-// NewHost creates host number n, from 1 to 253, and connects it to the router.
-func NewHost(t *testing.T, n int) Host {
+// NewVirtualHost creates host number n, from 1 to 253, and connects it to the router.
+func NewVirtualHost(t *testing.T, n int) VirtualHost {
 	t.Helper()
 	name := fmt.Sprint("host", n)
-	h := Host{IP: fmt.Sprint("10.0.0.", n), Exec: []string{"nsenter", "--net=/run/netns/" + name}}
+	h := VirtualHost{IP: fmt.Sprint("10.0.0.", n), Exec: []string{"nsenter", "--net=/run/netns/" + name}}
 	runCommand(t, "ip", "netns", "add", name)
 	runCommand(t, "ip", "link", "add", "name", name, "type", "veth", "peer", "name", "eth0", "netns", name)
 	runCommand(t, "ip", "address", "add", Router.IP, "peer", h.IP, "dev", name)
@@ -44,7 +44,7 @@ func NewHost(t *testing.T, n int) Host {
 }
 
 // RemoveAddress takes the host's address away. The host does not answer packets to it any more.
-func (h Host) RemoveAddress(t *testing.T) {
+func (h VirtualHost) RemoveAddress(t *testing.T) {
 	t.Helper()
 	runCommand(t, append(h.Exec, "ip", "address", "flush", "dev", "eth0")...)
 }
@@ -52,7 +52,7 @@ func (h Host) RemoveAddress(t *testing.T) {
 // DropPackets drops the packets from one host to another until StopDroppingPackets is called. If
 // ports are given, it drops only packets to these ports. The sender gets no error, and TCP delivers
 // the data late if the connection survives. The sender must not be Router.
-func DropPackets(t *testing.T, from, to Host, ports ...int) {
+func DropPackets(t *testing.T, from, to VirtualHost, ports ...int) {
 	t.Helper()
 	rule := fmt.Sprintf("add rule ip testbed cuts ip saddr %s ip daddr %s", from.IP, to.IP)
 	if len(ports) == 0 {

@@ -1,7 +1,7 @@
 // Package testbed gives each process of a test its own network address and its own disk, so
 // that the test can drop packets and fill disks.
 //
-// The test runs again in new Linux namespaces (see EnterNamespaces), which have no route to the outside and
+// The test runs again in new Linux namespaces (see EnsureLinuxNamespaces), which have no route to the outside and
 // end with the test. Each host is a network namespace, and the test's own namespace is the router
 // between the hosts. The package needs unprivileged user namespaces or root, and the programs
 // unshare, nsenter, mount, ip and nft.
@@ -18,13 +18,13 @@ import (
 // new Linux namespaces.
 const insideVariable = "MOLDAU_INSIDE_TESTBED"
 
-// EnterNamespaces reports whether the test already runs in its own Linux namespaces. If not, EnterNamespaces
+// EnsureLinuxNamespaces reports whether the test already runs in its own Linux namespaces. If not, EnsureLinuxNamespaces
 // reruns the test in a child process in new namespaces, with the given extra flags, and
 // reports the child's result through t. The caller must then return.
-func EnterNamespaces(t *testing.T, flags ...string) bool {
+func EnsureLinuxNamespaces(t *testing.T, flags ...string) bool {
 	t.Helper()
 	if os.Getenv(insideVariable) != "" {
-		startRouter(t)
+		setUpNetworkRouting(t)
 		return true
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", slices.Concat(

@@ -96,10 +96,10 @@ func round(t *testing.T, log []batch.Batch, now time.Time, hw int64, aborted []p
 	txns.AddAbortedTxns(aborted)
 	for _, b := range log {
 		if b.IsControl() {
-			if _, _, err := txns.OnControlBatch(b); err != nil {
+			if _, _, err := txns.TrackControlBatch(b); err != nil {
 				t.Fatal(err)
 			}
-		} else if !txns.OnDataBatch(b) {
+		} else if !txns.TrackDataBatch(b) {
 			if ok, err := keys.AddBatch(b); !ok || err != nil {
 				t.Fatal(ok, err)
 			}
@@ -156,7 +156,7 @@ func TestFilter(t *testing.T) {
 			want: []string{"[1-1 1:a=1]", "[2-2]"},
 		},
 		"and goes when there are more": {
-			log:  []batch.Batch{at(0, 0, a), batch.NewEmpty(batch.DefaultHeaderFields(1, 1), 0, 0), at(2, 0, b)},
+			log:  []batch.Batch{at(0, 0, a), batch.NewEmptyBatch(batch.DefaultHeaderFields(1, 1), 0, 0), at(2, 0, b)},
 			hw:   3,
 			want: []string{"[0-0 0:a=1]", "[2-2 2:b=2]"},
 		},
@@ -207,7 +207,7 @@ func TestFilter(t *testing.T) {
 		"a key that looks like a marker's is only a key": {
 			log: []batch.Batch{
 				txn(0, 5, 0, a), marker(1, 5, false),
-				at(2, 0, rec{string(batch.ControlKey(batch.ControlAbort)), "x"}, rec{string(batch.ControlKey(batch.ControlCommit)), "y"}),
+				at(2, 0, rec{string(batch.EncodeControlKey(batch.ControlAbort)), "x"}, rec{string(batch.EncodeControlKey(batch.ControlCommit)), "y"}),
 			},
 			aborted: []producer.AbortedTxn{{ProducerID: 5, First: 0, Last: 1, LastStable: 2}},
 			want:    []string{"[1-1 marker]", "[2-3 2:\x00\x00\x00\x00=x 3:\x00\x00\x00\x01=y]"},
@@ -326,8 +326,8 @@ func TestMap(t *testing.T) {
 			t.Fatal(next, ok, err)
 		}
 	}
-	if m.Len() != 2000 || m.LogEndOffset() != 5000 || m.IsFull() {
-		t.Errorf("%d keys below %d, full %v", m.Len(), m.LogEndOffset(), m.IsFull())
+	if m.Len() != 2000 || m.NextOffsetToScan() != 5000 || m.IsFull() {
+		t.Errorf("%d keys below %d, full %v", m.Len(), m.NextOffsetToScan(), m.IsFull())
 	}
 	for i := range int64(2000) {
 		want := 4000 + i
@@ -346,8 +346,8 @@ func TestMap(t *testing.T) {
 // lastOf is the offset that m has for a key.
 func lastOf(m *OffsetMap, key string) int64 {
 	s := at(0, 0, rec{key, "x"}).NewRecordScanner()
-	m.scanNextKey(s)
-	return m.lastOffsetOf(m.currentKeyHash())
+	m.hashNextRecordKey(s)
+	return m.latestOffsetOfKey(m.currentKeyHash())
 }
 
 // TestMapFull fills a map in the middle of a batch. The round ends at the first record
@@ -363,13 +363,13 @@ func TestMapFull(t *testing.T) {
 	if ok, err := m.AddBatch(at(95, 0, many(0, 8)...)); !ok || err != nil || m.Len() != 3 {
 		t.Fatal(ok, err, m.Len()) // Those below 100 do not count.
 	}
-	if ok, err := m.AddBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.LogEndOffset() != 108 || !m.IsFull() || m.Len() != 5 {
-		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.LogEndOffset())
+	if ok, err := m.AddBatch(at(103, 0, many(5, 6)...)); ok || err != nil || m.NextOffsetToScan() != 108 || !m.IsFull() || m.Len() != 5 {
+		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.NextOffsetToScan())
 	}
 	// However small the map is, a round gets further than the one before.
 	m = NewOffsetMap(0, 1, 0.1, [16]byte{1}, heap)
-	if ok, err := m.AddBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.LogEndOffset() != 1 || m.Len() != 1 {
-		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.LogEndOffset())
+	if ok, err := m.AddBatch(at(0, codec.Zstd, many(0, 5000)...)); ok || err != nil || m.NextOffsetToScan() != 1 || m.Len() != 1 {
+		t.Fatalf("%v, %v: %d keys below %d", ok, err, m.Len(), m.NextOffsetToScan())
 	}
 }
 

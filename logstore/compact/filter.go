@@ -73,12 +73,12 @@ func (f *RecordFilter) filterBatch(b batch.Batch) (BatchResult, error) {
 	var entry *producer.AbortedTxn
 	if b.IsControl() {
 		var err error
-		if needless, entry, err = f.txns.OnControlBatch(b); err != nil {
+		if needless, entry, err = f.txns.TrackControlBatch(b); err != nil {
 			return BatchResult{}, err
 		}
 		discard = needless && b.HasDeleteHorizon() && b.BaseTimestamp() <= f.nowMs
 	} else {
-		discard = f.txns.OnDataBatch(b)
+		discard = f.txns.TrackDataBatch(b)
 	}
 	kept, tombstones := int32(0), false
 	if !discard {
@@ -94,7 +94,7 @@ func (f *RecordFilter) filterBatch(b batch.Batch) (BatchResult, error) {
 	case kept == 0 && b.RecordCount() == 0 && !b.HasDeleteHorizon():
 		return BatchResult{Batch: b, Aborted: entry}, nil // An earlier compaction emptied this batch.
 	case kept == 0:
-		empty := batch.NewEmpty(preservedHeaderFields(b), b.LastOffsetDelta(), b.MaxTimestamp())
+		empty := batch.NewEmptyBatch(headerFieldsForEmptyBatch(b), b.LastOffsetDelta(), b.MaxTimestamp())
 		return BatchResult{Batch: empty, Changed: true, Aborted: entry}, nil
 	case kept == b.RecordCount() && !newHorizon:
 		return BatchResult{Batch: b, Aborted: entry}, nil
@@ -114,13 +114,13 @@ func (f *RecordFilter) mustKeepEmptyBatch(b batch.Batch) bool {
 	// Keep the batch that ends at the high watermark. Consumers and followers fetch from the
 	// end of the last batch that they received, so without this batch they would never reach
 	// the high watermark.
-	return b.NextOffset() == f.hw || f.neededForProducerSequence(b)
+	return b.NextOffset() == f.hw || f.isLastBatchOfProducer(b)
 }
 
-// neededForProducerSequence reports whether this batch is needed to restore a producer's sequence
+// isLastBatchOfProducer reports whether this batch is needed to restore a producer's sequence
 // number or epoch. That is the producer's last data batch or, if it has none, a control batch of
 // its current epoch.
-func (f *RecordFilter) neededForProducerSequence(b batch.Batch) bool {
+func (f *RecordFilter) isLastBatchOfProducer(b batch.Batch) bool {
 	e, ok := f.producers[b.ProducerID()]
 	switch {
 	case !ok || b.ProducerID() < 0:
@@ -138,8 +138,8 @@ func (f *RecordFilter) chooseRecordsToKeep(b batch.Batch) (kept int32, tombstone
 	f.keep = f.keep[:0]
 	s := b.NewRecordScanner()
 	defer s.Close()
-	for f.keys.scanNextKey(s) {
-		stays := b.IsControl() || f.keepsRecord(b, s)
+	for f.keys.hashNextRecordKey(s) {
+		stays := b.IsControl() || f.shouldKeepRecord(b, s)
 		f.keep = append(f.keep, stays)
 		if stays {
 			kept++
@@ -149,23 +149,23 @@ func (f *RecordFilter) chooseRecordsToKeep(b batch.Batch) (kept int32, tombstone
 	return kept, tombstones, s.Err()
 }
 
-// keepsRecord reports whether compaction keeps the scanner's current record, which belongs to
+// shouldKeepRecord reports whether compaction keeps the scanner's current record, which belongs to
 // batch b.
-func (f *RecordFilter) keepsRecord(b batch.Batch, s *batch.RecordScanner) bool {
+func (f *RecordFilter) shouldKeepRecord(b batch.Batch, s *batch.RecordScanner) bool {
 	switch {
-	case s.Offset() >= f.keys.LogEndOffset():
+	case s.Offset() >= f.keys.NextOffsetToScan():
 		return true // The key map does not cover this offset.
 	case !s.HasKey():
 		return false
-	case s.Offset() < f.keys.lastOffsetOf(f.keys.currentKeyHash()):
+	case s.Offset() < f.keys.latestOffsetOfKey(f.keys.currentKeyHash()):
 		return false
 	}
 	return s.HasValue() || !b.HasDeleteHorizon() || f.nowMs < b.BaseTimestamp()
 }
 
-// preservedHeaderFields returns the header fields of b that are preserved when compaction removes all its
+// headerFieldsForEmptyBatch returns the header fields of b that are preserved when compaction removes all its
 // records.
-func preservedHeaderFields(b batch.Batch) batch.HeaderFields {
+func headerFieldsForEmptyBatch(b batch.Batch) batch.HeaderFields {
 	return batch.HeaderFields{
 		BaseOffset: b.BaseOffset(), LeaderEpoch: b.LeaderEpoch(), LogAppendTime: b.UsesLogAppendTime(),
 		ProducerID: b.ProducerID(), ProducerEpoch: b.ProducerEpoch(), BaseSequence: b.BaseSequence(),

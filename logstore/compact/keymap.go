@@ -71,8 +71,8 @@ func (m *OffsetMap) Close() {
 	m.table, m.free = nil, func() {}
 }
 
-// LogEndOffset returns the offset of the first record that has not been scanned into the map yet.
-func (m *OffsetMap) LogEndOffset() int64 { return m.end }
+// NextOffsetToScan returns the offset of the first record that has not been scanned into the map yet.
+func (m *OffsetMap) NextOffsetToScan() int64 { return m.end }
 
 // Len returns the number of keys.
 func (m *OffsetMap) Len() int { return m.used }
@@ -95,7 +95,7 @@ func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
 	s := b.NewRecordScanner()
 	defer s.Close()
 	start := m.end
-	for m.scanNextKey(s) {
+	for m.hashNextRecordKey(s) {
 		if !s.HasKey() || s.Offset() < start {
 			continue
 		}
@@ -112,37 +112,37 @@ func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
 	return true, nil
 }
 
-// scanNextKey reads the next record of s and hashes its key.
-func (m *OffsetMap) scanNextKey(s *batch.RecordScanner) bool {
+// hashNextRecordKey reads the next record of s and hashes its key.
+func (m *OffsetMap) hashNextRecordKey(s *batch.RecordScanner) bool {
 	m.digest.Reset()
 	m.digest.Write(m.secret[:])
 	return s.Next(m.digest)
 }
 
-// currentKeyHash returns the hash of the key that scanNextKey read last.
+// currentKeyHash returns the hash of the key that hashNextRecordKey read last.
 func (m *OffsetMap) currentKeyHash() keyHash {
 	m.scratch = m.digest.Sum(m.scratch[:0])
 	return keyHash{binary.BigEndian.Uint64(m.scratch), binary.BigEndian.Uint64(m.scratch[8:])}
 }
 
-// lastOffsetOf returns the offset of the last record of a key, or -1.
-func (m *OffsetMap) lastOffsetOf(h keyHash) int64 {
-	return slotNextOffset(m.table[findSlot(m.table, h):]) - 1
+// latestOffsetOfKey returns the offset of the last record of a key, or -1.
+func (m *OffsetMap) latestOffsetOfKey(h keyHash) int64 {
+	return readSlotNextOffset(m.table[findSlotForHash(m.table, h):]) - 1
 }
 
 func (m *OffsetMap) put(h keyHash, offset int64) bool {
-	at := findSlot(m.table, h)
-	if slotNextOffset(m.table[at:]) == 0 {
+	at := findSlotForHash(m.table, h)
+	if readSlotNextOffset(m.table[at:]) == 0 {
 		// Always accept the first key, so that every compaction round makes progress.
 		if m.used > 0 && float64(m.used+1) > m.load*float64(len(m.table)/slotBytes) {
 			if !m.grow() {
 				return false
 			}
-			at = findSlot(m.table, h)
+			at = findSlotForHash(m.table, h)
 		}
 		m.used++
 	}
-	setSlot(m.table[at:], h, max(slotNextOffset(m.table[at:]), offset+1))
+	writeSlot(m.table[at:], h, max(readSlotNextOffset(m.table[at:]), offset+1))
 	return true
 }
 
@@ -154,9 +154,9 @@ func (m *OffsetMap) grow() bool {
 	m.halved--
 	larger, free := m.memory(m.slotCount() * slotBytes)
 	for at := 0; at < len(m.table); at += slotBytes {
-		if n := slotNextOffset(m.table[at:]); n != 0 {
-			h := slotHash(m.table[at:])
-			setSlot(larger[findSlot(larger, h):], h, n)
+		if n := readSlotNextOffset(m.table[at:]); n != 0 {
+			h := readSlotKeyHash(m.table[at:])
+			writeSlot(larger[findSlotForHash(larger, h):], h, n)
 		}
 	}
 	m.free()
@@ -164,21 +164,21 @@ func (m *OffsetMap) grow() bool {
 	return true
 }
 
-func slotHash(slot []byte) keyHash {
+func readSlotKeyHash(slot []byte) keyHash {
 	return keyHash{binary.LittleEndian.Uint64(slot), binary.LittleEndian.Uint64(slot[8:])}
 }
 
-func slotNextOffset(slot []byte) int64 { return int64(binary.LittleEndian.Uint64(slot[16:])) }
+func readSlotNextOffset(slot []byte) int64 { return int64(binary.LittleEndian.Uint64(slot[16:])) }
 
-func setSlot(slot []byte, h keyHash, next int64) {
+func writeSlot(slot []byte, h keyHash, next int64) {
 	binary.LittleEndian.PutUint64(slot, h[0])
 	binary.LittleEndian.PutUint64(slot[8:], h[1])
 	binary.LittleEndian.PutUint64(slot[16:], uint64(next))
 }
 
-// findSlot returns the position of a hash in a table, or of a free slot for it. There must be a
+// findSlotForHash returns the position of a hash in a table, or of a free slot for it. There must be a
 // free slot.
-func findSlot(table []byte, h keyHash) int {
+func findSlotForHash(table []byte, h keyHash) int {
 	// The high 64 bits of the product are a uniformly distributed slot index, for any table
 	// size.
 	n, _ := bits.Mul64(h[0], uint64(len(table)/slotBytes))
@@ -186,7 +186,7 @@ func findSlot(table []byte, h keyHash) int {
 		if at == len(table) {
 			at = 0
 		}
-		if slot := table[at : at+slotBytes]; slotNextOffset(slot) == 0 || slotHash(slot) == h {
+		if slot := table[at : at+slotBytes]; readSlotNextOffset(slot) == 0 || readSlotKeyHash(slot) == h {
 			return at
 		}
 	}

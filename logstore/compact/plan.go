@@ -84,7 +84,7 @@ func NewPlan(segs []SegmentInfo, r Settings, now time.Time, checkpoint, start, e
 // SegmentSizeLimits are the maximum sizes of a compacted segment.
 type SegmentSizeLimits struct {
 	SizeBytes  int64 // Kafka's segment.bytes.
-	IndexBytes int64 // Size of each index. Kafka's segment.index.bytes.
+	IndexBytes int64 // Size of each index. Kafka's segment.indexFile.bytes.
 }
 
 // GroupSegmentsBySize splits segs into runs of consecutive segments that compaction merges, and returns the

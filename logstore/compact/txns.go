@@ -48,8 +48,8 @@ func (t *TxnTracker) trackAbortedTxnsUpTo(offset int64) {
 	}
 }
 
-// OnDataBatch reports whether a batch belongs to an aborted transaction.
-func (t *TxnTracker) OnDataBatch(b batch.Batch) (aborted bool) {
+// TrackDataBatch reports whether a batch belongs to an aborted transaction.
+func (t *TxnTracker) TrackDataBatch(b batch.Batch) (aborted bool) {
 	t.trackAbortedTxnsUpTo(b.LastOffset())
 	if !b.IsTransactional() {
 		return false
@@ -65,10 +65,10 @@ func (t *TxnTracker) OnDataBatch(b batch.Batch) (aborted bool) {
 	return false
 }
 
-// OnControlBatch handles a transaction marker or another control batch. The first result is true if
+// TrackControlBatch handles a transaction marker or another control batch. The first result is true if
 // compaction has left no records of the marker's transaction. The second result, if not nil, is an
 // aborted transaction that must be added to the transaction index.
-func (t *TxnTracker) OnControlBatch(b batch.Batch) (needless bool, entry *producer.AbortedTxn, err error) {
+func (t *TxnTracker) TrackControlBatch(b batch.Batch) (needless bool, entry *producer.AbortedTxn, err error) {
 	t.trackAbortedTxnsUpTo(b.LastOffset())
 	kind, ok, err := controlBatchType(b)
 	switch {

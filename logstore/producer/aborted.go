@@ -28,8 +28,8 @@ func (e *CorruptTxnIndexError) Error() string {
 	return fmt.Sprintf("damaged transaction index: entry %d: %s", e.Entry, e.Reason)
 }
 
-// ToIndexEntry returns the index entry of an aborted transaction.
-func (t CompletedTxn) ToIndexEntry() AbortedTxn {
+// ToAbortedTxn returns the index entry of an aborted transaction.
+func (t CompletedTxn) ToAbortedTxn() AbortedTxn {
 	return AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: t.Last, LastStable: t.LastStable}
 }
 

@@ -61,28 +61,28 @@ func (e *StaleEpochError) Error() string {
 	return fmt.Sprintf("producer %d has epoch %d, older than the last seen %d", e.ProducerID, e.Epoch, e.Current)
 }
 
-// SequenceError means that a batch does not have the producer's next sequence number, because
+// OutOfOrderSequenceError means that a batch does not have the producer's next sequence number, because
 // an earlier batch was lost or this batch is a stale retry. It maps to
 // OUT_OF_ORDER_SEQUENCE_NUMBER.
-type SequenceError struct {
+type OutOfOrderSequenceError struct {
 	ProducerID int64
 	Epoch      int16
 	First      int32 // First sequence of the batch.
 	Want       int32 // Expected sequence.
 }
 
-func (e *SequenceError) Error() string {
+func (e *OutOfOrderSequenceError) Error() string {
 	return fmt.Sprintf("producer %d of epoch %d sent sequence %d, expected %d", e.ProducerID, e.Epoch, e.First, e.Want)
 }
 
-// TxnStateError means that a producer with an open transaction sent a batch that is not part of it.
+// InvalidTxnStateError means that a producer with an open transaction sent a batch that is not part of it.
 // It maps to INVALID_TXN_STATE.
-type TxnStateError struct {
+type InvalidTxnStateError struct {
 	ProducerID int64
 	TxnFirst   int64 // First offset of the open transaction.
 }
 
-func (e *TxnStateError) Error() string {
+func (e *InvalidTxnStateError) Error() string {
 	return fmt.Sprintf("producer %d sent a batch outside its transaction, which is open since offset %d", e.ProducerID, e.TxnFirst)
 }
 
@@ -98,16 +98,16 @@ func (e *CoordinatorFencedError) Error() string {
 }
 
 // CheckBatch decides whether a data batch may be appended, or is a duplicate. It ignores the
-// batch's offsets. Batches without a producer id are always accepted. Use CheckMarker for
+// batch's offsets. Batches without a producer id are always accepted. Use CheckTxnMarker for
 // transaction markers. g is the verification guard returned by StartTxnVerification. Errors are
-// *StaleEpochError, *SequenceError, *TxnStateError and *UnverifiedTxnError.
-func (s *State) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationGuard) (BatchCheckResult, error) {
+// *StaleEpochError, *OutOfOrderSequenceError, *InvalidTxnStateError and *UnverifiedTxnError.
+func (s *StateManager) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationGuard) (BatchCheckResult, error) {
 	if h.ProducerID() < 0 || h.IsControl() || o == Replica {
 		return BatchCheckResult{}, nil
 	}
 	e, ok := s.producers[h.ProducerID()]
 	if ok && o == Client {
-		if a, ok := e.findDuplicate(h); ok {
+		if a, ok := e.findDuplicateBatch(h); ok {
 			return BatchCheckResult{Duplicate: true, Base: a.firstOffset(), Last: a.lastOffset, TimestampMs: a.timestampMs}, nil
 		}
 	}
@@ -118,7 +118,7 @@ func (s *State) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationGuard) (
 		return BatchCheckResult{}, &StaleEpochError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), Current: e.epoch}
 	}
 	if o == Client {
-		if err := s.checkFirstSequence(h); err != nil {
+		if err := s.checkUnverifiedTxnSequence(h); err != nil {
 			return BatchCheckResult{}, err
 		}
 	}
@@ -130,27 +130,27 @@ func (s *State) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationGuard) (
 	return BatchCheckResult{}, e.checkDataBatch(h, o)
 }
 
-// findDuplicate returns the earlier batch that has exactly the same sequences, if there is one.
-func (e *producerEntry) findDuplicate(h batch.Batch) (appendedBatch, bool) {
+// findDuplicateBatch returns the earlier batch that has exactly the same sequences, if there is one.
+func (e *producerEntry) findDuplicateBatch(h batch.Batch) (batchMetadata, bool) {
 	if h.ProducerEpoch() != e.epoch || h.BaseSequence() < 0 {
-		return appendedBatch{}, false
+		return batchMetadata{}, false
 	}
 	for _, a := range e.window[:e.n] {
 		if a.lastSeq >= 0 && a.firstSeq() == h.BaseSequence() && a.lastSeq == h.LastSequence() {
 			return a, true
 		}
 	}
-	return appendedBatch{}, false
+	return batchMetadata{}, false
 }
 
 func (e *producerEntry) checkDataBatch(h batch.Batch, o AppendOrigin) error {
 	if o == Client {
 		if want, any := e.nextSeq(h.ProducerEpoch()); !any && h.BaseSequence() != want {
-			return &SequenceError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), First: h.BaseSequence(), Want: want}
+			return &OutOfOrderSequenceError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), First: h.BaseSequence(), Want: want}
 		}
 	}
 	if e.txnFirst >= 0 && !h.IsTransactional() {
-		return &TxnStateError{ProducerID: h.ProducerID(), TxnFirst: e.txnFirst}
+		return &InvalidTxnStateError{ProducerID: h.ProducerID(), TxnFirst: e.txnFirst}
 	}
 	return nil
 }
@@ -169,14 +169,14 @@ func (e *producerEntry) nextSeq(epoch int16) (want int32, any bool) {
 	return batch.IncrementSequence(last.lastSeq, 1), false
 }
 
-// CheckMarker returns a *StaleEpochError or a *CoordinatorFencedError if a transaction marker must
+// CheckTxnMarker returns a *StaleEpochError or a *CoordinatorFencedError if a transaction marker must
 // not be appended. Markers replicated from the leader are always accepted.
 //
 // txnVersion is the transaction version in the WriteTxnMarkers request. From version 2 on
 // (KIP-890), the coordinator bumps the producer epoch for every marker. So a marker with an
 // unchanged epoch is stale if a transaction is open. If no transaction is open, such a marker is a
 // retry and is accepted.
-func (s *State) CheckMarker(h batch.Batch, m TxnMarker, o AppendOrigin, txnVersion int16) error {
+func (s *StateManager) CheckTxnMarker(h batch.Batch, m TxnMarker, o AppendOrigin, txnVersion int16) error {
 	e, ok := s.producers[h.ProducerID()]
 	if !ok || o == Replica {
 		return nil

@@ -49,7 +49,7 @@ type pendingTxnVerification struct {
 // caller asks the coordinator whether this partition is in the transaction. If so, the caller
 // passes the token when it appends the batch. The result is NoGuard if the transaction is already
 // open here. The only possible error is *StaleEpochError.
-func (s *State) StartTxnVerification(v TxnVerificationRequest, nowMs int64) (VerificationGuard, error) {
+func (s *StateManager) StartTxnVerification(v TxnVerificationRequest, nowMs int64) (VerificationGuard, error) {
 	if e, ok := s.producers[v.ProducerID]; ok {
 		switch {
 		case v.Epoch < e.epoch:
@@ -74,22 +74,22 @@ func (s *State) StartTxnVerification(v TxnVerificationRequest, nowMs int64) (Ver
 	return p.guard, nil
 }
 
-func (s *State) nextVerificationGuard() VerificationGuard {
+func (s *StateManager) nextVerificationGuard() VerificationGuard {
 	s.lastGuard++
 	return s.lastGuard
 }
 
-// InheritVerificationGuardCounter copies the counter that generates transaction verification tokens
+// CopyVerificationGuardCounter copies the counter that generates transaction verification tokens
 // (VerificationGuard) from the old State. This keeps the tokens unique when a log replaces its
 // producer state.
-func (s *State) InheritVerificationGuardCounter(old *State) {
+func (s *StateManager) CopyVerificationGuardCounter(old *StateManager) {
 	s.lastGuard = max(s.lastGuard, old.lastGuard)
 }
 
 // clearTxnVerification forgets that the producer's transaction was verified (KIP-890), because the
 // marker ends that transaction. It keeps a verification for the producer's next transaction, which
 // may begin before this marker arrives.
-func (s *State) clearTxnVerification(marker batch.Batch) {
+func (s *StateManager) clearTxnVerification(marker batch.Batch) {
 	id := marker.ProducerID()
 	if v := s.verifying[id]; v != nil && !(v.epochBump && v.epoch == marker.ProducerEpoch()) {
 		delete(s.verifying, id)
@@ -97,13 +97,13 @@ func (s *State) clearTxnVerification(marker batch.Batch) {
 }
 
 // hasOpenTxn reports whether the producer has an open transaction in this epoch.
-func (s *State) hasOpenTxn(producerID int64, epoch int16) bool {
+func (s *StateManager) hasOpenTxn(producerID int64, epoch int16) bool {
 	e, ok := s.producers[producerID]
 	return ok && e.txnFirst >= 0 && e.epoch == epoch
 }
 
 // checkVerificationGuard checks whether a transactional batch may continue or begin a transaction.
-func (s *State) checkVerificationGuard(h batch.Batch, g VerificationGuard) error {
+func (s *StateManager) checkVerificationGuard(h batch.Batch, g VerificationGuard) error {
 	if !h.IsTransactional() || g == Trusted || s.hasOpenTxn(h.ProducerID(), h.ProducerEpoch()) {
 		return nil
 	}
@@ -116,14 +116,14 @@ func (s *State) checkVerificationGuard(h batch.Batch, g VerificationGuard) error
 	return nil
 }
 
-// checkFirstSequence checks the base sequence of a batch if the producer's transaction is still being
+// checkUnverifiedTxnSequence checks the base sequence of a batch if the producer's transaction is still being
 // verified with the coordinator.
-func (s *State) checkFirstSequence(h batch.Batch) error {
+func (s *StateManager) checkUnverifiedTxnSequence(h batch.Batch) error {
 	p := s.verifying[h.ProducerID()]
 	if p == nil {
 		return nil
 	}
-	wrong := &SequenceError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), First: h.BaseSequence()}
+	wrong := &OutOfOrderSequenceError{ProducerID: h.ProducerID(), Epoch: h.ProducerEpoch(), First: h.BaseSequence()}
 	_, known := s.producers[h.ProducerID()]
 	switch {
 	case p.epochBump && !known && h.BaseSequence() != 0:

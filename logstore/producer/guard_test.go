@@ -9,7 +9,7 @@ import (
 func isA[E error](err error) bool { _, ok := errors.AsType[E](err); return ok }
 
 // begin asks for a guard for producer 9.
-func begin(t *testing.T, s *State, epoch int16, seq int32) VerificationGuard {
+func begin(t *testing.T, s *StateManager, epoch int16, seq int32) VerificationGuard {
 	t.Helper()
 	g, err := s.StartTxnVerification(TxnVerificationRequest{ProducerID: 9, Epoch: epoch, FirstSequence: seq}, 0)
 	if err != nil {
@@ -19,7 +19,7 @@ func begin(t *testing.T, s *State, epoch int16, seq int32) VerificationGuard {
 }
 
 // try checks a transactional batch, and applies it if it passes.
-func try(s *State, at head, o AppendOrigin, g VerificationGuard) error {
+func try(s *StateManager, at head, o AppendOrigin, g VerificationGuard) error {
 	at.pid, at.txn = 9, true
 	_, err := s.CheckBatch(at.batch(), o, g)
 	if err == nil {
@@ -28,7 +28,7 @@ func try(s *State, at head, o AppendOrigin, g VerificationGuard) error {
 	return err
 }
 
-func end(s *State, offset int64, epoch int16) {
+func end(s *StateManager, offset int64, epoch int16) {
 	s.ApplyBatch(head{offset: offset, pid: 9, epoch: epoch, control: true}.batch(), &TxnMarker{Abort: true})
 }
 
@@ -87,7 +87,7 @@ func TestGuardKeepsOrder(t *testing.T) {
 	s := New(expiry)
 	begin(t, s, 0, 3)
 	g := begin(t, s, 0, 5)
-	if err := try(s, head{seq: 5}, Client, g); !isA[*SequenceError](err) {
+	if err := try(s, head{seq: 5}, Client, g); !isA[*OutOfOrderSequenceError](err) {
 		t.Errorf("sequence 5 before 3: %v", err)
 	}
 	if err := try(s, head{seq: 3}, Client, g); err != nil {
@@ -106,7 +106,7 @@ func TestGuardKeepsOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := try(s, head{seq: 3}, Client, g); !isA[*SequenceError](err) {
+	if err := try(s, head{seq: 3}, Client, g); !isA[*OutOfOrderSequenceError](err) {
 		t.Errorf("first sequence 3: %v", err)
 	}
 }
@@ -162,7 +162,7 @@ func TestGuardOfReplacedState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	replaced.InheritVerificationGuardCounter(old)
+	replaced.CopyVerificationGuardCounter(old)
 	after, err := replaced.StartTxnVerification(v, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -60,7 +60,7 @@ func TestKafkaSnapshots(t *testing.T) {
 	for _, path := range kafkaFiles(t, kafkaDirs, "*.snapshot") {
 		b := readFile(t, path)
 		list, err := DecodeSnapshot(b)
-		if _, damaged := errors.AsType[*SnapshotError](err); damaged && strings.Contains(path, "torn/transactions-0") {
+		if _, damaged := errors.AsType[*CorruptSnapshotError](err); damaged && strings.Contains(path, "torn/transactions-0") {
 			continue // It was damaged on purpose.
 		}
 		if err != nil {
@@ -128,7 +128,7 @@ func replayKafkaLog(t *testing.T, dir string) {
 			return
 		}
 		compared++
-		if diff := cmp.Diff(want, s.Entries()); diff != "" {
+		if diff := cmp.Diff(want, s.ListProducers()); diff != "" {
 			t.Errorf("at %d (-Kafka +ours):\n%s", offset, diff)
 		}
 	}
@@ -137,12 +137,12 @@ func replayKafkaLog(t *testing.T, dir string) {
 		for rest := readFile(t, path); len(rest) > 0 && !zeros(rest); {
 			var b batch.Batch
 			var err error
-			if b, rest, err = batch.ParseNext(rest); err != nil {
+			if b, rest, err = batch.ParseFirstBatch(rest); err != nil {
 				t.Fatal(err)
 			}
 			compare(b.BaseOffset())
 			if done := s.ApplyBatch(b, markerIn(t, b)); done != nil && done.Aborted {
-				aborted = append(aborted, done.ToIndexEntry())
+				aborted = append(aborted, done.ToAbortedTxn())
 			}
 			if err := s.check(); err != nil {
 				t.Fatal(err)

@@ -170,9 +170,9 @@ func verdictOf(v BatchCheckResult, err error) string {
 	switch {
 	case errors.As(err, new(*StaleEpochError)):
 		return "epoch"
-	case errors.As(err, new(*SequenceError)):
+	case errors.As(err, new(*OutOfOrderSequenceError)):
 		return "sequence"
-	case errors.As(err, new(*TxnStateError)):
+	case errors.As(err, new(*InvalidTxnStateError)):
 		return "transaction"
 	case errors.As(err, new(*CoordinatorFencedError)):
 		return "coordinator"
@@ -207,7 +207,7 @@ func (h *history) entries() []StateEntry {
 
 // world is a State beside its model; both see the same.
 type world struct {
-	s   *State
+	s   *StateManager
 	h   history
 	end int64
 }
@@ -225,7 +225,7 @@ func TestStateAgainstHistory(t *testing.T) {
 			"restart": w.restart,
 			"high watermark": func(t *rapid.T) {
 				w.h.hw = max(w.h.hw, rapid.Int64Range(0, w.end).Draw(t, "hw"))
-				w.s.OnHighWatermark(w.h.hw)
+				w.s.RemoveReplicatedTxns(w.h.hw)
 			},
 			"": w.compare,
 		})
@@ -236,7 +236,7 @@ func (w *world) compare(t *rapid.T) {
 	if err := w.s.check(); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(w.h.entries(), w.s.Entries()); diff != "" {
+	if diff := cmp.Diff(w.h.entries(), w.s.ListProducers()); diff != "" {
 		t.Fatalf("entries (-want +got):\n%s", diff)
 	}
 	got, ok := w.s.FirstUnstableOffset()
@@ -335,7 +335,7 @@ func (w *world) marker(t *rapid.T) {
 	}
 	version := rapid.Int16Range(0, 2).Draw(t, "version")
 	want := w.h.markerVerdict(e, version)
-	err := w.s.CheckMarker(e.batch(), TxnMarker{Abort: e.abort, CoordinatorEpoch: e.coordinator}, Coordinator, version)
+	err := w.s.CheckTxnMarker(e.batch(), TxnMarker{Abort: e.abort, CoordinatorEpoch: e.coordinator}, Coordinator, version)
 	if got := verdictOf(BatchCheckResult{}, err); got != want {
 		t.Fatalf("%+v, version %d: %s, want %s", e, version, got, want)
 	}

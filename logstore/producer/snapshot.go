@@ -20,15 +20,15 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// SnapshotError means that a producer snapshot is damaged. The caller must fall back to an
+// CorruptSnapshotError means that a producer snapshot is damaged. The caller must fall back to an
 // older snapshot, never to an empty state, because an empty state would accept duplicates.
-type SnapshotError struct{ Reason string }
+type CorruptSnapshotError struct{ Reason string }
 
-func (e *SnapshotError) Error() string { return "damaged producer snapshot: " + e.Reason }
+func (e *CorruptSnapshotError) Error() string { return "damaged producer snapshot: " + e.Reason }
 
 // EncodeSnapshot returns the content of a snapshot file in Kafka's format, version 1. The snapshot
 // stores only the last batch of each producer. It omits completed transactions.
-func (s *State) EncodeSnapshot() []byte { return EncodeSnapshot(s.Entries()) }
+func (s *StateManager) EncodeSnapshot() []byte { return EncodeSnapshot(s.ListProducers()) }
 
 // EncodeSnapshot returns the content of a snapshot file with these entries.
 func EncodeSnapshot(entries []StateEntry) []byte {
@@ -52,29 +52,29 @@ func EncodeSnapshot(entries []StateEntry) []byte {
 	return b
 }
 
-// DecodeSnapshot decodes a snapshot file. The error is a *SnapshotError.
+// DecodeSnapshot decodes a snapshot file. The error is a *CorruptSnapshotError.
 func DecodeSnapshot(b []byte) ([]StateEntry, error) {
 	if len(b) < snapshotHeadLen {
-		return nil, &SnapshotError{fmt.Sprintf("%d bytes are too short", len(b))}
+		return nil, &CorruptSnapshotError{fmt.Sprintf("%d bytes are too short", len(b))}
 	}
 	if v := int16(binary.BigEndian.Uint16(b)); v != snapshotVersion {
-		return nil, &SnapshotError{fmt.Sprintf("version is %d, only %d is supported", v, snapshotVersion)}
+		return nil, &CorruptSnapshotError{fmt.Sprintf("version is %d, only %d is supported", v, snapshotVersion)}
 	}
 	want, got := binary.BigEndian.Uint32(b[snapshotAtCRC:]), crc32.Checksum(b[snapshotAtCount:], castagnoli)
 	if want != got {
-		return nil, &SnapshotError{fmt.Sprintf("CRC is %08x, the header says %08x", got, want)}
+		return nil, &CorruptSnapshotError{fmt.Sprintf("CRC is %08x, the header says %08x", got, want)}
 	}
 	count := int32(binary.BigEndian.Uint32(b[snapshotAtCount:]))
 	b = b[snapshotHeadLen:]
 	if int64(len(b)) != int64(count)*snapshotLen {
-		return nil, &SnapshotError{fmt.Sprintf("%d entries in %d bytes", count, len(b))}
+		return nil, &CorruptSnapshotError{fmt.Sprintf("%d entries in %d bytes", count, len(b))}
 	}
 	entries := make([]StateEntry, 0, count)
 	seen := make(map[int64]struct{}, count)
 	for ; len(b) > 0; b = b[snapshotLen:] {
 		e := decodeSnapshotEntry(b)
 		if _, twice := seen[e.ProducerID]; twice || e.ProducerID < 0 {
-			return nil, &SnapshotError{fmt.Sprintf("producer %d is twice in it, or no producer", e.ProducerID)}
+			return nil, &CorruptSnapshotError{fmt.Sprintf("producer %d is twice in it, or no producer", e.ProducerID)}
 		}
 		seen[e.ProducerID] = struct{}{}
 		entries = append(entries, e)

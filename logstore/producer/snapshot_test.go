@@ -85,7 +85,7 @@ func TestSnapshotOfState(t *testing.T) {
 	if err := loaded.check(); err != nil {
 		t.Error(err)
 	}
-	if diff := cmp.Diff(want, loaded.Entries()); diff != "" {
+	if diff := cmp.Diff(want, loaded.ListProducers()); diff != "" {
 		t.Errorf("loaded (-want +got):\n%s", diff)
 	}
 	if first, ok := loaded.FirstUnstableOffset(); first != 96 || !ok || loaded.AppliedEndOffset() != 104 {
@@ -100,7 +100,7 @@ func TestSnapshotOfState(t *testing.T) {
 	}
 
 	loaded.LoadSnapshot(entries, 104, time.Hour.Milliseconds()+6)
-	if got := loaded.Entries(); len(got) != 2 || got[0].ProducerID != 8 || got[1].ProducerID != 1000 {
+	if got := loaded.ListProducers(); len(got) != 2 || got[0].ProducerID != 8 || got[1].ProducerID != 1000 {
 		t.Errorf("expired producers came back: %+v", got)
 	}
 }
@@ -122,7 +122,7 @@ func TestSnapshotDamage(t *testing.T) {
 		"producer -1 is twice in it, or no pr": change(func(b []byte) []byte { copy(b[56:], "\xff\xff\xff\xff\xff\xff\xff\xff"); return sealed(b) }),
 	} {
 		_, err := DecodeSnapshot(b)
-		if _, ok := errors.AsType[*SnapshotError](err); !ok || !strings.Contains(err.Error(), want) {
+		if _, ok := errors.AsType[*CorruptSnapshotError](err); !ok || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
@@ -151,7 +151,7 @@ func TestAbortedGolden(t *testing.T) {
 		t.Errorf("DecodeAborted (-want +got):\n%s", diff)
 	}
 	txn := CompletedTxn{ProducerID: 1000, First: 5, Last: 11, Aborted: true, LastStable: 8}
-	if got := txn.ToIndexEntry(); got != want[0] {
+	if got := txn.ToAbortedTxn(); got != want[0] {
 		t.Errorf("index entry %+v", got)
 	}
 }
@@ -179,7 +179,7 @@ func TestAbortedDamage(t *testing.T) {
 	}
 }
 
-// FuzzDecode holds DecodeSnapshot to its contract on any bytes: a SnapshotError, or entries
+// FuzzDecode holds DecodeSnapshot to its contract on any bytes: a CorruptSnapshotError, or entries
 // that a state takes in and that encode to the same bytes. Sealing some inputs
 // gets the fuzzer past the checksum.
 func FuzzDecode(f *testing.F) {
@@ -191,7 +191,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		entries, err := DecodeSnapshot(in)
 		if err != nil {
-			if _, ok := errors.AsType[*SnapshotError](err); !ok {
+			if _, ok := errors.AsType[*CorruptSnapshotError](err); !ok {
 				t.Fatalf("unnamed error %v", err)
 			}
 			return
@@ -210,7 +210,7 @@ func FuzzDecode(f *testing.F) {
 			s.ApplyBatch(head{offset: 1 << 61, pid: e.ProducerID, control: true}.batch(), &TxnMarker{})
 		}
 		if _, ok := s.FirstUnstableOffset(); ok {
-			s.OnHighWatermark(1 << 62)
+			s.RemoveReplicatedTxns(1 << 62)
 		}
 		if first, ok := s.FirstUnstableOffset(); ok {
 			t.Fatalf("unstable from %d with every transaction decided", first)

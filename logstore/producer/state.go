@@ -33,7 +33,7 @@ import (
 // have at most five requests in flight.
 const windowBatches = 5
 
-// State holds the state of all producers of one partition.
+// StateManager holds the state of all producers of one partition.
 //
 // State is not safe for concurrent use. Only the goroutine that owns the partition may call
 // its methods.
@@ -43,7 +43,7 @@ const windowBatches = 5
 //	an entry has an open transaction exactly if ongoing has it
 //	ongoing and unreplicated are ordered by first offset
 //	every offset in it is below mapEnd
-type State struct {
+type StateManager struct {
 	expiry    time.Duration
 	producers map[int64]*producerEntry // Nil if there are none, as in most partitions.
 
@@ -64,19 +64,19 @@ type producerEntry struct {
 	coordinatorEpoch int32 // From the last marker, or -1.
 	epoch            int16
 	n                int8 // Number of batches in window, oldest first.
-	window           [windowBatches]appendedBatch
+	window           [windowBatches]batchMetadata
 }
 
-// appendedBatch describes one of a producer's recent batches, kept to detect duplicates.
-type appendedBatch struct {
+// batchMetadata describes one of a producer's recent batches, kept to detect duplicates.
+type batchMetadata struct {
 	lastOffset  int64
 	timestampMs int64
 	lastSeq     int32
 	offsetDelta int32 // Last offset minus first offset.
 }
 
-func (a appendedBatch) firstSeq() int32    { return (a.lastSeq - a.offsetDelta) & math.MaxInt32 }
-func (a appendedBatch) firstOffset() int64 { return a.lastOffset - int64(a.offsetDelta) }
+func (a batchMetadata) firstSeq() int32    { return (a.lastSeq - a.offsetDelta) & math.MaxInt32 }
+func (a batchMetadata) firstOffset() int64 { return a.lastOffset - int64(a.offsetDelta) }
 
 // txnOffsetRange is the offset range of one transaction. Once the transaction has ended, the range
 // ends at its commit or abort marker.
@@ -85,7 +85,7 @@ type txnOffsetRange struct {
 	producerID  int64
 }
 
-func compareFirstOffset(a, b txnOffsetRange) int { return cmp.Compare(a.first, b.first) }
+func compareTxnsByFirstOffset(a, b txnOffsetRange) int { return cmp.Compare(a.first, b.first) }
 
 // CompletedTxn is a transaction that has ended in this partition.
 type CompletedTxn struct {
@@ -118,27 +118,27 @@ type TxnMarker struct {
 
 // New returns the state of an empty partition. expiry is how long an idle producer is
 // remembered: Kafka's producer.id.expiration.ms, by default 24 hours.
-func New(expiry time.Duration) *State { return &State{expiry: expiry} }
+func New(expiry time.Duration) *StateManager { return &StateManager{expiry: expiry} }
 
-// SetExpiry changes how long idle producers are remembered.
-func (s *State) SetExpiry(expiry time.Duration) { s.expiry = expiry }
+// SetProducerIDExpiration changes how long idle producers are remembered.
+func (s *StateManager) SetProducerIDExpiration(expiry time.Duration) { s.expiry = expiry }
 
 // AppliedEndOffset returns the offset up to which batches have been applied. Snapshot files are named
 // after this offset.
-func (s *State) AppliedEndOffset() int64 { return s.mapEnd }
+func (s *StateManager) AppliedEndOffset() int64 { return s.mapEnd }
 
 // SetAppliedEndOffset advances AppliedEndOffset to offset. It is used to skip batches without a
 // producer id, which need not be applied.
-func (s *State) SetAppliedEndOffset(offset int64) { s.mapEnd = max(s.mapEnd, offset) }
+func (s *StateManager) SetAppliedEndOffset(offset int64) { s.mapEnd = max(s.mapEnd, offset) }
 
-// Len returns the number of producers.
-func (s *State) Len() int { return len(s.producers) }
+// ProducerCount returns the number of producers.
+func (s *StateManager) ProducerCount() int { return len(s.producers) }
 
 // ApplyBatch updates the state after a batch was appended. m is the transaction marker of a control
 // batch, or nil. If the batch ends a transaction, ApplyBatch returns that transaction.
 //
 // ApplyBatch does no validation, because batches that are already in the log are authoritative.
-func (s *State) ApplyBatch(h batch.Batch, m *TxnMarker) (completed *CompletedTxn) {
+func (s *StateManager) ApplyBatch(h batch.Batch, m *TxnMarker) (completed *CompletedTxn) {
 	s.mapEnd = max(s.mapEnd, h.NextOffset())
 	switch {
 	case h.ProducerID() < 0:
@@ -147,19 +147,19 @@ func (s *State) ApplyBatch(h batch.Batch, m *TxnMarker) (completed *CompletedTxn
 		s.applyDataBatch(h)
 		return nil
 	case m != nil:
-		return s.applyMarker(h, *m)
+		return s.applyTxnMarker(h, *m)
 	}
 	return nil
 }
 
-func (s *State) applyDataBatch(h batch.Batch) {
+func (s *StateManager) applyDataBatch(h batch.Batch) {
 	if h.IsTransactional() {
 		delete(s.verifying, h.ProducerID())
 	}
 	e := s.getOrCreateEntry(h.ProducerID())
 	e.setEpoch(h.ProducerEpoch())
 	e.timestampMs = h.MaxTimestamp()
-	e.addRecentBatch(appendedBatch{
+	e.addRecentBatch(batchMetadata{
 		lastOffset:  h.LastOffset(),
 		timestampMs: h.MaxTimestamp(),
 		lastSeq:     h.LastSequence(),
@@ -171,9 +171,9 @@ func (s *State) applyDataBatch(h batch.Batch) {
 	}
 }
 
-// applyMarker ends the producer's transaction, if one is open. It always updates the producer epoch
+// applyTxnMarker ends the producer's transaction, if one is open. It always updates the producer epoch
 // and the coordinator epoch.
-func (s *State) applyMarker(h batch.Batch, m TxnMarker) (completed *CompletedTxn) {
+func (s *StateManager) applyTxnMarker(h batch.Batch, m TxnMarker) (completed *CompletedTxn) {
 	s.clearTxnVerification(h)
 	e := s.getOrCreateEntry(h.ProducerID())
 	if e.txnFirst >= 0 {
@@ -188,7 +188,7 @@ func (s *State) applyMarker(h batch.Batch, m TxnMarker) (completed *CompletedTxn
 }
 
 // getOrCreateEntry returns the producer's entry, and creates it if necessary.
-func (s *State) getOrCreateEntry(producerID int64) *producerEntry {
+func (s *StateManager) getOrCreateEntry(producerID int64) *producerEntry {
 	if e, ok := s.producers[producerID]; ok {
 		return e
 	}
@@ -208,7 +208,7 @@ func (e *producerEntry) setEpoch(epoch int16) {
 	}
 }
 
-func (e *producerEntry) addRecentBatch(a appendedBatch) {
+func (e *producerEntry) addRecentBatch(a batchMetadata) {
 	if e.n == windowBatches {
 		copy(e.window[:], e.window[1:])
 		e.n--
@@ -218,23 +218,23 @@ func (e *producerEntry) addRecentBatch(a appendedBatch) {
 }
 
 // lastBatch returns the producer's newest batch in its epoch.
-func (e *producerEntry) lastBatch() (appendedBatch, bool) {
+func (e *producerEntry) lastBatch() (batchMetadata, bool) {
 	if e.n == 0 {
-		return appendedBatch{}, false
+		return batchMetadata{}, false
 	}
 	return e.window[e.n-1], true
 }
 
 // beginTxn inserts an open transaction into s.ongoing, sorted by first offset. Transactions
 // arrive out of order only when a snapshot is loaded.
-func (s *State) beginTxn(t txnOffsetRange) {
-	i, _ := slices.BinarySearchFunc(s.ongoing, t, compareFirstOffset)
+func (s *StateManager) beginTxn(t txnOffsetRange) {
+	i, _ := slices.BinarySearchFunc(s.ongoing, t, compareTxnsByFirstOffset)
 	s.ongoing = slices.Insert(s.ongoing, i, t)
 }
 
 // completeTxn moves an ended transaction from the list of open transactions to the list of
 // transactions whose marker is not replicated yet.
-func (s *State) completeTxn(done *CompletedTxn) {
+func (s *StateManager) completeTxn(done *CompletedTxn) {
 	mine := func(t txnOffsetRange) bool { return t.producerID == done.ProducerID }
 	i := slices.IndexFunc(s.ongoing, mine)
 	if i < 0 {
@@ -243,7 +243,7 @@ func (s *State) completeTxn(done *CompletedTxn) {
 	t := s.ongoing[i]
 	s.ongoing = slices.Delete(s.ongoing, i, i+1)
 	t.last = done.Last
-	i, _ = slices.BinarySearchFunc(s.unreplicated, t, compareFirstOffset)
+	i, _ = slices.BinarySearchFunc(s.unreplicated, t, compareTxnsByFirstOffset)
 	s.unreplicated = slices.Insert(s.unreplicated, i, t)
 
 	done.LastStable = done.Last + 1
@@ -256,7 +256,7 @@ func (s *State) completeTxn(done *CompletedTxn) {
 // there is none. A transaction is unstable until the high watermark passes its marker. The last
 // stable offset is the minimum of the returned offset and the high watermark, but at least the log
 // start offset.
-func (s *State) FirstUnstableOffset() (int64, bool) {
+func (s *StateManager) FirstUnstableOffset() (int64, bool) {
 	switch {
 	case len(s.ongoing) == 0 && len(s.unreplicated) == 0:
 		return 0, false
@@ -268,20 +268,20 @@ func (s *State) FirstUnstableOffset() (int64, bool) {
 	return min(s.ongoing[0].first, s.unreplicated[0].first), true
 }
 
-// OnHighWatermark removes ended transactions whose markers are below the high watermark.
-func (s *State) OnHighWatermark(hw int64) {
+// RemoveReplicatedTxns removes ended transactions whose markers are below the high watermark.
+func (s *StateManager) RemoveReplicatedTxns(hw int64) {
 	s.unreplicated = slices.DeleteFunc(s.unreplicated, func(t txnOffsetRange) bool { return t.last < hw })
 }
 
 // AdvanceLogStartOffset drops ended transactions below the new log start offset. It keeps the
 // producers, because their epochs and sequences must still be checked.
-func (s *State) AdvanceLogStartOffset(start int64) {
-	s.OnHighWatermark(start)
+func (s *StateManager) AdvanceLogStartOffset(start int64) {
+	s.RemoveReplicatedTxns(start)
 	s.SetAppliedEndOffset(start)
 }
 
 // ExpireIdleProducers removes idle producers without an open transaction, and returns how many.
-func (s *State) ExpireIdleProducers(nowMs int64) (expired int) {
+func (s *StateManager) ExpireIdleProducers(nowMs int64) (expired int) {
 	for id, e := range s.producers {
 		if s.isProducerExpired(e.txnFirst, e.timestampMs, nowMs) {
 			delete(s.producers, id)
@@ -302,12 +302,12 @@ func (s *State) ExpireIdleProducers(nowMs int64) (expired int) {
 	return expired
 }
 
-func (s *State) isProducerExpired(txnFirst, timestampMs, nowMs int64) bool {
+func (s *StateManager) isProducerExpired(txnFirst, timestampMs, nowMs int64) bool {
 	return txnFirst < 0 && nowMs-timestampMs >= s.expiry.Milliseconds()
 }
 
-// Entry returns the state of one producer, or false if the producer is unknown.
-func (s *State) Entry(producerID int64) (StateEntry, bool) {
+// LookupProducer returns the state of one producer, or false if the producer is unknown.
+func (s *StateManager) LookupProducer(producerID int64) (StateEntry, bool) {
 	e, ok := s.producers[producerID]
 	if !ok {
 		return StateEntry{}, false
@@ -315,8 +315,8 @@ func (s *State) Entry(producerID int64) (StateEntry, bool) {
 	return e.toStateEntry(producerID), true
 }
 
-// Entries returns all producers, sorted by id.
-func (s *State) Entries() []StateEntry {
+// ListProducers returns all producers, sorted by id.
+func (s *StateManager) ListProducers() []StateEntry {
 	list := make([]StateEntry, 0, len(s.producers))
 	for id, e := range s.producers {
 		list = append(list, e.toStateEntry(id))
@@ -343,16 +343,16 @@ func (e *producerEntry) toStateEntry(producerID int64) StateEntry {
 
 // Reset removes all producers and sets AppliedEndOffset to the given offset. After a truncation,
 // the caller should load a snapshot at or below the new log end offset and apply the later batches.
-func (s *State) Reset(end int64) {
+func (s *StateManager) Reset(end int64) {
 	// Keep the counter lastGuard, so that the tokens for transaction verification (KIP-890) stay
 	// unique.
-	*s = State{expiry: s.expiry, mapEnd: end, lastGuard: s.lastGuard}
+	*s = StateManager{expiry: s.expiry, mapEnd: end, lastGuard: s.lastGuard}
 }
 
 // LoadSnapshot replaces the state of all producers with the entries of a snapshot. The parameter
 // end is the snapshot's offset. Like Kafka, LoadSnapshot drops producers that have expired at time
 // nowMs.
-func (s *State) LoadSnapshot(entries []StateEntry, end, nowMs int64) {
+func (s *StateManager) LoadSnapshot(entries []StateEntry, end, nowMs int64) {
 	s.Reset(end)
 	for _, d := range entries {
 		if s.isProducerExpired(d.TxnFirst, d.TimestampMs, nowMs) {
@@ -361,7 +361,7 @@ func (s *State) LoadSnapshot(entries []StateEntry, end, nowMs int64) {
 		e := s.getOrCreateEntry(d.ProducerID)
 		e.epoch, e.timestampMs, e.coordinatorEpoch = d.Epoch, d.TimestampMs, d.CoordinatorEpoch
 		if d.LastOffset >= 0 {
-			e.addRecentBatch(appendedBatch{d.LastOffset, d.TimestampMs, d.LastSequence, d.OffsetDelta})
+			e.addRecentBatch(batchMetadata{d.LastOffset, d.TimestampMs, d.LastSequence, d.OffsetDelta})
 		}
 		if e.txnFirst = d.TxnFirst; e.txnFirst >= 0 {
 			s.beginTxn(txnOffsetRange{first: e.txnFirst, last: -1, producerID: d.ProducerID})

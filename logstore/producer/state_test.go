@@ -54,7 +54,7 @@ func (h head) batch() batch.Batch {
 }
 
 // check holds a state to its invariants.
-func (s *State) check() error {
+func (s *StateManager) check() error {
 	open := 0
 	for id, e := range s.producers {
 		if e.txnFirst >= 0 {
@@ -85,7 +85,7 @@ func (s *State) check() error {
 }
 
 // applyAll applies batches; a control batch aborts with coordinator epoch 3.
-func applyAll(t *testing.T, s *State, heads ...head) {
+func applyAll(t *testing.T, s *StateManager, heads ...head) {
 	t.Helper()
 	for _, h := range heads {
 		var m *TxnMarker
@@ -106,7 +106,7 @@ func TestCheckData(t *testing.T) {
 	txnData := func(offset int64, seq int32) head { h := data(offset, seq); h.txn = true; return h }
 	marker := func(offset int64, epoch int16) head { return head{offset: offset, pid: 7, epoch: epoch, control: true} }
 	seqErr := func(epoch int16, first, want int32) error {
-		return &SequenceError{ProducerID: 7, Epoch: epoch, First: first, Want: want}
+		return &OutOfOrderSequenceError{ProducerID: 7, Epoch: epoch, First: first, Want: want}
 	}
 	six := []head{data(0, 0), data(1, 1), data(2, 2), data(3, 3), data(4, 4), data(5, 5)}
 	for name, tc := range map[string]struct {
@@ -130,7 +130,7 @@ func TestCheckData(t *testing.T) {
 		"replica is not checked":                {six, head{pid: 7, epoch: 3, seq: 77}, Replica, BatchCheckResult{}, nil},
 		"coordinator has no sequence":           {six, head{pid: 7, epoch: 4, seq: -1, txn: true}, Coordinator, BatchCheckResult{}, nil},
 		"coordinator has an epoch":              {six, head{pid: 7, epoch: 3, seq: -1, txn: true}, Coordinator, BatchCheckResult{}, &StaleEpochError{ProducerID: 7, Epoch: 3, Current: 4}},
-		"outside the open transaction":          {[]head{txnData(0, 0)}, data(1, 1), Client, BatchCheckResult{}, &TxnStateError{ProducerID: 7, TxnFirst: 0}},
+		"outside the open transaction":          {[]head{txnData(0, 0)}, data(1, 1), Client, BatchCheckResult{}, &InvalidTxnStateError{ProducerID: 7, TxnFirst: 0}},
 		"duplicate inside a transaction":        {[]head{txnData(0, 0)}, txnData(1, 0), Client, BatchCheckResult{Duplicate: true}, nil},
 		"goes on in the transaction":            {[]head{txnData(0, 0)}, txnData(1, 1), Client, BatchCheckResult{}, nil},
 		"marker of the same epoch keeps window": {[]head{txnData(0, 0), marker(1, 4)}, txnData(2, 0), Client, BatchCheckResult{Duplicate: true}, nil},
@@ -199,7 +199,7 @@ func TestCheckMarker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := New(expiry)
 			applyAll(t, s, tc.before...)
-			err := s.CheckMarker(marker(tc.epoch).batch(), TxnMarker{CoordinatorEpoch: tc.coordinator}, tc.origin, tc.version)
+			err := s.CheckTxnMarker(marker(tc.epoch).batch(), TxnMarker{CoordinatorEpoch: tc.coordinator}, tc.origin, tc.version)
 			if diff := cmp.Diff(tc.want, err); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
@@ -231,9 +231,9 @@ func TestTransactionsHoldTheStableOffset(t *testing.T) {
 		t.Errorf("abort of 1 (-want +got):\n%s", diff)
 	}
 	unstable(0) // Its marker is not replicated.
-	s.OnHighWatermark(4)
+	s.RemoveReplicatedTxns(4)
 	unstable(0) // The high watermark excludes the marker.
-	s.OnHighWatermark(5)
+	s.RemoveReplicatedTxns(5)
 	unstable(1)
 	commit2 := s.ApplyBatch(head{offset: 5, pid: 2, epoch: 1, control: true}.batch(), &TxnMarker{})
 	if diff := cmp.Diff(&CompletedTxn{ProducerID: 2, First: 1, Last: 5, LastStable: 6}, commit2); diff != "" {
@@ -256,7 +256,7 @@ func TestEmptyControlBatchChangesNothing(t *testing.T) {
 	if done := s.ApplyBatch(head{offset: 1, pid: 1, epoch: 5, control: true}.batch(), nil); done != nil {
 		t.Errorf("completed %+v", done)
 	}
-	if e, _ := s.Entry(1); e.Epoch != 0 || e.TxnFirst != 0 || s.AppliedEndOffset() != 2 {
+	if e, _ := s.LookupProducer(1); e.Epoch != 0 || e.TxnFirst != 0 || s.AppliedEndOffset() != 2 {
 		t.Errorf("entry %+v, map end %d", e, s.AppliedEndOffset())
 	}
 }
@@ -272,15 +272,15 @@ func TestExpiry(t *testing.T) {
 		gone  int
 		left  int
 	}{{1999, 0, 3}, {2000, 1, 2}, {2001, 1, 1}, {math.MaxInt64 / 2, 0, 1}} {
-		if got := s.ExpireIdleProducers(step.nowMs); got != step.gone || s.Len() != step.left {
-			t.Errorf("at %d: %d expired, %d left; want %d and %d", step.nowMs, got, s.Len(), step.gone, step.left)
+		if got := s.ExpireIdleProducers(step.nowMs); got != step.gone || s.ProducerCount() != step.left {
+			t.Errorf("at %d: %d expired, %d left; want %d and %d", step.nowMs, got, s.ProducerCount(), step.gone, step.left)
 		}
 	}
 	applyAll(t, s, head{offset: 3, pid: 3, ts: 1000, control: true})
-	if got := s.ExpireIdleProducers(2000); got != 1 || s.Len() != 0 {
-		t.Errorf("after the marker: %d expired, %d left", got, s.Len())
+	if got := s.ExpireIdleProducers(2000); got != 1 || s.ProducerCount() != 0 {
+		t.Errorf("after the marker: %d expired, %d left", got, s.ProducerCount())
 	}
-	s.SetExpiry(time.Hour)
+	s.SetProducerIDExpiration(time.Hour)
 	applyAll(t, s, head{offset: 4, pid: 4, ts: 1000})
 	if got := s.ExpireIdleProducers(2001); got != 0 {
 		t.Errorf("%d expired after the time was raised", got)
@@ -292,10 +292,10 @@ func TestExpiryOfMany(t *testing.T) {
 	for pid := range int64(1000) {
 		applyAll(t, s, head{offset: pid, pid: pid, ts: pid})
 	}
-	if got := s.ExpireIdleProducers(1990); got != 991 || s.Len() != 9 {
-		t.Errorf("%d expired, %d left", got, s.Len())
+	if got := s.ExpireIdleProducers(1990); got != 991 || s.ProducerCount() != 9 {
+		t.Errorf("%d expired, %d left", got, s.ProducerCount())
 	}
-	for _, e := range s.Entries() {
+	for _, e := range s.ListProducers() {
 		if v, err := s.CheckBatch(head{pid: e.ProducerID}.batch(), Client, Trusted); !v.Duplicate || err != nil {
 			t.Errorf("producer %d: %+v, %v", e.ProducerID, v, err)
 		}
@@ -332,8 +332,8 @@ func TestErrorsAreForPeople(t *testing.T) {
 	for want, err := range map[string]error{
 		"producer 7 has epoch 3, older than the last seen 4":                             &StaleEpochError{ProducerID: 7, Epoch: 3, Current: 4},
 		"transaction marker of producer 7 has epoch 4, must be above the last seen 4":    &StaleEpochError{ProducerID: 7, Epoch: 4, Current: 4, Strict: true},
-		"producer 7 of epoch 4 sent sequence 9, expected 6":                              &SequenceError{ProducerID: 7, Epoch: 4, First: 9, Want: 6},
-		"producer 7 sent a batch outside its transaction, which is open since offset 12": &TxnStateError{ProducerID: 7, TxnFirst: 12},
+		"producer 7 of epoch 4 sent sequence 9, expected 6":                              &OutOfOrderSequenceError{ProducerID: 7, Epoch: 4, First: 9, Want: 6},
+		"producer 7 sent a batch outside its transaction, which is open since offset 12": &InvalidTxnStateError{ProducerID: 7, TxnFirst: 12},
 		"transaction marker of producer 7 comes from coordinator epoch 2, replaced by 3": &CoordinatorFencedError{ProducerID: 7, Epoch: 2, Current: 3},
 		"damaged producer snapshot: 3 bytes are too short":                               func() error { _, err := DecodeSnapshot(make([]byte, 3)); return err }(),
 		"damaged transaction index: entry 1: 2 bytes left over":                          func() error { _, err := DecodeTxnIndex(make([]byte, 36), 0); return err }(),

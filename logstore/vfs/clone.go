@@ -2,41 +2,41 @@ package vfs
 
 import "slices"
 
-// CloneAll returns a copy of each file system. All copies show the same moment, and all their data
+// CloneMemFileSystems returns a copy of each file system. All copies show the same moment, and all their data
 // counts as synced. A copy shares the bytes of a file with the original until one of them changes that
 // file, so the cost depends only on the number of files.
 //
 // Concurrent calls must pass the same file systems in the same order.
-func CloneAll(originals ...*Mem) []*Mem {
+func CloneMemFileSystems(originals ...*MemFS) []*MemFS {
 	for _, m := range originals {
 		m.mu.Lock()
 	}
-	clones := make([]*Mem, len(originals))
+	clones := make([]*MemFS, len(originals))
 	for i, m := range originals {
 		clones[i] = NewMemFS()
-		clones[i].mu.now, clones[i].mu.root = m.mu.now, cloneTreeSharingData(m.mu.root)
+		clones[i].mu.now, clones[i].mu.root = m.mu.now, cloneTreeCopyOnWrite(m.mu.root)
 		m.mu.Unlock()
 	}
 	return clones
 }
 
-// cloneTreeSharingData copies a file or directory tree without copying the bytes of files.
-func cloneTreeSharingData(n *inode) *inode {
+// cloneTreeCopyOnWrite copies a file or directory tree without copying the bytes of files.
+func cloneTreeCopyOnWrite(n *inode) *inode {
 	if !n.isDir() {
 		n.shared = true
 		return &inode{data: n.data, durable: n.data, shared: true, modTime: n.modTime}
 	}
 	dir := newDir(n.modTime)
 	for name, child := range n.entries {
-		dir.entries[name] = cloneTreeSharingData(child)
+		dir.entries[name] = cloneTreeCopyOnWrite(child)
 		dir.synced[name] = dir.entries[name]
 	}
 	return dir
 }
 
-// copySharedBytes implements copy-on-write: it copies a file's data if the data is shared with a
+// copyDataIfShared implements copy-on-write: it copies a file's data if the data is shared with a
 // clone.
-func (n *inode) copySharedBytes() {
+func (n *inode) copyDataIfShared() {
 	if n.shared {
 		n.data, n.durable, n.shared = slices.Clone(n.data), slices.Clone(n.durable), false
 	}

@@ -12,7 +12,7 @@ import (
 // after a power cut.
 func TestClonesAreIndependent(t *testing.T) {
 	type model struct {
-		fs            *Mem
+		fs            *MemFS
 		data, durable []byte
 	}
 	rapid.Check(t, func(t *rapid.T) {
@@ -30,18 +30,18 @@ func TestClonesAreIndependent(t *testing.T) {
 			switch at := rapid.Int64Range(0, 8).Draw(t, "position"); rapid.IntRange(0, 3).Draw(t, "action") {
 			case 0:
 				_, err = f.WriteAt([]byte{step + 1}, at)
-				m.data = growAndCopyAt(m.data, at, []byte{step + 1})
+				m.data = writeToBufferAt(m.data, at, []byte{step + 1})
 			case 1:
-				all = append(all, &model{CloneAll(m.fs)[0], bytes.Clone(m.data), bytes.Clone(m.data)})
+				all = append(all, &model{CloneMemFileSystems(m.fs)[0], bytes.Clone(m.data), bytes.Clone(m.data)})
 			case 2:
 				err, m.durable = f.Sync(), bytes.Clone(m.data)
 			case 3:
-				err, m.data = f.Truncate(at), resize(m.data, at)
+				err, m.data = f.Truncate(at), resizeBuffer(m.data, at)
 			}
 			check(err)
 		}
 		for i, m := range all {
-			for fs, want := range map[*Mem][]byte{m.fs: m.data, m.fs.SimulateCrash(nil, CrashLoseAll): m.durable} {
+			for fs, want := range map[*MemFS][]byte{m.fs: m.data, m.fs.SimulateCrash(nil, CrashLoseAll): m.durable} {
 				if got, err := ReadFile(fs, "f"); err != nil || !bytes.Equal(got, want) {
 					t.Fatalf("file system %d has %v (%v), want %v", i, got, err, want)
 				}

@@ -50,7 +50,7 @@ func (c CrashMode) String() string {
 // SimulateCrash returns a copy of the file system as it could look after a power failure now. All
 // data in the copy counts as synced. The original does not change, so a test can try many outcomes
 // of the same crash. The same random seed gives the same result.
-func (m *Mem) SimulateCrash(rng *rand.Rand, mode CrashMode) *Mem {
+func (m *MemFS) SimulateCrash(rng *rand.Rand, mode CrashMode) *MemFS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	keepNames, content := m.chooseSurvivingChangesLocked(rng, mode)
@@ -70,13 +70,13 @@ func (m *Mem) SimulateCrash(rng *rand.Rand, mode CrashMode) *Mem {
 	}
 	after := NewMemFS()
 	after.mu.now = m.mu.now
-	after.mu.root = copySurvivingTree(m.mu.root, entries, content)
+	after.mu.root = buildPostCrashTree(m.mu.root, entries, content)
 	return after
 }
 
-// copySurvivingTree copies a file or directory tree as it would be after the crash. It visits
+// buildPostCrashTree copies a file or directory tree as it would be after the crash. It visits
 // entries sorted by name, so that the result depends only on the random seed.
-func copySurvivingTree(n *inode, entries func(*inode) map[string]*inode, content func(*inode) []byte) *inode {
+func buildPostCrashTree(n *inode, entries func(*inode) map[string]*inode, content func(*inode) []byte) *inode {
 	if !n.isDir() {
 		data := content(n)
 		return &inode{data: data, durable: slices.Clone(data), modTime: n.modTime}
@@ -84,7 +84,7 @@ func copySurvivingTree(n *inode, entries func(*inode) map[string]*inode, content
 	cp := newDir(n.modTime)
 	children := entries(n)
 	for _, name := range slices.Sorted(maps.Keys(children)) {
-		child := copySurvivingTree(children[name], entries, content)
+		child := buildPostCrashTree(children[name], entries, content)
 		cp.entries[name], cp.synced[name] = child, child
 	}
 	return cp
@@ -92,7 +92,7 @@ func copySurvivingTree(n *inode, entries func(*inode) map[string]*inode, content
 
 // chooseSurvivingChangesLocked decides which unsynced directory changes survive the crash. It also returns a
 // function that computes a file's content after the crash.
-func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, content func(*inode) []byte) {
+func (m *MemFS) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keepNames []bool, content func(*inode) []byte) {
 	names := func(keep func(directoryChange) bool) []bool {
 		flags := make([]bool, len(m.mu.names))
 		for i, op := range m.mu.names {
@@ -101,7 +101,7 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 		return flags
 	}
 	before := func(cut uint64) ([]bool, func(*inode) []byte) {
-		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *inode) []byte { return replayEditsBefore(n, cut) }
+		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *inode) []byte { return fileContentAtCrashPoint(n, cut) }
 	}
 	switch mode {
 	case CrashLoseAll:
@@ -110,7 +110,7 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 		return before(m.mu.seq + 1)
 	case CrashPrefix:
 		if rng.IntN(2) == 0 {
-			return before(randomCrashPoint(rng, m.unsyncedChangeSeqNumbersLocked()))
+			return before(randomCrashPoint(rng, m.unsyncedSeqNumsLocked()))
 		}
 		var nameSeqs []uint64
 		for _, op := range m.mu.names {
@@ -118,7 +118,7 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 		}
 		cut := randomCrashPoint(rng, nameSeqs)
 		return names(func(op directoryChange) bool { return op.seq < cut }), func(n *inode) []byte {
-			return replayEditsBefore(n, randomCrashPoint(rng, unsyncedEditSeqNumbers(n)))
+			return fileContentAtCrashPoint(n, randomCrashPoint(rng, unsyncedEditSeqNums(n)))
 		}
 	case CrashSubset:
 		blockBytes := []int64{512, 4096}[rng.IntN(2)]
@@ -128,7 +128,7 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 	case CrashTorn:
 		victim, ok := m.chooseTornWriteLocked(rng)
 		if !ok {
-			return before(randomCrashPoint(rng, m.unsyncedChangeSeqNumbersLocked()))
+			return before(randomCrashPoint(rng, m.unsyncedSeqNumsLocked()))
 		}
 		keepNames, content := before(victim.seq)
 		return keepNames, func(n *inode) []byte {
@@ -141,20 +141,20 @@ func (m *Mem) chooseSurvivingChangesLocked(rng *rand.Rand, mode CrashMode) (keep
 	panic("BUG: unknown crash mode " + mode.String())
 }
 
-// unsyncedChangeSeqNumbersLocked returns the sorted sequence numbers of all unsynced changes.
-func (m *Mem) unsyncedChangeSeqNumbersLocked() []uint64 {
+// unsyncedSeqNumsLocked returns the sorted sequence numbers of all unsynced changes.
+func (m *MemFS) unsyncedSeqNumsLocked() []uint64 {
 	var seqs []uint64
 	for _, op := range m.mu.names {
 		seqs = append(seqs, op.seq)
 	}
 	for _, n := range m.mu.dirty {
-		seqs = append(seqs, unsyncedEditSeqNumbers(n)...)
+		seqs = append(seqs, unsyncedEditSeqNums(n)...)
 	}
 	slices.Sort(seqs)
 	return seqs
 }
 
-func unsyncedEditSeqNumbers(n *inode) []uint64 {
+func unsyncedEditSeqNums(n *inode) []uint64 {
 	var seqs []uint64
 	for _, e := range n.pending {
 		seqs = append(seqs, e.seq)
@@ -175,9 +175,9 @@ func randomCrashPoint(rng *rand.Rand, seqs []uint64) uint64 {
 	return seqs[i]
 }
 
-// replayEditsBefore returns a file's durable content after applying the unsynced changes with a
+// fileContentAtCrashPoint returns a file's durable content after applying the unsynced changes with a
 // sequence number < cut.
-func replayEditsBefore(n *inode, cut uint64) []byte {
+func fileContentAtCrashPoint(n *inode, cut uint64) []byte {
 	buf := slices.Clone(n.durable)
 	for _, e := range n.pending {
 		if e.seq < cut {
@@ -208,21 +208,21 @@ func applyRandomUnsyncedBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byt
 		for start := e.off; start < e.off+int64(len(e.data)); {
 			end := min((start/blockBytes+1)*blockBytes, e.off+int64(len(e.data)))
 			if survives() {
-				buf = growAndCopyAt(buf, start, e.data[start-e.off:end-e.off])
+				buf = writeToBufferAt(buf, start, e.data[start-e.off:end-e.off])
 			}
 			start = end
 		}
 	}
 	// The new file size may reach the disk before the data does.
-	if whole := int64(len(replayEditsBefore(n, ^uint64(0)))); whole > int64(len(buf)) && rng.IntN(2) == 0 {
-		buf = resize(buf, int64(len(buf))+rng.Int64N(whole-int64(len(buf)))+1)
+	if whole := int64(len(fileContentAtCrashPoint(n, ^uint64(0)))); whole > int64(len(buf)) && rng.IntN(2) == 0 {
+		buf = resizeBuffer(buf, int64(len(buf))+rng.Int64N(whole-int64(len(buf)))+1)
 	}
 	return buf
 }
 
 // chooseTornWriteLocked picks a random unsynced write that the simulated crash will apply only in
 // part. The write has at least two bytes.
-func (m *Mem) chooseTornWriteLocked(rng *rand.Rand) (unsyncedFileEdit, bool) {
+func (m *MemFS) chooseTornWriteLocked(rng *rand.Rand) (unsyncedFileEdit, bool) {
 	var writes []unsyncedFileEdit
 	for _, n := range m.mu.dirty {
 		for _, e := range n.pending {
@@ -244,14 +244,14 @@ func applyTornWrite(rng *rand.Rand, buf []byte, e unsyncedFileEdit) []byte {
 	at := 1 + rng.Int64N(int64(len(e.data))-1)
 	switch rng.IntN(3) {
 	case 0:
-		return growAndCopyAt(buf, e.off, e.data[:at])
+		return writeToBufferAt(buf, e.off, e.data[:at])
 	case 1: // The file grows to its full size, but only the first bytes are written.
 		if end := e.off + int64(len(e.data)); end > int64(len(buf)) {
-			buf = resize(buf, end)
+			buf = resizeBuffer(buf, end)
 		}
-		return growAndCopyAt(buf, e.off, e.data[:at])
+		return writeToBufferAt(buf, e.off, e.data[:at])
 	default:
-		return growAndCopyAt(buf, e.off+at, e.data[at:])
+		return writeToBufferAt(buf, e.off+at, e.data[at:])
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 // outcomes collects what is left at path over many crashes of one moment, as
 // "-" where the file is missing.
-func outcomes(t *testing.T, m *Mem, mode CrashMode, paths ...string) map[string]bool {
+func outcomes(t *testing.T, m *MemFS, mode CrashMode, paths ...string) map[string]bool {
 	t.Helper()
 	seen := map[string]bool{}
 	for seed := range uint64(400) {
@@ -33,7 +33,7 @@ func outcomes(t *testing.T, m *Mem, mode CrashMode, paths ...string) map[string]
 
 // moment makes /f with durable content "old", then unsynced "AAAA" at 0 and
 // "BBBB" at 4.
-func moment(t *testing.T) *Mem {
+func moment(t *testing.T) *MemFS {
 	m := NewMemFS()
 	f := open(t, m, "/f", os.O_CREATE|os.O_RDWR)
 	write(t, f, 0, "old")
@@ -183,7 +183,7 @@ func TestCrashOfNewDirectory(t *testing.T) {
 	f := open(t, m, "/d/f", os.O_CREATE|os.O_RDWR)
 	must(t, f.Sync())
 	must(t, m.SyncDir("/d"))
-	lose := func() *Mem { return m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashLoseAll) }
+	lose := func() *MemFS { return m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), CrashLoseAll) }
 	if got := names(t, lose(), "/"); len(got) != 0 {
 		t.Errorf("a directory is durable by syncing its inside: %v", got)
 	}

@@ -122,7 +122,7 @@ type FaultFS struct {
 	mu struct {
 		sync.Mutex
 
-		rules   []*injectedRule
+		rules   []*countedFaultRule
 		hook    func(Call)
 		tracing func(Call) bool // Nil if calls are not recorded.
 		root    string
@@ -130,8 +130,8 @@ type FaultFS struct {
 	}
 }
 
-// injectedRule is an injected FaultRule with a count of the calls that have matched it so far.
-type injectedRule struct {
+// countedFaultRule is an injected FaultRule with a count of the calls that have matched it so far.
+type countedFaultRule struct {
 	FaultRule
 	seen int
 }
@@ -139,16 +139,16 @@ type injectedRule struct {
 // NewFaultFS wraps a file system.
 func NewFaultFS(inner FS) *FaultFS { return &FaultFS{inner: inner} }
 
-// Inject adds a fault rule. Each rule counts its matching calls independently. If several
+// AddRule adds a fault rule. Each rule counts its matching calls independently. If several
 // rules would fail a call, the first rule is used.
-func (f *FaultFS) Inject(r FaultRule) {
+func (f *FaultFS) AddRule(r FaultRule) {
 	if r.Err == nil {
 		panic("BUG: a fault rule needs an error")
 	}
 	matchPathSuffix(r.Path, "x") // Panic early if the pattern is invalid.
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.rules = append(f.mu.rules, &injectedRule{FaultRule: r})
+	f.mu.rules = append(f.mu.rules, &countedFaultRule{FaultRule: r})
 }
 
 // ClearRules removes all rules.
@@ -159,7 +159,7 @@ func (f *FaultFS) ClearRules() {
 }
 
 // SetBeforeCallHook sets a hook that runs before every file system operation, on the operation's
-// goroutine and with no lock held. The hook may call Mem.SimulateCrash, or block to simulate a slow
+// goroutine and with no lock held. The hook may call MemFS.SimulateCrash, or block to simulate a slow
 // disk. Passing nil removes the hook.
 func (f *FaultFS) SetBeforeCallHook(fn func(Call)) {
 	f.mu.Lock()
@@ -192,18 +192,18 @@ func (f *FaultFS) StartTrace(root string, kinds ...Op) {
 	}
 }
 
-// TakeTrace returns the calls recorded since StartTrace or the last TakeTrace, one per line,
+// DrainTrace returns the calls recorded since StartTrace or the last DrainTrace, one per line,
 // with the error if a call failed.
-func (f *FaultFS) TakeTrace() string {
+func (f *FaultFS) DrainTrace() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	defer f.mu.trace.Reset()
 	return f.mu.trace.String()
 }
 
-// beforeCall runs before each file system call. It runs the hook, and returns the rule that makes
+// runHookAndFindFault runs before each file system call. It runs the hook, and returns the rule that makes
 // the file system call fail, if there is one.
-func (f *FaultFS) beforeCall(e Call) *FaultRule {
+func (f *FaultFS) runHookAndFindFault(e Call) *FaultRule {
 	f.mu.Lock()
 	hook := f.mu.hook
 	f.mu.Unlock()
@@ -229,9 +229,9 @@ func (f *FaultFS) beforeCall(e Call) *FaultRule {
 	return failing
 }
 
-// recordCall adds a file system call to the trace, if tracing is enabled for that call. It returns
+// addCallToTrace adds a file system call to the trace, if tracing is enabled for that call. It returns
 // err unchanged.
-func (f *FaultFS) recordCall(e Call, err error) error {
+func (f *FaultFS) addCallToTrace(e Call, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.mu.tracing == nil || !f.mu.tracing(e) {
@@ -286,15 +286,15 @@ func unwrapPathError(err error) error {
 // runOrInjectError runs a file system operation, unless a fault rule injects an error instead. It
 // is for operations that cannot fail partially.
 func (f *FaultFS) runOrInjectError(e Call, do func() error) error {
-	if r := f.beforeCall(e); r != nil {
-		return f.recordCall(e, &fs.PathError{Op: e.Op.String(), Path: e.Path, Err: r.Err})
+	if r := f.runHookAndFindFault(e); r != nil {
+		return f.addCallToTrace(e, &fs.PathError{Op: e.Op.String(), Path: e.Path, Err: r.Err})
 	}
-	return f.recordCall(e, do())
+	return f.addCallToTrace(e, do())
 }
 
-// resultOrInjectedError runs a file system operation that returns a value, unless a fault rule injects an
+// runWithFaultInjection runs a file system operation that returns a value, unless a fault rule injects an
 // error instead.
-func resultOrInjectedError[T any](f *FaultFS, e Call, do func() (T, error)) (v T, err error) {
+func runWithFaultInjection[T any](f *FaultFS, e Call, do func() (T, error)) (v T, err error) {
 	err = f.runOrInjectError(e, func() error {
 		v, err = do()
 		return err
@@ -305,7 +305,7 @@ func resultOrInjectedError[T any](f *FaultFS, e Call, do func() (T, error)) (v T
 // OpenFile implements FS.
 func (f *FaultFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	e := Call{Op: OpOpen, Path: name, Creates: flag&os.O_CREATE != 0, Cuts: flag&os.O_TRUNC != 0}
-	return resultOrInjectedError(f, e, func() (File, error) {
+	return runWithFaultInjection(f, e, func() (File, error) {
 		file, err := f.inner.OpenFile(name, flag, perm)
 		if err != nil {
 			return nil, err
@@ -336,12 +336,12 @@ func (f *FaultFS) MkdirAll(name string, perm fs.FileMode) error {
 
 // ReadDir implements FS.
 func (f *FaultFS) ReadDir(name string) ([]fs.DirEntry, error) {
-	return resultOrInjectedError(f, Call{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
+	return runWithFaultInjection(f, Call{Op: OpReadDir, Path: name}, func() ([]fs.DirEntry, error) { return f.inner.ReadDir(name) })
 }
 
 // Stat implements FS.
 func (f *FaultFS) Stat(name string) (fs.FileInfo, error) {
-	return resultOrInjectedError(f, Call{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
+	return runWithFaultInjection(f, Call{Op: OpStat, Path: name}, func() (fs.FileInfo, error) { return f.inner.Stat(name) })
 }
 
 // SyncDir implements FS.
@@ -351,8 +351,10 @@ func (f *FaultFS) SyncDir(name string) error {
 
 // Lock implements FS.
 func (f *FaultFS) Lock(name string) (io.Closer, error) {
-	return resultOrInjectedError(f, Call{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
+	return runWithFaultInjection(f, Call{Op: OpLock, Path: name}, func() (io.Closer, error) { return f.inner.Lock(name) })
 }
 
-// Usage returns the disk usage of the wrapped file system; see vfs.Usage.
-func (f *FaultFS) Usage(name string) (total, usable int64, err error) { return Usage(f.inner, name) }
+// Usage returns the disk usage of the wrapped file system; see vfs.DiskUsage.
+func (f *FaultFS) Usage(name string) (total, usable int64, err error) {
+	return DiskUsage(f.inner, name)
+}

@@ -10,7 +10,7 @@ type faultFile struct {
 }
 
 func (ff *faultFile) ReadAt(p []byte, off int64) (int, error) {
-	return resultOrInjectedError(ff.f, Call{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
+	return runWithFaultInjection(ff.f, Call{Op: OpRead, Path: ff.path, Off: off, Len: int64(len(p))}, func() (int, error) {
 		return ff.File.ReadAt(p, off)
 	})
 }
@@ -18,19 +18,19 @@ func (ff *faultFile) ReadAt(p []byte, off int64) (int, error) {
 // WriteAt may write part of p before it returns an injected error, as happens on a full disk.
 func (ff *faultFile) WriteAt(p []byte, off int64) (int, error) {
 	e := Call{Op: OpWrite, Path: ff.path, Off: off, Len: int64(len(p))}
-	r := ff.f.beforeCall(e)
+	r := ff.f.runHookAndFindFault(e)
 	if r == nil {
 		n, err := ff.File.WriteAt(p, off)
-		return n, ff.f.recordCall(e, err)
+		return n, ff.f.addCallToTrace(e, err)
 	}
 	n := max(0, min(r.PartialBytes, len(p)-1))
 	if n > 0 {
 		var err error
 		if n, err = ff.File.WriteAt(p[:n], off); err != nil {
-			return n, ff.f.recordCall(e, err)
+			return n, ff.f.addCallToTrace(e, err)
 		}
 	}
-	return n, ff.f.recordCall(e, &fs.PathError{Op: "write", Path: ff.path, Err: r.Err})
+	return n, ff.f.addCallToTrace(e, &fs.PathError{Op: "write", Path: ff.path, Err: r.Err})
 }
 
 func (ff *faultFile) Truncate(size int64) error {
@@ -40,9 +40,9 @@ func (ff *faultFile) Truncate(size int64) error {
 // Sync may lose unsynced bytes when it fails; see FaultRule.Discard.
 func (ff *faultFile) Sync() error {
 	e := Call{Op: OpSync, Path: ff.path}
-	r := ff.f.beforeCall(e)
+	r := ff.f.runHookAndFindFault(e)
 	if r == nil {
-		return ff.f.recordCall(e, ff.File.Sync())
+		return ff.f.addCallToTrace(e, ff.File.Sync())
 	}
 	if r.Discard {
 		d, ok := ff.File.(interface{ discardUnsyncedWrites() })
@@ -51,7 +51,7 @@ func (ff *faultFile) Sync() error {
 		}
 		d.discardUnsyncedWrites()
 	}
-	return ff.f.recordCall(e, &fs.PathError{Op: "sync", Path: ff.path, Err: r.Err})
+	return ff.f.addCallToTrace(e, &fs.PathError{Op: "sync", Path: ff.path, Err: r.Err})
 }
 
 func (ff *faultFile) Allocate(off, n int64) error {
@@ -59,15 +59,15 @@ func (ff *faultFile) Allocate(off, n int64) error {
 }
 
 func (ff *faultFile) Stat() (fs.FileInfo, error) {
-	return resultOrInjectedError(ff.f, Call{Op: OpStat, Path: ff.path}, ff.File.Stat)
+	return runWithFaultInjection(ff.f, Call{Op: OpStat, Path: ff.path}, ff.File.Stat)
 }
 
 // Close closes the underlying file, even if it returns an injected error.
 func (ff *faultFile) Close() error {
 	e := Call{Op: OpClose, Path: ff.path}
-	if r := ff.f.beforeCall(e); r != nil {
+	if r := ff.f.runHookAndFindFault(e); r != nil {
 		_ = ff.File.Close()
-		return ff.f.recordCall(e, &fs.PathError{Op: "close", Path: ff.path, Err: r.Err})
+		return ff.f.addCallToTrace(e, &fs.PathError{Op: "close", Path: ff.path, Err: r.Err})
 	}
-	return ff.f.recordCall(e, ff.File.Close())
+	return ff.f.addCallToTrace(e, ff.File.Close())
 }

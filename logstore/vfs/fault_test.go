@@ -34,7 +34,7 @@ func TestFaultFailsTheChosenCalls(t *testing.T) {
 				files[n] = open(t, f, "/d/"+n, os.O_CREATE|os.O_RDWR)
 			}
 			tc.rule.Err = syscall.EIO
-			f.Inject(tc.rule)
+			f.AddRule(tc.rule)
 			var got []bool
 			for _, n := range []string{"a.log", "b.log", "a.log", "a.index", "a.log"} {
 				_, err := files[n].WriteAt([]byte("x"), 0)
@@ -56,7 +56,7 @@ func TestFaultWritesAPart(t *testing.T) {
 	for want, partial := range map[string]int{"": 0, "ab": 2, "abc": 99} {
 		f := NewFaultFS(NewMemFS())
 		file := open(t, f, "/f", os.O_CREATE|os.O_RDWR)
-		f.Inject(FaultRule{Op: OpWrite, Err: syscall.ENOSPC, PartialBytes: partial})
+		f.AddRule(FaultRule{Op: OpWrite, Err: syscall.ENOSPC, PartialBytes: partial})
 		n, err := file.WriteAt([]byte("abcd"), 0)
 		if n != len(want) || !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("partial %d: wrote %d, %v", partial, n, err)
@@ -76,7 +76,7 @@ func TestFaultSyncThatLies(t *testing.T) {
 	write(t, file, 0, "durable")
 	must(t, file.Sync())
 	write(t, file, 7, " lost")
-	f.Inject(FaultRule{Op: OpSync, Err: syscall.EIO, Discard: true})
+	f.AddRule(FaultRule{Op: OpSync, Err: syscall.EIO, Discard: true})
 	if err := file.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("first sync: %v", err)
 	}
@@ -117,7 +117,7 @@ func TestFaultOfEveryKind(t *testing.T) {
 	for op := OpOpen; op < ops; op++ {
 		t.Run(op.String(), func(t *testing.T) {
 			f.ClearRules()
-			f.Inject(FaultRule{Op: op, Err: syscall.EIO})
+			f.AddRule(FaultRule{Op: op, Err: syscall.EIO})
 			if err := calls[op](); !errors.Is(err, syscall.EIO) {
 				t.Errorf("failing call: %v", err)
 			}
@@ -138,7 +138,7 @@ func TestFaultTrace(t *testing.T) {
 	f := NewFaultFS(m)
 	f.StartTrace(root)
 	must(t, WriteFileAtomic(f, filepath.Join(root, "check"), []byte("0\n0\n")))
-	f.Inject(FaultRule{Op: OpSync, Err: syscall.EIO})
+	f.AddRule(FaultRule{Op: OpSync, Err: syscall.EIO})
 	if err := WriteFileAtomic(f, filepath.Join(root, "check"), []byte("0\n1\n")); err == nil {
 		t.Error("no error from a failed sync")
 	}
@@ -155,10 +155,10 @@ write check.tmp 0+4
 sync check.tmp ! input/output error
 remove check.tmp
 `
-	if diff := cmp.Diff(want, f.TakeTrace()); diff != "" {
+	if diff := cmp.Diff(want, f.DrainTrace()); diff != "" {
 		t.Error(diff)
 	}
-	if got := f.TakeTrace(); got != "" {
+	if got := f.DrainTrace(); got != "" {
 		t.Errorf("taken twice: %q", got)
 	}
 }

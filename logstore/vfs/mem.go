@@ -16,12 +16,12 @@ import (
 	"time"
 )
 
-// Mem is a file system in memory that knows which changes are durable. Calls always see all
+// MemFS is a file system in memory that knows which changes are durable. Calls always see all
 // changes; only SimulateCrash loses some. Any goroutine may use it.
 //
 // Creations, removals and renames are kept in one ordered list for all directories, because a
 // rename may affect two directories.
-type Mem struct {
+type MemFS struct {
 	mu struct {
 		sync.RWMutex
 
@@ -42,7 +42,7 @@ type inode struct {
 	data    []byte             // Current content of a file.
 	durable []byte             // Durable content of a file, without the pending edits.
 	pending []unsyncedFileEdit // Changes since the last sync, oldest first.
-	shared  bool               // A clone uses the same bytes; see CloneAll.
+	shared  bool               // A clone uses the same bytes; see CloneMemFileSystems.
 
 	modTime time.Time
 }
@@ -60,9 +60,9 @@ type unsyncedFileEdit struct {
 // apply applies the edit to buf and returns the result. It fills any gap with zeros.
 func (e unsyncedFileEdit) apply(buf []byte) []byte {
 	if e.truncate {
-		return resize(buf, e.off)
+		return resizeBuffer(buf, e.off)
 	}
-	return growAndCopyAt(buf, e.off, e.data)
+	return writeToBufferAt(buf, e.off, e.data)
 }
 
 // dirEntryKey identifies a directory entry by its parent directory and its name.
@@ -90,8 +90,8 @@ func (o directoryChange) affectedEntries() []dirEntryKey {
 }
 
 // NewMemFS returns an empty file system. Its root is the current directory.
-func NewMemFS() *Mem {
-	m := &Mem{}
+func NewMemFS() *MemFS {
+	m := &MemFS{}
 	m.mu.now = time.Now
 	m.mu.root = newDir(time.Time{})
 	m.mu.locked = map[string]bool{}
@@ -103,7 +103,7 @@ func newDir(t time.Time) *inode {
 }
 
 // SetClock sets the clock for modification times. The default is time.Now.
-func (m *Mem) SetClock(now func() time.Time) {
+func (m *MemFS) SetClock(now func() time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.now = now
@@ -117,7 +117,7 @@ func splitPath(name string) []string {
 }
 
 // findInodeLocked returns the file or directory at the given path.
-func (m *Mem) findInodeLocked(name string) (*inode, error) {
+func (m *MemFS) findInodeLocked(name string) (*inode, error) {
 	n := m.mu.root
 	for _, elem := range splitPath(name) {
 		if !n.isDir() {
@@ -134,7 +134,7 @@ func (m *Mem) findInodeLocked(name string) (*inode, error) {
 
 // resolveParentLocked resolves a path to its parent directory and its last element. The parent
 // directory must exist.
-func (m *Mem) resolveParentLocked(name string) (dirEntryKey, error) {
+func (m *MemFS) resolveParentLocked(name string) (dirEntryKey, error) {
 	elems := splitPath(name)
 	if len(elems) == 0 {
 		return dirEntryKey{}, fs.ErrInvalid // The root has no parent directory.
@@ -152,7 +152,7 @@ func (m *Mem) resolveParentLocked(name string) (dirEntryKey, error) {
 
 // changeDirEntryLocked creates, removes or renames a directory entry, and records the change as unsynced
 // until the next SyncDir.
-func (m *Mem) changeDirEntryLocked(n *inode, from, to dirEntryKey) {
+func (m *MemFS) changeDirEntryLocked(n *inode, from, to dirEntryKey) {
 	if from.dir != nil {
 		delete(from.dir.entries, from.name)
 		from.dir.modTime = m.mu.now()
@@ -166,7 +166,7 @@ func (m *Mem) changeDirEntryLocked(n *inode, from, to dirEntryKey) {
 }
 
 // OpenFile implements FS. It ignores permissions.
-func (m *Mem) OpenFile(name string, flag int, _ fs.FileMode) (File, error) {
+func (m *MemFS) OpenFile(name string, flag int, _ fs.FileMode) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.openLocked(name, flag)
@@ -176,7 +176,7 @@ func (m *Mem) OpenFile(name string, flag int, _ fs.FileMode) (File, error) {
 	return &memFile{m: m, n: n, name: name, flag: flag}, nil
 }
 
-func (m *Mem) openLocked(name string, flag int) (*inode, error) {
+func (m *MemFS) openLocked(name string, flag int) (*inode, error) {
 	if flag&os.O_APPEND != 0 {
 		return nil, errAppend
 	}
@@ -204,7 +204,7 @@ func (m *Mem) openLocked(name string, flag int) (*inode, error) {
 }
 
 // Remove implements FS.
-func (m *Mem) Remove(name string) error {
+func (m *MemFS) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	err := func() error {
@@ -230,7 +230,7 @@ func (m *Mem) Remove(name string) error {
 
 // RemoveAll implements FS. It removes a directory's contents first. Each removal is a separate
 // change, so a simulated crash may keep only some of them.
-func (m *Mem) RemoveAll(name string) error {
+func (m *MemFS) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	at, err := m.resolveParentLocked(name)
@@ -246,7 +246,7 @@ func (m *Mem) RemoveAll(name string) error {
 	return nil
 }
 
-func (m *Mem) removeAllLocked(n *inode, at dirEntryKey) {
+func (m *MemFS) removeAllLocked(n *inode, at dirEntryKey) {
 	for _, name := range slices.Sorted(maps.Keys(n.entries)) {
 		m.removeAllLocked(n.entries[name], dirEntryKey{n, name})
 	}
@@ -254,7 +254,7 @@ func (m *Mem) removeAllLocked(n *inode, at dirEntryKey) {
 }
 
 // Rename implements FS.
-func (m *Mem) Rename(oldName, newName string) error {
+func (m *MemFS) Rename(oldName, newName string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := m.renameLocked(oldName, newName); err != nil {
@@ -263,7 +263,7 @@ func (m *Mem) Rename(oldName, newName string) error {
 	return nil
 }
 
-func (m *Mem) renameLocked(oldName, newName string) error {
+func (m *MemFS) renameLocked(oldName, newName string) error {
 	from, err := m.resolveParentLocked(oldName)
 	if err != nil {
 		return err
@@ -276,7 +276,7 @@ func (m *Mem) renameLocked(oldName, newName string) error {
 	if err != nil {
 		return err
 	}
-	if containsDir(n, to.dir) {
+	if treeContainsDir(n, to.dir) {
 		return fs.ErrInvalid
 	}
 	target, exists := to.dir.entries[to.name]
@@ -292,13 +292,13 @@ func (m *Mem) renameLocked(oldName, newName string) error {
 	return nil
 }
 
-// containsDir reports whether dir is n or a descendant of n.
-func containsDir(n, dir *inode) bool {
+// treeContainsDir reports whether dir is n or a descendant of n.
+func treeContainsDir(n, dir *inode) bool {
 	if n == dir {
 		return true
 	}
 	for _, child := range n.entries {
-		if child.isDir() && containsDir(child, dir) {
+		if child.isDir() && treeContainsDir(child, dir) {
 			return true
 		}
 	}
@@ -306,7 +306,7 @@ func containsDir(n, dir *inode) bool {
 }
 
 // MkdirAll implements FS.
-func (m *Mem) MkdirAll(name string, _ fs.FileMode) error {
+func (m *MemFS) MkdirAll(name string, _ fs.FileMode) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := m.mu.root
@@ -325,7 +325,7 @@ func (m *Mem) MkdirAll(name string, _ fs.FileMode) error {
 }
 
 // ReadDir implements FS.
-func (m *Mem) ReadDir(name string) ([]fs.DirEntry, error) {
+func (m *MemFS) ReadDir(name string) ([]fs.DirEntry, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	n, err := m.findInodeLocked(name)
@@ -343,7 +343,7 @@ func (m *Mem) ReadDir(name string) ([]fs.DirEntry, error) {
 }
 
 // Stat implements FS.
-func (m *Mem) Stat(name string) (fs.FileInfo, error) {
+func (m *MemFS) Stat(name string) (fs.FileInfo, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	n, err := m.findInodeLocked(name)
@@ -355,7 +355,7 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 
 // SyncDir implements FS. Changes in other directories become durable only if a change in this
 // directory depends on them.
-func (m *Mem) SyncDir(name string) error {
+func (m *MemFS) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n, err := m.findInodeLocked(name)
@@ -382,9 +382,9 @@ func (m *Mem) SyncDir(name string) error {
 	return nil
 }
 
-// Usage returns the size and free space of the simulated disk; see vfs.Usage. The disk is
+// Usage returns the size and free space of the simulated disk; see vfs.DiskUsage. The disk is
 // large and never full; use FaultFS to simulate a full disk.
-func (m *Mem) Usage(string) (total, usable int64, err error) {
+func (m *MemFS) Usage(string) (total, usable int64, err error) {
 	const diskBytes = 1 << 40
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -400,7 +400,7 @@ func usedBytes(n *inode) int64 {
 }
 
 // Lock implements FS. The file system that SimulateCrash returns has no locks.
-func (m *Mem) Lock(name string) (io.Closer, error) {
+func (m *MemFS) Lock(name string) (io.Closer, error) {
 	f, err := m.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {
 		return nil, err
@@ -419,7 +419,7 @@ func (m *Mem) Lock(name string) (io.Closer, error) {
 }
 
 type memLock struct {
-	m    *Mem
+	m    *MemFS
 	key  string
 	once sync.Once
 }

@@ -13,7 +13,7 @@ import (
 
 // memFile is an open file of the in-memory file system Mem.
 type memFile struct {
-	m      *Mem
+	m      *MemFS
 	n      *inode
 	name   string
 	flag   int
@@ -21,10 +21,10 @@ type memFile struct {
 }
 
 // editFileLocked changes a file's content and remembers the change until the next sync.
-func (m *Mem) editFileLocked(n *inode, e unsyncedFileEdit) {
+func (m *MemFS) editFileLocked(n *inode, e unsyncedFileEdit) {
 	m.mu.seq++
 	e.seq = m.mu.seq
-	n.copySharedBytes()
+	n.copyDataIfShared()
 	n.data = e.apply(n.data)
 	if len(n.pending) == 0 {
 		m.mu.dirty = append(m.mu.dirty, n)
@@ -34,12 +34,12 @@ func (m *Mem) editFileLocked(n *inode, e unsyncedFileEdit) {
 }
 
 // clearUnsyncedEditsLocked forgets the unsynced changes of a file.
-func (m *Mem) clearUnsyncedEditsLocked(n *inode) {
+func (m *MemFS) clearUnsyncedEditsLocked(n *inode) {
 	n.pending = nil
 	m.mu.dirty = slices.DeleteFunc(m.mu.dirty, func(d *inode) bool { return d == n })
 }
 
-func (f *memFile) pathError(op string, err error) error {
+func (f *memFile) newPathError(op string, err error) error {
 	return &fs.PathError{Op: op, Path: f.name, Err: err}
 }
 
@@ -47,11 +47,11 @@ func (f *memFile) pathError(op string, err error) error {
 func (f *memFile) checkAccess(op string, write bool) error {
 	switch {
 	case f.closed.Load():
-		return f.pathError(op, os.ErrClosed)
+		return f.newPathError(op, os.ErrClosed)
 	case write && f.flag&(os.O_WRONLY|os.O_RDWR) == 0, !write && f.flag&os.O_WRONLY != 0:
-		return f.pathError(op, syscall.EBADF)
+		return f.newPathError(op, syscall.EBADF)
 	case f.n.isDir():
-		return f.pathError(op, syscall.EISDIR)
+		return f.newPathError(op, syscall.EISDIR)
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 		return 0, err
 	}
 	if off < 0 {
-		return 0, f.pathError("read", fs.ErrInvalid)
+		return 0, f.newPathError("read", fs.ErrInvalid)
 	}
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
@@ -80,7 +80,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 		return 0, err
 	}
 	if off < 0 {
-		return 0, f.pathError("write", fs.ErrInvalid)
+		return 0, f.newPathError("write", fs.ErrInvalid)
 	}
 	if len(p) == 0 {
 		return 0, nil
@@ -96,7 +96,7 @@ func (f *memFile) Truncate(size int64) error {
 		return err
 	}
 	if size < 0 {
-		return f.pathError("truncate", fs.ErrInvalid)
+		return f.newPathError("truncate", fs.ErrInvalid)
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
@@ -107,7 +107,7 @@ func (f *memFile) Truncate(size int64) error {
 // Sync makes the file's content durable. It also works if the file was opened read-only.
 func (f *memFile) Sync() error {
 	if f.closed.Load() {
-		return f.pathError("sync", os.ErrClosed)
+		return f.newPathError("sync", os.ErrClosed)
 	}
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
@@ -128,7 +128,7 @@ func (f *memFile) discardUnsyncedWrites() {
 
 func (f *memFile) Stat() (fs.FileInfo, error) {
 	if f.closed.Load() {
-		return nil, f.pathError("stat", os.ErrClosed)
+		return nil, f.newPathError("stat", os.ErrClosed)
 	}
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
@@ -141,7 +141,7 @@ func (f *memFile) Allocate(off, n int64) error {
 		return err
 	}
 	if off < 0 || n <= 0 {
-		return f.pathError("allocate", fs.ErrInvalid)
+		return f.newPathError("allocate", fs.ErrInvalid)
 	}
 	return nil
 }
@@ -150,13 +150,13 @@ func (f *memFile) Fd() (uintptr, bool) { return 0, false }
 
 func (f *memFile) Close() error {
 	if f.closed.Swap(true) {
-		return f.pathError("close", os.ErrClosed)
+		return f.newPathError("close", os.ErrClosed)
 	}
 	return nil
 }
 
-// resize truncates buf to size bytes or extends it with zeros.
-func resize(buf []byte, size int64) []byte {
+// resizeBuffer truncates buf to size bytes or extends it with zeros.
+func resizeBuffer(buf []byte, size int64) []byte {
 	if size <= int64(len(buf)) {
 		return buf[:size]
 	}
@@ -166,10 +166,10 @@ func resize(buf []byte, size int64) []byte {
 	return grown
 }
 
-// growAndCopyAt copies p to buf at off, and extends buf if necessary.
-func growAndCopyAt(buf []byte, off int64, p []byte) []byte {
+// writeToBufferAt copies p to buf at off, and extends buf if necessary.
+func writeToBufferAt(buf []byte, off int64, p []byte) []byte {
 	if end := off + int64(len(p)); end > int64(len(buf)) {
-		buf = resize(buf, end)
+		buf = resizeBuffer(buf, end)
 	}
 	copy(buf[off:], p)
 	return buf

@@ -17,7 +17,7 @@ import (
 type modelFile struct{ visible, synced string }
 
 type modelFS struct {
-	m               *Mem
+	m               *MemFS
 	visible, synced map[string]*modelFile
 }
 
@@ -142,7 +142,7 @@ func (w *modelFS) compare(t *rapid.T) {
 	}
 }
 
-func contents(t *rapid.T, m *Mem) map[string]string {
+func contents(t *rapid.T, m *MemFS) map[string]string {
 	entries, err := m.ReadDir("/")
 	if err != nil {
 		t.Fatal(err)

@@ -32,7 +32,7 @@ func (osFS) ReadDir(name string) ([]fs.DirEntry, error)   { return os.ReadDir(na
 func (osFS) Stat(name string) (fs.FileInfo, error)        { return os.Stat(name) }
 func (osFS) SyncDir(name string) error                    { return syncDir(name) }
 
-// Usage returns the total and usable disk space in bytes; see vfs.Usage.
+// Usage returns the total and usable disk space in bytes; see vfs.DiskUsage.
 func (osFS) Usage(name string) (total, usable int64, err error) { return diskUsage(name) }
 
 // BootID returns the kernel's boot id on Linux, and "" on other systems; see vfs.BootID.

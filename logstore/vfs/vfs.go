@@ -79,15 +79,15 @@ const tmpSuffix = ".tmp"
 // the old or the new content. It writes path.tmp first, which may remain after a crash; the
 // next call overwrites it. Calls for the same path must not overlap.
 func WriteFileAtomic(fsys FS, path string, data []byte) error {
-	return replaceFile(fsys, path, data, 0o644)
+	return replaceFileAtomically(fsys, path, data, 0o644)
 }
 
 // WriteSecretFile is like WriteFileAtomic, but only the file's owner may read the file.
 func WriteSecretFile(fsys FS, path string, data []byte) error {
-	return replaceFile(fsys, path, data, 0o600)
+	return replaceFileAtomically(fsys, path, data, 0o600)
 }
 
-func replaceFile(fsys FS, path string, data []byte, perm fs.FileMode) error {
+func replaceFileAtomically(fsys FS, path string, data []byte, perm fs.FileMode) error {
 	tmp := path + tmpSuffix
 	if err := writeWholeFile(fsys, tmp, data, perm, true); err != nil {
 		_ = fsys.Remove(tmp) // If this fails, the next call overwrites the file.
@@ -101,14 +101,14 @@ func replaceFile(fsys FS, path string, data []byte, perm fs.FileMode) error {
 }
 
 // WriteTempFile writes the new content of path to path.tmp without syncing it. To replace the file
-// atomically and durably, the caller must then call VolumeSyncer.SyncAll, ReplaceWithTempFile, and
+// atomically and durably, the caller must then call VolumeSyncer.SyncAll, CommitTempFile, and
 // SyncAll again.
 func WriteTempFile(fsys FS, path string, data []byte) error {
 	return writeWholeFile(fsys, path+tmpSuffix, data, 0o644, false)
 }
 
-// ReplaceWithTempFile replaces path by the file that WriteTempFile has written.
-func ReplaceWithTempFile(fsys FS, path string) error { return fsys.Rename(path+tmpSuffix, path) }
+// CommitTempFile replaces path by the file that WriteTempFile has written.
+func CommitTempFile(fsys FS, path string) error { return fsys.Rename(path+tmpSuffix, path) }
 
 // writeWholeFile creates or overwrites a file. If sync is true, it makes the content durable, but
 // not the directory entry.
@@ -148,9 +148,9 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 	return data, nil
 }
 
-// Usage returns the size of the file system in bytes, and how many bytes this process may still
+// DiskUsage returns the size of the file system in bytes, and how many bytes this process may still
 // write. If that is not supported, the error wraps errors.ErrUnsupported.
-func Usage(fsys FS, path string) (total, usable int64, err error) {
+func DiskUsage(fsys FS, path string) (total, usable int64, err error) {
 	u, ok := fsys.(interface {
 		Usage(path string) (total, usable int64, err error)
 	})

@@ -222,7 +222,7 @@ func TestLockIsExclusive(t *testing.T) {
 
 func TestUsage(t *testing.T) {
 	each(t, func(t *testing.T, fsys FS, dir string) {
-		total, usable, err := Usage(fsys, dir)
+		total, usable, err := DiskUsage(fsys, dir)
 		if err != nil || total <= 0 || usable < 0 || usable > total {
 			t.Errorf("Usage: %d of %d, %v", usable, total, err)
 		}

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syncfsVolume is a locked file that implements VolumeSyncer.
-type syncfsVolume struct {
+// linuxVolumeSyncer is a locked file that implements VolumeSyncer.
+type linuxVolumeSyncer struct {
 	*os.File
 
 	stat unix.Stat_t
@@ -19,9 +19,9 @@ type syncfsVolume struct {
 // unchanged, because on other file systems, such as FUSE, syncfs may return before the data is
 // durable.
 func wrapAsVolumeSyncer(f *os.File) io.Closer {
-	v := &syncfsVolume{File: f}
+	v := &linuxVolumeSyncer{File: f}
 	var kind unix.Statfs_t
-	if !syncfsReportsErrors() || unix.Fstat(int(f.Fd()), &v.stat) != nil || unix.Fstatfs(int(f.Fd()), &kind) != nil {
+	if !canSyncfsReportErrors() || unix.Fstat(int(f.Fd()), &v.stat) != nil || unix.Fstatfs(int(f.Fd()), &kind) != nil {
 		return f
 	}
 	if kind.Type != unix.EXT4_SUPER_MAGIC && kind.Type != unix.XFS_SUPER_MAGIC {
@@ -30,9 +30,9 @@ func wrapAsVolumeSyncer(f *os.File) io.Closer {
 	return v
 }
 
-// syncfsReportsErrors reports whether this is Linux 5.17 or later. Earlier versions drop some
+// canSyncfsReportErrors reports whether this is Linux 5.17 or later. Earlier versions drop some
 // errors of syncfs.
-func syncfsReportsErrors() bool {
+func canSyncfsReportErrors() bool {
 	var name unix.Utsname
 	if unix.Uname(&name) != nil {
 		return false
@@ -42,12 +42,12 @@ func syncfsReportsErrors() bool {
 	return err == nil && (major > 5 || major == 5 && minor >= 17)
 }
 
-func (v *syncfsVolume) ContainsDir(dir string) bool {
+func (v *linuxVolumeSyncer) ContainsDir(dir string) bool {
 	var stat unix.Stat_t
 	return unix.Stat(dir, &stat) == nil && stat.Dev == v.stat.Dev
 }
 
-func (v *syncfsVolume) SyncAll() error {
+func (v *linuxVolumeSyncer) SyncAll() error {
 	if err := retryOnEINTR(func() error { return unix.Syncfs(int(v.Fd())) }); err != nil {
 		return &os.PathError{Op: "syncfs", Path: v.Name(), Err: err}
 	}

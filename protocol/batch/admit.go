@@ -57,17 +57,17 @@ func (r *ValidationRules) targetCodec(c codec.Codec) codec.Codec {
 // ValidateForAppend modifies the batch in place, or returns a new batch if the records must be
 // rewritten. The caller must still set the offset and the leader epoch.
 //
-// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError and *CodecError. ValidateForAppend
+// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError and *UnsupportedCodecError. ValidateForAppend
 // runs its checks in the same order as Kafka, and leaves the input unchanged on error. Like Kafka,
 // it ignores an incomplete batch after the first batch.
 //
 // Where Kafka answers UNKNOWN_SERVER_ERROR, ValidateForAppend returns a more specific error. It
 // returns an *InvalidRecordsError for records that cannot be decompressed, and for compressed
-// records whose offset deltas are not 0, 1, 2, …. It returns a *CodecError for an unknown codec.
+// records whose offset deltas are not 0, 1, 2, …. It returns a *UnsupportedCodecError for an unknown codec.
 // Kafka stores wrong offset deltas of uncompressed records, so that two records can have the same
 // offset; ValidateForAppend corrects them.
 func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
-	b, err := ParseSingle(in, r.AllowZstd)
+	b, err := ParseSingleBatch(in, r.AllowZstd)
 	if err != nil {
 		return nil, err
 	}
@@ -75,8 +75,8 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 		return nil, err
 	}
 	target := r.targetCodec(b.Codec())
-	if r.HeaderOnly && target == b.Codec() && !r.Compacted && headerTimestampsInRange(b, &r) {
-		setTimestamps(b, &r, b.MaxTimestamp())
+	if r.HeaderOnly && target == b.Codec() && !r.Compacted && areHeaderTimestampsInRange(b, &r) {
+		updateHeaderTimestamp(b, &r, b.MaxTimestamp())
 		return b, nil
 	}
 	newest, dense, err := checkRecords(b, &r)
@@ -85,20 +85,20 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	}
 	switch {
 	case target != b.Codec() || !dense && target == codec.None:
-		return rebuildWithCodec(b, &r, target)
+		return recompressBatch(b, &r, target)
 	case !dense:
 		return nil, newInvalidBatchError("offset deltas of the records are not 0, 1, 2, …")
 	}
-	setTimestamps(b, &r, newest)
+	updateHeaderTimestamp(b, &r, newest)
 	return b, nil
 }
 
-// ParseSingle checks that the input holds exactly one batch, and returns that batch. It runs only
+// ParseSingleBatch checks that the input holds exactly one batch, and returns that batch. It runs only
 // the checks that Kafka applies to a Produce request before it looks up the partition.
 // ValidateForAppend includes these checks and uses the same error types. An *InvalidRecordsError
-// from ParseSingle lists no individual records.
-func ParseSingle(in []byte, allowZstd bool) (Batch, error) {
-	b, rest, err := ParseNext(in)
+// from ParseSingleBatch lists no individual records.
+func ParseSingleBatch(in []byte, allowZstd bool) (Batch, error) {
+	b, rest, err := ParseFirstBatch(in)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, newInvalidBatchError("there is no whole record batch in %d bytes", len(in))
@@ -108,9 +108,9 @@ func ParseSingle(in []byte, allowZstd bool) (Batch, error) {
 		return nil, err
 	}
 	if b.Codec() == codec.Zstd && !allowZstd {
-		return nil, &CodecError{codec.Zstd}
+		return nil, &UnsupportedCodecError{codec.Zstd}
 	}
-	switch _, _, err := ParseNext(rest); {
+	switch _, _, err := ParseFirstBatch(rest); {
 	case err == nil || isLegacyFormat(err):
 		return nil, newInvalidBatchError("there is more than one record batch for the partition")
 	case !errors.Is(err, io.ErrUnexpectedEOF):
@@ -136,7 +136,7 @@ func checkHeader(b Batch, r *ValidationRules) error {
 		return err
 	}
 	if !b.Codec().IsKnown() {
-		return &CodecError{b.Codec()}
+		return &UnsupportedCodecError{b.Codec()}
 	}
 	count, delta := b.RecordCount(), b.LastOffsetDelta()
 	switch {
@@ -154,10 +154,10 @@ func checkHeader(b Batch, r *ValidationRules) error {
 	return nil
 }
 
-// headerTimestampsInRange reports whether the batch header alone shows that all record timestamps
+// areHeaderTimestampsInRange reports whether the batch header alone shows that all record timestamps
 // are in the allowed range. The header does not have the smallest timestamp. So if the oldest
 // allowed timestamp is above 0, the caller must check each record.
-func headerTimestampsInRange(b Batch, r *ValidationRules) bool {
+func areHeaderTimestampsInRange(b Batch, r *ValidationRules) bool {
 	if b.UsesLogAppendTime() {
 		return false
 	}
@@ -180,15 +180,15 @@ func (r *ValidationRules) timestampBounds() (lo, hi int64) {
 	return lo, hi
 }
 
-// StampAppendTime sets the timestamp of all records to the time of the append. If a topic uses
+// SetLogAppendTime sets the timestamp of all records to the time of the append. If a topic uses
 // LogAppendTime, the leader calls it for batches that the broker itself creates.
-func (b Batch) StampAppendTime(nowMs int64) {
-	setTimestamps(b, &ValidationRules{LogAppendTime: true, NowMs: nowMs}, NoTimestamp)
+func (b Batch) SetLogAppendTime(nowMs int64) {
+	updateHeaderTimestamp(b, &ValidationRules{LogAppendTime: true, NowMs: nowMs}, NoTimestamp)
 }
 
-// setTimestamps sets the header's timestamp type and maximum timestamp. newest is the largest
+// updateHeaderTimestamp sets the header's timestamp type and maximum timestamp. newest is the largest
 // record timestamp. The CRC is recomputed only if the header changed.
-func setTimestamps(b Batch, r *ValidationRules, newest int64) {
+func updateHeaderTimestamp(b Batch, r *ValidationRules, newest int64) {
 	attrs := b.Attributes() &^ attrLogAppendTime
 	if r.LogAppendTime {
 		attrs |= attrLogAppendTime

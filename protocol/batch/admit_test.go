@@ -65,7 +65,7 @@ func kind(err error) string {
 		bad     *CorruptError
 		records *InvalidRecordsError
 		large   *TooLargeError
-		unknown *CodecError
+		unknown *UnsupportedCodecError
 	)
 	switch {
 	case err == nil:
@@ -126,7 +126,7 @@ func headerCases() map[string]headerCase {
 		"negative last offset":            {changed(put32(atLastOffsetDelta, -1)), defaults, "invalid", ""},
 		"count too small":                 {changed(put32(atCount, 2)), defaults, "invalid", ""},
 		"no records":                      {changed(all(put32(atCount, 0), put32(atLastOffsetDelta, 0))), defaults, "invalid", ""},
-		"an empty batch":                  {NewEmpty(DefaultHeaderFields(0, 0), 0, 0), defaults, "invalid", ""},
+		"an empty batch":                  {NewEmptyBatch(DefaultHeaderFields(0, 0), 0, 0), defaults, "invalid", ""},
 		"last offset too large":           {changed(put32(atLastOffsetDelta, 3)), defaults, "invalid", ""},
 		"last offset 2^31-1":              {changed(put32(atLastOffsetDelta, math.MaxInt32)), defaults, "invalid", ""},
 		"control":                         {changed(attrs(attrControl)), defaults, "invalid", ""},
@@ -329,8 +329,8 @@ func TestAdmitUndecodable(t *testing.T) {
 		whole := sample(c, 50, 100)
 		for name, payload := range map[string][]byte{
 			"garbage": []byte("this was never compressed by anything"),
-			"cut":     whole.Payload()[:len(whole.Payload())/2],
-			"more":    append(bytes.Clone(whole.Payload()), 0),
+			"cut":     whole.RawRecords()[:len(whole.RawRecords())/2],
+			"more":    append(bytes.Clone(whole.RawRecords()), 0),
 			"nothing": nil,
 		} {
 			in := Batch(append(bytes.Clone(whole[:HeaderLen]), payload...))

@@ -156,7 +156,7 @@ func (a *apache) stored(t *testing.T, topic string, offset int64) Batch {
 	if err := kerr.ErrorForCode(part.ErrorCode); err != nil {
 		t.Fatal(err)
 	}
-	b, _, err := ParseNext(part.RecordBatches)
+	b, _, err := ParseFirstBatch(part.RecordBatches)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -290,7 +290,7 @@ func TestApacheLZ4Checksums(t *testing.T) {
 		"wrong header checksum":  {"\x64\x40\xa8", "unknown"},
 	} {
 		in := crafted(t, codec.LZ4, 1, raw(byte(0), 0, 0, 1, "k", 1, "v", 0))
-		copy(in.Payload()[4:], tc.header)
+		copy(in.RawRecords()[4:], tc.header)
 		in = append(in, "none"...)
 		in.setLength()
 		in.UpdateCRC()

@@ -5,7 +5,7 @@
 // writes the offset and epoch into it, and the records stay as the client compressed them.
 // Copying or decoding the records would take most of a broker's time. Admit checks a client's
 // batch as Kafka's LogValidator does. Records and NewRecordScanner read the records. Builder creates new
-// batches. Begin with ParseNext and ValidateForAppend.
+// batches. Begin with ParseFirstBatch and ValidateForAppend.
 //
 // Batches come from untrusted clients. This package never panics on malformed input, and never
 // allocates memory based on a length field alone.
@@ -76,14 +76,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Batch is one record batch, including its header. Methods that access header fields need only the
 // first HeaderLen bytes; Payload, CheckCRC, UpdateCRC, Records and NewRecordScanner need the whole batch.
-// ParseNext returns whole batches.
+// ParseFirstBatch returns whole batches.
 type Batch []byte
 
-// ParseNext returns the first batch of the input, and the remaining bytes. It checks only that the
+// ParseFirstBatch returns the first batch of the input, and the remaining bytes. It checks only that the
 // batch is complete and has magic 2; it does not verify the CRC. The error is a *CorruptError
 // if the input does not start with a batch, and io.ErrUnexpectedEOF if the input is empty or
 // ends within the batch.
-func ParseNext(in []byte) (b Batch, rest []byte, err error) {
+func ParseFirstBatch(in []byte) (b Batch, rest []byte, err error) {
 	if len(in) < lengthOverhead {
 		return nil, in, io.ErrUnexpectedEOF
 	}
@@ -208,8 +208,8 @@ func IncrementSequence(seq, n int32) int32 { return (seq + n) & math.MaxInt32 }
 // removed all records.
 func (b Batch) RecordCount() int32 { return int32(binary.BigEndian.Uint32(b[atCount:])) }
 
-// Payload returns the records, still compressed.
-func (b Batch) Payload() []byte { return b[HeaderLen:] }
+// RawRecords returns the records, still compressed.
+func (b Batch) RawRecords() []byte { return b[HeaderLen:] }
 
 func (b Batch) computeCRC() uint32 { return crc32.Checksum(b[atAttributes:], castagnoli) }
 

@@ -46,7 +46,7 @@ func TestNext(t *testing.T) {
 		"negative magic":                {in: with(func(b Batch) { b[atMagic] = 0xff }), corrupt: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, rest, err := ParseNext(tc.in)
+			b, rest, err := ParseFirstBatch(tc.in)
 			var bad *CorruptError
 			switch {
 			case b != nil || !bytes.Equal(rest, tc.in):
@@ -58,7 +58,7 @@ func TestNext(t *testing.T) {
 			}
 		})
 	}
-	b, rest, err := ParseNext(append(bytes.Clone(whole), "more"...))
+	b, rest, err := ParseFirstBatch(append(bytes.Clone(whole), "more"...))
 	if err != nil || !bytes.Equal(b, whole) || string(rest) != "more" {
 		t.Errorf("two inputs in one came apart as %d and %d bytes, %v", len(b), len(rest), err)
 	}
@@ -106,7 +106,7 @@ func TestHeader(t *testing.T) {
 			ProducerEpoch:        b.ProducerEpoch(),
 			FirstSequence:        b.BaseSequence(),
 			NumRecords:           b.RecordCount(),
-			Records:              b.Payload(),
+			Records:              b.RawRecords(),
 		}
 		if diff := cmp.Diff(k, got); diff != "" {
 			t.Fatalf("kmsg reads (-) and we read (+):\n%s", diff)
@@ -156,7 +156,7 @@ func TestSequences(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := DefaultHeaderFields(0, 0)
 			m.BaseSequence = tc.base
-			b := NewEmpty(m, tc.delta, 0)
+			b := NewEmptyBatch(m, tc.delta, 0)
 			if got := b.LastSequence(); got != tc.want {
 				t.Errorf("last sequence %d, want %d", got, tc.want)
 			}
@@ -191,7 +191,7 @@ func FuzzNext(f *testing.F) {
 		if sealed {
 			in = seal(in)
 		}
-		b, rest, err := ParseNext(in)
+		b, rest, err := ParseFirstBatch(in)
 		if got := append(bytes.Clone(b), rest...); !bytes.Equal(got, in) {
 			t.Fatalf("%d and %d bytes of %d", len(b), len(rest), len(in))
 		}

@@ -111,7 +111,7 @@ func BenchmarkStamp(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		r.NowMs++
-		setTimestamps(in, &r, 0)
+		updateHeaderTimestamp(in, &r, 0)
 		in.setAttributes(in.Attributes() &^ attrLogAppendTime)
 	}
 }

@@ -79,7 +79,7 @@ func (bl *Builder) Build() Batch {
 	}
 	b := Batch(bl.buf)
 	if bl.meta.Codec != codec.None {
-		out, err := codec.Compress(make([]byte, HeaderLen, len(bl.buf)), bl.meta.Codec, bl.meta.Level, b.Payload())
+		out, err := codec.Compress(make([]byte, HeaderLen, len(bl.buf)), bl.meta.Codec, bl.meta.Level, b.RawRecords())
 		if err != nil {
 			panic(fmt.Sprintf("BUG: compressing %d bytes as %v: %v", len(b), bl.meta.Codec, err))
 		}
@@ -89,22 +89,22 @@ func (bl *Builder) Build() Batch {
 		panic(fmt.Sprintf("BUG: batch of %d bytes", len(b)))
 	}
 	bl.buf = nil
-	b.putHeader(bl.meta, bl.count-1, bl.count, bl.base, bl.newest)
+	b.writeHeader(bl.meta, bl.count-1, bl.count, bl.base, bl.newest)
 	return b
 }
 
-// NewEmpty returns a batch without records. Compaction writes such a batch to preserve the last
+// NewEmptyBatch returns a batch without records. Compaction writes such a batch to preserve the last
 // offset or the producer's sequence number. maxTimestampMs is the maximum timestamp of the
 // original batch.
-func NewEmpty(m HeaderFields, lastOffsetDelta int32, maxTimestampMs int64) Batch {
+func NewEmptyBatch(m HeaderFields, lastOffsetDelta int32, maxTimestampMs int64) Batch {
 	m.Codec = codec.None
 	b := make(Batch, HeaderLen)
-	b.putHeader(m, lastOffsetDelta, 0, NoTimestamp, maxTimestampMs)
+	b.writeHeader(m, lastOffsetDelta, 0, NoTimestamp, maxTimestampMs)
 	return b
 }
 
-// putHeader writes the header, including the CRC.
-func (b Batch) putHeader(m HeaderFields, lastDelta, count int32, base, newest int64) {
+// writeHeader writes the header, including the CRC.
+func (b Batch) writeHeader(m HeaderFields, lastDelta, count int32, base, newest int64) {
 	attrs := int16(m.Codec) & attrCodec
 	if m.LogAppendTime {
 		attrs |= attrLogAppendTime

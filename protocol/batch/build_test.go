@@ -101,7 +101,7 @@ func TestBuildGolden(t *testing.T) {
 func TestEmpty(t *testing.T) {
 	m := DefaultHeaderFields(40, 1)
 	m.Codec, m.ProducerID, m.BaseSequence = codec.Zstd, 9, 2
-	b, rest, err := ParseNext(NewEmpty(m, 4, 77))
+	b, rest, err := ParseFirstBatch(NewEmptyBatch(m, 4, 77))
 	if err != nil || len(rest) != 0 || b.CheckCRC() != nil {
 		t.Fatalf("%v, CRC %v", err, b.CheckCRC())
 	}
@@ -149,7 +149,7 @@ func TestEndTxn(t *testing.T) {
 
 func TestControl(t *testing.T) {
 	recs := []ControlRecord{{2, []byte("a")}, {5, []byte("b")}, {6, []byte("c")}}
-	b := NewControl(DefaultHeaderFields(8, 9), 1, recs...)
+	b := NewControlBatch(DefaultHeaderFields(8, 9), 1, recs...)
 	it := b.Records(0)
 	for _, want := range recs {
 		if !it.Next() {
@@ -159,7 +159,7 @@ func TestControl(t *testing.T) {
 			t.Errorf("type %d, value %q, want %+v", typ, it.Record().Value, want)
 		}
 	}
-	if it.Next() || b.IsTransactional() || !b.IsControl() || NewControl(DefaultHeaderFields(0, 0), 0) != nil {
+	if it.Next() || b.IsTransactional() || !b.IsControl() || NewControlBatch(DefaultHeaderFields(0, 0), 0) != nil {
 		t.Error("one record too many, transactional, no control or not nothing")
 	}
 	for name, tc := range map[string]struct {

@@ -39,18 +39,18 @@ func checkRecords(b Batch, r *ValidationRules) (newest int64, dense bool, err er
 		c.lo, c.hi = math.MaxInt64, math.MinInt64
 	}
 	if b.Codec() == codec.None {
-		err = c.checkUncompressed(b.Payload())
+		err = c.checkUncompressedRecords(b.RawRecords())
 	} else {
-		err = c.checkCompressed()
+		err = c.checkCompressedRecords()
 	}
 	if err == nil {
-		err = c.result()
+		err = c.invalidRecordsError()
 	}
 	return c.newest, !c.wrongDeltas, err
 }
 
-// checkUncompressed checks uncompressed records in place.
-func (c *recordValidator) checkUncompressed(p []byte) error {
+// checkUncompressedRecords checks uncompressed records in place.
+func (c *recordValidator) checkUncompressedRecords(p []byte) error {
 	base, count := c.batch.BaseTimestamp(), c.batch.RecordCount()
 	needKey, fixed := c.rules.Compacted, c.batch.UsesLogAppendTime()
 	if fixed {
@@ -62,7 +62,7 @@ func (c *recordValidator) checkUncompressed(p []byte) error {
 		if n == 0 {
 			var err error
 			if s, n, err = scanNextRecord(p); err != nil {
-				return recordParseError(index, err)
+				return newInvalidRecordError(index, err)
 			}
 		}
 		p = p[n:]
@@ -82,7 +82,7 @@ func (c *recordValidator) checkUncompressed(p []byte) error {
 	}
 	c.newest = newest
 	if len(p) > 0 {
-		return recordParseError(count-1, errRecordsRemain)
+		return newInvalidRecordError(count-1, errRecordsRemain)
 	}
 	return nil
 }
@@ -99,12 +99,12 @@ func scanNextRecord(p []byte) (s scannedRecord, n int, err error) {
 	return s, n, err
 }
 
-// checkCompressed checks compressed records while they are decompressed. It holds only a small
+// checkCompressedRecords checks compressed records while they are decompressed. It holds only a small
 // part of them in memory.
-func (c *recordValidator) checkCompressed() error {
-	w, err := openRecordStream(c.batch)
+func (c *recordValidator) checkCompressedRecords() error {
+	w, err := openDecompressingReader(c.batch)
 	if err != nil {
-		return recordParseError(0, err)
+		return newInvalidRecordError(0, err)
 	}
 	defer w.close()
 	base, fixed := c.batch.BaseTimestamp(), c.batch.UsesLogAppendTime()
@@ -115,10 +115,10 @@ func (c *recordValidator) checkCompressed() error {
 	for index := range count {
 		s, err := w.scanRecord(maxBytes)
 		if _, ok := errors.AsType[*recordSizeError](err); ok {
-			return recordParseError(index, fmt.Errorf("%w (max.decompressed.message.bytes)", err))
+			return newInvalidRecordError(index, fmt.Errorf("%w (max.decompressed.message.bytes)", err))
 		}
 		if err != nil {
-			return recordParseError(index, err)
+			return newInvalidRecordError(index, err)
 		}
 		ts := base
 		if !fixed {
@@ -133,7 +133,7 @@ func (c *recordValidator) checkCompressed() error {
 		}
 	}
 	if err := w.checkNoTrailingBytes(); err != nil {
-		return recordParseError(count-1, err)
+		return newInvalidRecordError(count-1, err)
 	}
 	return nil
 }
@@ -165,8 +165,8 @@ func (c *recordValidator) addRecordError(index int32, message string) {
 	}
 }
 
-// result returns an *InvalidRecordsError that lists the invalid records, or nil if there are none.
-func (c *recordValidator) result() error {
+// invalidRecordsError returns an *InvalidRecordsError that lists the invalid records, or nil if there are none.
+func (c *recordValidator) invalidRecordsError() error {
 	if c.faulty == 0 {
 		return nil
 	}
@@ -177,7 +177,7 @@ func (c *recordValidator) result() error {
 	return &InvalidRecordsError{Timestamp: c.timestamp, Message: message, Records: c.faults}
 }
 
-// recordParseError returns the error for a record that cannot be read.
-func recordParseError(index int32, err error) error {
+// newInvalidRecordError returns the error for a record that cannot be read.
+func newInvalidRecordError(index int32, err error) error {
 	return newInvalidBatchError("record %d: %v", index, err)
 }

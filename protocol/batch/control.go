@@ -31,18 +31,18 @@ func ParseControlType(key []byte) (int16, bool) {
 	return int16(binary.BigEndian.Uint16(key[2:])), true
 }
 
-// ControlKey returns the key of a control record.
-func ControlKey(controlType int16) []byte {
+// EncodeControlKey returns the key of a control record.
+func EncodeControlKey(controlType int16) []byte {
 	return binary.BigEndian.AppendUint16([]byte{0, 0}, uint16(controlType))
 }
 
-// NewControl returns a control batch with the given records, or nil if there are none. It
+// NewControlBatch returns a control batch with the given records, or nil if there are none. It
 // ignores the codec and the sequence in m, because control batches have neither.
-func NewControl(m HeaderFields, timestampMs int64, recs ...ControlRecord) Batch {
+func NewControlBatch(m HeaderFields, timestampMs int64, recs ...ControlRecord) Batch {
 	m.Control, m.Codec, m.BaseSequence = true, codec.None, NoSequence
 	bl := NewBuilder(m)
 	for _, r := range recs {
-		bl.Append(timestampMs, ControlKey(r.Type), r.Value)
+		bl.Append(timestampMs, EncodeControlKey(r.Type), r.Value)
 	}
 	return bl.Build()
 }
@@ -56,7 +56,7 @@ func NewEndTxnMarker(m HeaderFields, commit bool, coordinatorEpoch int32, timest
 	if commit {
 		marker.Type = ControlCommit
 	}
-	return NewControl(m, timestampMs, marker)
+	return NewControlBatch(m, timestampMs, marker)
 }
 
 // ParseEndTxnMarker reads the value of a ControlAbort or ControlCommit record.

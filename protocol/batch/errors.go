@@ -77,11 +77,11 @@ func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("record batch of %d bytes is larger than max.message.bytes, %d", e.Size, e.Max)
 }
 
-// CodecError reports a codec that is unknown or not allowed in this version of Produce:
+// UnsupportedCodecError reports a codec that is unknown or not allowed in this version of Produce:
 // Kafka's UNSUPPORTED_COMPRESSION_TYPE.
-type CodecError struct{ Codec codec.Codec }
+type UnsupportedCodecError struct{ Codec codec.Codec }
 
-func (e *CodecError) Error() string {
+func (e *UnsupportedCodecError) Error() string {
 	if e.Codec == codec.Zstd {
 		return "zstd needs Produce version 7 or later"
 	}

@@ -19,7 +19,7 @@ func TestFormatPage(t *testing.T) {
 	var got formattest.FieldAnnotations
 	var again []byte
 	for rest := in; len(rest) > 0; {
-		b, next, err := ParseNext(rest)
+		b, next, err := ParseFirstBatch(rest)
 		if err == nil {
 			err = b.CheckCRC()
 		}

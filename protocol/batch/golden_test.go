@@ -14,7 +14,7 @@ import (
 func TestGolden(t *testing.T) {
 	for c := codec.None; c <= codec.Zstd; c++ {
 		in := readGolden(t, "apache-"+c.String()+".batch")
-		b, rest, err := ParseNext(in)
+		b, rest, err := ParseFirstBatch(in)
 		if err != nil || len(rest) != 0 || b.CheckCRC() != nil || b.Codec() != c {
 			t.Fatalf("%v: %v, %d bytes left, CRC %v, codec %v", c, err, len(rest), b.CheckCRC(), b.Codec())
 		}
@@ -50,7 +50,7 @@ func TestGoldenControl(t *testing.T) {
 		"snapshot-header": 3, "snapshot-footer": 4,
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, _, err := ParseNext(readGolden(t, "apache-"+name+".batch"))
+			b, _, err := ParseFirstBatch(readGolden(t, "apache-"+name+".batch"))
 			if err != nil || b.CheckCRC() != nil {
 				t.Fatal(err, b.CheckCRC())
 			}
@@ -70,7 +70,7 @@ func TestGoldenControl(t *testing.T) {
 			if it.Err() != nil || len(recs) == 0 || recs[0].Type != want {
 				t.Fatalf("%+v, %v", recs, it.Err())
 			}
-			ours := NewControl(m, b.BaseTimestamp(), recs...)
+			ours := NewControlBatch(m, b.BaseTimestamp(), recs...)
 			if epoch, ok := ParseEndTxnMarker(recs[0].Value); b.IsTransactional() {
 				if !ok {
 					t.Fatalf("marker %x", recs[0].Value)

@@ -21,7 +21,7 @@ import (
 type RecordIterator struct {
 	batch          Batch  // Only the batch header.
 	flat           []byte // The unread records of an uncompressed batch.
-	win            *recordStream
+	win            *decompressingReader
 	left           int32 // The number of unread records.
 	maxRecordBytes int64 // Size limit for one record of a compressed batch.
 	skipOversized  bool
@@ -38,14 +38,14 @@ func (b Batch) Records(maxRecordBytes int64) *RecordIterator {
 	it := &RecordIterator{batch: b[:HeaderLen], left: b.RecordCount(), maxRecordBytes: cmp.Or(maxRecordBytes, math.MaxInt32)}
 	switch {
 	case it.left < 0:
-		it.fail(errCount)
+		it.setError(errCount)
 	case it.left == 0:
 	case b.Codec() == codec.None:
-		it.flat = b.Payload()
+		it.flat = b.RawRecords()
 	default:
 		var err error
-		if it.win, err = openRecordStream(b); err != nil {
-			it.fail(err)
+		if it.win, err = openDecompressingReader(b); err != nil {
+			it.setError(err)
 		}
 	}
 	return it
@@ -78,7 +78,7 @@ func (it *RecordIterator) Next() bool {
 		err = it.checkNoTrailingBytes()
 	}
 	if err != nil {
-		it.fail(err)
+		it.setError(err)
 		return false
 	}
 	return true
@@ -100,7 +100,7 @@ func (it *RecordIterator) readRecordBody() ([]byte, error) {
 		return nil, &recordSizeError{int64(size), it.maxRecordBytes}
 	}
 	if !ok || size < 0 || !it.win.growBuffer(int(size)) {
-		return nil, it.win.decompressErrorOrFallback(errRecordCut)
+		return nil, it.win.readErrorOrDefault(errRecordCut)
 	}
 	body := it.win.unreadBytes()[:size]
 	it.win.advance(int(size))
@@ -121,7 +121,7 @@ func (it *RecordIterator) checkNoTrailingBytes() error {
 				return errRecordsRemain
 			}
 		}
-		return it.win.decompressErrorOrFallback(nil)
+		return it.win.readErrorOrDefault(nil)
 	}
 	if len(it.flat) > 0 {
 		return errRecordsRemain
@@ -129,7 +129,7 @@ func (it *RecordIterator) checkNoTrailingBytes() error {
 	return nil
 }
 
-func (it *RecordIterator) fail(err error) { it.err = unreadableRecordError(it.batch, it.left, err) }
+func (it *RecordIterator) setError(err error) { it.err = newCorruptRecordError(it.batch, it.left, err) }
 
 // Record returns the current record. It is valid until the next call of Next or Close.
 func (it *RecordIterator) Record() *Record { return &it.rec }

@@ -110,7 +110,7 @@ func TestBuildIterate(t *testing.T) {
 		for i := range want {
 			want[i].Offset += m.BaseOffset
 		}
-		next, rest, err := ParseNext(b)
+		next, rest, err := ParseFirstBatch(b)
 		if err != nil || len(rest) != 0 || next.CheckCRC() != nil {
 			t.Fatalf("built a batch that is not one: %v, %d left, %v", err, len(rest), next.CheckCRC())
 		}
@@ -155,7 +155,7 @@ type fataler interface{ Fatal(args ...any) }
 
 // unpack is the payload, decompressed.
 func unpack(t fataler, b Batch) []byte {
-	r, err := codec.NewReader(b.Codec(), b.Payload())
+	r, err := codec.NewReader(b.Codec(), b.RawRecords())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func crafted(t fataler, c codec.Codec, n int32, records ...[]byte) Batch {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.putHeader(m, n-1, n, 1000, 1000)
+	b.writeHeader(m, n-1, n, 1000, 1000)
 	return b
 }
 
@@ -347,7 +347,7 @@ func FuzzRecords(f *testing.F) {
 			f.Add(bad.payload, bad.count, uint8(3))
 		}
 	}
-	f.Add(sample(codec.None, 4, 9).Payload(), int32(4), uint8(4))
+	f.Add(sample(codec.None, 4, 9).RawRecords(), int32(4), uint8(4))
 	f.Fuzz(func(t *testing.T, payload []byte, count int32, c uint8) {
 		b := crafted(t, codec.Codec(c%5), max(count, 1), payload)
 		_, iterErr := entries(b, 1<<20)
@@ -361,14 +361,14 @@ func FuzzRecords(f *testing.F) {
 // FuzzCompressed lets the fuzzer write the compressed bytes themselves.
 func FuzzCompressed(f *testing.F) {
 	for c := codec.Gzip; c <= codec.Zstd; c++ {
-		f.Add(sample(c, 4, 30).Payload(), int32(4), uint8(c))
+		f.Add(sample(c, 4, 30).RawRecords(), int32(4), uint8(c))
 	}
 	f.Fuzz(func(t *testing.T, payload []byte, count int32, c uint8) {
 		b := Batch(append(make([]byte, HeaderLen), payload...))
 		m := DefaultHeaderFields(0, 0)
 		m.Codec = codec.Codec(c % 8)
 		count = max(count, 1)
-		b.putHeader(m, count-1, count, 0, 0)
+		b.writeHeader(m, count-1, count, 0, 0)
 		_, iterErr := entries(b, 1<<20)
 		_, _, checkErr := checkRecords(b, &ValidationRules{LogAppendTime: true, MaxRecordBytes: 1 << 20})
 		if (iterErr == nil) != (checkErr == nil) {

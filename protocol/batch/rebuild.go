@@ -12,11 +12,11 @@ import (
 // errFull stops the compression of a batch as soon as the output exceeds the size limit.
 var errFull = errors.New("batch is full")
 
-// rebuildWithCodec returns a new batch with the records of b, compressed with the target codec, with
+// recompressBatch returns a new batch with the records of b, compressed with the target codec, with
 // offset deltas 0, 1, 2, …. The records must already be validated. They are streamed from the
 // decompressor to the compressor, so only the new batch, at most max.message.bytes, is held in
 // memory.
-func rebuildWithCodec(b Batch, r *ValidationRules, target codec.Codec) (Batch, error) {
+func recompressBatch(b Batch, r *ValidationRules, target codec.Codec) (Batch, error) {
 	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: r.MaxBytes}
 	var base int64
 	newest := int64(NoTimestamp)
@@ -40,7 +40,7 @@ func rebuildWithCodec(b Batch, r *ValidationRules, target codec.Codec) (Batch, e
 		attrs |= attrLogAppendTime
 		newest = r.NowMs
 	}
-	return finishHeader(out.b, attrs, base, newest), nil
+	return finalizeHeader(out.b, attrs, base, newest), nil
 }
 
 // FilterRecords returns a new batch with the records that the keep callback accepts. It calls keep
@@ -73,14 +73,14 @@ func (b Batch) FilterRecords(keep func(index int32) bool, deleteHorizonMs int64)
 		return true
 	})
 	if err != nil {
-		return nil, unreadableRecordError(b, 0, err)
+		return nil, newCorruptRecordError(b, 0, err)
 	}
 	binary.BigEndian.PutUint32(out.b[atCount:], uint32(count))
-	return finishHeader(out.b, attrs, base, newest), nil
+	return finalizeHeader(out.b, attrs, base, newest), nil
 }
 
-// finishHeader writes the header fields that depend on the records, and the CRC.
-func finishHeader(b Batch, attrs int16, base, newest int64) Batch {
+// finalizeHeader writes the header fields that depend on the records, and the CRC.
+func finalizeHeader(b Batch, attrs int16, base, newest int64) Batch {
 	b.setAttributes(attrs)
 	binary.BigEndian.PutUint64(b[atBaseTimestamp:], uint64(base))
 	binary.BigEndian.PutUint64(b[atMaxTimestamp:], uint64(newest))
@@ -99,7 +99,7 @@ type recordDeltas struct {
 // copyRecords compresses the records of b into dst. The edit callback may change each record's
 // timestamp and offset deltas, or return false to drop the record.
 func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(index int32, rec *recordDeltas) bool) error {
-	win, err := openRecordStream(b)
+	win, err := openDecompressingReader(b)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func copyRecords(dst io.Writer, c codec.Codec, level int, b Batch, edit func(ind
 // copyRecord reads one record and writes it to dst. The callback may change the record's timestamp
 // and offset deltas, or return false to drop the record. copyRecord returns the scratch buffer for
 // reuse.
-func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*recordDeltas) bool) ([]byte, error) {
+func (w *decompressingReader) copyRecord(dst io.Writer, scratch []byte, edit func(*recordDeltas) bool) ([]byte, error) {
 	size, ok := w.readVarint32()
 	end := w.consumed + int64(size)
 	ok = ok && w.skip(1) // Skip the unused record attributes.
@@ -126,12 +126,12 @@ func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*reco
 	offsetDelta, okOffset := w.readVarint32()
 	rest := end - w.consumed
 	if !ok || !okTimestamp || !okOffset || rest < 0 {
-		return scratch, w.decompressErrorOrFallback(errRecordCut)
+		return scratch, w.readErrorOrDefault(errRecordCut)
 	}
 	rec := recordDeltas{timestampDelta, offsetDelta}
 	if !edit(&rec) {
 		if !w.skip(rest) {
-			return scratch, w.decompressErrorOrFallback(errRecordCut)
+			return scratch, w.readErrorOrDefault(errRecordCut)
 		}
 		return scratch, nil
 	}
@@ -153,7 +153,7 @@ func (w *recordStream) copyRecord(dst io.Writer, scratch []byte, edit func(*reco
 		return scratch, err
 	}
 	if !w.copyTo(dst, rest) {
-		return scratch, w.decompressErrorOrFallback(errRecordCut)
+		return scratch, w.readErrorOrDefault(errRecordCut)
 	}
 	return scratch, nil
 }

@@ -119,37 +119,37 @@ func (r *Record) parse(body []byte) error {
 // appendTo appends the encoded record, with its length prefix, to dst.
 func (r *Record) appendTo(dst []byte) []byte {
 	size := 1 + varintLen(r.TimestampDelta) + varintLen(int64(r.OffsetDelta)) +
-		encodedBytesLen(r.Key) + encodedBytesLen(r.Value) + varintLen(int64(len(r.Headers)))
+		lengthPrefixedSize(r.Key) + lengthPrefixedSize(r.Value) + varintLen(int64(len(r.Headers)))
 	for _, h := range r.Headers {
-		size += varintLen(int64(len(h.Key))) + len(h.Key) + encodedBytesLen(h.Value)
+		size += varintLen(int64(len(h.Key))) + len(h.Key) + lengthPrefixedSize(h.Value)
 	}
 	dst = appendVarint(dst, int64(size))
 	dst = append(dst, 0)
 	dst = appendVarint(dst, r.TimestampDelta)
 	dst = appendVarint(dst, int64(r.OffsetDelta))
-	dst = appendBytes(dst, r.Key)
-	dst = appendBytes(dst, r.Value)
+	dst = appendLengthPrefixedBytes(dst, r.Key)
+	dst = appendLengthPrefixedBytes(dst, r.Value)
 	dst = appendVarint(dst, int64(len(r.Headers)))
 	for _, h := range r.Headers {
 		dst = appendVarint(dst, int64(len(h.Key)))
 		dst = append(dst, h.Key...)
-		dst = appendBytes(dst, h.Value)
+		dst = appendLengthPrefixedBytes(dst, h.Value)
 	}
 	return dst
 }
 
 func appendVarint(dst []byte, v int64) []byte { return binary.AppendUvarint(dst, encodeZigzag(v)) }
 
-// appendBytes appends the length of p as a varint, and then p. A nil p has the length -1.
-func appendBytes(dst, p []byte) []byte {
+// appendLengthPrefixedBytes appends the length of p as a varint, and then p. A nil p has the length -1.
+func appendLengthPrefixedBytes(dst, p []byte) []byte {
 	if p == nil {
 		return appendVarint(dst, -1)
 	}
 	return append(appendVarint(dst, int64(len(p))), p...)
 }
 
-// encodedBytesLen returns the encoded size of p, including its length prefix.
-func encodedBytesLen(p []byte) int {
+// lengthPrefixedSize returns the encoded size of p, including its length prefix.
+func lengthPrefixedSize(p []byte) int {
 	if p == nil {
 		return 1
 	}

@@ -31,9 +31,9 @@ func readUvarint32Slow(p []byte, i int) (uint32, int) {
 // decodeZigzag32 decodes a zigzag-encoded number into a signed integer.
 func decodeZigzag32(u uint32) int32 { return int32(u>>1) ^ -int32(u&1) }
 
-// skipField returns the index just past a field of n bytes that starts at index i. A null field (n
+// fieldEndPosition returns the index just past a field of n bytes that starts at index i. A null field (n
 // < 0) has no bytes.
-func skipField(i int, n int32) int {
+func fieldEndPosition(i int, n int32) int {
 	if n > 0 && i >= 0 {
 		return i + int(n)
 	}
@@ -106,8 +106,8 @@ func scanRecord(p []byte) (s scannedRecord, err error) {
 	s.offsetDelta = decodeZigzag32(u)
 	u, i = readUvarint32(p, i)
 	s.keyLen = decodeZigzag32(u)
-	u, i = readUvarint32(p, skipField(i, s.keyLen))
-	u, i = readUvarint32(p, skipField(i, decodeZigzag32(u)))
+	u, i = readUvarint32(p, fieldEndPosition(i, s.keyLen))
+	u, i = readUvarint32(p, fieldEndPosition(i, decodeZigzag32(u)))
 	switch {
 	case i < 0:
 		return s, errRecordFields
@@ -130,8 +130,8 @@ func scanRecordHeaders(p []byte, n int32) error {
 		if keyLen < 0 {
 			return errHeaderKey
 		}
-		u, i = readUvarint32(p, skipField(i, keyLen))
-		if i = skipField(i, decodeZigzag32(u)); i < 0 || i > len(p) {
+		u, i = readUvarint32(p, fieldEndPosition(i, keyLen))
+		if i = fieldEndPosition(i, decodeZigzag32(u)); i < 0 || i > len(p) {
 			return errRecordFields
 		}
 	}

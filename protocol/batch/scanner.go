@@ -17,7 +17,7 @@ import (
 //	if err := s.Err(); err != nil {
 type RecordScanner struct {
 	batch    Batch // Only the batch header.
-	win      *recordStream
+	win      *decompressingReader
 	left     int32 // Records not yet read.
 	record   scannedRecord
 	hasValue bool
@@ -29,14 +29,14 @@ type RecordScanner struct {
 func (b Batch) NewRecordScanner() *RecordScanner {
 	s := &RecordScanner{batch: b[:HeaderLen], left: b.RecordCount()}
 	if s.left < 0 {
-		s.fail(errCount)
+		s.setError(errCount)
 	}
 	if s.left <= 0 {
 		return s
 	}
 	var err error
-	if s.win, err = openRecordStream(b); err != nil {
-		s.fail(err)
+	if s.win, err = openDecompressingReader(b); err != nil {
+		s.setError(err)
 	}
 	return s
 }
@@ -48,19 +48,19 @@ func (s *RecordScanner) Next(key io.Writer) bool {
 		return false
 	}
 	var err error
-	s.record, s.hasValue, err = s.win.scanRecordWithKey(key)
+	s.record, s.hasValue, err = s.win.scanRecordAndCopyKey(key)
 	s.left--
 	if err == nil && s.left == 0 {
 		err = s.win.checkNoTrailingBytes()
 	}
 	if err != nil {
-		s.fail(err)
+		s.setError(err)
 		return false
 	}
 	return true
 }
 
-func (s *RecordScanner) fail(err error) { s.err = unreadableRecordError(s.batch, s.left, err) }
+func (s *RecordScanner) setError(err error) { s.err = newCorruptRecordError(s.batch, s.left, err) }
 
 // Offset is the current record's offset.
 func (s *RecordScanner) Offset() int64 { return s.batch.BaseOffset() + int64(s.record.offsetDelta) }
@@ -94,9 +94,9 @@ func (b Batch) recordTimestamp(delta int64) int64 {
 	return b.BaseTimestamp() + delta
 }
 
-// unreadableRecordError returns the error for a record that cannot be read. The parameter left is
+// newCorruptRecordError returns the error for a record that cannot be read. The parameter left is
 // the number of records that follow it in the batch.
-func unreadableRecordError(b Batch, left int32, err error) *CorruptError {
+func newCorruptRecordError(b Batch, left int32, err error) *CorruptError {
 	return &CorruptError{
 		Offset: b.BaseOffset(),
 		Reason: fmt.Sprintf("record %d of %d", b.RecordCount()-left, b.RecordCount()),

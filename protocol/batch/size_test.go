@@ -74,7 +74,7 @@ func bomb(t *testing.T, c codec.Codec, size int64) Batch {
 	m := DefaultHeaderFields(0, NoLeaderEpoch)
 	m.Codec = c
 	b := Batch(out.b)
-	b.putHeader(m, 0, 1, 1000, 1000)
+	b.writeHeader(m, 0, 1, 1000, 1000)
 	return b
 }
 

@@ -16,11 +16,11 @@ const windowBytes = 32 << 10
 // for reuse.
 const windowKeepBytes = 256 << 10
 
-var windows = sync.Pool{New: func() any { return &recordStream{buf: make([]byte, windowBytes)} }}
+var windows = sync.Pool{New: func() any { return &decompressingReader{buf: make([]byte, windowBytes)} }}
 
-// recordStream is a buffered reader over the decompressed records of a batch. buf[pos:end] is
+// decompressingReader is a buffered reader over the decompressed records of a batch. buf[pos:end] is
 // decompressed and not yet consumed.
-type recordStream struct {
+type decompressingReader struct {
 	buf      []byte
 	pos, end int
 	consumed int64         // Total number of decompressed bytes consumed so far.
@@ -28,22 +28,22 @@ type recordStream struct {
 	err      error         // Error that ended reading; io.EOF at the normal end.
 }
 
-// openRecordStream starts to read the records of b. Records that are not compressed are
+// openDecompressingReader starts to read the records of b. Records that are not compressed are
 // read in place.
-func openRecordStream(b Batch) (*recordStream, error) {
+func openDecompressingReader(b Batch) (*decompressingReader, error) {
 	if b.Codec() == codec.None {
-		return &recordStream{buf: b.Payload(), end: len(b.Payload()), err: io.EOF}, nil
+		return &decompressingReader{buf: b.RawRecords(), end: len(b.RawRecords()), err: io.EOF}, nil
 	}
-	src, err := codec.NewReader(b.Codec(), b.Payload())
+	src, err := codec.NewReader(b.Codec(), b.RawRecords())
 	if err != nil {
 		return nil, err
 	}
-	w := windows.Get().(*recordStream)
+	w := windows.Get().(*decompressingReader)
 	w.pos, w.end, w.consumed, w.src, w.err = 0, 0, 0, src, nil
 	return w, nil
 }
 
-func (w *recordStream) close() {
+func (w *decompressingReader) close() {
 	if w.src == nil {
 		return
 	}
@@ -55,17 +55,17 @@ func (w *recordStream) close() {
 }
 
 // unreadBytes returns the decompressed bytes that are not consumed.
-func (w *recordStream) unreadBytes() []byte { return w.buf[w.pos:w.end] }
+func (w *decompressingReader) unreadBytes() []byte { return w.buf[w.pos:w.end] }
 
 // advance consumes n buffered bytes.
-func (w *recordStream) advance(n int) {
+func (w *decompressingReader) advance(n int) {
 	w.pos += n
 	w.consumed += int64(n)
 }
 
 // fillBuffer decompresses until at least n unread bytes are buffered, and reports whether it
 // succeeded. n must be at most len(w.buf).
-func (w *recordStream) fillBuffer(n int) bool {
+func (w *decompressingReader) fillBuffer(n int) bool {
 	for w.end-w.pos < n && w.err == nil {
 		if len(w.buf)-w.pos < n {
 			w.end = copy(w.buf, w.buf[w.pos:w.end])
@@ -81,7 +81,7 @@ func (w *recordStream) fillBuffer(n int) bool {
 // growBuffer decompresses until n unread bytes are buffered, and enlarges the buffer if necessary. The
 // buffer doubles only when it is full, so a wrong length field cannot make it more than twice as
 // large as the actual data.
-func (w *recordStream) growBuffer(n int) bool {
+func (w *decompressingReader) growBuffer(n int) bool {
 	for !w.fillBuffer(min(n, len(w.buf))) || n > len(w.buf) {
 		if w.err != nil {
 			return false
@@ -94,7 +94,7 @@ func (w *recordStream) growBuffer(n int) bool {
 }
 
 // readVarint32 reads a signed 32-bit varint. It returns false if the varint is missing or invalid.
-func (w *recordStream) readVarint32() (int32, bool) {
+func (w *decompressingReader) readVarint32() (int32, bool) {
 	w.fillBuffer(maxVarint32Len)
 	v, n := decodeVarint32(w.unreadBytes())
 	w.advance(n)
@@ -102,7 +102,7 @@ func (w *recordStream) readVarint32() (int32, bool) {
 }
 
 // readVarint64 reads a signed 64-bit varint. It returns false if the varint is missing or invalid.
-func (w *recordStream) readVarint64() (int64, bool) {
+func (w *decompressingReader) readVarint64() (int64, bool) {
 	w.fillBuffer(maxVarint64Len)
 	v, n := decodeVarint64(w.unreadBytes())
 	w.advance(n)
@@ -111,11 +111,11 @@ func (w *recordStream) readVarint64() (int64, bool) {
 
 // skip discards n bytes, which may be more than the buffer holds. It does nothing if n is
 // negative.
-func (w *recordStream) skip(n int64) bool { return w.copyTo(nil, n) }
+func (w *decompressingReader) skip(n int64) bool { return w.copyTo(nil, n) }
 
 // copyTo consumes n bytes and writes them to dst, or discards them if dst is nil. If a write fails,
 // it stores the error in w.err and returns false.
-func (w *recordStream) copyTo(dst io.Writer, n int64) bool {
+func (w *decompressingReader) copyTo(dst io.Writer, n int64) bool {
 	for n > 0 {
 		if !w.fillBuffer(1) {
 			return false
@@ -134,9 +134,9 @@ func (w *recordStream) copyTo(dst io.Writer, n int64) bool {
 	return true
 }
 
-// decompressErrorOrFallback returns the error of the decompressor if there is one, and otherwise the given
+// readErrorOrDefault returns the error of the decompressor if there is one, and otherwise the given
 // fallback error.
-func (w *recordStream) decompressErrorOrFallback(cut error) error {
+func (w *decompressingReader) readErrorOrDefault(cut error) error {
 	if w.err != nil && !errors.Is(w.err, io.EOF) {
 		return w.err
 	}
@@ -144,23 +144,23 @@ func (w *recordStream) decompressErrorOrFallback(cut error) error {
 }
 
 // checkNoTrailingBytes returns nil if no bytes are left and the decompressor reports no error.
-func (w *recordStream) checkNoTrailingBytes() error {
+func (w *decompressingReader) checkNoTrailingBytes() error {
 	if w.fillBuffer(1) {
 		return errRecordsRemain
 	}
-	return w.decompressErrorOrFallback(nil)
+	return w.readErrorOrDefault(nil)
 }
 
 // scanRecord consumes one record and checks that it is well-formed. maxBytes limits the record's size,
 // excluding its length field.
-func (w *recordStream) scanRecord(maxBytes int64) (scannedRecord, error) {
+func (w *decompressingReader) scanRecord(maxBytes int64) (scannedRecord, error) {
 	if s, n := scanRecordFast(w.unreadBytes()); n > 0 && int64(n) <= maxBytes {
 		w.advance(n)
 		return s, nil
 	}
 	size, ok := w.readVarint32()
 	if !ok || size < 0 {
-		return scannedRecord{}, w.decompressErrorOrFallback(errRecordCut)
+		return scannedRecord{}, w.readErrorOrDefault(errRecordCut)
 	}
 	if int64(size) > maxBytes {
 		return scannedRecord{}, &recordSizeError{int64(size), maxBytes}
@@ -170,25 +170,25 @@ func (w *recordStream) scanRecord(maxBytes int64) (scannedRecord, error) {
 		return s, err
 	}
 	if !w.fillBuffer(int(size)) {
-		return scannedRecord{}, w.decompressErrorOrFallback(errRecordCut)
+		return scannedRecord{}, w.readErrorOrDefault(errRecordCut)
 	}
 	s, err := scanRecord(w.unreadBytes()[:size])
 	w.advance(int(size))
 	return s, err
 }
 
-// scanRecordWithKey consumes and validates one record of any size. It writes the record's key to the
+// scanRecordAndCopyKey consumes and validates one record of any size. It writes the record's key to the
 // given writer and reports whether the record has a value.
-func (w *recordStream) scanRecordWithKey(key io.Writer) (s scannedRecord, hasValue bool, err error) {
+func (w *decompressingReader) scanRecordAndCopyKey(key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	size, ok := w.readVarint32()
 	if !ok || size < 0 {
-		return s, false, w.decompressErrorOrFallback(errRecordCut)
+		return s, false, w.readErrorOrDefault(errRecordCut)
 	}
 	if int(size) > len(w.buf) {
 		return w.scanLargeRecord(int64(size), key)
 	}
 	if !w.fillBuffer(int(size)) {
-		return s, false, w.decompressErrorOrFallback(errRecordCut)
+		return s, false, w.readErrorOrDefault(errRecordCut)
 	}
 	body := w.unreadBytes()[:size]
 	w.advance(int(size))
@@ -206,21 +206,21 @@ func (w *recordStream) scanRecordWithKey(key io.Writer) (s scannedRecord, hasVal
 
 // scanLargeRecord scans, field by field, a record that is too large for the buffer. It writes the
 // record's key to the given writer, if that is not nil.
-func (w *recordStream) scanLargeRecord(size int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
+func (w *decompressingReader) scanLargeRecord(size int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	end := w.consumed + size
-	s, hasValue, err = w.scanFields(end, key)
+	s, hasValue, err = w.scanRecordFields(end, key)
 	if err != nil && w.consumed < end && !w.fillBuffer(1) {
 		err = errRecordCut // The data ended in the middle of the record.
 	}
 	if err != nil {
-		err = w.decompressErrorOrFallback(err)
+		err = w.readErrorOrDefault(err)
 	}
 	return s, hasValue, err
 }
 
-// scanFields scans the fields of one record. end is the record's end position in the
+// scanRecordFields scans the fields of one record. end is the record's end position in the
 // decompressed stream.
-func (w *recordStream) scanFields(end int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
+func (w *decompressingReader) scanRecordFields(end int64, key io.Writer) (s scannedRecord, hasValue bool, err error) {
 	var ok [5]bool
 	var valueLen, headers int32
 	ok[0] = w.skip(1)
@@ -230,7 +230,7 @@ func (w *recordStream) scanFields(end int64, key io.Writer) (s scannedRecord, ha
 	if ok[0] && ok[1] && ok[2] && ok[3] && w.consumed+int64(s.keyLen) <= end && w.copyTo(key, int64(s.keyLen)) {
 		valueLen, ok[4] = w.readVarint32()
 	}
-	if !ok[4] || !w.skipWithinRecord(valueLen, end) {
+	if !ok[4] || !w.trySkipRecordBytes(valueLen, end) {
 		return s, false, errRecordFields
 	}
 	headers, okHeaders := w.readVarint32()
@@ -253,22 +253,22 @@ func (w *recordStream) scanFields(end int64, key io.Writer) (s scannedRecord, ha
 
 // scanRecordHeader consumes one record header. end is the record's end position in the decompressed
 // stream.
-func (w *recordStream) scanRecordHeader(end int64) error {
+func (w *decompressingReader) scanRecordHeader(end int64) error {
 	keyLen, ok := w.readVarint32()
 	if ok && keyLen < 0 {
 		return errHeaderKey
 	}
-	if !ok || !w.skipWithinRecord(keyLen, end) {
+	if !ok || !w.trySkipRecordBytes(keyLen, end) {
 		return errRecordFields
 	}
 	valueLen, ok := w.readVarint32()
-	if !ok || !w.skipWithinRecord(valueLen, end) {
+	if !ok || !w.trySkipRecordBytes(valueLen, end) {
 		return errRecordFields
 	}
 	return nil
 }
 
-// skipWithinRecord skips n bytes. It returns false if they extend past the record's end position.
-func (w *recordStream) skipWithinRecord(n int32, end int64) bool {
+// trySkipRecordBytes skips n bytes. It returns false if they extend past the record's end position.
+func (w *decompressingReader) trySkipRecordBytes(n int32, end int64) bool {
 	return w.consumed+int64(n) <= end && w.skip(int64(n))
 }

@@ -151,7 +151,7 @@ func TestAfterClose(t *testing.T) {
 
 // failsOnce is a decoder whose first read fails.
 type failsOnce struct {
-	uncompressedDecoder
+	passthroughDecoder
 
 	failed bool
 }

@@ -16,28 +16,28 @@ type encoder interface {
 	Reset(w io.Writer)
 }
 
-// codecLevel is a codec together with a level of its compression library. Each combination has
+// encoderPoolKey is a codec together with a level of its compression library. Each combination has
 // its own encoder pool; there are few pools, because the libraries have few levels.
-type codecLevel struct {
+type encoderPoolKey struct {
 	codec Codec
 	level int
 }
 
-// encoders holds the idle encoders: a *sync.Pool for each codecLevel.
+// encoders holds the idle encoders: a *sync.Pool for each encoderPoolKey.
 var encoders sync.Map
 
-// toCodecLevel converts a Kafka compression level to the level of the codec's compression
+// newEncoderPoolKey converts a Kafka compression level to the level of the codec's compression
 // library.
-func toCodecLevel(c Codec, level int) codecLevel {
+func newEncoderPoolKey(c Codec, level int) encoderPoolKey {
 	switch c {
 	case Gzip:
-		return codecLevel{c, gzipLevel(level)}
+		return encoderPoolKey{c, toGzipLibraryLevel(level)}
 	case LZ4:
-		return codecLevel{c, int(lz4Level(level))}
+		return encoderPoolKey{c, int(toLZ4LibraryLevel(level))}
 	case Zstd:
-		return codecLevel{c, int(zstdLevel(level))}
+		return encoderPoolKey{c, int(toZstdLibraryLevel(level))}
 	default:
-		return codecLevel{c, 0}
+		return encoderPoolKey{c, 0}
 	}
 }
 
@@ -48,12 +48,12 @@ func toCodecLevel(c Codec, level int) codecLevel {
 // data and does not close w.
 func NewWriter(w io.Writer, c Codec, level int) (io.WriteCloser, error) {
 	if c == None {
-		return &compressingWriter{enc: uncompressedEncoder{w}}, nil
+		return &compressingWriter{enc: passthroughEncoder{w}}, nil
 	}
 	if !c.IsKnown() {
 		return nil, fmt.Errorf("%w %d", ErrUnknown, c)
 	}
-	s := toCodecLevel(c, level)
+	s := newEncoderPoolKey(c, level)
 	pool, ok := encoders.Load(s)
 	if !ok {
 		pool, _ = encoders.LoadOrStore(s, &sync.Pool{New: func() any { return newEncoder(s) }})
@@ -63,7 +63,7 @@ func NewWriter(w io.Writer, c Codec, level int) (io.WriteCloser, error) {
 	return &compressingWriter{enc: enc, pool: pool.(*sync.Pool)}, nil
 }
 
-func newEncoder(s codecLevel) encoder {
+func newEncoder(s encoderPoolKey) encoder {
 	switch s.codec {
 	case Gzip:
 		return newGzipEncoder(s.level)
@@ -100,18 +100,18 @@ func (w *compressingWriter) Close() error {
 	err := enc.Close()
 	if w.pool != nil {
 		enc.Reset(nil) // Reusable even after an error, because Reset discards all state.
-		if !inSynctestBubble() {
+		if !isInSynctestBubble() {
 			w.pool.Put(enc)
 		}
 	}
 	return err
 }
 
-// uncompressedEncoder writes bytes unchanged. It is the encoder for the codec None.
-type uncompressedEncoder struct{ io.Writer }
+// passthroughEncoder writes bytes unchanged. It is the encoder for the codec None.
+type passthroughEncoder struct{ io.Writer }
 
-func (uncompressedEncoder) Close() error    { return nil }
-func (uncompressedEncoder) Reset(io.Writer) {}
+func (passthroughEncoder) Close() error    { return nil }
+func (passthroughEncoder) Reset(io.Writer) {}
 
 // Compress compresses src and appends the result to dst. The level is Kafka's
 // compression.<codec>.level, or DefaultLevel.

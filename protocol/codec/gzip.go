@@ -9,7 +9,7 @@ import (
 
 // gzipDecoder reads one or more gzip members, as Java's GZIPInputStream does.
 type gzipDecoder struct {
-	in uncompressedDecoder
+	in passthroughDecoder
 	zr gzip.Reader
 }
 
@@ -26,7 +26,7 @@ func (d *gzipDecoder) Read(p []byte) (int, error) { return d.zr.Read(p) }
 func (d *gzipDecoder) release() bool              { return d.in.release() }
 
 func newGzipEncoder(level int) encoder {
-	// NewWriterLevel fails only for an invalid level, which gzipLevel never returns.
+	// NewWriterLevel fails only for an invalid level, which toGzipLibraryLevel never returns.
 	zw, err := gzip.NewWriterLevel(nil, level)
 	if err != nil {
 		panic("BUG: " + err.Error())
@@ -34,8 +34,8 @@ func newGzipEncoder(level int) encoder {
 	return zw
 }
 
-// gzipLevel converts compression.gzip.level (-1, or 1 to 9) to the library's level.
-func gzipLevel(level int) int {
+// toGzipLibraryLevel converts compression.gzip.level (-1, or 1 to 9) to the library's level.
+func toGzipLibraryLevel(level int) int {
 	if level == DefaultLevel {
 		return gzip.DefaultCompression
 	}

@@ -28,8 +28,8 @@ const (
 // about 17% of the time of a compressed Produce request.
 type lz4Decoder struct {
 	head  [lz4LongestHeader]byte // Backing array for the rewritten frame header.
-	start uncompressedDecoder    // Frame header rewritten to disable the content checksum, if needed.
-	in    uncompressedDecoder    // The rest of the input.
+	start passthroughDecoder     // Frame header rewritten to disable the content checksum, if needed.
+	in    passthroughDecoder     // The rest of the input.
 	zr    *lz4.Reader
 }
 
@@ -166,9 +166,9 @@ func newLZ4Encoder(level lz4.CompressionLevel) encoder {
 	return zw
 }
 
-// lz4Level converts compression.lz4.level to the library's level. Kafka's default level 9 selects
+// toLZ4LibraryLevel converts compression.lz4.level to the library's level. Kafka's default level 9 selects
 // the fast compressor. All other levels select the slower high-compression mode.
-func lz4Level(level int) lz4.CompressionLevel {
+func toLZ4LibraryLevel(level int) lz4.CompressionLevel {
 	switch {
 	case level == DefaultLevel || level == 9:
 		return lz4.Fast

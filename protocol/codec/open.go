@@ -39,7 +39,7 @@ func NewReader(c Codec, src []byte) (io.ReadCloser, error) {
 	s := &decompressingReader{codec: c}
 	switch {
 	case c == None:
-		s.dec = &uncompressedDecoder{src}
+		s.dec = &passthroughDecoder{src}
 		return s, nil
 	case !c.IsKnown():
 		return nil, fmt.Errorf("%w %d", ErrUnknown, c)
@@ -116,12 +116,12 @@ func (s *decompressingReader) Close() error {
 	return nil
 }
 
-// uncompressedDecoder is the decoder for uncompressed data. The other decoders also use it to read
+// passthroughDecoder is the decoder for uncompressed data. The other decoders also use it to read
 // their input. It replaces bytes.Reader, whose whole content the zstd library would decompress at
 // once.
-type uncompressedDecoder struct{ rest []byte }
+type passthroughDecoder struct{ rest []byte }
 
-func (p *uncompressedDecoder) Read(b []byte) (int, error) {
+func (p *passthroughDecoder) Read(b []byte) (int, error) {
 	if len(p.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -131,7 +131,7 @@ func (p *uncompressedDecoder) Read(b []byte) (int, error) {
 }
 
 // ReadByte implements io.ByteReader, so that gzip does not add its own read buffer.
-func (p *uncompressedDecoder) ReadByte() (byte, error) {
+func (p *passthroughDecoder) ReadByte() (byte, error) {
 	if len(p.rest) == 0 {
 		return 0, io.EOF
 	}
@@ -140,5 +140,5 @@ func (p *uncompressedDecoder) ReadByte() (byte, error) {
 	return b, nil
 }
 
-func (p *uncompressedDecoder) reset(src []byte) error { p.rest = src; return nil }
-func (p *uncompressedDecoder) release() bool          { p.rest = nil; return true }
+func (p *passthroughDecoder) reset(src []byte) error { p.rest = src; return nil }
+func (p *passthroughDecoder) release() bool          { p.rest = nil; return true }

@@ -17,7 +17,7 @@ const (
 	// the content size, and the header has no window descriptor byte.
 	zstdSingleSegment = 1 << 5
 
-	// zstdWindowBytes is the initial limit on a decoder's window size; see limitWindow. The
+	// zstdWindowBytes is the initial limit on a decoder's window size; see limitWindowSize. The
 	// library allocates the window before it decodes any data, so this limit bounds the memory
 	// that a malicious frame can claim.
 	zstdWindowBytes = 8 << 20
@@ -36,14 +36,14 @@ const (
 
 // zstdDecoder reads zstd frames one after another.
 type zstdDecoder struct {
-	head [6]byte             // The first frame's header, rewritten with a smaller window size.
-	at   int                 // Number of bytes of head already read.
-	in   uncompressedDecoder // The rest of the input.
+	head [6]byte            // The first frame's header, rewritten with a smaller window size.
+	at   int                // Number of bytes of head already read.
+	in   passthroughDecoder // The rest of the input.
 
 	zr    *zstd.Decoder
 	large bool // The window is too large to pool this decoder.
 
-	narrowed []byte        // The original input if limitWindow reduced its window, else nil.
+	narrowed []byte        // The original input if limitWindowSize reduced its window, else nil.
 	read     int64         // Bytes that Read returned.
 	wide     *zstd.Decoder // Full-window decoder; replaces zr if the reduced window is too small.
 }
@@ -75,18 +75,18 @@ func (d *zstdDecoder) reset(src []byte) error {
 		return err
 	}
 	if !h.Skippable {
-		if err := d.limitWindow(src, h); err != nil {
+		if err := d.limitWindowSize(src, h); err != nil {
 			return err
 		}
 	}
 	return d.zr.Reset(zstdInputReader{d})
 }
 
-// limitWindow reduces the window size in the frame header to zstdWindowBytes if it is larger.
+// limitWindowSize reduces the window size in the frame header to zstdWindowBytes if it is larger.
 // High compression levels request up to 128 MiB even for small inputs, but the window only has
 // to cover the longest back-reference. If a back-reference exceeds zstdWindowBytes, Read
 // restarts with the full window.
-func (d *zstdDecoder) limitWindow(src []byte, h zstd.Header) error {
+func (d *zstdDecoder) limitWindowSize(src []byte, h zstd.Header) error {
 	window := h.WindowSize
 	if h.SingleSegment {
 		window = h.FrameContentSize
@@ -136,7 +136,7 @@ func (d *zstdDecoder) restartWithFullWindow() error {
 	wide := newZstdReader(zstdLongestWindowBytes)
 	zstdWide.Lock()
 	d.wide = wide
-	if err := d.wide.Reset(&uncompressedDecoder{d.narrowed}); err != nil {
+	if err := d.wide.Reset(&passthroughDecoder{d.narrowed}); err != nil {
 		return err
 	}
 	_, err := io.CopyN(io.Discard, struct{ io.Reader }{d.wide}, d.read)
@@ -150,7 +150,7 @@ func (d *zstdDecoder) release() bool {
 		zstdWide.Unlock()
 	}
 	d.in.rest, d.narrowed = nil, nil
-	if d.large || inSynctestBubble() || d.zr.Reset(nil) != nil {
+	if d.large || isInSynctestBubble() || d.zr.Reset(nil) != nil {
 		d.zr.Close()
 		return false
 	}
@@ -184,16 +184,16 @@ func newZstdEncoder(level zstd.EncoderLevel) encoder {
 	return zw
 }
 
-// zstdLevel converts compression.zstd.level (-131072 to 22) to one of the library's four
+// toZstdLibraryLevel converts compression.zstd.level (-131072 to 22) to one of the library's four
 // levels.
-func zstdLevel(level int) zstd.EncoderLevel {
+func toZstdLibraryLevel(level int) zstd.EncoderLevel {
 	if level == DefaultLevel {
 		level = 3
 	}
 	return zstd.EncoderLevelFromZstd(level)
 }
 
-// inSynctestBubble reports whether the caller runs in a testing/synctest bubble, whose clock starts in
+// isInSynctestBubble reports whether the caller runs in a testing/synctest bubble, whose clock starts in
 // the year 2000. Users run the broker there with package brokertest. The zstd library uses channels,
 // and the process crashes if a pool passes a channel from one bubble to another.
-func inSynctestBubble() bool { return time.Now().UTC().Year() < 2020 }
+func isInSynctestBubble() bool { return time.Now().UTC().Year() < 2020 }

@@ -6,20 +6,20 @@ import (
 	"strings"
 )
 
-var brokerDefs = copyTopicDocsToBrokerSettings(newSettingsTable(slices.Concat(
-	networkSettings(), logSettings(), coordinatorSettings(), shareSettings(), streamsSettings(),
+var brokerDefs = fillMissingBrokerSettingDocs(newSettingsTable(slices.Concat(
+	networkSettings(), logSettings(), coordinatorSettings(), shareGroupSettings(), streamsGroupSettings(),
 	clusterSettings(), securitySettings(), miscBrokerSettings(), moldauOnlySettings(),
 )), topicDefs)
 
 // LookupBrokerSetting returns the definition of a broker setting. It ignores a
 // `listener.name.<listener>.` prefix.
-func LookupBrokerSetting(name string) (*Definition, bool) {
+func LookupBrokerSetting(name string) (*SettingDefinition, bool) {
 	d, ok := brokerDefs.byName[stripListenerPrefix(name)]
 	return d, ok
 }
 
 // BrokerSettings lists the broker settings, sorted by name.
-func BrokerSettings() []*Definition { return brokerDefs.sorted }
+func BrokerSettings() []*SettingDefinition { return brokerDefs.sorted }
 
 // stripListenerPrefix strips the "listener.name.<listener>." prefix from a setting name, and any SASL
 // mechanism prefix that follows it.
@@ -74,8 +74,8 @@ var plugins = []struct{ prefix, plugin string }{
 	{"rsm.config.", "tiered storage"},
 }
 
-// PluginOfSetting returns the plugin that a setting belongs to, or an empty string.
-func PluginOfSetting(name string) string {
+// PluginForSetting returns the plugin that a setting belongs to, or an empty string.
+func PluginForSetting(name string) string {
 	for _, p := range plugins {
 		if strings.HasPrefix(name, p.prefix) {
 			return p.plugin
@@ -107,13 +107,13 @@ const (
 )
 
 // moldauOnlySettings lists the settings that only Moldau has.
-func moldauOnlySettings() []*Definition {
-	return []*Definition{
+func moldauOnlySettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		{
 			Name: ProduceValidation, Type: String, Default: "full", Class: Works,
 			Doc: "How a produced batch is checked: full reads every record, as Kafka does; " +
 				"header trusts the client beyond header and checksum.",
-			check: oneOf("full", "header"),
+			check: enumValidator("full", "header"),
 		},
 		{
 			Name: AdminListener, Type: String, Default: "", Class: Works,
@@ -122,7 +122,7 @@ func moldauOnlySettings() []*Definition {
 		{
 			Name: ConsoleMode, Type: String, Default: "read-only", Class: Works,
 			Doc:   "What the web console at /console of the admin listener allows: read-only, read-write or off.",
-			check: oneOf("read-only", "read-write", "off"),
+			check: enumValidator("read-only", "read-write", "off"),
 		},
 		{
 			Name: ConsoleRecords, Type: Boolean, Default: "true", Class: Works,
@@ -166,12 +166,12 @@ func moldauOnlySettings() []*Definition {
 
 // settingsTable holds setting definitions, both in a map by name and in a sorted list.
 type settingsTable struct {
-	byName map[string]*Definition
-	sorted []*Definition
+	byName map[string]*SettingDefinition
+	sorted []*SettingDefinition
 }
 
-func newSettingsTable(defs []*Definition) settingsTable {
-	t := settingsTable{byName: make(map[string]*Definition, len(defs))}
+func newSettingsTable(defs []*SettingDefinition) settingsTable {
+	t := settingsTable{byName: make(map[string]*SettingDefinition, len(defs))}
 	for _, d := range defs {
 		if t.byName[d.Name] != nil {
 			panic("BUG: two definitions of the setting " + d.Name)
@@ -181,15 +181,15 @@ func newSettingsTable(defs []*Definition) settingsTable {
 			t.sorted = append(t.sorted, d)
 		}
 	}
-	slices.SortFunc(t.sorted, func(a, b *Definition) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(t.sorted, func(a, b *SettingDefinition) int { return strings.Compare(a.Name, b.Name) })
 	return t
 }
 
 func sortedKeys(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
 
-// copyTopicDocsToBrokerSettings copies the documentation of each topic setting to the broker settings that
+// fillMissingBrokerSettingDocs copies the documentation of each topic setting to the broker settings that
 // provide its default. It skips broker settings that are already documented.
-func copyTopicDocsToBrokerSettings(brokers, topics settingsTable) settingsTable {
+func fillMissingBrokerSettingDocs(brokers, topics settingsTable) settingsTable {
 	for _, t := range topics.byName {
 		for _, syn := range t.Synonyms {
 			d := brokers.byName[syn.Name]

@@ -1,8 +1,8 @@
 package config
 
 // clusterSettings lists the settings of nodes, controllers and replication.
-func clusterSettings() []*Definition {
-	return []*Definition{
+func clusterSettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		{
 			Name: "alter.config.policy.class.name", Type: ClassRef, NoDefault: true, Class: Rejected,
 			Doc: "A Java class that may refuse settings; no Java runs here.",
@@ -69,11 +69,11 @@ func clusterSettings() []*Definition {
 			Doc: "How long an election of the quorum's leader may take, and up to twice as long by chance.",
 		},
 		{
-			Name: "controller.quorum.fetch.max.bytes", Type: Int, Default: "1048576", check: atLeast(1),
+			Name: "controller.quorum.fetch.max.bytes", Type: Int, Default: "1048576", check: minValidator(1),
 			Doc: "The most bytes of the metadata log that Kafka asks for in one request.",
 		},
 		{
-			Name: "controller.quorum.fetch.snapshot.max.bytes", Type: Int, Default: "1048576", check: atLeast(1),
+			Name: "controller.quorum.fetch.snapshot.max.bytes", Type: Int, Default: "1048576", check: minValidator(1),
 			Doc: "The most bytes of a metadata snapshot that Kafka asks for in one request.",
 		},
 		{
@@ -93,11 +93,11 @@ func clusterSettings() []*Definition {
 			Doc: "The controllers as id@host:port.",
 		},
 		{
-			Name: "controller.quota.window.num", Type: Int, Default: "11", Class: Works, check: atLeast(1),
+			Name: "controller.quota.window.num", Type: Int, Default: "11", Class: Works, check: minValidator(1),
 			Doc: "The number of periods over which usage is averaged.",
 		},
 		{
-			Name: "controller.quota.window.size.seconds", Type: Int, Default: "1", Class: Works, check: atLeast(1),
+			Name: "controller.quota.window.size.seconds", Type: Int, Default: "1", Class: Works, check: minValidator(1),
 			Doc: "The length of each period over which usage is averaged.",
 		},
 		{
@@ -138,15 +138,15 @@ func clusterSettings() []*Definition {
 		},
 		{
 			Name: "metadata.log.max.record.bytes.between.snapshots", Type: Long, Default: "20971520", Class: Works,
-			Doc: "After how many bytes of metadata records a snapshot is made.", check: atLeast(1),
+			Doc: "After how many bytes of metadata records a snapshot is made.", check: minValidator(1),
 		},
 		{
 			Name: "metadata.log.max.snapshot.interval.ms", Type: Long, Default: "3600000", Class: Works,
-			Doc: "After how long a snapshot of new metadata records is made.", check: atLeast(0),
+			Doc: "After how long a snapshot of new metadata records is made.", check: minValidator(0),
 		},
 		{
 			Name: "metadata.log.segment.bytes", Type: Int, Default: "1073741824", Class: Works,
-			Doc: "How large a segment of the metadata log grows.", check: atLeast(8388608),
+			Doc: "How large a segment of the metadata log grows.", check: minValidator(8388608),
 		},
 		{
 			Name: "metadata.log.segment.ms", Type: Long, Default: "604800000", Class: Works,
@@ -166,15 +166,15 @@ func clusterSettings() []*Definition {
 		},
 		{
 			Name: "node.id", Type: Int, NoDefault: true, Class: Works,
-			Doc: "The id of this node.", check: atLeast(0),
+			Doc: "The id of this node.", check: minValidator(0),
 		},
 		{
 			Name: "num.partitions", Type: Int, Default: "1", Class: Works,
-			Doc: "How many partitions a topic made without a count gets.", check: atLeast(1),
+			Doc: "How many partitions a topic made without a count gets.", check: minValidator(1),
 		},
 		{
 			Name: "num.replica.fetchers", Type: Int, Default: "1", Update: ClusterWide,
-			Doc: "Size of a thread pool that does not exist here.", check: atLeast(1),
+			Doc: "Size of a thread pool that does not exist here.", check: minValidator(1),
 		},
 		{
 			Name: "process.roles", Type: List, NoDefault: true, Class: Works,
@@ -223,11 +223,11 @@ func clusterSettings() []*Definition {
 		},
 		{
 			Name: "replication.quota.window.num", Type: Int, Default: "11",
-			Doc: "Window of replication quotas; replication is not throttled here.", check: atLeast(1),
+			Doc: "Window of replication quotas; replication is not throttled here.", check: minValidator(1),
 		},
 		{
 			Name: "replication.quota.window.size.seconds", Type: Int, Default: "1",
-			Doc: "Window of replication quotas; replication is not throttled here.", check: atLeast(1),
+			Doc: "Window of replication quotas; replication is not throttled here.", check: minValidator(1),
 		},
 	}
 }

@@ -1,8 +1,8 @@
 package config
 
 // coordinatorSettings lists the settings of groups, offsets, transactions and producer ids.
-func coordinatorSettings() []*Definition {
-	return []*Definition{
+func coordinatorSettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		{
 			Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: Int, Default: "100", Class: Works,
 			Doc: "For how long a broker asks again, in a produce, to add a partition to a transaction whose predecessor is still ending.",
@@ -12,7 +12,7 @@ func coordinatorSettings() []*Definition {
 			Doc: "How long it waits between two such questions.",
 		},
 		{
-			Name: "group.consumer.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, Update: ClusterWide, check: atLeast(0),
+			Name: "group.consumer.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, Update: ClusterWide, check: minValidator(0),
 			Doc: "The minimum time between two computations of the assignment of a consumer group.",
 		},
 		{
@@ -24,23 +24,23 @@ func coordinatorSettings() []*Definition {
 			Doc: "The assignors that members of consumer groups may ask for; the first is the default. Only uniform and range are known.",
 		},
 		{
-			Name: "group.consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),
+			Name: "group.consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: minValidator(1),
 			Doc: "How often members of consumer groups are told to send heartbeats.",
 		},
 		{
-			Name: "group.consumer.max.assignment.interval.ms", Type: Int, Default: "15000", Class: Works, check: atLeast(0),
+			Name: "group.consumer.max.assignment.interval.ms", Type: Int, Default: "15000", Class: Works, check: minValidator(0),
 			Doc: "The highest value that a group may set for consumer.assignment.interval.ms.",
 		},
 		{
-			Name: "group.consumer.max.heartbeat.interval.ms", Type: Int, Default: "15000", Class: Works, check: atLeast(1),
+			Name: "group.consumer.max.heartbeat.interval.ms", Type: Int, Default: "15000", Class: Works, check: minValidator(1),
 			Doc: "The longest heartbeat interval that may be set for a single consumer group.",
 		},
 		{
-			Name: "group.consumer.max.session.timeout.ms", Type: Int, Default: "60000", Class: Works, check: atLeast(1),
+			Name: "group.consumer.max.session.timeout.ms", Type: Int, Default: "60000", Class: Works, check: minValidator(1),
 			Doc: "The longest session timeout that may be set for a single consumer group.",
 		},
 		{
-			Name: "group.consumer.max.size", Type: Int, Default: "2147483647", Class: Works, check: atLeast(1),
+			Name: "group.consumer.max.size", Type: Int, Default: "2147483647", Class: Works, check: minValidator(1),
 			Doc: "The most members that a consumer group may have.",
 		},
 		{
@@ -48,19 +48,19 @@ func coordinatorSettings() []*Definition {
 			Doc: "Whether classic groups become consumer groups when a member of the new protocol joins, and classic ones again when the last has gone: bidirectional, upgrade, downgrade or disabled.",
 		},
 		{
-			Name: "group.consumer.min.assignment.interval.ms", Type: Int, Default: "0", Class: Works, check: atLeast(0),
+			Name: "group.consumer.min.assignment.interval.ms", Type: Int, Default: "0", Class: Works, check: minValidator(0),
 			Doc: "The lowest value that a group may set for consumer.assignment.interval.ms.",
 		},
 		{
-			Name: "group.consumer.min.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),
+			Name: "group.consumer.min.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: minValidator(1),
 			Doc: "The shortest heartbeat interval that may be set for a single consumer group.",
 		},
 		{
-			Name: "group.consumer.min.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: atLeast(1),
+			Name: "group.consumer.min.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: minValidator(1),
 			Doc: "The shortest session timeout that may be set for a single consumer group.",
 		},
 		{
-			Name: "group.consumer.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: atLeast(1),
+			Name: "group.consumer.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: minValidator(1),
 			Doc: "After how long without a heartbeat a member of a consumer group is removed.",
 		},
 		{
@@ -68,11 +68,11 @@ func coordinatorSettings() []*Definition {
 			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
 		},
 		{
-			Name: "group.coordinator.background.threads", Type: Int, Default: "2", check: atLeast(1),
+			Name: "group.coordinator.background.threads", Type: Int, Default: "2", check: minValidator(1),
 			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
 		},
 		{
-			Name: "group.coordinator.cached.buffer.max.bytes", Type: Int, Default: "1048588", Update: ClusterWide, check: atLeast(524288),
+			Name: "group.coordinator.cached.buffer.max.bytes", Type: Int, Default: "1048588", Update: ClusterWide, check: minValidator(524288),
 			Doc: "Setting of the threads and batches of Kafka's group coordinator.",
 		},
 		{
@@ -93,7 +93,7 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "group.max.size", Type: Int, Default: "2147483647", Class: Works,
-			Doc: "The most members that a classic group may have.", check: atLeast(1),
+			Doc: "The most members that a classic group may have.", check: minValidator(1),
 		},
 		{
 			Name: "group.min.session.timeout.ms", Type: Int, Default: "6000", Class: Works,
@@ -101,11 +101,11 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "offset.metadata.max.bytes", Type: Int, Default: "4096", Class: Works,
-			Doc: "The longest text that may be committed with an offset.", check: atLeast(0),
+			Doc: "The longest text that may be committed with an offset.", check: minValidator(0),
 		},
 		{
 			Name: "offsets.commit.timeout.ms", Type: Int, Default: "5000", Class: Works,
-			Doc: "How long a request to a group waits until its records are committed.", check: atLeast(1),
+			Doc: "How long a request to a group waits until its records are committed.", check: minValidator(1),
 		},
 		{
 			Name: "offsets.load.buffer.size", Type: Int, Default: "5242880",
@@ -113,11 +113,11 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "offsets.retention.check.interval.ms", Type: Long, Default: "600000", Class: Works,
-			Doc: "How often the broker checks for expired committed offsets.", check: atLeast(1),
+			Doc: "How often the broker checks for expired committed offsets.", check: minValidator(1),
 		},
 		{
 			Name: "offsets.retention.minutes", Type: Int, Default: "10080", Class: Works,
-			Doc: "How long the committed offsets of an empty group are kept.", check: atLeast(1),
+			Doc: "How long the committed offsets of an empty group are kept.", check: minValidator(1),
 		},
 		{
 			Name: "offsets.topic.compression.codec", Type: Int, Default: "0",
@@ -125,27 +125,27 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "offsets.topic.num.partitions", Type: Int, Default: "50", Class: Works,
-			Doc: "How many partitions the topic of committed offsets is created with.", check: atLeast(1),
+			Doc: "How many partitions the topic of committed offsets is created with.", check: minValidator(1),
 		},
 		{
 			Name: "offsets.topic.replication.factor", Type: Short, Default: "3", Class: Works,
-			Doc: "The replication factor of the topic of committed offsets; as many as there are brokers, at most.", check: atLeast(1),
+			Doc: "The replication factor of the topic of committed offsets; as many as there are brokers, at most.", check: minValidator(1),
 		},
 		{
 			Name: "offsets.topic.segment.bytes", Type: Int, Default: "104857600", Class: Works,
-			Doc: "How large a segment of the topic of committed offsets grows.", check: atLeast(1),
+			Doc: "How large a segment of the topic of committed offsets grows.", check: minValidator(1),
 		},
 		{
 			Name: "producer.id.expiration.ms", Type: Int, Default: "86400000", Class: Works, Update: ClusterWide,
-			Doc: "How long a producer id that writes nothing is remembered.", check: atLeast(1),
+			Doc: "How long a producer id that writes nothing is remembered.", check: minValidator(1),
 		},
 		{
 			Name: "transaction.abort.timed.out.transaction.cleanup.interval.ms", Type: Int, Default: "10000", Class: Works,
-			Doc: "How often the broker checks for transactions that have timed out.", check: atLeast(1),
+			Doc: "How often the broker checks for transactions that have timed out.", check: minValidator(1),
 		},
 		{
 			Name: "transaction.max.timeout.ms", Type: Int, Default: "900000", Class: Works,
-			Doc: "The longest timeout that a producer may ask for its transactions.", check: atLeast(1),
+			Doc: "The longest timeout that a producer may ask for its transactions.", check: minValidator(1),
 		},
 		{
 			Name: "transaction.partition.verification.enable", Type: Boolean, Default: "true", Update: ClusterWide, Class: Works,
@@ -153,7 +153,7 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "transaction.remove.expired.transaction.cleanup.interval.ms", Type: Int, Default: "3600000", Class: Works,
-			Doc: "How often the broker checks for expired transactional ids.", check: atLeast(1),
+			Doc: "How often the broker checks for expired transactional ids.", check: minValidator(1),
 		},
 		{
 			Name: "transaction.state.log.load.buffer.size", Type: Int, Default: "5242880",
@@ -161,19 +161,19 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "transaction.state.log.min.isr", Type: Int, Default: "2", Class: Works,
-			Doc: "min.insync.replicas of the topic of transactions.", check: atLeast(1),
+			Doc: "min.insync.replicas of the topic of transactions.", check: minValidator(1),
 		},
 		{
 			Name: "transaction.state.log.num.partitions", Type: Int, Default: "50", Class: Works,
-			Doc: "Partitions of the topic of transactions, when it is made.", check: atLeast(1),
+			Doc: "Partitions of the topic of transactions, when it is made.", check: minValidator(1),
 		},
 		{
 			Name: "transaction.state.log.replication.factor", Type: Short, Default: "3", Class: Works,
-			Doc: "Replicas of the topic of transactions; as many as there are brokers, if those are fewer.", check: atLeast(1),
+			Doc: "Replicas of the topic of transactions; as many as there are brokers, if those are fewer.", check: minValidator(1),
 		},
 		{
 			Name: "transaction.state.log.segment.bytes", Type: Int, Default: "104857600", Class: Works,
-			Doc: "segment.bytes of the topic of transactions.", check: atLeast(1),
+			Doc: "segment.bytes of the topic of transactions.", check: minValidator(1),
 		},
 		{
 			Name: "transaction.two.phase.commit.enable", Type: Boolean, Default: "false", Class: Ignored,
@@ -182,7 +182,7 @@ func coordinatorSettings() []*Definition {
 		},
 		{
 			Name: "transactional.id.expiration.ms", Type: Int, Default: "604800000", Class: Works,
-			Doc: "How long a transactional id is remembered after its last transaction.", check: atLeast(1),
+			Doc: "How long a transactional id is remembered after its last transaction.", check: minValidator(1),
 		},
 	}
 }

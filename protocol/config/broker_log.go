@@ -5,12 +5,12 @@ const CordonedLogDirs = "cordoned.log.dirs"
 
 // logSettings lists the broker settings for logs: the defaults of topic settings, and log
 // maintenance.
-func logSettings() []*Definition {
-	return []*Definition{
+func logSettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		{Name: "compression.gzip.level", Type: Int, Default: "-1", Class: Works, Update: ClusterWide, check: gzipLevelValidator()},
-		{Name: "compression.lz4.level", Type: Int, Default: "9", Class: Works, Update: ClusterWide, check: between(1, 17)},
-		{Name: "compression.type", Type: String, Default: "producer", Class: Works, Update: ClusterWide, check: oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
-		{Name: "compression.zstd.level", Type: Int, Default: "3", Class: Works, Update: ClusterWide, check: between(-131072, 22)},
+		{Name: "compression.lz4.level", Type: Int, Default: "9", Class: Works, Update: ClusterWide, check: rangeValidator(1, 17)},
+		{Name: "compression.type", Type: String, Default: "producer", Class: Works, Update: ClusterWide, check: enumValidator("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
+		{Name: "compression.zstd.level", Type: Int, Default: "3", Class: Works, Update: ClusterWide, check: rangeValidator(-131072, 22)},
 		{
 			Name: CordonedLogDirs, Type: List, Class: Works, Update: PerBroker, check: listValidator(true),
 			Doc: "The data directories that get no new replicas; * means all.",
@@ -21,13 +21,13 @@ func logSettings() []*Definition {
 		},
 		{
 			Name: "log.cleaner.backoff.ms", Type: Long, Default: "15000", Class: Works, Update: ClusterWide,
-			Doc: "How long compaction waits when there is nothing to do; 100 ms at least.", check: atLeast(0),
+			Doc: "How long compaction waits when there is nothing to do; 100 ms at least.", check: minValidator(0),
 		},
 		{
 			Name: "log.cleaner.dedupe.buffer.size", Type: Long, Default: "134217728", Class: Works, Update: ClusterWide,
 			Doc: "Bounds the memory for the keys of a round of compaction, at 24 bytes a key.",
 		},
-		{Name: "log.cleaner.delete.retention.ms", Type: Long, Default: "86400000", Class: Works, Update: ClusterWide, check: atLeast(0)},
+		{Name: "log.cleaner.delete.retention.ms", Type: Long, Default: "86400000", Class: Works, Update: ClusterWide, check: minValidator(0)},
 		{
 			Name: "log.cleaner.enable", Type: Boolean, Default: "true", Class: Works,
 			Doc: "Whether logs are compacted at all.",
@@ -38,18 +38,18 @@ func logSettings() []*Definition {
 		},
 		{
 			Name: "log.cleaner.io.buffer.size", Type: Int, Default: "524288", Update: ClusterWide,
-			Doc: "Kafka's buffers of compaction; here they are of 1 MiB.", check: atLeast(0),
+			Doc: "Kafka's buffers of compaction; here they are of 1 MiB.", check: minValidator(0),
 		},
 		{
 			Name: "log.cleaner.io.max.bytes.per.second", Type: Double, Default: "1.7976931348623157E308", Class: Works, Update: ClusterWide,
 			Doc: "How many bytes compaction reads and writes a second at most.",
 		},
-		{Name: "log.cleaner.max.compaction.lag.ms", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: atLeast(1)},
-		{Name: "log.cleaner.min.cleanable.ratio", Type: Double, Default: "0.5", Class: Works, Update: ClusterWide, check: between(0, 1)},
-		{Name: "log.cleaner.min.compaction.lag.ms", Type: Long, Default: "0", Class: Works, Update: ClusterWide, check: atLeast(0)},
+		{Name: "log.cleaner.max.compaction.lag.ms", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: minValidator(1)},
+		{Name: "log.cleaner.min.cleanable.ratio", Type: Double, Default: "0.5", Class: Works, Update: ClusterWide, check: rangeValidator(0, 1)},
+		{Name: "log.cleaner.min.compaction.lag.ms", Type: Long, Default: "0", Class: Works, Update: ClusterWide, check: minValidator(0)},
 		{
 			Name: "log.cleaner.threads", Type: Int, Default: "1", Update: ClusterWide,
-			Doc: "How many threads compact; here one does.", check: atLeast(0),
+			Doc: "How many threads compact; here one does.", check: minValidator(0),
 		},
 		{Name: "log.cleanup.policy", Type: List, Default: "delete", Class: Works, Update: ClusterWide, check: listValidator(true, "compact", "delete")},
 		{
@@ -64,53 +64,53 @@ func logSettings() []*Definition {
 			Name: "log.dirs", Type: List, NoDefault: true, Class: Works,
 			Doc: "The data directory; Moldau supports only one.",
 		},
-		{Name: "log.flush.interval.messages", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: atLeast(1)},
+		{Name: "log.flush.interval.messages", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: minValidator(1)},
 		{Name: "log.flush.interval.ms", Type: Long, NoDefault: true, Class: Works, Update: ClusterWide},
 		{
 			Name: "log.flush.offset.checkpoint.interval.ms", Type: Int, Default: "60000", Class: Works,
-			Doc: "How often the recovery points are written.", check: atLeast(0),
+			Doc: "How often the recovery points are written.", check: minValidator(0),
 		},
 		{Name: "log.flush.scheduler.interval.ms", Type: Long, Default: maxLong, Class: Works},
 		{
 			Name: "log.flush.start.offset.checkpoint.interval.ms", Type: Int, Default: "60000", Class: Works,
-			Doc: "How often the log start offsets are written.", check: atLeast(0),
+			Doc: "How often the log start offsets are written.", check: minValidator(0),
 		},
-		{Name: "log.index.interval.bytes", Type: Int, Default: "4096", Class: Works, Update: ClusterWide, check: atLeast(0)},
-		{Name: "log.index.size.max.bytes", Type: Int, Default: "10485760", Class: Works, Update: ClusterWide, check: atLeast(4)},
-		{Name: "log.local.retention.bytes", Type: Long, Default: "-2", Update: ClusterWide, check: atLeast(-2)},
-		{Name: "log.local.retention.ms", Type: Long, Default: "-2", Update: ClusterWide, check: atLeast(-2)},
-		{Name: "log.message.timestamp.after.max.ms", Type: Long, Default: "3600000", Class: Works, Update: ClusterWide, check: atLeast(0)},
-		{Name: "log.message.timestamp.before.max.ms", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: atLeast(0)},
-		{Name: "log.message.timestamp.type", Type: String, Default: "CreateTime", Class: Works, Update: ClusterWide, check: oneOf("CreateTime", "LogAppendTime")},
+		{Name: "log.index.interval.bytes", Type: Int, Default: "4096", Class: Works, Update: ClusterWide, check: minValidator(0)},
+		{Name: "log.index.size.max.bytes", Type: Int, Default: "10485760", Class: Works, Update: ClusterWide, check: minValidator(4)},
+		{Name: "log.local.retention.bytes", Type: Long, Default: "-2", Update: ClusterWide, check: minValidator(-2)},
+		{Name: "log.local.retention.ms", Type: Long, Default: "-2", Update: ClusterWide, check: minValidator(-2)},
+		{Name: "log.message.timestamp.after.max.ms", Type: Long, Default: "3600000", Class: Works, Update: ClusterWide, check: minValidator(0)},
+		{Name: "log.message.timestamp.before.max.ms", Type: Long, Default: maxLong, Class: Works, Update: ClusterWide, check: minValidator(0)},
+		{Name: "log.message.timestamp.type", Type: String, Default: "CreateTime", Class: Works, Update: ClusterWide, check: enumValidator("CreateTime", "LogAppendTime")},
 		{Name: "log.preallocate", Type: Boolean, Default: "false", Class: Works, Update: ClusterWide},
 		{
-			Name: "log.remote.copy.lag.bytes", Type: Long, Default: "-1", Update: ClusterWide, check: atLeast(-1),
+			Name: "log.remote.copy.lag.bytes", Type: Long, Default: "-1", Update: ClusterWide, check: minValidator(-1),
 			Doc: "Setting of tiered storage, which this broker does not have.",
 		},
 		{
-			Name: "log.remote.copy.lag.ms", Type: Long, Default: "0", Update: ClusterWide, check: atLeast(-1),
+			Name: "log.remote.copy.lag.ms", Type: Long, Default: "0", Update: ClusterWide, check: minValidator(-1),
 			Doc: "Setting of tiered storage, which this broker does not have.",
 		},
 		{Name: "log.retention.bytes", Type: Long, Default: "-1", Class: Works, Update: ClusterWide},
 		{
 			Name: "log.retention.check.interval.ms", Type: Long, Default: "300000", Class: Works,
-			Doc: "How often the broker checks logs for segments to delete.", check: atLeast(1),
+			Doc: "How often the broker checks logs for segments to delete.", check: minValidator(1),
 		},
 		{Name: "log.retention.hours", Type: Int, Default: "168", Class: Works},
 		{Name: "log.retention.minutes", Type: Int, NoDefault: true, Class: Works},
 		{Name: "log.retention.ms", Type: Long, NoDefault: true, Class: Works, Update: ClusterWide},
-		{Name: "log.roll.hours", Type: Int, Default: "168", Class: Works, check: atLeast(1)},
-		{Name: "log.roll.jitter.hours", Type: Int, Default: "0", Class: Works, check: atLeast(0)},
+		{Name: "log.roll.hours", Type: Int, Default: "168", Class: Works, check: minValidator(1)},
+		{Name: "log.roll.jitter.hours", Type: Int, Default: "0", Class: Works, check: minValidator(0)},
 		{Name: "log.roll.jitter.ms", Type: Long, NoDefault: true, Class: Works, Update: ClusterWide},
 		{Name: "log.roll.ms", Type: Long, NoDefault: true, Class: Works, Update: ClusterWide},
-		{Name: "log.segment.bytes", Type: Int, Default: "1073741824", Class: Works, Update: ClusterWide, check: atLeast(14)},
-		{Name: "log.segment.delete.delay.ms", Type: Long, Default: "60000", Class: Works, Update: ClusterWide, check: atLeast(0)},
-		{Name: "max.decompressed.message.bytes", Type: Int, Default: "2147483639", Class: Works, Update: ClusterWide, check: atLeast(0)},
-		{Name: "message.max.bytes", Type: Int, Default: "1048588", Class: Works, Update: ClusterWide, check: atLeast(0)},
-		{Name: "min.insync.replicas", Type: Int, Default: "1", Class: Works, Update: ClusterWide, check: atLeast(1)},
+		{Name: "log.segment.bytes", Type: Int, Default: "1073741824", Class: Works, Update: ClusterWide, check: minValidator(14)},
+		{Name: "log.segment.delete.delay.ms", Type: Long, Default: "60000", Class: Works, Update: ClusterWide, check: minValidator(0)},
+		{Name: "max.decompressed.message.bytes", Type: Int, Default: "2147483639", Class: Works, Update: ClusterWide, check: minValidator(0)},
+		{Name: "message.max.bytes", Type: Int, Default: "1048588", Class: Works, Update: ClusterWide, check: minValidator(0)},
+		{Name: "min.insync.replicas", Type: Int, Default: "1", Class: Works, Update: ClusterWide, check: minValidator(1)},
 		{
 			Name: "num.recovery.threads.per.data.dir", Type: Int, Default: "2", Class: Works, Update: ClusterWide,
-			Doc: "How many logs are loaded, or recovered, at a time.", check: atLeast(1),
+			Doc: "How many logs are loaded, or recovered, at a time.", check: minValidator(1),
 		},
 		{
 			Name: "num.replica.alter.log.dirs.threads", Type: Int, NoDefault: true,

@@ -1,15 +1,15 @@
 package config
 
 // networkSettings lists the settings of listeners, connections and requests.
-func networkSettings() []*Definition {
-	return []*Definition{
+func networkSettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		{
 			Name: "advertised.listeners", Type: List, NoDefault: true, Class: Works,
 			Doc: "The addresses handed to clients, one a listener; without it, what the listener is bound to.",
 		},
 		{
 			Name: "background.threads", Type: Int, Default: "10", Update: ClusterWide,
-			Doc: "Size of a thread pool or queue that does not exist here.", check: atLeast(1),
+			Doc: "Size of a thread pool or queue that does not exist here.", check: minValidator(1),
 		},
 		{
 			Name: "client.quota.callback.class", Type: ClassRef, NoDefault: true, Class: Ignored,
@@ -22,7 +22,7 @@ func networkSettings() []*Definition {
 		},
 		{
 			Name: "fetch.max.bytes", Type: Int, Default: "57671680", Class: Works,
-			Doc: "The most bytes that one fetch answers, whatever the client asks.", check: atLeast(1024),
+			Doc: "The most bytes that one fetch answers, whatever the client asks.", check: minValidator(1024),
 		},
 		{
 			Name: "fetch.purgatory.purge.interval.requests", Type: Int, Default: "1000",
@@ -38,15 +38,15 @@ func networkSettings() []*Definition {
 		},
 		{
 			Name: "max.connection.creation.rate", Type: Int, Default: "2147483647", Class: Works, Update: ClusterWide,
-			Doc: "How many connections a second are accepted.", check: atLeast(0),
+			Doc: "How many connections a second are accepted.", check: minValidator(0),
 		},
 		{
 			Name: "max.connections", Type: Int, Default: "2147483647", Class: Works, Update: ClusterWide,
-			Doc: "The most connections to this broker at a time.", check: atLeast(0),
+			Doc: "The most connections to this broker at a time.", check: minValidator(0),
 		},
 		{
 			Name: "max.connections.per.ip", Type: Int, Default: "2147483647", Class: Works, Update: ClusterWide,
-			Doc: "The most connections from one address at a time.", check: atLeast(0),
+			Doc: "The most connections from one address at a time.", check: minValidator(0),
 		},
 		{
 			Name: "max.connections.per.ip.overrides", Type: String, Class: Works, Update: ClusterWide,
@@ -54,19 +54,19 @@ func networkSettings() []*Definition {
 		},
 		{
 			Name: "max.incremental.fetch.session.cache.slots", Type: Int, Default: "1000", Class: Works,
-			Doc: "How many incremental fetch sessions are kept.", check: atLeast(0),
+			Doc: "How many incremental fetch sessions are kept.", check: minValidator(0),
 		},
 		{
 			Name: "max.request.partition.size.limit", Type: Int, Default: "2000", Class: Works,
-			Doc: "The most partitions that one DescribeTopicPartitions answer holds.", check: atLeast(1),
+			Doc: "The most partitions that one DescribeTopicPartitions answer holds.", check: minValidator(1),
 		},
 		{
 			Name: "num.io.threads", Type: Int, Default: "8", Update: ClusterWide,
-			Doc: "Size of a thread pool or queue that does not exist here.", check: atLeast(1),
+			Doc: "Size of a thread pool or queue that does not exist here.", check: minValidator(1),
 		},
 		{
 			Name: "num.network.threads", Type: Int, Default: "3", Update: ClusterWide,
-			Doc: "Size of a thread pool or queue that does not exist here.", check: atLeast(1),
+			Doc: "Size of a thread pool or queue that does not exist here.", check: minValidator(1),
 		},
 		{
 			Name: "queued.max.request.bytes", Type: Long, Default: "-1", Class: Works,
@@ -74,15 +74,15 @@ func networkSettings() []*Definition {
 		},
 		{
 			Name: "queued.max.requests", Type: Int, Default: "500",
-			Doc: "Size of a thread pool or queue that does not exist here.", check: atLeast(1),
+			Doc: "Size of a thread pool or queue that does not exist here.", check: minValidator(1),
 		},
 		{
 			Name: "quota.window.num", Type: Int, Default: "11", Class: Works,
-			Doc: "The number of periods over which usage is averaged.", check: atLeast(1),
+			Doc: "The number of periods over which usage is averaged.", check: minValidator(1),
 		},
 		{
 			Name: "quota.window.size.seconds", Type: Int, Default: "1", Class: Works,
-			Doc: "The length of each period over which usage is averaged.", check: atLeast(1),
+			Doc: "The length of each period over which usage is averaged.", check: minValidator(1),
 		},
 		{
 			Name: "request.timeout.ms", Type: Int, Default: "30000", Class: Works,
@@ -106,7 +106,7 @@ func networkSettings() []*Definition {
 		},
 		{
 			Name: "socket.request.max.bytes", Type: Int, Default: "104857600", Class: Works,
-			Doc: "The largest request that is read.", check: atLeast(1),
+			Doc: "The largest request that is read.", check: minValidator(1),
 		},
 		{
 			Name: "socket.send.buffer.bytes", Type: Int, Default: "102400",

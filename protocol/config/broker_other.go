@@ -1,8 +1,8 @@
 package config
 
 // miscBrokerSettings lists the broker settings that fit no other category.
-func miscBrokerSettings() []*Definition {
-	return []*Definition{
+func miscBrokerSettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		{
 			Name: "config.providers", Type: List, Update: ClusterWide, Class: Works,
 			Doc: "Names of providers for references such as ${env:NAME} in static settings: Kafka's providers for files, directories and variables.",
@@ -25,7 +25,7 @@ func miscBrokerSettings() []*Definition {
 		},
 		{
 			Name: "metrics.num.samples", Type: Int, Default: "2",
-			Doc: "Setting of Kafka's JMX metrics; see /metrics on the admin listener instead.", check: atLeast(1),
+			Doc: "Setting of Kafka's JMX metrics; see /metrics on the admin listener instead.", check: minValidator(1),
 		},
 		{
 			Name: "metrics.recording.level", Type: String, Default: "INFO",
@@ -33,7 +33,7 @@ func miscBrokerSettings() []*Definition {
 		},
 		{
 			Name: "metrics.sample.window.ms", Type: Long, Default: "30000",
-			Doc: "Setting of Kafka's JMX metrics; see /metrics on the admin listener instead.", check: atLeast(1),
+			Doc: "Setting of Kafka's JMX metrics; see /metrics on the admin listener instead.", check: minValidator(1),
 		},
 		{
 			Name: "producer.purgatory.purge.interval.requests", Type: Int, Default: "1000",
@@ -41,7 +41,7 @@ func miscBrokerSettings() []*Definition {
 		},
 		{
 			Name: "telemetry.max.bytes", Type: Int, Default: "1048576", Class: Works,
-			Doc: "The most bytes of metrics that a client may push in one request, before and after decompression.", check: atLeast(1),
+			Doc: "The most bytes of metrics that a client may push in one request, before and after decompression.", check: minValidator(1),
 		},
 	}
 }

@@ -1,8 +1,8 @@
 package config
 
 // securitySettings lists the broker's security settings, such as those for TLS and SASL.
-func securitySettings() []*Definition {
-	return []*Definition{
+func securitySettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		// The next two settings are not in Kafka's list of broker settings, because Kafka's authorizer
 		// parses them itself.
 		{
@@ -34,15 +34,15 @@ func securitySettings() []*Definition {
 			Doc: "How long a SASL session lasts until the client must authenticate again; 0 is no limit.",
 		},
 		{
-			Name: "delegation.token.expiry.check.interval.ms", Type: Long, Default: "3600000", Class: Works, check: atLeast(1),
+			Name: "delegation.token.expiry.check.interval.ms", Type: Long, Default: "3600000", Class: Works, check: minValidator(1),
 			Doc: "How often the controller removes expired delegation tokens.",
 		},
 		{
-			Name: "delegation.token.expiry.time.ms", Type: Long, Default: "86400000", Class: Works, check: atLeast(1),
+			Name: "delegation.token.expiry.time.ms", Type: Long, Default: "86400000", Class: Works, check: minValidator(1),
 			Doc: "How long a delegation token is valid until it must be renewed.",
 		},
 		{
-			Name: "delegation.token.max.lifetime.ms", Type: Long, Default: "604800000", Class: Works, check: atLeast(1),
+			Name: "delegation.token.max.lifetime.ms", Type: Long, Default: "604800000", Class: Works, check: minValidator(1),
 			Doc: "How long a delegation token can be renewed.",
 		},
 		{

@@ -1,6 +1,6 @@
 package config
 
-var clientMetricsDefs = newSettingsTable([]*Definition{
+var clientMetricsDefs = newSettingsTable([]*SettingDefinition{
 	{
 		Name: "interval.ms", Type: Int, Default: "300000",
 		Doc: "How often the clients that a subscription selects push their metrics.",
@@ -17,4 +17,4 @@ var clientMetricsDefs = newSettingsTable([]*Definition{
 
 // ClientMetricsSettings lists the settings of client metrics subscriptions (KIP-714, resource type
 // 16), sorted by name. They take effect only on brokers that have an admin listener.
-func ClientMetricsSettings() []*Definition { return clientMetricsDefs.sorted }
+func ClientMetricsSettings() []*SettingDefinition { return clientMetricsDefs.sorted }

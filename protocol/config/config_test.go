@@ -54,7 +54,7 @@ func TestNormalize(t *testing.T) {
 			if !ok {
 				t.Fatalf("no setting %s", tc.setting)
 			}
-			got, err := d.Normalize(tc.value)
+			got, err := d.NormalizeValue(tc.value)
 			if tc.wantErr == "" && err != nil || tc.wantErr != "" && (err == nil || err.Error() != tc.wantErr) {
 				t.Fatalf("error %v, want %q", err, tc.wantErr)
 			}
@@ -68,7 +68,7 @@ func TestNormalize(t *testing.T) {
 // Every default that a table gives must be a value that the setting accepts,
 // in the form in which it is shown.
 func TestDefaultsAreValid(t *testing.T) {
-	for _, defs := range [][]*config.Definition{config.TopicSettings(), config.BrokerSettings(), config.GroupSettings()} {
+	for _, defs := range [][]*config.SettingDefinition{config.TopicSettings(), config.BrokerSettings(), config.GroupSettings()} {
 		for _, d := range defs {
 			if d.Doc == "" {
 				t.Errorf("%s has no documentation", d.Name)
@@ -79,7 +79,7 @@ func TestDefaultsAreValid(t *testing.T) {
 			if d.NoDefault {
 				continue
 			}
-			got, err := d.Normalize(d.Default)
+			got, err := d.NormalizeValue(d.Default)
 			if err != nil {
 				t.Errorf("default of %s: %v", d.Name, err)
 			} else if got != d.Default {
@@ -90,7 +90,7 @@ func TestDefaultsAreValid(t *testing.T) {
 }
 
 func TestCheckTopic(t *testing.T) {
-	defaults := config.LayeredSettings{}.TopicValues()
+	defaults := config.LayeredSettings{}.TopicValueLookup()
 	if _, err := config.ValidateTopicSettings(map[string]string{"foo.bar.baz": "1"}, defaults); !errors.As(err, new(*config.UnknownTopicSettingError)) {
 		t.Errorf("unknown name: %v", err)
 	}
@@ -113,7 +113,7 @@ func TestTopicValue(t *testing.T) {
 		name   string
 		change func()
 		want   string
-		source config.Source
+		source config.ValueSource
 	}{
 		// Kafka calls the source of a value in other units the default (ConfigHelper).
 		{"file in hours", func() {}, "3600000", config.SourceDefault},
@@ -129,7 +129,7 @@ func TestTopicValue(t *testing.T) {
 	}
 	for _, s := range steps {
 		s.change()
-		if got := l.TopicValue(d); got != s.want {
+		if got := l.EffectiveTopicValue(d); got != s.want {
 			t.Errorf("%s: %s, want %s", s.name, got, s.want)
 		}
 		source := config.SourceDefault

@@ -8,26 +8,26 @@ import (
 	"strings"
 )
 
-// Type is the data type of a setting. Its values match the type codes of DescribeConfigs
+// ValueType is the data type of a setting. Its values match the type codes of DescribeConfigs
 // version 3 and later.
-type Type int8
+type ValueType int8
 
 // The types of settings.
 const (
-	Unknown  Type = 0 // For settings unknown to Kafka; their values are hidden because they may be secret.
-	Boolean  Type = 1
-	String   Type = 2
-	Int      Type = 3
-	Short    Type = 4
-	Long     Type = 5
-	Double   Type = 6
-	List     Type = 7
-	ClassRef Type = 8 // A Java class name.
-	Password Type = 9 // The value is never shown.
+	Unknown  ValueType = 0 // For settings unknown to Kafka; their values are hidden because they may be secret.
+	Boolean  ValueType = 1
+	String   ValueType = 2
+	Int      ValueType = 3
+	Short    ValueType = 4
+	Long     ValueType = 5
+	Double   ValueType = 6
+	List     ValueType = 7
+	ClassRef ValueType = 8 // A Java class name.
+	Password ValueType = 9 // The value is never shown.
 )
 
 // String returns the type's name as it appears in Kafka's error messages.
-func (t Type) String() string {
+func (t ValueType) String() string {
 	return [...]string{
 		"UNKNOWN", "BOOLEAN", "STRING", "INT", "SHORT", "LONG", "DOUBLE", "LIST", "CLASS", "PASSWORD",
 	}[t]
@@ -68,10 +68,10 @@ const (
 	ClusterWide
 )
 
-// Definition is the definition of a configuration setting.
-type Definition struct {
+// SettingDefinition is the definition of a configuration setting.
+type SettingDefinition struct {
 	Name    string
-	Type    Type
+	Type    ValueType
 	Default string // In the form that DescribeConfigs returns; see NoDefault.
 	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
@@ -100,68 +100,70 @@ type Synonym struct {
 }
 
 // IsSensitive reports whether the value must not be shown.
-func (d *Definition) IsSensitive() bool { return d.Type == Password || d.Type == Unknown }
+func (d *SettingDefinition) IsSensitive() bool { return d.Type == Password || d.Type == Unknown }
 
-// A ValueError describes why a setting's value is invalid. Its message matches Kafka's.
-type ValueError struct {
+// A InvalidValueError describes why a setting's value is invalid. Its message matches Kafka's.
+type InvalidValueError struct {
 	Name, Value string
 	Why         string
 }
 
-func (e *ValueError) Error() string {
+func (e *InvalidValueError) Error() string {
 	return fmt.Sprintf("Invalid value %s for configuration %s: %s", e.Value, e.Name, e.Why)
 }
 
-// ListValueError describes why the value of a list setting is invalid. Its message matches
+// InvalidListValueError describes why the value of a list setting is invalid. Its message matches
 // Kafka's.
-type ListValueError struct {
+type InvalidListValueError struct {
 	Name string
 	Why  string
 }
 
-func (e *ListValueError) Error() string { return fmt.Sprintf("Configuration '%s' %s", e.Name, e.Why) }
+func (e *InvalidListValueError) Error() string {
+	return fmt.Sprintf("Configuration '%s' %s", e.Name, e.Why)
+}
 
-// Normalize checks a value and returns it in Kafka's form: without surrounding spaces,
+// NormalizeValue checks a value and returns it in Kafka's form: without surrounding spaces,
 // booleans in lower case, lists without spaces and repeated items. The error is a
-// *ValueError or a *ListValueError.
-func (d *Definition) Normalize(value string) (string, error) {
+// *InvalidValueError or a *InvalidListValueError.
+func (d *SettingDefinition) NormalizeValue(value string) (string, error) {
 	v := strings.TrimSpace(value)
 	var err error
 	switch d.Type {
 	case Boolean:
 		v = strings.ToLower(v)
 		if v != "true" && v != "false" {
-			err = d.invalidValueError(value, "Expected value to be either true or false")
+			err = d.newInvalidValueError(value, "Expected value to be either true or false")
 		}
 	case Int, Short, Long:
 		v, err = d.normalizeInteger(value, v)
 	case Double:
 		f, perr := strconv.ParseFloat(strings.TrimRight(v, "fFdD"), 64)
 		if perr != nil || v == "" {
-			return "", d.invalidValueError(value, "Not a number of type "+d.Type.String())
+			return "", d.newInvalidValueError(value, "Not a number of type "+d.Type.String())
 		}
 		if d.check.number != nil {
-			err = d.errorIfInvalid(v, d.check.number(f))
+			err = d.reasonToError(v, d.check.number(f))
 		}
 		v = formatJavaDouble(f)
 	case List:
 		items := removeDuplicates(SplitList(v))
 		if d.check.list != nil {
 			if why := d.check.list(items); why != "" {
-				err = &ListValueError{d.Name, why}
+				err = &InvalidListValueError{d.Name, why}
 			}
 		}
 		if err == nil && d.check.text != nil {
 			for _, item := range items {
 				if why := d.check.text(item); why != "" {
-					return "", d.invalidValueError(item, why)
+					return "", d.newInvalidValueError(item, why)
 				}
 			}
 		}
 		v = strings.Join(items, ",")
 	default:
 		if d.check.text != nil {
-			err = d.errorIfInvalid(v, d.check.text(v))
+			err = d.reasonToError(v, d.check.text(v))
 		}
 	}
 	if err != nil {
@@ -194,31 +196,31 @@ func formatJavaDouble(f float64) string {
 
 // normalizeInteger checks that a value fits the setting's integer type and allowed range, and returns
 // it in normalized form.
-func (d *Definition) normalizeInteger(given, v string) (string, error) {
-	bits := map[Type]int{Short: 16, Int: 32, Long: 64}[d.Type]
+func (d *SettingDefinition) normalizeInteger(given, v string) (string, error) {
+	bits := map[ValueType]int{Short: 16, Int: 32, Long: 64}[d.Type]
 	n, err := strconv.ParseInt(v, 10, bits)
 	if err != nil {
-		return "", d.invalidValueError(given, "Not a number of type "+d.Type.String())
+		return "", d.newInvalidValueError(given, "Not a number of type "+d.Type.String())
 	}
 	if d.check.number != nil {
 		// Compare as float64, as Kafka does, so that bounds near 2^63 are rounded in the same
 		// way.
 		if why := d.check.number(float64(n)); why != "" {
-			return "", d.invalidValueError(v, why)
+			return "", d.newInvalidValueError(v, why)
 		}
 	}
 	return strconv.FormatInt(n, 10), nil
 }
 
-func (d *Definition) invalidValueError(value, why string) error {
-	return &ValueError{d.Name, value, why}
+func (d *SettingDefinition) newInvalidValueError(value, why string) error {
+	return &InvalidValueError{d.Name, value, why}
 }
 
-func (d *Definition) errorIfInvalid(value, why string) error {
+func (d *SettingDefinition) reasonToError(value, why string) error {
 	if why == "" {
 		return nil
 	}
-	return d.invalidValueError(value, why)
+	return d.newInvalidValueError(value, why)
 }
 
 // SplitList splits a list at its commas and trims the items. An empty value is an empty
@@ -256,7 +258,7 @@ type valueValidator struct {
 	list   func([]string) string
 }
 
-func atLeast(least int64) valueValidator {
+func minValidator(least int64) valueValidator {
 	return valueValidator{number: func(f float64) string {
 		if f < float64(least) {
 			return fmt.Sprintf("Value must be at least %d", least)
@@ -265,7 +267,7 @@ func atLeast(least int64) valueValidator {
 	}}
 }
 
-func between(least, most int64) valueValidator {
+func rangeValidator(least, most int64) valueValidator {
 	return valueValidator{number: func(f float64) string {
 		switch {
 		case f < float64(least):
@@ -288,7 +290,7 @@ func integerValidator(why string, ok func(int64) bool) valueValidator {
 	}}
 }
 
-func oneOf(words ...string) valueValidator {
+func enumValidator(words ...string) valueValidator {
 	return valueValidator{text: func(v string) string {
 		if !slices.Contains(words, v) {
 			return "String must be one of: " + strings.Join(words, ", ")
@@ -313,7 +315,7 @@ func listValidator(emptyAllowed bool, words ...string) valueValidator {
 		return ""
 	}}
 	if len(words) > 0 {
-		c.text = oneOf(words...).text
+		c.text = enumValidator(words...).text
 	}
 	return c
 }

@@ -3,19 +3,19 @@ package config
 var groupDefs = newSettingsTable(groupSettings())
 
 // LookupGroupSetting returns the definition of a group setting (resource type 32).
-func LookupGroupSetting(name string) (*Definition, bool) {
+func LookupGroupSetting(name string) (*SettingDefinition, bool) {
 	d, ok := groupDefs.byName[name]
 	return d, ok
 }
 
 // GroupSettings lists the group settings, sorted by name.
-func GroupSettings() []*Definition { return groupDefs.sorted }
+func GroupSettings() []*SettingDefinition { return groupDefs.sorted }
 
 // groupSettings lists Kafka's group settings. See group_values.go for their relation to broker settings.
-func groupSettings() []*Definition {
-	return []*Definition{
+func groupSettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		{
-			Name: "consumer.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, check: atLeast(0),
+			Name: "consumer.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, check: minValidator(0),
 			Doc: "The minimum time between two computations of the assignment of a consumer group.",
 		},
 		{
@@ -23,11 +23,11 @@ func groupSettings() []*Definition {
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
-			Name: "consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),
+			Name: "consumer.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: minValidator(1),
 			Doc: "How often the members of a consumer group send heartbeats.",
 		},
 		{
-			Name: "consumer.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: atLeast(1),
+			Name: "consumer.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: minValidator(1),
 			Doc: "After how long without a heartbeat a member of a consumer group is removed.",
 		},
 		{
@@ -39,7 +39,7 @@ func groupSettings() []*Definition {
 			Doc: "The topic that receives the records that a share group gives up on; empty means none.",
 		},
 		{
-			Name: "share.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, check: atLeast(0),
+			Name: "share.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, check: minValidator(0),
 			Doc: "The minimum time between two computations of the assignment of a share group.",
 		},
 		{
@@ -47,27 +47,27 @@ func groupSettings() []*Definition {
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
-			Name: "share.auto.offset.reset", Type: String, Default: "latest", Class: Works, check: valueValidator{text: validateOffsetReset},
+			Name: "share.auto.offset.reset", Type: String, Default: "latest", Class: Works, check: valueValidator{text: validateAutoOffsetReset},
 			Doc: "Where a share group starts: latest, earliest or by_duration:PnDTnHnMn.nS.",
 		},
 		{
-			Name: "share.delivery.count.limit", Type: Int, Default: "5", Class: Works, check: atLeast(2),
+			Name: "share.delivery.count.limit", Type: Int, Default: "5", Class: Works, check: minValidator(2),
 			Doc: "How many times a share group delivers a record before it gives up.",
 		},
 		{
-			Name: "share.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),
+			Name: "share.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: minValidator(1),
 			Doc: "How often the members of a share group send heartbeats.",
 		},
 		{
-			Name: "share.isolation.level", Type: String, Default: "read_uncommitted", Class: Works, check: oneOf("read_committed", "read_uncommitted"),
+			Name: "share.isolation.level", Type: String, Default: "read_uncommitted", Class: Works, check: enumValidator("read_committed", "read_uncommitted"),
 			Doc: "Whether a share group sees records of open and aborted transactions.",
 		},
 		{
-			Name: "share.partition.max.record.locks", Type: Int, Default: "2000", Class: Works, check: atLeast(100),
+			Name: "share.partition.max.record.locks", Type: Int, Default: "2000", Class: Works, check: minValidator(100),
 			Doc: "How many records of one partition a share group may have in flight.",
 		},
 		{
-			Name: "share.record.lock.duration.ms", Type: Int, Default: "30000", Class: Works, check: atLeast(1000),
+			Name: "share.record.lock.duration.ms", Type: Int, Default: "30000", Class: Works, check: minValidator(1000),
 			Doc: "How long a record stays with the member of a share group that acquired it.",
 		},
 		{
@@ -75,15 +75,15 @@ func groupSettings() []*Definition {
 			Doc: "Whether the members of a share group may renew the locks of their records.",
 		},
 		{
-			Name: "share.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: atLeast(1),
+			Name: "share.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: minValidator(1),
 			Doc: "After how long without a heartbeat a member of a share group is removed.",
 		},
 		{
-			Name: "streams.acceptable.recovery.lag", Type: Long, Default: "10000", Class: Works, Internal: true, check: atLeast(0),
+			Name: "streams.acceptable.recovery.lag", Type: Long, Default: "10000", Class: Works, Internal: true, check: minValidator(0),
 			Doc: "How many records a warm-up task may lag behind and still become active.",
 		},
 		{
-			Name: "streams.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, check: atLeast(0),
+			Name: "streams.assignment.interval.ms", Type: Int, Default: "1000", Class: Works, check: minValidator(0),
 			Doc: "The minimum time between two computations of the assignment of a streams group.",
 		},
 		{
@@ -95,19 +95,19 @@ func groupSettings() []*Definition {
 			Doc: "Whether Kafka computes assignments on a background thread.",
 		},
 		{
-			Name: "streams.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: atLeast(1),
+			Name: "streams.heartbeat.interval.ms", Type: Int, Default: "5000", Class: Works, check: minValidator(1),
 			Doc: "How often the members of a streams group send heartbeats.",
 		},
 		{
-			Name: "streams.initial.rebalance.delay.ms", Type: Int, Default: "3000", Class: Works, check: atLeast(0),
+			Name: "streams.initial.rebalance.delay.ms", Type: Int, Default: "3000", Class: Works, check: minValidator(0),
 			Doc: "How long the first rebalance of an empty streams group waits for more members.",
 		},
 		{
-			Name: "streams.num.standby.replicas", Type: Int, Default: "0", Class: Works, check: atLeast(0),
+			Name: "streams.num.standby.replicas", Type: Int, Default: "0", Class: Works, check: minValidator(0),
 			Doc: "How many standby copies of each task a streams group keeps.",
 		},
 		{
-			Name: "streams.num.warmup.replicas", Type: Int, Default: "2", Internal: true, check: atLeast(0),
+			Name: "streams.num.warmup.replicas", Type: Int, Default: "2", Internal: true, check: minValidator(0),
 			Doc: "How many warm-up tasks a streams group may have at the same time.",
 		},
 		{
@@ -115,11 +115,11 @@ func groupSettings() []*Definition {
 			Doc: "The client tags that the members of a streams group must send for rack-aware assignment.",
 		},
 		{
-			Name: "streams.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: atLeast(1),
+			Name: "streams.session.timeout.ms", Type: Int, Default: "45000", Class: Works, check: minValidator(1),
 			Doc: "After how long without a heartbeat a member of a streams group is removed.",
 		},
 		{
-			Name: "streams.task.offset.interval.ms", Type: Int, Default: "60000", Class: Works, Internal: true, check: atLeast(1),
+			Name: "streams.task.offset.interval.ms", Type: Int, Default: "60000", Class: Works, Internal: true, check: minValidator(1),
 			Doc: "How often the members of a streams group report the offsets of their tasks.",
 		},
 	}

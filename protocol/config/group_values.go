@@ -25,7 +25,7 @@ const (
 
 // GroupSynonyms lists the values of a group setting, highest precedence first, as DescribeConfigs
 // returns them.
-func (l LayeredSettings) GroupSynonyms(d *Definition) []ValueWithSource {
+func (l LayeredSettings) GroupSynonyms(d *SettingDefinition) []ValueWithSource {
 	var out []ValueWithSource
 	if v, ok := l.Group[d.Name]; ok {
 		out = append(out, ValueWithSource{Name: d.Name, Value: v, Source: SourceGroup})
@@ -40,9 +40,9 @@ func (l LayeredSettings) GroupSynonyms(d *Definition) []ValueWithSource {
 	return append(out, ValueWithSource{Name: d.Name, Value: d.Default, Source: SourceDefault})
 }
 
-// GroupValues returns a function that looks up the effective value of a group setting by name. A
+// GroupValueLookup returns a function that looks up the effective value of a group setting by name. A
 // dynamic value is limited to the broker's bounds, because they may have changed since it was set.
-func (l LayeredSettings) GroupValues() ValueLookup {
+func (l LayeredSettings) GroupValueLookup() ValueLookup {
 	return func(name string) string {
 		d, ok := LookupGroupSetting(name)
 		if !ok {
@@ -52,7 +52,7 @@ func (l LayeredSettings) GroupValues() ValueLookup {
 		if first.Source == SourceDefault || first.Source == SourceStatic {
 			return first.Value
 		}
-		value, err := d.Normalize(first.Value)
+		value, err := d.NormalizeValue(first.Value)
 		if err != nil {
 			return d.Default // A controller with other rules has accepted the value.
 		}
@@ -75,7 +75,7 @@ func (l LayeredSettings) DynamicGroupValues() (values map[string]string) {
 		if values == nil {
 			values = make(map[string]string)
 		}
-		values[name] = l.GroupValues()(name)
+		values[name] = l.GroupValueLookup()(name)
 	}
 	for name := range l.Group {
 		add(name)
@@ -98,7 +98,7 @@ func (l LayeredSettings) groupSettingBounds(name string) (least, most int64) {
 		if _, ok := LookupBrokerSetting(name); !ok {
 			return unbounded
 		}
-		return l.BrokerValues().Int(name)
+		return l.BrokerValueLookup().Int(name)
 	}
 	return bound(".min.", math.MinInt64), bound(".max.", math.MaxInt64)
 }
@@ -111,7 +111,7 @@ func (l LayeredSettings) ValidateGroupSettings() error {
 			return err
 		}
 	}
-	values := l.GroupValues()
+	values := l.GroupValueLookup()
 	for _, groupType := range []string{"consumer", "share", "streams"} {
 		session, heartbeat := groupType+".session.timeout.ms", groupType+".heartbeat.interval.ms"
 		if (l.Group[session] != "" || l.Group[heartbeat] != "") && values.Int(session) <= values.Int(heartbeat) {
@@ -127,8 +127,8 @@ func (l LayeredSettings) validateGroupSetting(name, given string) error {
 	if !ok {
 		return fmt.Errorf("Unknown group config name: %s", name)
 	}
-	value, err := d.Normalize(given)
-	switch assignors := SplitList(l.BrokerValues()(streamsAssignors)); {
+	value, err := d.NormalizeValue(given)
+	switch assignors := SplitList(l.BrokerValueLookup()(streamsAssignors)); {
 	case err != nil:
 		return err
 	case d.Type == Int:
@@ -157,7 +157,7 @@ func (l LayeredSettings) checkGroupSettingBounds(name, value string) error {
 	}
 }
 
-func validateOffsetReset(value string) string {
+func validateAutoOffsetReset(value string) string {
 	if _, err := ParseOffsetResetDuration(value); err == nil || value == "earliest" || value == "latest" {
 		return ""
 	}

@@ -35,20 +35,20 @@ func ParseProperties(name string, text []byte) (map[string]string, error) {
 func FormatProperties(settings map[string]string) []byte {
 	var b bytes.Buffer
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		writeEscaped(&b, name, " :=#!")
+		writeEscapedText(&b, name, " :=#!")
 		b.WriteByte('=')
 		value := settings[name]
 		if strings.HasPrefix(value, " ") {
 			b.WriteByte('\\') // Otherwise Java would skip the space.
 		}
-		writeEscaped(&b, value, "")
+		writeEscapedText(&b, value, "")
 		b.WriteByte('\n')
 	}
 	return b.Bytes()
 }
 
-// writeEscaped writes text and puts a backslash before special characters.
-func writeEscaped(b *bytes.Buffer, text, special string) {
+// writeEscapedText writes text and puts a backslash before special characters.
+func writeEscapedText(b *bytes.Buffer, text, special string) {
 	short := map[uint16]string{'\\': `\\`, '\n': `\n`, '\r': `\r`, '\t': `\t`, '\f': `\f`}
 	for _, unit := range utf16.Encode([]rune(text)) {
 		switch s, ok := short[unit]; {

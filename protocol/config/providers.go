@@ -13,11 +13,11 @@ import (
 // providerReference matches ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY}.
 var providerReference = regexp.MustCompile(`\$\{([^}:]+):(?:([^}:]*):)?([^}]*)\}`)
 
-// ResolveProviders returns the settings with references such as ${env:PASSWORD} replaced (KIP-421).
+// ResolveProviderReferences returns the settings with references such as ${env:PASSWORD} replaced (KIP-421).
 // It supports Kafka's providers for files, directories and environment variables, if config.providers
 // declares them. A reference to a missing value is an error, because the reference itself must never
 // become a password. Use it only for local settings, never for values from the network.
-func ResolveProviders(settings map[string]string) (map[string]string, error) {
+func ResolveProviderReferences(settings map[string]string) (map[string]string, error) {
 	declared := SplitList(settings["config.providers"])
 	out := maps.Clone(settings)
 	maps.DeleteFunc(out, func(name, _ string) bool { return strings.HasPrefix(name, "config.providers.") })

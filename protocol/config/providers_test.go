@@ -41,7 +41,7 @@ func TestResolveProviders(t *testing.T) {
 			"config.providers.vault.class": "com.example.FileConfigProvider",
 		}
 		before := maps.Clone(settings)
-		got, err := config.ResolveProviders(settings)
+		got, err := config.ResolveProviderReferences(settings)
 		if text := fmt.Sprint(err); (err == nil) != (tc.wantErr == "") || !strings.Contains(text, tc.wantErr) || strings.Contains(text, "hunter2") {
 			t.Errorf("%s: error %v, want %q without the password", name, err, tc.wantErr)
 		}

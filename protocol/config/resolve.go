@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// Source says where a setting's value was set. Its values match the source codes of
+// ValueSource says where a setting's value was set. Its values match the source codes of
 // DescribeConfigs.
-type Source int8
+type ValueSource int8
 
 // The sources of setting values. SourceDefault has the lowest precedence.
 const (
-	SourceTopic          Source = 1
-	SourceBroker         Source = 2 // Dynamic per-broker setting.
-	SourceClusterDefault Source = 3 // Dynamic cluster-wide default.
-	SourceStatic         Source = 4 // server.properties, flags, environment.
-	SourceDefault        Source = 5
-	SourceClientMetrics  Source = 7
-	SourceGroup          Source = 8
+	SourceTopic          ValueSource = 1
+	SourceBroker         ValueSource = 2 // Dynamic per-broker setting.
+	SourceClusterDefault ValueSource = 3 // Dynamic cluster-wide default.
+	SourceStatic         ValueSource = 4 // server.properties, flags, environment.
+	SourceDefault        ValueSource = 5
+	SourceClientMetrics  ValueSource = 7
+	SourceGroup          ValueSource = 8
 )
 
 // LayeredSettings holds the configured settings, with one map per source. A nil map means no settings.
@@ -35,7 +35,7 @@ type LayeredSettings struct {
 type ValueWithSource struct {
 	Name   string // Name of the setting or of one of its synonyms.
 	Value  string
-	Source Source
+	Source ValueSource
 }
 
 // BrokerSynonyms returns the synonyms of a broker setting for DescribeConfigs, highest precedence
@@ -43,7 +43,7 @@ type ValueWithSource struct {
 // list starts at the requested setting itself, so it omits equivalent settings with a higher
 // precedence.
 func (l LayeredSettings) BrokerSynonyms(name string) []ValueWithSource {
-	all := l.valuesWithSources(brokerSynonyms(name))
+	all := l.lookupInBrokerLayers(brokerSynonymNames(name))
 	for i, e := range all {
 		if e.Name == name {
 			return all[i:]
@@ -55,7 +55,7 @@ func (l LayeredSettings) BrokerSynonyms(name string) []ValueWithSource {
 // TopicSynonyms lists the values of a topic setting, highest precedence first, as
 // DescribeConfigs returns them: the topic's override, then the values of the broker setting
 // that provides the default.
-func (l LayeredSettings) TopicSynonyms(d *Definition) []ValueWithSource {
+func (l LayeredSettings) TopicSynonyms(d *SettingDefinition) []ValueWithSource {
 	var out []ValueWithSource
 	if v, ok := l.Topic[d.Name]; ok {
 		out = append(out, ValueWithSource{Name: d.Name, Value: v, Source: SourceTopic})
@@ -66,9 +66,9 @@ func (l LayeredSettings) TopicSynonyms(d *Definition) []ValueWithSource {
 	return out
 }
 
-func (l LayeredSettings) valuesWithSources(names []string) []ValueWithSource {
+func (l LayeredSettings) lookupInBrokerLayers(names []string) []ValueWithSource {
 	var out []ValueWithSource
-	add := func(layer map[string]string, source Source) {
+	add := func(layer map[string]string, source ValueSource) {
 		for _, name := range names {
 			if v, ok := layer[name]; ok {
 				out = append(out, ValueWithSource{Name: name, Value: v, Source: source})
@@ -86,9 +86,9 @@ func (l LayeredSettings) valuesWithSources(names []string) []ValueWithSource {
 	return out
 }
 
-// TopicValue returns the effective value of a topic setting. A value inherited from a broker
+// EffectiveTopicValue returns the effective value of a topic setting. A value inherited from a broker
 // setting is converted to the topic setting's unit.
-func (l LayeredSettings) TopicValue(d *Definition) string {
+func (l LayeredSettings) EffectiveTopicValue(d *SettingDefinition) string {
 	if v, ok := l.Topic[d.Name]; ok {
 		return v
 	}
@@ -96,7 +96,7 @@ func (l LayeredSettings) TopicValue(d *Definition) string {
 	for i, syn := range d.Synonyms {
 		names[i] = syn.Name
 	}
-	entries := l.valuesWithSources(names)
+	entries := l.lookupInBrokerLayers(names)
 	if len(entries) == 0 {
 		return d.Default
 	}
@@ -114,38 +114,38 @@ func (l LayeredSettings) TopicValue(d *Definition) string {
 	return first.Value
 }
 
-// BrokerValue returns the effective value of a broker setting, or "" if the value is null.
-func (l LayeredSettings) BrokerValue(d *Definition) string {
+// EffectiveBrokerValue returns the effective value of a broker setting, or "" if the value is null.
+func (l LayeredSettings) EffectiveBrokerValue(d *SettingDefinition) string {
 	if entries := l.BrokerSynonyms(d.Name); len(entries) > 0 {
 		return entries[0].Value
 	}
 	return d.Default
 }
 
-// TopicValues returns a function that looks up the effective value of a topic setting by name.
-func (l LayeredSettings) TopicValues() ValueLookup {
+// TopicValueLookup returns a function that looks up the effective value of a topic setting by name.
+func (l LayeredSettings) TopicValueLookup() ValueLookup {
 	return func(name string) string {
 		d, ok := LookupTopicSetting(name)
 		if !ok {
 			panic("BUG: no topic setting " + name)
 		}
-		return l.TopicValue(d)
+		return l.EffectiveTopicValue(d)
 	}
 }
 
-// BrokerValues returns a function that looks up the effective value of a broker setting by name.
-func (l LayeredSettings) BrokerValues() ValueLookup {
+// BrokerValueLookup returns a function that looks up the effective value of a broker setting by name.
+func (l LayeredSettings) BrokerValueLookup() ValueLookup {
 	return func(name string) string {
 		d, ok := LookupBrokerSetting(name)
 		if !ok {
 			panic("BUG: no broker setting " + name)
 		}
-		return l.BrokerValue(d)
+		return l.EffectiveBrokerValue(d)
 	}
 }
 
-// brokerSynonyms lists all names of a broker setting, highest precedence first.
-func brokerSynonyms(name string) []string {
+// brokerSynonymNames lists all names of a broker setting, highest precedence first.
+func brokerSynonymNames(name string) []string {
 	for _, names := range [][]string{
 		{"log.roll.ms", "log.roll.hours"},
 		{"log.roll.jitter.ms", "log.roll.jitter.hours"},

@@ -45,13 +45,13 @@ const (
 var topicDefs = newSettingsTable(topicSettings())
 
 // LookupTopicSetting returns the definition of a topic setting.
-func LookupTopicSetting(name string) (*Definition, bool) {
+func LookupTopicSetting(name string) (*SettingDefinition, bool) {
 	d, ok := topicDefs.byName[name]
 	return d, ok
 }
 
 // TopicSettings lists the topic settings, sorted by name.
-func TopicSettings() []*Definition { return topicDefs.sorted }
+func TopicSettings() []*SettingDefinition { return topicDefs.sorted }
 
 // dropped lists the topic settings that Kafka removed in 4.0. Old tools still send them, so they
 // are accepted and ignored (docs/deviations.md#removed-topic-settings).
@@ -74,7 +74,7 @@ func ValidateTopicSettings(set map[string]string, def func(name string) string) 
 		if !ok {
 			return nil, &UnknownTopicSettingError{name}
 		}
-		v, err := d.Normalize(set[name])
+		v, err := d.NormalizeValue(set[name])
 		if err != nil {
 			return nil, err
 		}
@@ -88,11 +88,11 @@ func ValidateTopicSettings(set map[string]string, def func(name string) string) 
 	}
 	least, most := ValueLookup(value).Int(MinCompactionLagMs), ValueLookup(value).Int(MaxCompactionLagMs)
 	if least > most {
-		return nil, &ConflictError{fmt.Sprintf("conflict topic config setting %s (%d) > %s (%d)",
+		return nil, &ConflictingSettingsError{fmt.Sprintf("conflict topic config setting %s (%d) > %s (%d)",
 			MinCompactionLagMs, least, MaxCompactionLagMs, most)}
 	}
 	if value("remote.storage.enable") == "true" {
-		return nil, &ConflictError{"Tiered Storage functionality is disabled in the broker. " +
+		return nil, &ConflictingSettingsError{"Tiered Storage functionality is disabled in the broker. " +
 			"Topic cannot be configured with remote log storage."}
 	}
 	return out, nil
@@ -104,14 +104,14 @@ type UnknownTopicSettingError struct{ Name string }
 
 func (e *UnknownTopicSettingError) Error() string { return "Unknown topic config name: " + e.Name }
 
-// ConflictError means that the values of two settings conflict. Its message matches Kafka's.
-type ConflictError struct{ Why string }
+// ConflictingSettingsError means that the values of two settings conflict. Its message matches Kafka's.
+type ConflictingSettingsError struct{ Why string }
 
-func (e *ConflictError) Error() string { return e.Why }
+func (e *ConflictingSettingsError) Error() string { return e.Why }
 
-func synonymWithSameName(name string) []Synonym      { return []Synonym{{name, 1}} }
-func synonymWithLogPrefix(name string) []Synonym     { return []Synonym{{"log." + name, 1}} }
-func synonymWithCleanerPrefix(name string) []Synonym { return []Synonym{{"log.cleaner." + name, 1}} }
+func sameNameSynonym(name string) []Synonym           { return []Synonym{{name, 1}} }
+func logPrefixedSynonym(name string) []Synonym        { return []Synonym{{"log." + name, 1}} }
+func logCleanerPrefixedSynonym(name string) []Synonym { return []Synonym{{"log.cleaner." + name, 1}} }
 
 var throttledReplicas = regexp.MustCompile(`^\d+:\d+$`)
 
@@ -138,48 +138,48 @@ func gzipLevelValidator() valueValidator {
 }
 
 // topicSettings lists the topic settings of Kafka 4.4 (LogConfig).
-func topicSettings() []*Definition {
-	return []*Definition{
+func topicSettings() []*SettingDefinition {
+	return []*SettingDefinition{
 		{
-			Name: CleanupPolicy, Type: List, Default: "delete", Class: Works, Synonyms: synonymWithLogPrefix(CleanupPolicy),
+			Name: CleanupPolicy, Type: List, Default: "delete", Class: Works, Synonyms: logPrefixedSynonym(CleanupPolicy),
 			Doc:   "How old data goes: delete whole segments by age and size, compact by key, both, or (empty) never.",
 			check: listValidator(true, "compact", "delete"),
 		},
 		{
-			Name: CompressionType, Type: String, Default: "producer", Class: Works, Synonyms: synonymWithSameName(CompressionType),
+			Name: CompressionType, Type: String, Default: "producer", Class: Works, Synonyms: sameNameSynonym(CompressionType),
 			Doc:   "The codec that batches are kept in; producer keeps each as it was sent.",
-			check: oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
+			check: enumValidator("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
 		},
 		{
-			Name: CompressionGzipLevel, Type: Int, Default: "-1", Class: Works, Synonyms: synonymWithSameName(CompressionGzipLevel),
+			Name: CompressionGzipLevel, Type: Int, Default: "-1", Class: Works, Synonyms: sameNameSynonym(CompressionGzipLevel),
 			Doc: "The level used when the broker compresses with gzip; -1 is the codec's own default.", check: gzipLevelValidator(),
 		},
 		{
-			Name: CompressionLZ4Level, Type: Int, Default: "9", Class: Works, Synonyms: synonymWithSameName(CompressionLZ4Level),
-			Doc: "The level used when the broker compresses with lz4.", check: between(1, 17),
+			Name: CompressionLZ4Level, Type: Int, Default: "9", Class: Works, Synonyms: sameNameSynonym(CompressionLZ4Level),
+			Doc: "The level used when the broker compresses with lz4.", check: rangeValidator(1, 17),
 		},
 		{
-			Name: CompressionZstdLevel, Type: Int, Default: "3", Class: Works, Synonyms: synonymWithSameName(CompressionZstdLevel),
-			Doc: "The level used when the broker compresses with zstd.", check: between(-131072, 22),
+			Name: CompressionZstdLevel, Type: Int, Default: "3", Class: Works, Synonyms: sameNameSynonym(CompressionZstdLevel),
+			Doc: "The level used when the broker compresses with zstd.", check: rangeValidator(-131072, 22),
 		},
 		{
-			Name: DeleteRetentionMs, Type: Long, Default: "86400000", Class: Works, Synonyms: synonymWithCleanerPrefix(DeleteRetentionMs),
-			Doc: "How long a tombstone of a compacted topic stays readable.", check: atLeast(0),
+			Name: DeleteRetentionMs, Type: Long, Default: "86400000", Class: Works, Synonyms: logCleanerPrefixedSynonym(DeleteRetentionMs),
+			Doc: "How long a tombstone of a compacted topic stays readable.", check: minValidator(0),
 		},
 		{
 			Name: FileDeleteDelayMs, Type: Long, Default: "60000", Class: Works,
-			Synonyms: synonymWithLogPrefix("segment.delete.delay.ms"),
-			Doc:      "How long the file of a removed segment stays on disk.", check: atLeast(0),
+			Synonyms: logPrefixedSynonym("segment.delete.delay.ms"),
+			Doc:      "How long the file of a removed segment stays on disk.", check: minValidator(0),
 		},
 		{
-			Name: FlushMessages, Type: Long, Default: maxLong, Class: Works, Synonyms: synonymWithLogPrefix("flush.interval.messages"),
+			Name: FlushMessages, Type: Long, Default: maxLong, Class: Works, Synonyms: logPrefixedSynonym("flush.interval.messages"),
 			Doc:   "After how many records the log is forced to disk; 1 forces every batch before it is acknowledged.",
-			check: atLeast(1),
+			check: minValidator(1),
 		},
 		{
 			Name: FlushMs, Type: Long, Default: maxLong, Class: Works,
 			Synonyms: []Synonym{{"log.flush.interval.ms", 1}, {"log.flush.scheduler.interval.ms", 1}},
-			Doc:      "After how long a record is forced to disk.", check: atLeast(0),
+			Doc:      "After how long a record is forced to disk.", check: minValidator(0),
 		},
 		{
 			Name: "errors.deadletterqueue.group.enable", Type: Boolean, Default: "false", Class: Works,
@@ -194,69 +194,69 @@ func topicSettings() []*Definition {
 			Doc: "The replicas whose serving to out-of-sync followers is throttled.", check: throttledReplicasValidator(),
 		},
 		{
-			Name: IndexIntervalBytes, Type: Int, Default: "4096", Class: Works, Synonyms: synonymWithLogPrefix(IndexIntervalBytes),
-			Doc: "How many bytes of log lie between two entries of the offset index.", check: atLeast(0),
+			Name: IndexIntervalBytes, Type: Int, Default: "4096", Class: Works, Synonyms: logPrefixedSynonym(IndexIntervalBytes),
+			Doc: "How many bytes of log lie between two entries of the offset index.", check: minValidator(0),
 		},
 		{
-			Name: "local.retention.bytes", Type: Long, Default: "-2", Class: Inert, Synonyms: synonymWithLogPrefix("local.retention.bytes"),
-			Doc: "What tiered storage keeps locally, by size; -2 follows retention.bytes.", check: atLeast(-2),
+			Name: "local.retention.bytes", Type: Long, Default: "-2", Class: Inert, Synonyms: logPrefixedSynonym("local.retention.bytes"),
+			Doc: "What tiered storage keeps locally, by size; -2 follows retention.bytes.", check: minValidator(-2),
 		},
 		{
-			Name: "local.retention.ms", Type: Long, Default: "-2", Class: Inert, Synonyms: synonymWithLogPrefix("local.retention.ms"),
-			Doc: "What tiered storage keeps locally, by age; -2 follows retention.ms.", check: atLeast(-2),
+			Name: "local.retention.ms", Type: Long, Default: "-2", Class: Inert, Synonyms: logPrefixedSynonym("local.retention.ms"),
+			Doc: "What tiered storage keeps locally, by age; -2 follows retention.ms.", check: minValidator(-2),
 		},
 		{
-			Name: MaxCompactionLagMs, Type: Long, Default: maxLong, Class: Works, Synonyms: synonymWithCleanerPrefix(MaxCompactionLagMs),
-			Doc: "The longest time a record may stay uncompacted.", check: atLeast(1),
+			Name: MaxCompactionLagMs, Type: Long, Default: maxLong, Class: Works, Synonyms: logCleanerPrefixedSynonym(MaxCompactionLagMs),
+			Doc: "The longest time a record may stay uncompacted.", check: minValidator(1),
 		},
 		{
-			Name: MaxMessageBytes, Type: Int, Default: "1048588", Class: Works, Synonyms: synonymWithSameName("message.max.bytes"),
-			Doc: "The largest record batch that is accepted, after compression.", check: atLeast(0),
+			Name: MaxMessageBytes, Type: Int, Default: "1048588", Class: Works, Synonyms: sameNameSynonym("message.max.bytes"),
+			Doc: "The largest record batch that is accepted, after compression.", check: minValidator(0),
 		},
 		{
 			Name: MaxDecompressedBytes, Type: Int, Default: "2147483639", Class: Works,
-			Synonyms: synonymWithSameName(MaxDecompressedBytes),
-			Doc:      "The largest size of a single record after decompression.", check: atLeast(0),
+			Synonyms: sameNameSynonym(MaxDecompressedBytes),
+			Doc:      "The largest size of a single record after decompression.", check: minValidator(0),
 		},
 		{
 			Name: MessageTimestampAfterMs, Type: Long, Default: "3600000", Class: Works,
-			Synonyms: synonymWithLogPrefix(MessageTimestampAfterMs),
-			Doc:      "How far a record's timestamp may lie ahead of the broker's clock.", check: atLeast(0),
+			Synonyms: logPrefixedSynonym(MessageTimestampAfterMs),
+			Doc:      "How far a record's timestamp may lie ahead of the broker's clock.", check: minValidator(0),
 		},
 		{
 			Name: MessageTimestampBeforeMs, Type: Long, Default: maxLong, Class: Works,
-			Synonyms: synonymWithLogPrefix(MessageTimestampBeforeMs),
-			Doc:      "How far a record's timestamp may lie behind the broker's clock.", check: atLeast(0),
+			Synonyms: logPrefixedSynonym(MessageTimestampBeforeMs),
+			Doc:      "How far a record's timestamp may lie behind the broker's clock.", check: minValidator(0),
 		},
 		{
 			Name: MessageTimestampType, Type: String, Default: "CreateTime", Class: Works,
-			Synonyms: synonymWithLogPrefix(MessageTimestampType),
+			Synonyms: logPrefixedSynonym(MessageTimestampType),
 			Doc:      "Whether a record keeps the producer's timestamp or gets the time of its append.",
-			check:    oneOf("CreateTime", "LogAppendTime"),
+			check:    enumValidator("CreateTime", "LogAppendTime"),
 		},
 		{
 			Name: MinCleanableDirtyRatio, Type: Double, Default: "0.5", Class: Works,
-			Synonyms: synonymWithCleanerPrefix("min.cleanable.ratio"),
-			Doc:      "How much of a log must be uncompacted before the cleaner looks at it.", check: between(0, 1),
+			Synonyms: logCleanerPrefixedSynonym("min.cleanable.ratio"),
+			Doc:      "How much of a log must be uncompacted before the cleaner looks at it.", check: rangeValidator(0, 1),
 		},
 		{
-			Name: MinCompactionLagMs, Type: Long, Default: "0", Class: Works, Synonyms: synonymWithCleanerPrefix(MinCompactionLagMs),
-			Doc: "The shortest time a record stays uncompacted.", check: atLeast(0),
+			Name: MinCompactionLagMs, Type: Long, Default: "0", Class: Works, Synonyms: logCleanerPrefixedSynonym(MinCompactionLagMs),
+			Doc: "The shortest time a record stays uncompacted.", check: minValidator(0),
 		},
 		{
-			Name: MinInsyncReplicas, Type: Int, Default: "1", Class: Works, Synonyms: synonymWithSameName(MinInsyncReplicas),
-			Doc: "How many replicas must be in sync for acks=all to be accepted.", check: atLeast(1),
+			Name: MinInsyncReplicas, Type: Int, Default: "1", Class: Works, Synonyms: sameNameSynonym(MinInsyncReplicas),
+			Doc: "How many replicas must be in sync for acks=all to be accepted.", check: minValidator(1),
 		},
 		{
-			Name: Preallocate, Type: Boolean, Default: "false", Class: Works, Synonyms: synonymWithLogPrefix(Preallocate),
+			Name: Preallocate, Type: Boolean, Default: "false", Class: Works, Synonyms: logPrefixedSynonym(Preallocate),
 			Doc: "Whether a new segment's space is reserved on disk at once.",
 		},
 		{
-			Name: "remote.copy.lag.bytes", Type: Long, Default: "-1", check: atLeast(-1), Synonyms: synonymWithLogPrefix("remote.copy.lag.bytes"),
+			Name: "remote.copy.lag.bytes", Type: Long, Default: "-1", check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.bytes"),
 			Doc: "Setting of tiered storage, which this broker does not have.",
 		},
 		{
-			Name: "remote.copy.lag.ms", Type: Long, Default: "0", check: atLeast(-1), Synonyms: synonymWithLogPrefix("remote.copy.lag.ms"),
+			Name: "remote.copy.lag.ms", Type: Long, Default: "0", check: minValidator(-1), Synonyms: logPrefixedSynonym("remote.copy.lag.ms"),
 			Doc: "Setting of tiered storage, which this broker does not have.",
 		},
 		{
@@ -272,37 +272,37 @@ func topicSettings() []*Definition {
 			Doc: "Whether the topic uses tiered storage, which this broker does not have.",
 		},
 		{
-			Name: RetentionBytes, Type: Long, Default: "-1", Class: Works, Synonyms: synonymWithLogPrefix(RetentionBytes),
+			Name: RetentionBytes, Type: Long, Default: "-1", Class: Works, Synonyms: logPrefixedSynonym(RetentionBytes),
 			Doc: "How large a partition may grow before old segments are deleted; negative is without limit.",
 		},
 		{
 			Name: RetentionMs, Type: Long, Default: "604800000", Class: Works,
 			Synonyms: []Synonym{{"log.retention.ms", 1}, {"log.retention.minutes", minute}, {"log.retention.hours", hour}},
-			Doc:      "How old records grow before their segment is deleted; -1 keeps them for ever.", check: atLeast(-1),
+			Doc:      "How old records grow before their segment is deleted; -1 keeps them for ever.", check: minValidator(-1),
 		},
 		{
 			// Kafka 4 requires at least 1 MiB. Moldau keeps the old minimum, because test
 			// suites written for Kafka 3.x set smaller values
 			// (docs/deviations.md#segment-bytes-minimum).
-			Name: SegmentBytes, Type: Int, Default: "1073741824", Class: Works, Synonyms: synonymWithLogPrefix(SegmentBytes),
-			Doc: "How large a segment grows before the next one begins.", check: atLeast(14),
+			Name: SegmentBytes, Type: Int, Default: "1073741824", Class: Works, Synonyms: logPrefixedSynonym(SegmentBytes),
+			Doc: "How large a segment grows before the next one begins.", check: minValidator(14),
 		},
 		{
-			Name: SegmentIndexBytes, Type: Int, Default: "10485760", Class: Works, Synonyms: synonymWithLogPrefix("index.size.max.bytes"),
-			Doc: "How large an index grows before the next segment begins.", check: atLeast(4),
+			Name: SegmentIndexBytes, Type: Int, Default: "10485760", Class: Works, Synonyms: logPrefixedSynonym("index.size.max.bytes"),
+			Doc: "How large an index grows before the next segment begins.", check: minValidator(4),
 		},
 		{
 			Name: SegmentJitterMs, Type: Long, Default: "0", Class: Works,
 			Synonyms: []Synonym{{"log.roll.jitter.ms", 1}, {"log.roll.jitter.hours", hour}},
-			Doc:      "The most that is taken at random from segment.ms, so that not all logs roll together.", check: atLeast(0),
+			Doc:      "The most that is taken at random from segment.ms, so that not all logs roll together.", check: minValidator(0),
 		},
 		{
 			Name: SegmentMs, Type: Long, Default: "604800000", Class: Works,
 			Synonyms: []Synonym{{"log.roll.ms", 1}, {"log.roll.hours", hour}},
-			Doc:      "How old a segment grows before the next one begins.", check: atLeast(1),
+			Doc:      "How old a segment grows before the next one begins.", check: minValidator(1),
 		},
 		{
-			Name: UncleanLeaderElection, Type: Boolean, Default: "false", Class: Works, Synonyms: synonymWithSameName(UncleanLeaderElection),
+			Name: UncleanLeaderElection, Type: Boolean, Default: "false", Class: Works, Synonyms: sameNameSynonym(UncleanLeaderElection),
 			Doc: "Whether a replica that lacks records may lead when no other is left.",
 		},
 		{

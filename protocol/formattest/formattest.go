@@ -11,16 +11,16 @@ import (
 	"testing"
 )
 
-// GoldenField is one annotated field of a golden file, which is a stored example of a binary
+// AnnotatedField is one annotated field of a golden file, which is a stored example of a binary
 // format.
-type GoldenField struct {
+type AnnotatedField struct {
 	Bytes []byte
 	Note  string // The field's name and value; empty if the file has no annotation.
 }
 
 // GoldenFile holds the fields of a golden file (a stored example of a binary format), in file
 // order.
-type GoldenFile []GoldenField
+type GoldenFile []AnnotatedField
 
 // ReadGoldenFile parses the golden file docs/format/golden/<name>. Each line holds hexadecimal
 // digits, and the last line of a field also has an annotation that describes the field. Lines that
@@ -43,11 +43,11 @@ func ReadGoldenFile(t testing.TB, name string) (g GoldenFile) {
 		}
 		field = append(field, b...)
 		if note = strings.TrimSpace(note); note != "" {
-			g, field = append(g, GoldenField{field, note}), nil
+			g, field = append(g, AnnotatedField{field, note}), nil
 		}
 	}
 	if len(field) > 0 {
-		g = append(g, GoldenField{Bytes: field})
+		g = append(g, AnnotatedField{Bytes: field})
 	}
 	return g
 }

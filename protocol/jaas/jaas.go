@@ -30,7 +30,7 @@ func ParseLoginModule(text string) (LoginModule, error) {
 	p := newParser(text)
 	m := p.readLoginModule()
 	if p.rest != "" {
-		p.fail("the end after one login module")
+		p.setSyntaxError("the end after one login module")
 	}
 	return m, p.err
 }
@@ -41,11 +41,11 @@ func ParseFile(text string) (map[string][]LoginModule, error) {
 	sections := map[string][]LoginModule{}
 	for p.rest != "" {
 		name := p.readValue("a section name")
-		p.expect("{")
-		for p.err == nil && !p.consumeIfNext("}") {
+		p.expectSymbol("{")
+		for p.err == nil && !p.tryConsumeSymbol("}") {
 			sections[name] = append(sections[name], p.readLoginModule())
 		}
-		p.expect(";")
+		p.expectSymbol(";")
 	}
 	return sections, p.err
 }
@@ -75,7 +75,7 @@ func (p *parser) advanceToNextToken(n int) {
 	p.rest = p.rest[len(spaceOrComment.FindString(p.rest)):]
 }
 
-func (p *parser) fail(expected string) {
+func (p *parser) setSyntaxError(expected string) {
 	if p.err == nil {
 		read := p.text[:len(p.text)-len(p.rest)]
 		p.err = fmt.Errorf("invalid JAAS configuration: expected %s in line %d, column %d",
@@ -84,7 +84,7 @@ func (p *parser) fail(expected string) {
 	p.rest = ""
 }
 
-func (p *parser) consumeIfNext(symbol string) bool {
+func (p *parser) tryConsumeSymbol(symbol string) bool {
 	found := strings.HasPrefix(p.rest, symbol)
 	if found {
 		p.advanceToNextToken(len(symbol))
@@ -92,9 +92,9 @@ func (p *parser) consumeIfNext(symbol string) bool {
 	return found
 }
 
-func (p *parser) expect(symbol string) {
-	if !p.consumeIfNext(symbol) {
-		p.fail("'" + symbol + "'")
+func (p *parser) expectSymbol(symbol string) {
+	if !p.tryConsumeSymbol(symbol) {
+		p.setSyntaxError("'" + symbol + "'")
 	}
 }
 
@@ -107,7 +107,7 @@ func (p *parser) readValue(expected string) string {
 	}
 	word := bareWord.FindString(p.rest)
 	if word == "" {
-		p.fail(expected)
+		p.setSyntaxError(expected)
 	}
 	p.advanceToNextToken(len(word))
 	return word
@@ -130,11 +130,11 @@ func (p *parser) readLoginModule() LoginModule {
 	if slices.Contains([]string{"required", "requisite", "sufficient", "optional"}, strings.ToLower(flag)) {
 		p.advanceToNextToken(len(flag))
 	} else {
-		p.fail("a flag such as 'required'")
+		p.setSyntaxError("a flag such as 'required'")
 	}
-	for p.err == nil && !p.consumeIfNext(";") {
+	for p.err == nil && !p.tryConsumeSymbol(";") {
 		name := p.readValue("an option or ';'")
-		p.expect("=")
+		p.expectSymbol("=")
 		m.Options[name] = p.readValue("a value")
 	}
 	return m

@@ -19,7 +19,7 @@ import (
 )
 
 func (s unparsedStore) parseKeystore(keyPassword string) (*tls.Certificate, error) {
-	key, certs, err := s.decode(true, keyPassword)
+	key, certs, err := s.decodeKeyAndCerts(true, keyPassword)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (s unparsedStore) parseKeystore(keyPassword string) (*tls.Certificate, erro
 }
 
 func (s unparsedStore) parseTruststore() (*x509.CertPool, error) {
-	_, certs, err := s.decode(false, "")
+	_, certs, err := s.decodeKeyAndCerts(false, "")
 	if err != nil {
 		return nil, err
 	}
@@ -61,8 +61,8 @@ func (s unparsedStore) parseTruststore() (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// decode returns the certificates of a store and, if withKey is set, its first private key.
-func (s unparsedStore) decode(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
+// decodeKeyAndCerts returns the certificates of a store and, if withKey is set, its first private key.
+func (s unparsedStore) decodeKeyAndCerts(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
 	defer func() {
 		if recover() != nil { // Package pkcs8 panics if the encrypted data has a wrong length.
 			err = errors.New("the content is damaged")
@@ -179,16 +179,16 @@ func (s unparsedStore) decodePKCS12(withKey bool) (key any, certs []*x509.Certif
 	}
 	certs = append([]*x509.Certificate{first}, others...)
 	if !withKey {
-		certs = dropIssuersOfFirstCert(certs)
+		certs = removeLeafCertIssuers(certs)
 	}
 	return key, certs, nil
 }
 
-// dropIssuersOfFirstCert removes one copy of each certificate in the issuer chain of certs[0], the
+// removeLeafCertIssuers removes one copy of each certificate in the issuer chain of certs[0], the
 // certificate of the private key. When Java uses a PKCS12 keystore as a truststore, it does not
 // trust this chain. It trusts an issuer only if the file also contains that issuer as a separate
 // entry.
-func dropIssuersOfFirstCert(certs []*x509.Certificate) []*x509.Certificate {
+func removeLeafCertIssuers(certs []*x509.Certificate) []*x509.Certificate {
 	for c := certs[0]; !bytes.Equal(c.RawIssuer, c.RawSubject); {
 		i := slices.IndexFunc(certs, func(issuer *x509.Certificate) bool { return bytes.Equal(issuer.RawSubject, c.RawIssuer) })
 		if i < 0 {

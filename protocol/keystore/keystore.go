@@ -2,7 +2,7 @@
 // keystores and truststores in the formats PEM, JKS and PKCS12, from files or from the settings.
 // The format is detected from the content, because keytool writes PKCS12 even to a file named .jks.
 //
-// Begin with ReadUnparsed. Errors name the setting and the file, but never a password or key.
+// Begin with ReadUnparsedStores. Errors name the setting and the file, but never a password or key.
 package keystore
 
 import (
@@ -17,8 +17,8 @@ import (
 	"slices"
 )
 
-// Settings returns the value of a setting such as ssl.keystore.location, or "" if it is not set.
-type Settings func(name string) string
+// SettingLookup returns the value of a setting such as ssl.keystore.location, or "" if it is not set.
+type SettingLookup func(name string) string
 
 // UnparsedStores holds a keystore and a truststore before they are parsed. It is comparable, so that
 // a caller can detect changes without the cost of parsing.
@@ -39,8 +39,8 @@ type KeyAndTrustStores struct {
 	Trusted     *x509.CertPool
 }
 
-// ReadUnparsed loads the keystore and the truststore that the ssl.* settings specify, without parsing them.
-func ReadUnparsed(get Settings) (s UnparsedStores, err error) {
+// ReadUnparsedStores loads the keystore and the truststore that the ssl.* settings specify, without parsing them.
+func ReadUnparsedStores(get SettingLookup) (s UnparsedStores, err error) {
 	inline := get("ssl.keystore.key") + get("ssl.keystore.certificate.chain")
 	if s.keys, err = readStore(get, "ssl.keystore", "ssl.keystore.key", inline); err != nil {
 		return s, err
@@ -50,7 +50,7 @@ func ReadUnparsed(get Settings) (s UnparsedStores, err error) {
 	return s, err
 }
 
-func readStore(get Settings, prefix, inlineSetting, inline string) (unparsedStore, error) {
+func readStore(get SettingLookup, prefix, inlineSetting, inline string) (unparsedStore, error) {
 	path := get(prefix + ".location")
 	switch {
 	case path != "" && inline != "":
@@ -116,8 +116,8 @@ func (s UnparsedStores) Parse() (out KeyAndTrustStores, err error) {
 }
 
 // Load reads and parses the stores that the settings name.
-func Load(get Settings) (KeyAndTrustStores, error) {
-	source, err := ReadUnparsed(get)
+func Load(get SettingLookup) (KeyAndTrustStores, error) {
+	source, err := ReadUnparsedStores(get)
 	if err != nil {
 		return KeyAndTrustStores{}, err
 	}

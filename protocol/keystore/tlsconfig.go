@@ -15,7 +15,7 @@ import (
 
 // ServerTLSConfig returns the configuration of a listener. It applies ssl.enabled.protocols,
 // ssl.cipher.suites and ssl.client.auth. Without a keystore, the caller must add a certificate.
-func (s KeyAndTrustStores) ServerTLSConfig(get Settings) (*tls.Config, error) {
+func (s KeyAndTrustStores) ServerTLSConfig(get SettingLookup) (*tls.Config, error) {
 	c, err := s.baseTLSConfig(get)
 	if err != nil {
 		return nil, err
@@ -39,8 +39,8 @@ func (s KeyAndTrustStores) ServerTLSConfig(get Settings) (*tls.Config, error) {
 	return c, nil
 }
 
-// ClientSettings looks up the settings of a client. The check of host names is on by default.
-func ClientSettings(values map[string]string) Settings {
+// NewClientSettingLookup looks up the settings of a client. The check of host names is on by default.
+func NewClientSettingLookup(values map[string]string) SettingLookup {
 	return func(name string) string {
 		value, ok := values[name]
 		if !ok && name == "ssl.endpoint.identification.algorithm" {
@@ -55,7 +55,7 @@ func ClientSettings(values map[string]string) Settings {
 //
 // An empty ssl.endpoint.identification.algorithm disables the host name check. So if the user did
 // not configure that setting, the Settings callback must return Kafka's default, "https".
-func (s KeyAndTrustStores) ClientTLSConfig(get Settings, host string) (*tls.Config, error) {
+func (s KeyAndTrustStores) ClientTLSConfig(get SettingLookup, host string) (*tls.Config, error) {
 	c, err := s.baseTLSConfig(get)
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (s KeyAndTrustStores) ClientTLSConfig(get Settings, host string) (*tls.Conf
 	return c, nil
 }
 
-func (s KeyAndTrustStores) baseTLSConfig(get Settings) (*tls.Config, error) {
+func (s KeyAndTrustStores) baseTLSConfig(get SettingLookup) (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS13}
 	if s.Certificate != nil {
 		c.Certificates = []tls.Certificate{*s.Certificate}

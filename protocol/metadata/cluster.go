@@ -11,12 +11,12 @@ type ConfigRecord struct {
 // RecordType implements Record.
 func (*ConfigRecord) RecordType() RecordType { return KeyConfig }
 
-func (r *ConfigRecord) fields(c *codec) {
-	c.int8(&r.ResourceType)
-	c.string(&r.ResourceName)
-	c.string(&r.Name)
-	c.nullableString(&r.Value)
-	c.taggedFields()
+func (r *ConfigRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt8(&r.ResourceType)
+	c.readOrWriteString(&r.ResourceName)
+	c.readOrWriteString(&r.Name)
+	c.readOrWriteNullableString(&r.Value)
+	c.readOrWriteTaggedFields()
 }
 
 // FeatureLevelRecord sets the finalized level of a feature. This record always has version 0,
@@ -29,10 +29,10 @@ type FeatureLevelRecord struct {
 // RecordType implements Record.
 func (*FeatureLevelRecord) RecordType() RecordType { return KeyFeatureLevel }
 
-func (r *FeatureLevelRecord) fields(c *codec) {
-	c.string(&r.Name)
-	c.int16(&r.FeatureLevel)
-	c.taggedFields()
+func (r *FeatureLevelRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&r.Name)
+	c.readOrWriteInt16(&r.FeatureLevel)
+	c.readOrWriteTaggedFields()
 }
 
 // ProducerIDsRecord assigns a block of producer ids to a broker. The block ends before
@@ -46,11 +46,11 @@ type ProducerIDsRecord struct {
 // RecordType implements Record.
 func (*ProducerIDsRecord) RecordType() RecordType { return KeyProducerIDs }
 
-func (r *ProducerIDsRecord) fields(c *codec) {
-	c.int32(&r.BrokerID)
-	c.int64(&r.BrokerEpoch)
-	c.int64(&r.NextProducerID)
-	c.taggedFields()
+func (r *ProducerIDsRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.BrokerID)
+	c.readOrWriteInt64(&r.BrokerEpoch)
+	c.readOrWriteInt64(&r.NextProducerID)
+	c.readOrWriteTaggedFields()
 }
 
 // The types of QuotaEntity.
@@ -92,16 +92,16 @@ type ClientQuotaRecord struct {
 // RecordType implements Record.
 func (*ClientQuotaRecord) RecordType() RecordType { return KeyClientQuota }
 
-func (r *ClientQuotaRecord) fields(c *codec) {
+func (r *ClientQuotaRecord) readOrWriteFields(c *fieldCodec) {
 	readOrWriteArray(c, &r.Entity, 3, func(e *QuotaEntity) {
-		c.string(&e.Type)
-		c.nullableString(&e.Name)
-		c.taggedFields()
+		c.readOrWriteString(&e.Type)
+		c.readOrWriteNullableString(&e.Name)
+		c.readOrWriteTaggedFields()
 	})
-	c.string(&r.Name)
-	c.float64(&r.Value)
-	c.bool(&r.Remove)
-	c.taggedFields()
+	c.readOrWriteString(&r.Name)
+	c.readOrWriteFloat64(&r.Value)
+	c.readOrWriteBool(&r.Remove)
+	c.readOrWriteTaggedFields()
 }
 
 // NoOpRecord changes no metadata. It is written so that the offset and timestamp of the metadata
@@ -111,7 +111,7 @@ type NoOpRecord struct{}
 // RecordType implements Record.
 func (*NoOpRecord) RecordType() RecordType { return KeyNoOp }
 
-func (*NoOpRecord) fields(c *codec) { c.taggedFields() }
+func (*NoOpRecord) readOrWriteFields(c *fieldCodec) { c.readOrWriteTaggedFields() }
 
 // ZkMigrationStateRecord has no meaning any more. It exists in logs from before Kafka 4.0.
 type ZkMigrationStateRecord struct {
@@ -121,9 +121,9 @@ type ZkMigrationStateRecord struct {
 // RecordType implements Record.
 func (*ZkMigrationStateRecord) RecordType() RecordType { return KeyZkMigrationState }
 
-func (r *ZkMigrationStateRecord) fields(c *codec) {
-	c.int8(&r.State)
-	c.taggedFields()
+func (r *ZkMigrationStateRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt8(&r.State)
+	c.readOrWriteTaggedFields()
 }
 
 // BeginTransactionRecord starts a metadata transaction (KIP-868). The records after it take
@@ -135,8 +135,8 @@ type BeginTransactionRecord struct {
 // RecordType implements Record.
 func (*BeginTransactionRecord) RecordType() RecordType { return KeyBeginTransaction }
 
-func (r *BeginTransactionRecord) fields(c *codec) {
-	c.taggedFields(taggedField{0, 0, r.Name != nil, func() { c.nullableString(&r.Name) }})
+func (r *BeginTransactionRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteTaggedFields(taggedField{0, 0, r.Name != nil, func() { c.readOrWriteNullableString(&r.Name) }})
 }
 
 // EndTransactionRecord commits a metadata transaction.
@@ -145,7 +145,7 @@ type EndTransactionRecord struct{}
 // RecordType implements Record.
 func (*EndTransactionRecord) RecordType() RecordType { return KeyEndTransaction }
 
-func (*EndTransactionRecord) fields(c *codec) { c.taggedFields() }
+func (*EndTransactionRecord) readOrWriteFields(c *fieldCodec) { c.readOrWriteTaggedFields() }
 
 // AbortTransactionRecord aborts a metadata transaction.
 type AbortTransactionRecord struct {
@@ -155,6 +155,6 @@ type AbortTransactionRecord struct {
 // RecordType implements Record.
 func (*AbortTransactionRecord) RecordType() RecordType { return KeyAbortTransaction }
 
-func (r *AbortTransactionRecord) fields(c *codec) {
-	c.taggedFields(taggedField{0, 0, r.Reason != nil, func() { c.nullableString(&r.Reason) }})
+func (r *AbortTransactionRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteTaggedFields(taggedField{0, 0, r.Reason != nil, func() { c.readOrWriteNullableString(&r.Reason) }})
 }

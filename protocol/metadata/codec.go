@@ -6,12 +6,12 @@ import (
 	"math"
 )
 
-// codec reads or writes the fields of one record, in the order of its schema. Each record type uses
+// fieldCodec reads or writes the fields of one record, in the order of its schema. Each record type uses
 // the same method for reading and writing, so the two always match.
 //
 // Reading stops at the first error: err is set, and all later fields read as zero. Writing never
 // returns an error, but panics if a field is set that does not exist in the chosen record version.
-type codec struct {
+type fieldCodec struct {
 	reading bool
 	version int16
 	out     []byte // The output when writing.
@@ -19,7 +19,7 @@ type codec struct {
 	err     error
 }
 
-func (c *codec) fail(format string, args ...any) {
+func (c *fieldCodec) setError(format string, args ...any) {
 	if c.err == nil {
 		c.err = fmt.Errorf(format, args...)
 	}
@@ -27,12 +27,12 @@ func (c *codec) fail(format string, args ...any) {
 }
 
 // readBytes reads n bytes. It returns nil if this read or an earlier one failed.
-func (c *codec) readBytes(n int, what string) []byte {
+func (c *fieldCodec) readBytes(n int, what string) []byte {
 	if c.err != nil {
 		return nil
 	}
 	if n > len(c.in) {
-		c.fail("%s needs %d bytes, %d are left", what, n, len(c.in))
+		c.setError("%s needs %d bytes, %d are left", what, n, len(c.in))
 		return nil
 	}
 	b := c.in[:n:n]
@@ -40,7 +40,7 @@ func (c *codec) readBytes(n int, what string) []byte {
 	return b
 }
 
-func (c *codec) uvarint(v *uint64) {
+func (c *fieldCodec) readOrWriteUvarint(v *uint64) {
 	if !c.reading {
 		c.out = binary.AppendUvarint(c.out, *v)
 		return
@@ -51,13 +51,13 @@ func (c *codec) uvarint(v *uint64) {
 	}
 	x, n := binary.Uvarint(c.in)
 	if n <= 0 || x > math.MaxUint32 {
-		c.fail("bad varint")
+		c.setError("bad varint")
 		return
 	}
 	*v, c.in = x, c.in[n:]
 }
 
-func (c *codec) int8(v *int8) {
+func (c *fieldCodec) readOrWriteInt8(v *int8) {
 	if !c.reading {
 		c.out = append(c.out, byte(*v))
 	} else if b := c.readBytes(1, "int8"); b != nil {
@@ -65,7 +65,7 @@ func (c *codec) int8(v *int8) {
 	}
 }
 
-func (c *codec) bool(v *bool) {
+func (c *fieldCodec) readOrWriteBool(v *bool) {
 	if !c.reading {
 		var b byte
 		if *v {
@@ -77,7 +77,7 @@ func (c *codec) bool(v *bool) {
 	}
 }
 
-func (c *codec) int16(v *int16) {
+func (c *fieldCodec) readOrWriteInt16(v *int16) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint16(c.out, uint16(*v))
 	} else if b := c.readBytes(2, "int16"); b != nil {
@@ -85,7 +85,7 @@ func (c *codec) int16(v *int16) {
 	}
 }
 
-func (c *codec) uint16(v *uint16) {
+func (c *fieldCodec) readOrWriteUint16(v *uint16) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint16(c.out, *v)
 	} else if b := c.readBytes(2, "uint16"); b != nil {
@@ -93,7 +93,7 @@ func (c *codec) uint16(v *uint16) {
 	}
 }
 
-func (c *codec) int32(v *int32) {
+func (c *fieldCodec) readOrWriteInt32(v *int32) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint32(c.out, uint32(*v))
 	} else if b := c.readBytes(4, "int32"); b != nil {
@@ -101,7 +101,7 @@ func (c *codec) int32(v *int32) {
 	}
 }
 
-func (c *codec) int64(v *int64) {
+func (c *fieldCodec) readOrWriteInt64(v *int64) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint64(c.out, uint64(*v))
 	} else if b := c.readBytes(8, "int64"); b != nil {
@@ -109,7 +109,7 @@ func (c *codec) int64(v *int64) {
 	}
 }
 
-func (c *codec) float64(v *float64) {
+func (c *fieldCodec) readOrWriteFloat64(v *float64) {
 	if !c.reading {
 		c.out = binary.BigEndian.AppendUint64(c.out, math.Float64bits(*v))
 	} else if b := c.readBytes(8, "float64"); b != nil {
@@ -117,7 +117,7 @@ func (c *codec) float64(v *float64) {
 	}
 }
 
-func (c *codec) uuid(v *[16]byte) {
+func (c *fieldCodec) readOrWriteUUID(v *[16]byte) {
 	if !c.reading {
 		c.out = append(c.out, v[:]...)
 	} else if b := c.readBytes(16, "uuid"); b != nil {
@@ -125,15 +125,15 @@ func (c *codec) uuid(v *[16]byte) {
 	}
 }
 
-// compactLength reads or writes the length of a string, byte string or array in Kafka's compact
+// readOrWriteNullableLength reads or writes the length of a string, byte string or array in Kafka's compact
 // encoding. It returns the length, or -1 for null. When reading, it rejects a length that cannot
 // fit into the remaining input; the size argument gives the minimum bytes per element.
-func (c *codec) compactLength(n int, null bool, size int, what string) int {
+func (c *fieldCodec) readOrWriteNullableLength(n int, null bool, size int, what string) int {
 	v := uint64(n) + 1
 	if null {
 		v = 0
 	}
-	c.uvarint(&v)
+	c.readOrWriteUvarint(&v)
 	if !c.reading {
 		return int(v) - 1
 	}
@@ -143,22 +143,22 @@ func (c *codec) compactLength(n int, null bool, size int, what string) int {
 	if got := int(v) - 1; got <= len(c.in)/size {
 		return got
 	}
-	c.fail("%s of %d elements with %d bytes left", what, v-1, len(c.in))
+	c.setError("%s of %d elements with %d bytes left", what, v-1, len(c.in))
 	return -1
 }
 
-// nonNullCompactLength reads or writes the compact length of a string, byte string or array. It
+// readOrWriteLength reads or writes the compact length of a string, byte string or array. It
 // treats null as an error.
-func (c *codec) nonNullCompactLength(n, size int, what string) int {
-	got := c.compactLength(n, false, size, what)
+func (c *fieldCodec) readOrWriteLength(n, size int, what string) int {
+	got := c.readOrWriteNullableLength(n, false, size, what)
 	if got < 0 && c.err == nil {
-		c.fail("%s is null", what)
+		c.setError("%s is null", what)
 	}
 	return max(got, 0)
 }
 
-func (c *codec) string(v *string) {
-	n := c.nonNullCompactLength(len(*v), 1, "string")
+func (c *fieldCodec) readOrWriteString(v *string) {
+	n := c.readOrWriteLength(len(*v), 1, "string")
 	if !c.reading {
 		c.out = append(c.out, *v...)
 		return
@@ -166,12 +166,12 @@ func (c *codec) string(v *string) {
 	*v = string(c.readBytes(n, "string"))
 }
 
-func (c *codec) nullableString(v **string) {
+func (c *fieldCodec) readOrWriteNullableString(v **string) {
 	var s string
 	if *v != nil {
 		s = **v
 	}
-	n := c.compactLength(len(s), *v == nil, 1, "string")
+	n := c.readOrWriteNullableLength(len(s), *v == nil, 1, "string")
 	if !c.reading {
 		c.out = append(c.out, s...)
 		return
@@ -182,8 +182,8 @@ func (c *codec) nullableString(v **string) {
 	}
 }
 
-func (c *codec) bytes(v *[]byte) {
-	n := c.nonNullCompactLength(len(*v), 1, "bytes")
+func (c *fieldCodec) readOrWriteBytes(v *[]byte) {
+	n := c.readOrWriteLength(len(*v), 1, "bytes")
 	if !c.reading {
 		c.out = append(c.out, *v...)
 		return
@@ -196,8 +196,8 @@ func (c *codec) bytes(v *[]byte) {
 
 // readOrWriteArray reads or writes an array that cannot be null. An empty array reads as nil. size
 // is the smallest size of an element in bytes.
-func readOrWriteArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
-	n := c.nonNullCompactLength(len(*v), size, "array")
+func readOrWriteArray[T any](c *fieldCodec, v *[]T, size int, walk func(*T)) {
+	n := c.readOrWriteLength(len(*v), size, "array")
 	if c.reading {
 		*v = nil
 		if n > 0 {
@@ -210,8 +210,8 @@ func readOrWriteArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
 }
 
 // readOrWriteNullableArray reads or writes an array that can be null (nil) or empty (not nil).
-func readOrWriteNullableArray[T any](c *codec, v *[]T, size int, walk func(*T)) {
-	n := c.compactLength(len(*v), *v == nil, size, "array")
+func readOrWriteNullableArray[T any](c *fieldCodec, v *[]T, size int, walk func(*T)) {
+	n := c.readOrWriteNullableLength(len(*v), *v == nil, size, "array")
 	if c.reading {
 		*v = nil
 		if n >= 0 {
@@ -223,17 +223,19 @@ func readOrWriteNullableArray[T any](c *codec, v *[]T, size int, walk func(*T)) 
 	}
 }
 
-func (c *codec) int32s(v *[]int32)         { readOrWriteArray(c, v, 4, c.int32) }
-func (c *codec) nullableInt32s(v *[]int32) { readOrWriteNullableArray(c, v, 4, c.int32) }
-func (c *codec) uuids(v *[][16]byte)       { readOrWriteArray(c, v, 16, c.uuid) }
-func (c *codec) nullableUUIDs(v *[][16]byte) {
-	readOrWriteNullableArray(c, v, 16, c.uuid)
+func (c *fieldCodec) readOrWriteInt32s(v *[]int32) { readOrWriteArray(c, v, 4, c.readOrWriteInt32) }
+func (c *fieldCodec) readOrWriteNullableInt32s(v *[]int32) {
+	readOrWriteNullableArray(c, v, 4, c.readOrWriteInt32)
+}
+func (c *fieldCodec) readOrWriteUUIDs(v *[][16]byte) { readOrWriteArray(c, v, 16, c.readOrWriteUUID) }
+func (c *fieldCodec) readOrWriteNullableUUIDs(v *[][16]byte) {
+	readOrWriteNullableArray(c, v, 16, c.readOrWriteUUID)
 }
 
-// fieldSinceVersion reads or writes a field that was added in the given record version. In older
+// readOrWriteVersionedField reads or writes a field that was added in the given record version. In older
 // versions it skips the field. Writing an older version panics unless the field has its default
 // value.
-func (c *codec) fieldSinceVersion(from int16, set bool, walk func()) {
+func (c *fieldCodec) readOrWriteVersionedField(from int16, set bool, walk func()) {
 	switch {
 	case c.version >= from:
 		walk()
@@ -250,11 +252,11 @@ type taggedField struct {
 	walk   func()
 }
 
-// taggedFields reads or writes the tagged fields at the end of a struct, sorted by tag number.
+// readOrWriteTaggedFields reads or writes the tagged fields at the end of a struct, sorted by tag number.
 // Unknown tags are ignored when reading, because tagged fields are optional.
-func (c *codec) taggedFields(known ...taggedField) {
+func (c *fieldCodec) readOrWriteTaggedFields(known ...taggedField) {
 	if c.reading {
-		c.readTags(known)
+		c.readTaggedFields(known)
 		return
 	}
 	var n uint64
@@ -263,17 +265,17 @@ func (c *codec) taggedFields(known ...taggedField) {
 			n++
 		}
 	}
-	c.uvarint(&n)
+	c.readOrWriteUvarint(&n)
 	for _, t := range known {
-		c.fieldSinceVersion(t.since, t.set, func() {
+		c.readOrWriteVersionedField(t.since, t.set, func() {
 			if t.set {
-				c.writeTag(t)
+				c.writeTaggedField(t)
 			}
 		})
 	}
 }
 
-func (c *codec) writeTag(t taggedField) {
+func (c *fieldCodec) writeTaggedField(t taggedField) {
 	before := c.out
 	c.out = nil
 	t.walk()
@@ -283,13 +285,13 @@ func (c *codec) writeTag(t taggedField) {
 	c.out = append(c.out, body...)
 }
 
-func (c *codec) readTags(known []taggedField) {
+func (c *fieldCodec) readTaggedFields(known []taggedField) {
 	var n uint64
-	c.uvarint(&n)
+	c.readOrWriteUvarint(&n)
 	for ; n > 0 && c.err == nil; n-- {
 		var number, size uint64
-		c.uvarint(&number)
-		c.uvarint(&size)
+		c.readOrWriteUvarint(&number)
+		c.readOrWriteUvarint(&size)
 		body := c.readBytes(int(size), "tagged field")
 		after := c.in
 		for _, t := range known {
@@ -299,7 +301,7 @@ func (c *codec) readTags(known []taggedField) {
 			c.in = body
 			t.walk()
 			if len(c.in) > 0 {
-				c.fail("tagged field %d has %d bytes too many", number, len(c.in))
+				c.setError("tagged field %d has %d bytes too many", number, len(c.in))
 			}
 		}
 		if c.err == nil {

@@ -22,25 +22,25 @@ type ControlRecord interface {
 	// ControlType returns the type in the record's key.
 	ControlType() int16
 
-	controlFields(c *codec)
+	readOrWriteControlFields(c *fieldCodec)
 }
 
-// EncodeControl encodes the value of a control record.
-func EncodeControl(r ControlRecord) []byte {
-	var c codec
-	r.controlFields(&c)
+// EncodeControlRecord encodes the value of a control record.
+func EncodeControlRecord(r ControlRecord) []byte {
+	var c fieldCodec
+	r.readOrWriteControlFields(&c)
 	return c.out
 }
 
-// ControlKey encodes the key of a control record: version 0 and the type.
-func ControlKey(controlType int16) []byte {
+// EncodeControlKey encodes the key of a control record: version 0 and the type.
+func EncodeControlKey(controlType int16) []byte {
 	return binary.BigEndian.AppendUint16(make([]byte, 2, 4), uint16(controlType))
 }
 
-// DecodeControl decodes the value of a control record of the given type. The errors are
-// *UnknownRecordTypeError, *NewerVersionError and *MalformedError; their Key field holds the control
+// DecodeControlRecord decodes the value of a control record of the given type. The errors are
+// *UnknownRecordTypeError, *UnsupportedVersionError and *MalformedRecordError; their Key field holds the control
 // type.
-func DecodeControl(controlType int16, value []byte) (ControlRecord, error) {
+func DecodeControlRecord(controlType int16, value []byte) (ControlRecord, error) {
 	var r ControlRecord
 	switch controlType {
 	case ControlLeaderChange:
@@ -56,19 +56,19 @@ func DecodeControl(controlType int16, value []byte) (ControlRecord, error) {
 	default:
 		return nil, &UnknownRecordTypeError{Key: uint32(uint16(controlType))}
 	}
-	c := codec{reading: true, in: value}
-	r.controlFields(&c)
+	c := fieldCodec{reading: true, in: value}
+	r.readOrWriteControlFields(&c)
 	if c.err == nil && len(c.in) > 0 {
-		c.fail("%d bytes after its end", len(c.in))
+		c.setError("%d bytes after its end", len(c.in))
 	}
 	if c.err != nil {
-		return nil, &MalformedError{Key: fmt.Sprintf("control type %d", controlType), Reason: c.err.Error()}
+		return nil, &MalformedRecordError{Key: fmt.Sprintf("control type %d", controlType), Reason: c.err.Error()}
 	}
 	return r, nil
 }
 
-// Voter is a voter in a LeaderChangeMessage.
-type Voter struct {
+// LeaderChangeVoter is a voter in a LeaderChangeMessage.
+type LeaderChangeVoter struct {
 	ID          int32
 	DirectoryID [16]byte // Only in version 1.
 }
@@ -78,31 +78,31 @@ type Voter struct {
 type LeaderChangeMessage struct {
 	Version        int16
 	LeaderID       int32
-	Voters         []Voter
-	GrantingVoters []Voter
+	Voters         []LeaderChangeVoter
+	GrantingVoters []LeaderChangeVoter
 }
 
 // ControlType implements ControlRecord.
 func (*LeaderChangeMessage) ControlType() int16 { return ControlLeaderChange }
 
-func (r *LeaderChangeMessage) controlFields(c *codec) {
-	c.int16(&r.Version)
+func (r *LeaderChangeMessage) readOrWriteControlFields(c *fieldCodec) {
+	c.readOrWriteInt16(&r.Version)
 	if r.Version < 0 || r.Version > 1 {
 		if !c.reading {
 			panic(fmt.Sprintf("BUG: LeaderChange has no version %d", r.Version))
 		}
-		c.fail("version %d, this release reads 0 and 1", r.Version)
+		c.setError("version %d, this release reads 0 and 1", r.Version)
 	}
 	c.version = r.Version
-	voter := func(v *Voter) {
-		c.int32(&v.ID)
-		c.fieldSinceVersion(1, v.DirectoryID != [16]byte{}, func() { c.uuid(&v.DirectoryID) })
-		c.taggedFields()
+	voter := func(v *LeaderChangeVoter) {
+		c.readOrWriteInt32(&v.ID)
+		c.readOrWriteVersionedField(1, v.DirectoryID != [16]byte{}, func() { c.readOrWriteUUID(&v.DirectoryID) })
+		c.readOrWriteTaggedFields()
 	}
-	c.int32(&r.LeaderID)
+	c.readOrWriteInt32(&r.LeaderID)
 	readOrWriteArray(c, &r.Voters, 5, voter)
 	readOrWriteArray(c, &r.GrantingVoters, 5, voter)
-	c.taggedFields()
+	c.readOrWriteTaggedFields()
 }
 
 // SnapshotHeaderRecord is the first record of a snapshot.
@@ -116,10 +116,10 @@ type SnapshotHeaderRecord struct {
 // ControlType implements ControlRecord.
 func (*SnapshotHeaderRecord) ControlType() int16 { return ControlSnapshotHeader }
 
-func (r *SnapshotHeaderRecord) controlFields(c *codec) {
-	c.int16(&r.Version)
-	c.int64(&r.LastContainedLogTimestamp)
-	c.taggedFields()
+func (r *SnapshotHeaderRecord) readOrWriteControlFields(c *fieldCodec) {
+	c.readOrWriteInt16(&r.Version)
+	c.readOrWriteInt64(&r.LastContainedLogTimestamp)
+	c.readOrWriteTaggedFields()
 }
 
 // SnapshotFooterRecord is the last record of a snapshot. A snapshot without it is incomplete.
@@ -130,9 +130,9 @@ type SnapshotFooterRecord struct {
 // ControlType implements ControlRecord.
 func (*SnapshotFooterRecord) ControlType() int16 { return ControlSnapshotFooter }
 
-func (r *SnapshotFooterRecord) controlFields(c *codec) {
-	c.int16(&r.Version)
-	c.taggedFields()
+func (r *SnapshotFooterRecord) readOrWriteControlFields(c *fieldCodec) {
+	c.readOrWriteInt16(&r.Version)
+	c.readOrWriteTaggedFields()
 }
 
 // KRaftVersionRecord sets the finalized kraft.version. At level 1 and above, the voter set is stored
@@ -145,10 +145,10 @@ type KRaftVersionRecord struct {
 // ControlType implements ControlRecord.
 func (*KRaftVersionRecord) ControlType() int16 { return ControlKRaftVersion }
 
-func (r *KRaftVersionRecord) controlFields(c *codec) {
-	c.int16(&r.Version)
-	c.int16(&r.KRaftVersion)
-	c.taggedFields()
+func (r *KRaftVersionRecord) readOrWriteControlFields(c *fieldCodec) {
+	c.readOrWriteInt16(&r.Version)
+	c.readOrWriteInt16(&r.KRaftVersion)
+	c.readOrWriteTaggedFields()
 }
 
 // VoterEndpoint is the address of one listener of a voter.
@@ -179,21 +179,21 @@ type VotersRecord struct {
 // ControlType implements ControlRecord.
 func (*VotersRecord) ControlType() int16 { return ControlVoters }
 
-func (r *VotersRecord) controlFields(c *codec) {
-	c.int16(&r.Version)
+func (r *VotersRecord) readOrWriteControlFields(c *fieldCodec) {
+	c.readOrWriteInt16(&r.Version)
 	readOrWriteArray(c, &r.Voters, 4+16+1+5+1, func(v *VoterNode) {
-		c.int32(&v.ID)
-		c.uuid(&v.DirectoryID)
+		c.readOrWriteInt32(&v.ID)
+		c.readOrWriteUUID(&v.DirectoryID)
 		readOrWriteArray(c, &v.Endpoints, 1+1+2+1, func(e *VoterEndpoint) {
-			c.string(&e.Name)
-			c.string(&e.Host)
-			c.uint16(&e.Port)
-			c.taggedFields()
+			c.readOrWriteString(&e.Name)
+			c.readOrWriteString(&e.Host)
+			c.readOrWriteUint16(&e.Port)
+			c.readOrWriteTaggedFields()
 		})
-		c.int16(&v.MinKRaftVersion)
-		c.int16(&v.MaxKRaftVersion)
-		c.taggedFields() // Ends the kraft.version range, a nested struct in the schema.
-		c.taggedFields()
+		c.readOrWriteInt16(&v.MinKRaftVersion)
+		c.readOrWriteInt16(&v.MaxKRaftVersion)
+		c.readOrWriteTaggedFields() // Ends the kraft.version range, a nested struct in the schema.
+		c.readOrWriteTaggedFields()
 	})
-	c.taggedFields()
+	c.readOrWriteTaggedFields()
 }

@@ -73,19 +73,19 @@ func TestGolden(t *testing.T) {
 		var err error
 		if l.control {
 			var c ControlRecord
-			c, err = DecodeControl(int16(l.key[3]), l.value)
+			c, err = DecodeControlRecord(int16(l.key[3]), l.value)
 			if err == nil {
-				again, got = EncodeControl(c), c
-				if diff := cmp.Diff(l.key, ControlKey(c.ControlType())); diff != "" {
+				again, got = EncodeControlRecord(c), c
+				if diff := cmp.Diff(l.key, EncodeControlKey(c.ControlType())); diff != "" {
 					t.Errorf("%s: key (-kafka +ours)\n%s", l.where, diff)
 				}
 			}
 		} else {
 			var r Record
 			var version int16
-			r, version, err = DecodeWithVersion(l.value)
+			r, version, err = DecodeRecordAndVersion(l.value)
 			if err == nil {
-				again, got = Encode(r, version), r
+				again, got = EncodeRecord(r, version), r
 				kind := `"type":"` + r.RecordType().String() + `","version":` + strconv.Itoa(int(version)) + `,`
 				if !strings.Contains(l.dump, kind) {
 					t.Errorf("%s: read as %s, Kafka reads %s", l.where, kind, l.dump)

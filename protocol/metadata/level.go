@@ -143,8 +143,8 @@ func (l VersionLevel) PartitionRecordVersion() int16 {
 // (KIP-858).
 func (l VersionLevel) SupportsReplicaLogDirs() bool { return l >= Level37IV2 }
 
-// SupportsTransactions reports whether metadata transactions are allowed (KIP-868).
-func (l VersionLevel) SupportsTransactions() bool { return l >= Level36IV1 }
+// SupportsMetadataTransactions reports whether metadata transactions are allowed (KIP-868).
+func (l VersionLevel) SupportsMetadataTransactions() bool { return l >= Level36IV1 }
 
 // SupportsSCRAM reports whether the metadata log may have SCRAM credentials (KIP-900).
 func (l VersionLevel) SupportsSCRAM() bool { return l >= Level35IV2 }
@@ -160,14 +160,14 @@ func (l VersionLevel) RecordVersion(r Record) int16 {
 	case *PartitionRecord, *PartitionChangeRecord:
 		return l.PartitionRecordVersion()
 	case *BrokerRegistrationChangeRecord:
-		return r.lowestVersion()
+		return r.minRequiredVersion()
 	}
 	return 0
 }
 
-// lowestVersion returns the oldest record version that has all the fields set in r. Kafka
+// minRequiredVersion returns the oldest record version that has all the fields set in r. Kafka
 // writes the record in that version.
-func (r *BrokerRegistrationChangeRecord) lowestVersion() int16 {
+func (r *BrokerRegistrationChangeRecord) minRequiredVersion() int16 {
 	switch {
 	case r.CordonedLogDirs != nil:
 		return 3

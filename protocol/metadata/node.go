@@ -8,26 +8,26 @@ type Endpoint struct {
 	SecurityProtocol int16 // 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
 }
 
-func (e *Endpoint) fields(c *codec) {
-	c.string(&e.Name)
-	c.string(&e.Host)
-	c.uint16(&e.Port)
-	c.int16(&e.SecurityProtocol)
-	c.taggedFields()
+func (e *Endpoint) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&e.Name)
+	c.readOrWriteString(&e.Host)
+	c.readOrWriteUint16(&e.Port)
+	c.readOrWriteInt16(&e.SecurityProtocol)
+	c.readOrWriteTaggedFields()
 }
 
-// FeatureRange is the range of feature levels that a node supports.
-type FeatureRange struct {
+// SupportedFeatureRange is the range of feature levels that a node supports.
+type SupportedFeatureRange struct {
 	Name                string
 	MinSupportedVersion int16
 	MaxSupportedVersion int16
 }
 
-func (f *FeatureRange) fields(c *codec) {
-	c.string(&f.Name)
-	c.int16(&f.MinSupportedVersion)
-	c.int16(&f.MaxSupportedVersion)
-	c.taggedFields()
+func (f *SupportedFeatureRange) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&f.Name)
+	c.readOrWriteInt16(&f.MinSupportedVersion)
+	c.readOrWriteInt16(&f.MaxSupportedVersion)
+	c.readOrWriteTaggedFields()
 }
 
 // Minimum encoded sizes of the nested structs in bytes. The decoder uses them to reject array
@@ -46,7 +46,7 @@ type RegisterBrokerRecord struct {
 	IncarnationID        [16]byte
 	BrokerEpoch          int64
 	EndPoints            []Endpoint
-	Features             []FeatureRange
+	Features             []SupportedFeatureRange
 	Rack                 *string
 	Fenced               bool
 	InControlledShutdown bool
@@ -57,19 +57,19 @@ type RegisterBrokerRecord struct {
 // RecordType implements Record.
 func (*RegisterBrokerRecord) RecordType() RecordType { return KeyRegisterBroker }
 
-func (r *RegisterBrokerRecord) fields(c *codec) {
-	c.int32(&r.BrokerID)
-	c.fieldSinceVersion(2, r.IsMigratingZkBroker, func() { c.bool(&r.IsMigratingZkBroker) })
-	c.uuid(&r.IncarnationID)
-	c.int64(&r.BrokerEpoch)
-	readOrWriteArray(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
-	readOrWriteArray(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
-	c.nullableString(&r.Rack)
-	c.bool(&r.Fenced)
-	c.fieldSinceVersion(1, r.InControlledShutdown, func() { c.bool(&r.InControlledShutdown) })
-	c.taggedFields(
-		taggedField{0, 3, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
-		taggedField{1, 4, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }},
+func (r *RegisterBrokerRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.BrokerID)
+	c.readOrWriteVersionedField(2, r.IsMigratingZkBroker, func() { c.readOrWriteBool(&r.IsMigratingZkBroker) })
+	c.readOrWriteUUID(&r.IncarnationID)
+	c.readOrWriteInt64(&r.BrokerEpoch)
+	readOrWriteArray(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.readOrWriteFields(c) })
+	readOrWriteArray(c, &r.Features, featureBytes, func(f *SupportedFeatureRange) { f.readOrWriteFields(c) })
+	c.readOrWriteNullableString(&r.Rack)
+	c.readOrWriteBool(&r.Fenced)
+	c.readOrWriteVersionedField(1, r.InControlledShutdown, func() { c.readOrWriteBool(&r.InControlledShutdown) })
+	c.readOrWriteTaggedFields(
+		taggedField{0, 3, len(r.LogDirs) > 0, func() { c.readOrWriteUUIDs(&r.LogDirs) }},
+		taggedField{1, 4, r.CordonedLogDirs != nil, func() { c.readOrWriteNullableUUIDs(&r.CordonedLogDirs) }},
 	)
 }
 
@@ -82,10 +82,10 @@ type UnregisterBrokerRecord struct {
 // RecordType implements Record.
 func (*UnregisterBrokerRecord) RecordType() RecordType { return KeyUnregisterBroker }
 
-func (r *UnregisterBrokerRecord) fields(c *codec) {
-	c.int32(&r.BrokerID)
-	c.int64(&r.BrokerEpoch)
-	c.taggedFields()
+func (r *UnregisterBrokerRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.BrokerID)
+	c.readOrWriteInt64(&r.BrokerEpoch)
+	c.readOrWriteTaggedFields()
 }
 
 // FenceBrokerRecord fences a broker. Since 3.3 Kafka writes BrokerRegistrationChangeRecord instead,
@@ -98,10 +98,10 @@ type FenceBrokerRecord struct {
 // RecordType implements Record.
 func (*FenceBrokerRecord) RecordType() RecordType { return KeyFenceBroker }
 
-func (r *FenceBrokerRecord) fields(c *codec) {
-	c.int32(&r.ID)
-	c.int64(&r.Epoch)
-	c.taggedFields()
+func (r *FenceBrokerRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.ID)
+	c.readOrWriteInt64(&r.Epoch)
+	c.readOrWriteTaggedFields()
 }
 
 // UnfenceBrokerRecord unfences a broker; see FenceBrokerRecord.
@@ -113,10 +113,10 @@ type UnfenceBrokerRecord struct {
 // RecordType implements Record.
 func (*UnfenceBrokerRecord) RecordType() RecordType { return KeyUnfenceBroker }
 
-func (r *UnfenceBrokerRecord) fields(c *codec) {
-	c.int32(&r.ID)
-	c.int64(&r.Epoch)
-	c.taggedFields()
+func (r *UnfenceBrokerRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.ID)
+	c.readOrWriteInt64(&r.Epoch)
+	c.readOrWriteTaggedFields()
 }
 
 // Values of BrokerRegistrationChangeRecord.Fenced and InControlledShutdown.
@@ -141,14 +141,14 @@ type BrokerRegistrationChangeRecord struct {
 // RecordType implements Record.
 func (*BrokerRegistrationChangeRecord) RecordType() RecordType { return KeyBrokerRegistrationChange }
 
-func (r *BrokerRegistrationChangeRecord) fields(c *codec) {
-	c.int32(&r.BrokerID)
-	c.int64(&r.BrokerEpoch)
-	c.taggedFields(
-		taggedField{0, 0, r.Fenced != FenceAsBefore, func() { c.int8(&r.Fenced) }},
-		taggedField{1, 1, r.InControlledShutdown != 0, func() { c.int8(&r.InControlledShutdown) }},
-		taggedField{2, 2, len(r.LogDirs) > 0, func() { c.uuids(&r.LogDirs) }},
-		taggedField{3, 3, r.CordonedLogDirs != nil, func() { c.nullableUUIDs(&r.CordonedLogDirs) }},
+func (r *BrokerRegistrationChangeRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.BrokerID)
+	c.readOrWriteInt64(&r.BrokerEpoch)
+	c.readOrWriteTaggedFields(
+		taggedField{0, 0, r.Fenced != FenceAsBefore, func() { c.readOrWriteInt8(&r.Fenced) }},
+		taggedField{1, 1, r.InControlledShutdown != 0, func() { c.readOrWriteInt8(&r.InControlledShutdown) }},
+		taggedField{2, 2, len(r.LogDirs) > 0, func() { c.readOrWriteUUIDs(&r.LogDirs) }},
+		taggedField{3, 3, r.CordonedLogDirs != nil, func() { c.readOrWriteNullableUUIDs(&r.CordonedLogDirs) }},
 	)
 }
 
@@ -158,19 +158,19 @@ type RegisterControllerRecord struct {
 	IncarnationID    [16]byte
 	ZkMigrationReady bool // Always false: ZooKeeper is gone.
 	EndPoints        []Endpoint
-	Features         []FeatureRange
+	Features         []SupportedFeatureRange
 }
 
 // RecordType implements Record.
 func (*RegisterControllerRecord) RecordType() RecordType { return KeyRegisterController }
 
-func (r *RegisterControllerRecord) fields(c *codec) {
-	c.int32(&r.ControllerID)
-	c.uuid(&r.IncarnationID)
-	c.bool(&r.ZkMigrationReady)
-	readOrWriteArray(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.fields(c) })
-	readOrWriteArray(c, &r.Features, featureBytes, func(f *FeatureRange) { f.fields(c) })
-	c.taggedFields()
+func (r *RegisterControllerRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.ControllerID)
+	c.readOrWriteUUID(&r.IncarnationID)
+	c.readOrWriteBool(&r.ZkMigrationReady)
+	readOrWriteArray(c, &r.EndPoints, endpointBytes, func(e *Endpoint) { e.readOrWriteFields(c) })
+	readOrWriteArray(c, &r.Features, featureBytes, func(f *SupportedFeatureRange) { f.readOrWriteFields(c) })
+	c.readOrWriteTaggedFields()
 }
 
 // UnregisterControllerRecord removes a controller's registration (KIP-1312, from
@@ -182,7 +182,7 @@ type UnregisterControllerRecord struct {
 // RecordType implements Record.
 func (*UnregisterControllerRecord) RecordType() RecordType { return KeyUnregisterController }
 
-func (r *UnregisterControllerRecord) fields(c *codec) {
-	c.int32(&r.ControllerID)
-	c.taggedFields()
+func (r *UnregisterControllerRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.ControllerID)
+	c.readOrWriteTaggedFields()
 }

@@ -57,7 +57,7 @@ var recordTypes = map[RecordType]struct {
 	KeyTopic:                     {"TOPIC_RECORD", 0, func() Record { return new(TopicRecord) }},
 	KeyPartition:                 {"PARTITION_RECORD", 2, func() Record { return new(PartitionRecord) }},
 	KeyConfig:                    {"CONFIG_RECORD", 0, func() Record { return new(ConfigRecord) }},
-	KeyPartitionChange:           {"PARTITION_CHANGE_RECORD", 2, func() Record { return NewPartitionChange([16]byte{}, -1) }},
+	KeyPartitionChange:           {"PARTITION_CHANGE_RECORD", 2, func() Record { return NewPartitionChangeRecord([16]byte{}, -1) }},
 	KeyFenceBroker:               {"FENCE_BROKER_RECORD", 0, func() Record { return new(FenceBrokerRecord) }},
 	KeyUnfenceBroker:             {"UNFENCE_BROKER_RECORD", 0, func() Record { return new(UnfenceBrokerRecord) }},
 	KeyRemoveTopic:               {"REMOVE_TOPIC_RECORD", 0, func() Record { return new(RemoveTopicRecord) }},
@@ -71,7 +71,7 @@ var recordTypes = map[RecordType]struct {
 	KeyRemoveAccessControlEntry:  {"REMOVE_ACCESS_CONTROL_ENTRY_RECORD", 0, func() Record { return new(RemoveAccessControlEntryRecord) }},
 	KeyNoOp:                      {"NO_OP_RECORD", 0, func() Record { return new(NoOpRecord) }},
 	KeyZkMigrationState:          {"ZK_MIGRATION_STATE_RECORD", 0, func() Record { return new(ZkMigrationStateRecord) }},
-	KeyRemoveUserScramCredential: {"REMOVE_USER_SCRAM_CREDENTIAL_RECORD", 0, func() Record { return new(RemoveUserScramCredential) }},
+	KeyRemoveUserScramCredential: {"REMOVE_USER_SCRAM_CREDENTIAL_RECORD", 0, func() Record { return new(RemoveUserScramCredentialRecord) }},
 	KeyBeginTransaction:          {"BEGIN_TRANSACTION_RECORD", 0, func() Record { return new(BeginTransactionRecord) }},
 	KeyEndTransaction:            {"END_TRANSACTION_RECORD", 0, func() Record { return new(EndTransactionRecord) }},
 	KeyAbortTransaction:          {"ABORT_TRANSACTION_RECORD", 0, func() Record { return new(AbortTransactionRecord) }},
@@ -103,7 +103,7 @@ type Record interface {
 	// RecordType returns the record's type.
 	RecordType() RecordType
 
-	fields(c *codec)
+	readOrWriteFields(c *fieldCodec)
 }
 
 // UnknownRecordTypeError reports a record of an unknown type. Code that replays the log must stop at
@@ -116,61 +116,61 @@ func (e *UnknownRecordTypeError) Error() string {
 	return fmt.Sprintf("metadata record of unknown kind %d: it was written by a newer release, or by another product", e.Key)
 }
 
-// NewerVersionError reports a record version that this release does not support.
-type NewerVersionError struct {
+// UnsupportedVersionError reports a record version that this release does not support.
+type UnsupportedVersionError struct {
 	Key     RecordType
 	Version uint32
 	Max     int16 // The newest supported version.
 }
 
-func (e *NewerVersionError) Error() string {
+func (e *UnsupportedVersionError) Error() string {
 	return fmt.Sprintf("%s has version %d, this release reads up to %d: it was written by a newer release", e.Key, e.Version, e.Max)
 }
 
-// MalformedError reports a damaged record.
-type MalformedError struct {
+// MalformedRecordError reports a damaged record.
+type MalformedRecordError struct {
 	Key    string // The record's type; "frame" if it is unknown.
 	Reason string
 }
 
-func (e *MalformedError) Error() string {
+func (e *MalformedRecordError) Error() string {
 	return fmt.Sprintf("malformed metadata record (%s): %s", e.Key, e.Reason)
 }
 
-// Encode encodes a record in the given version. Every field that is set in r must exist in
+// EncodeRecord encodes a record in the given version. Every field that is set in r must exist in
 // that version. VersionLevel.RecordVersion returns the version that the cluster allows.
-func Encode(r Record, version int16) []byte {
+func EncodeRecord(r Record, version int16) []byte {
 	key := r.RecordType()
 	if version < 0 || version > key.MaxVersion() {
 		panic(fmt.Sprintf("BUG: %s has no version %d", key, version))
 	}
-	c := codec{version: version, out: make([]byte, 0, 64)}
+	c := fieldCodec{version: version, out: make([]byte, 0, 64)}
 	c.out = append(c.out, frameVersion)
 	c.out = binary.AppendUvarint(c.out, uint64(key))
 	c.out = binary.AppendUvarint(c.out, uint64(version))
-	r.fields(&c)
+	r.readOrWriteFields(&c)
 	return c.out
 }
 
-// Decode decodes one record. The errors are *UnknownRecordTypeError, *NewerVersionError and
-// *MalformedError. The returned record does not share memory with the input.
-func Decode(in []byte) (Record, error) {
-	r, _, err := DecodeWithVersion(in)
+// DecodeRecord decodes one record. The errors are *UnknownRecordTypeError, *UnsupportedVersionError and
+// *MalformedRecordError. The returned record does not share memory with the input.
+func DecodeRecord(in []byte) (Record, error) {
+	r, _, err := DecodeRecordAndVersion(in)
 	return r, err
 }
 
-// DecodeWithVersion is like Decode, and also returns the record's version.
-func DecodeWithVersion(in []byte) (Record, int16, error) {
-	c := codec{reading: true, in: in}
+// DecodeRecordAndVersion is like Decode, and also returns the record's version.
+func DecodeRecordAndVersion(in []byte) (Record, int16, error) {
+	c := fieldCodec{reading: true, in: in}
 	var frame, key, version uint64
-	c.uvarint(&frame)
+	c.readOrWriteUvarint(&frame)
 	if c.err == nil && frame != frameVersion {
-		c.fail("frame version %d, only %d is known", frame, frameVersion)
+		c.setError("frame version %d, only %d is known", frame, frameVersion)
 	}
-	c.uvarint(&key)
-	c.uvarint(&version)
+	c.readOrWriteUvarint(&key)
+	c.readOrWriteUvarint(&version)
 	if c.err != nil {
-		return nil, 0, &MalformedError{Key: "frame", Reason: c.err.Error()}
+		return nil, 0, &MalformedRecordError{Key: "frame", Reason: c.err.Error()}
 	}
 	if key > math.MaxInt16 {
 		return nil, 0, &UnknownRecordTypeError{Key: uint32(key)}
@@ -180,16 +180,16 @@ func DecodeWithVersion(in []byte) (Record, int16, error) {
 		return nil, 0, &UnknownRecordTypeError{Key: uint32(key)}
 	}
 	if version > uint64(kind.max) {
-		return nil, 0, &NewerVersionError{Key: RecordType(key), Version: uint32(version), Max: kind.max}
+		return nil, 0, &UnsupportedVersionError{Key: RecordType(key), Version: uint32(version), Max: kind.max}
 	}
 	r := kind.make()
 	c.version = int16(version)
-	r.fields(&c)
+	r.readOrWriteFields(&c)
 	if c.err == nil && len(c.in) > 0 {
-		c.fail("%d bytes after its end", len(c.in))
+		c.setError("%d bytes after its end", len(c.in))
 	}
 	if c.err != nil {
-		return nil, 0, &MalformedError{Key: RecordType(key).String(), Reason: c.err.Error()}
+		return nil, 0, &MalformedRecordError{Key: RecordType(key).String(), Reason: c.err.Error()}
 	}
 	return r, c.version, nil
 }

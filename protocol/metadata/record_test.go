@@ -85,8 +85,8 @@ func record(t *rapid.T) (Record, int16) {
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, version := record(t)
-		in := Encode(r, version)
-		got, v, err := DecodeWithVersion(in)
+		in := EncodeRecord(r, version)
+		got, v, err := DecodeRecordAndVersion(in)
 		if err != nil {
 			t.Fatalf("%s: %v", r.RecordType(), err)
 		}
@@ -96,29 +96,29 @@ func TestRoundTrip(t *testing.T) {
 		if diff := cmp.Diff(r, got); diff != "" {
 			t.Fatalf("(-in +out)\n%s", diff)
 		}
-		if again := Encode(got, v); !bytes.Equal(in, again) {
+		if again := EncodeRecord(got, v); !bytes.Equal(in, again) {
 			t.Fatalf("%x became %x", in, again)
 		}
 	})
 }
 
-// TestPrefix holds every cut of a record to a MalformedError.
+// TestPrefix holds every cut of a record to a MalformedRecordError.
 func TestPrefix(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, version := record(t)
-		in := Encode(r, version)
+		in := EncodeRecord(r, version)
 		n := rapid.IntRange(0, len(in)-1).Draw(t, "cut")
-		if _, err := Decode(in[:n]); !malformed(err) {
+		if _, err := DecodeRecord(in[:n]); !malformed(err) {
 			t.Fatalf("%d of %d bytes of %s: %v", n, len(in), r.RecordType(), err)
 		}
-		if _, err := Decode(append(in, 0)); !malformed(err) {
+		if _, err := DecodeRecord(append(in, 0)); !malformed(err) {
 			t.Fatalf("one byte more than %s: %v", r.RecordType(), err)
 		}
 	})
 }
 
 func malformed(err error) bool {
-	_, ok := errors.AsType[*MalformedError](err)
+	_, ok := errors.AsType[*MalformedRecordError](err)
 	return ok
 }
 
@@ -127,17 +127,17 @@ func TestDecodeRefuses(t *testing.T) {
 		in   []byte
 		want error
 	}{
-		"nothing":                     {nil, &MalformedError{Key: "frame", Reason: "bad varint"}},
-		"frame version 0":             {[]byte{0, 20, 0, 0}, &MalformedError{Key: "frame", Reason: "frame version 0, only 1 is known"}},
+		"nothing":                     {nil, &MalformedRecordError{Key: "frame", Reason: "bad varint"}},
+		"frame version 0":             {[]byte{0, 20, 0, 0}, &MalformedRecordError{Key: "frame", Reason: "frame version 0, only 1 is known"}},
 		"key never released":          {[]byte{1, 6, 0, 0}, &UnknownRecordTypeError{Key: 6}},
 		"key above 16 bits":           {[]byte{1, 0x80, 0x80, 0x04, 0, 0}, &UnknownRecordTypeError{Key: 65536}},
-		"version one too new":         {[]byte{1, 5, 3, 0}, &NewerVersionError{Key: KeyPartitionChange, Version: 3, Max: 2}},
-		"array longer than its bytes": {[]byte{1, 14, 0, 0xff, 0xff, 0xff, 0x7f}, &MalformedError{Key: "CLIENT_QUOTA_RECORD", Reason: "array of 268435454 elements with 0 bytes left"}},
-		"null where it may not be":    {[]byte{1, 28, 0, 0, 0}, &MalformedError{Key: "CLEAR_ELR_RECORD", Reason: "string is null"}},
-		"tag with spare bytes":        {[]byte{1, 25, 0, 1, 0, 3, 1, 9, 9}, &MalformedError{Key: "ABORT_TRANSACTION_RECORD", Reason: "tagged field 0 has 2 bytes too many"}},
+		"version one too new":         {[]byte{1, 5, 3, 0}, &UnsupportedVersionError{Key: KeyPartitionChange, Version: 3, Max: 2}},
+		"array longer than its bytes": {[]byte{1, 14, 0, 0xff, 0xff, 0xff, 0x7f}, &MalformedRecordError{Key: "CLIENT_QUOTA_RECORD", Reason: "array of 268435454 elements with 0 bytes left"}},
+		"null where it may not be":    {[]byte{1, 28, 0, 0, 0}, &MalformedRecordError{Key: "CLEAR_ELR_RECORD", Reason: "string is null"}},
+		"tag with spare bytes":        {[]byte{1, 25, 0, 1, 0, 3, 1, 9, 9}, &MalformedRecordError{Key: "ABORT_TRANSACTION_RECORD", Reason: "tagged field 0 has 2 bytes too many"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := Decode(tc.in)
+			_, err := DecodeRecord(tc.in)
 			if diff := cmp.Diff(tc.want, err); diff != "" {
 				t.Errorf("(-want +got)\n%s", diff)
 			}
@@ -147,7 +147,7 @@ func TestDecodeRefuses(t *testing.T) {
 
 // TestUnknownTagIsDropped: within a version tags are optional by Kafka's rule.
 func TestUnknownTagIsDropped(t *testing.T) {
-	got, err := Decode([]byte{1, 20, 0, 1, 77, 2, 1, 2})
+	got, err := DecodeRecord([]byte{1, 20, 0, 1, 77, 2, 1, 2})
 	if diff := cmp.Diff(Record(&NoOpRecord{}), got); err != nil || diff != "" {
 		t.Errorf("%v\n%s", err, diff)
 	}
@@ -155,10 +155,10 @@ func TestUnknownTagIsDropped(t *testing.T) {
 
 func TestEncodePanicsOnFieldBeyondVersion(t *testing.T) {
 	for name, f := range map[string]func(){
-		"plain field":      func() { Encode(&PartitionRecord{Directories: make([][16]byte, 1)}, 0) },
-		"tagged field":     func() { Encode(&PartitionRecord{ELR: []int32{}}, 1) },
-		"version too new":  func() { Encode(&NoOpRecord{}, 1) },
-		"voter of version": func() { EncodeControl(&LeaderChangeMessage{Version: 2}) },
+		"plain field":      func() { EncodeRecord(&PartitionRecord{Directories: make([][16]byte, 1)}, 0) },
+		"tagged field":     func() { EncodeRecord(&PartitionRecord{ELR: []int32{}}, 1) },
+		"version too new":  func() { EncodeRecord(&NoOpRecord{}, 1) },
+		"voter of version": func() { EncodeControlRecord(&LeaderChangeMessage{Version: 2}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {
@@ -174,8 +174,8 @@ func TestEncodePanicsOnFieldBeyondVersion(t *testing.T) {
 func TestControlRoundTrip(t *testing.T) {
 	dir := [16]byte{1, 2, 3}
 	for name, r := range map[string]ControlRecord{
-		"leader change 0": &LeaderChangeMessage{LeaderID: 3, Voters: []Voter{{ID: 3}, {ID: 4}}, GrantingVoters: []Voter{{ID: 3}}},
-		"leader change 1": &LeaderChangeMessage{Version: 1, LeaderID: 3, Voters: []Voter{{3, dir}}, GrantingVoters: []Voter{{3, dir}}},
+		"leader change 0": &LeaderChangeMessage{LeaderID: 3, Voters: []LeaderChangeVoter{{ID: 3}, {ID: 4}}, GrantingVoters: []LeaderChangeVoter{{ID: 3}}},
+		"leader change 1": &LeaderChangeMessage{Version: 1, LeaderID: 3, Voters: []LeaderChangeVoter{{3, dir}}, GrantingVoters: []LeaderChangeVoter{{3, dir}}},
 		"header":          &SnapshotHeaderRecord{LastContainedLogTimestamp: 77},
 		"footer":          &SnapshotFooterRecord{},
 		"kraft.version":   &KRaftVersionRecord{KRaftVersion: 1},
@@ -184,16 +184,16 @@ func TestControlRoundTrip(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := DecodeControl(r.ControlType(), EncodeControl(r))
+			got, err := DecodeControlRecord(r.ControlType(), EncodeControlRecord(r))
 			if diff := cmp.Diff(r, got); err != nil || diff != "" {
 				t.Errorf("%v\n%s", err, diff)
 			}
 		})
 	}
-	if _, err := DecodeControl(9, nil); err == nil {
+	if _, err := DecodeControlRecord(9, nil); err == nil {
 		t.Error("control type 9 was read")
 	}
-	if _, err := DecodeControl(ControlLeaderChange, []byte{0, 2, 0}); !malformed(err) {
+	if _, err := DecodeControlRecord(ControlLeaderChange, []byte{0, 2, 0}); !malformed(err) {
 		t.Errorf("leader change version 2: %v", err)
 	}
 }
@@ -202,35 +202,35 @@ func TestControlRoundTrip(t *testing.T) {
 // that encodes and reads back as itself, and no memory beyond what the bytes pay
 // for.
 func FuzzDecode(f *testing.F) {
-	f.Add(Encode(NewPartitionChange([16]byte{1}, 3), 2))
-	f.Add(Encode(&RegisterBrokerRecord{Rack: new("r"), LogDirs: make([][16]byte, 2)}, 4))
-	f.Add(Encode(&ClientQuotaRecord{Entity: []QuotaEntity{{Type: "user"}}, Name: "producer_byte_rate"}, 0))
+	f.Add(EncodeRecord(NewPartitionChangeRecord([16]byte{1}, 3), 2))
+	f.Add(EncodeRecord(&RegisterBrokerRecord{Rack: new("r"), LogDirs: make([][16]byte, 2)}, 4))
+	f.Add(EncodeRecord(&ClientQuotaRecord{Entity: []QuotaEntity{{Type: "user"}}, Name: "producer_byte_rate"}, 0))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		r, version, err := DecodeWithVersion(in)
+		r, version, err := DecodeRecordAndVersion(in)
 		if err != nil {
 			_, unknown := errors.AsType[*UnknownRecordTypeError](err)
-			_, newer := errors.AsType[*NewerVersionError](err)
+			_, newer := errors.AsType[*UnsupportedVersionError](err)
 			if !malformed(err) && !unknown && !newer {
 				t.Fatalf("unnamed error %T: %v", err, err)
 			}
 			return
 		}
-		out := Encode(r, version)
-		again, err := Decode(out)
+		out := EncodeRecord(r, version)
+		again, err := DecodeRecord(out)
 		if err != nil {
 			t.Fatalf("%x encodes to %x, which fails: %v", in, out, err)
 		}
-		if !bytes.Equal(out, Encode(again, version)) {
+		if !bytes.Equal(out, EncodeRecord(again, version)) {
 			t.Fatalf("%x is not stable", out)
 		}
 	})
 }
 
 func BenchmarkDecodePartition(b *testing.B) {
-	in := Encode(&PartitionRecord{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Directories: make([][16]byte, 3)}, 2)
+	in := EncodeRecord(&PartitionRecord{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Directories: make([][16]byte, 3)}, 2)
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := Decode(in); err != nil {
+		if _, err := DecodeRecord(in); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -16,16 +16,16 @@ type AccessControlEntryRecord struct {
 // RecordType implements Record.
 func (*AccessControlEntryRecord) RecordType() RecordType { return KeyAccessControlEntry }
 
-func (r *AccessControlEntryRecord) fields(c *codec) {
-	c.uuid(&r.ID)
-	c.int8(&r.ResourceType)
-	c.string(&r.ResourceName)
-	c.int8(&r.PatternType)
-	c.string(&r.Principal)
-	c.string(&r.Host)
-	c.int8(&r.Operation)
-	c.int8(&r.PermissionType)
-	c.taggedFields()
+func (r *AccessControlEntryRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteUUID(&r.ID)
+	c.readOrWriteInt8(&r.ResourceType)
+	c.readOrWriteString(&r.ResourceName)
+	c.readOrWriteInt8(&r.PatternType)
+	c.readOrWriteString(&r.Principal)
+	c.readOrWriteString(&r.Host)
+	c.readOrWriteInt8(&r.Operation)
+	c.readOrWriteInt8(&r.PermissionType)
+	c.readOrWriteTaggedFields()
 }
 
 // RemoveAccessControlEntryRecord removes the ACL with the given id.
@@ -36,9 +36,9 @@ type RemoveAccessControlEntryRecord struct {
 // RecordType implements Record.
 func (*RemoveAccessControlEntryRecord) RecordType() RecordType { return KeyRemoveAccessControlEntry }
 
-func (r *RemoveAccessControlEntryRecord) fields(c *codec) {
-	c.uuid(&r.ID)
-	c.taggedFields()
+func (r *RemoveAccessControlEntryRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteUUID(&r.ID)
+	c.readOrWriteTaggedFields()
 }
 
 // UserScramCredentialRecord sets a user's SCRAM credential.
@@ -54,29 +54,29 @@ type UserScramCredentialRecord struct {
 // RecordType implements Record.
 func (*UserScramCredentialRecord) RecordType() RecordType { return KeyUserScramCredential }
 
-func (r *UserScramCredentialRecord) fields(c *codec) {
-	c.string(&r.Name)
-	c.int8(&r.Mechanism)
-	c.bytes(&r.Salt)
-	c.bytes(&r.StoredKey)
-	c.bytes(&r.ServerKey)
-	c.int32(&r.Iterations)
-	c.taggedFields()
+func (r *UserScramCredentialRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&r.Name)
+	c.readOrWriteInt8(&r.Mechanism)
+	c.readOrWriteBytes(&r.Salt)
+	c.readOrWriteBytes(&r.StoredKey)
+	c.readOrWriteBytes(&r.ServerKey)
+	c.readOrWriteInt32(&r.Iterations)
+	c.readOrWriteTaggedFields()
 }
 
-// RemoveUserScramCredential removes a user's SCRAM credential.
-type RemoveUserScramCredential struct {
+// RemoveUserScramCredentialRecord removes a user's SCRAM credential.
+type RemoveUserScramCredentialRecord struct {
 	Name      string
 	Mechanism int8
 }
 
 // RecordType implements Record.
-func (*RemoveUserScramCredential) RecordType() RecordType { return KeyRemoveUserScramCredential }
+func (*RemoveUserScramCredentialRecord) RecordType() RecordType { return KeyRemoveUserScramCredential }
 
-func (r *RemoveUserScramCredential) fields(c *codec) {
-	c.string(&r.Name)
-	c.int8(&r.Mechanism)
-	c.taggedFields()
+func (r *RemoveUserScramCredentialRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&r.Name)
+	c.readOrWriteInt8(&r.Mechanism)
+	c.readOrWriteTaggedFields()
 }
 
 // DelegationTokenRecord creates or renews a delegation token. Times are in ms since 1970.
@@ -93,15 +93,15 @@ type DelegationTokenRecord struct {
 // RecordType implements Record.
 func (*DelegationTokenRecord) RecordType() RecordType { return KeyDelegationToken }
 
-func (r *DelegationTokenRecord) fields(c *codec) {
-	c.string(&r.Owner)
-	c.string(&r.Requester)
-	readOrWriteArray(c, &r.Renewers, 1, c.string)
-	c.int64(&r.IssueTimestamp)
-	c.int64(&r.MaxTimestamp)
-	c.int64(&r.ExpirationTimestamp)
-	c.string(&r.TokenID)
-	c.taggedFields()
+func (r *DelegationTokenRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&r.Owner)
+	c.readOrWriteString(&r.Requester)
+	readOrWriteArray(c, &r.Renewers, 1, c.readOrWriteString)
+	c.readOrWriteInt64(&r.IssueTimestamp)
+	c.readOrWriteInt64(&r.MaxTimestamp)
+	c.readOrWriteInt64(&r.ExpirationTimestamp)
+	c.readOrWriteString(&r.TokenID)
+	c.readOrWriteTaggedFields()
 }
 
 // RemoveDelegationTokenRecord removes a delegation token.
@@ -112,7 +112,7 @@ type RemoveDelegationTokenRecord struct {
 // RecordType implements Record.
 func (*RemoveDelegationTokenRecord) RecordType() RecordType { return KeyRemoveDelegationToken }
 
-func (r *RemoveDelegationTokenRecord) fields(c *codec) {
-	c.string(&r.TokenID)
-	c.taggedFields()
+func (r *RemoveDelegationTokenRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&r.TokenID)
+	c.readOrWriteTaggedFields()
 }

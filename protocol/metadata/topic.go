@@ -9,10 +9,10 @@ type TopicRecord struct {
 // RecordType implements Record.
 func (*TopicRecord) RecordType() RecordType { return KeyTopic }
 
-func (r *TopicRecord) fields(c *codec) {
-	c.string(&r.Name)
-	c.uuid(&r.TopicID)
-	c.taggedFields()
+func (r *TopicRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&r.Name)
+	c.readOrWriteUUID(&r.TopicID)
+	c.readOrWriteTaggedFields()
 }
 
 // RemoveTopicRecord deletes a topic, its partitions and its configuration.
@@ -23,9 +23,9 @@ type RemoveTopicRecord struct {
 // RecordType implements Record.
 func (*RemoveTopicRecord) RecordType() RecordType { return KeyRemoveTopic }
 
-func (r *RemoveTopicRecord) fields(c *codec) {
-	c.uuid(&r.TopicID)
-	c.taggedFields()
+func (r *RemoveTopicRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteUUID(&r.TopicID)
+	c.readOrWriteTaggedFields()
 }
 
 // Values of Leader in PartitionRecord and PartitionChangeRecord.
@@ -63,25 +63,25 @@ type PartitionRecord struct {
 // RecordType implements Record.
 func (*PartitionRecord) RecordType() RecordType { return KeyPartition }
 
-func (r *PartitionRecord) fields(c *codec) {
-	c.int32(&r.PartitionID)
-	c.uuid(&r.TopicID)
-	c.int32s(&r.Replicas)
-	c.int32s(&r.ISR)
-	c.int32s(&r.RemovingReplicas)
-	c.int32s(&r.AddingReplicas)
-	c.int32(&r.Leader)
-	c.int32(&r.LeaderEpoch)
-	c.int32(&r.PartitionEpoch)
-	c.fieldSinceVersion(1, len(r.Directories) > 0, func() { c.uuids(&r.Directories) })
-	c.taggedFields(
-		taggedField{0, 0, r.LeaderRecoveryState != Recovered, func() { c.int8(&r.LeaderRecoveryState) }},
-		taggedField{1, 2, r.ELR != nil, func() { c.nullableInt32s(&r.ELR) }},
-		taggedField{2, 2, r.LastKnownELR != nil, func() { c.nullableInt32s(&r.LastKnownELR) }},
+func (r *PartitionRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.PartitionID)
+	c.readOrWriteUUID(&r.TopicID)
+	c.readOrWriteInt32s(&r.Replicas)
+	c.readOrWriteInt32s(&r.ISR)
+	c.readOrWriteInt32s(&r.RemovingReplicas)
+	c.readOrWriteInt32s(&r.AddingReplicas)
+	c.readOrWriteInt32(&r.Leader)
+	c.readOrWriteInt32(&r.LeaderEpoch)
+	c.readOrWriteInt32(&r.PartitionEpoch)
+	c.readOrWriteVersionedField(1, len(r.Directories) > 0, func() { c.readOrWriteUUIDs(&r.Directories) })
+	c.readOrWriteTaggedFields(
+		taggedField{0, 0, r.LeaderRecoveryState != Recovered, func() { c.readOrWriteInt8(&r.LeaderRecoveryState) }},
+		taggedField{1, 2, r.ELR != nil, func() { c.readOrWriteNullableInt32s(&r.ELR) }},
+		taggedField{2, 2, r.LastKnownELR != nil, func() { c.readOrWriteNullableInt32s(&r.LastKnownELR) }},
 	)
 }
 
-// PartitionChangeRecord changes a partition. Create it with NewPartitionChange. Nil slices,
+// PartitionChangeRecord changes a partition. Create it with NewPartitionChangeRecord. Nil slices,
 // LeaderAsBefore and RecoveryAsBefore mean that the field does not change. Each record
 // increments the partition epoch. A record that sets Leader, even to the current leader, also
 // increments the leader epoch.
@@ -99,8 +99,8 @@ type PartitionChangeRecord struct {
 	Directories         [][16]byte
 }
 
-// NewPartitionChange returns a record without any change yet.
-func NewPartitionChange(topic [16]byte, partition int32) *PartitionChangeRecord {
+// NewPartitionChangeRecord returns a record without any change yet.
+func NewPartitionChangeRecord(topic [16]byte, partition int32) *PartitionChangeRecord {
 	return &PartitionChangeRecord{
 		TopicID:             topic,
 		PartitionID:         partition,
@@ -119,19 +119,19 @@ func (r *PartitionChangeRecord) IsEmpty() bool {
 // RecordType implements Record.
 func (*PartitionChangeRecord) RecordType() RecordType { return KeyPartitionChange }
 
-func (r *PartitionChangeRecord) fields(c *codec) {
-	c.int32(&r.PartitionID)
-	c.uuid(&r.TopicID)
-	c.taggedFields(
-		taggedField{0, 0, r.ISR != nil, func() { c.nullableInt32s(&r.ISR) }},
-		taggedField{1, 0, r.Leader != LeaderAsBefore, func() { c.int32(&r.Leader) }},
-		taggedField{2, 0, r.Replicas != nil, func() { c.nullableInt32s(&r.Replicas) }},
-		taggedField{3, 0, r.RemovingReplicas != nil, func() { c.nullableInt32s(&r.RemovingReplicas) }},
-		taggedField{4, 0, r.AddingReplicas != nil, func() { c.nullableInt32s(&r.AddingReplicas) }},
-		taggedField{5, 0, r.LeaderRecoveryState != RecoveryAsBefore, func() { c.int8(&r.LeaderRecoveryState) }},
-		taggedField{6, 2, r.ELR != nil, func() { c.nullableInt32s(&r.ELR) }},
-		taggedField{7, 2, r.LastKnownELR != nil, func() { c.nullableInt32s(&r.LastKnownELR) }},
-		taggedField{8, 1, r.Directories != nil, func() { c.nullableUUIDs(&r.Directories) }},
+func (r *PartitionChangeRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteInt32(&r.PartitionID)
+	c.readOrWriteUUID(&r.TopicID)
+	c.readOrWriteTaggedFields(
+		taggedField{0, 0, r.ISR != nil, func() { c.readOrWriteNullableInt32s(&r.ISR) }},
+		taggedField{1, 0, r.Leader != LeaderAsBefore, func() { c.readOrWriteInt32(&r.Leader) }},
+		taggedField{2, 0, r.Replicas != nil, func() { c.readOrWriteNullableInt32s(&r.Replicas) }},
+		taggedField{3, 0, r.RemovingReplicas != nil, func() { c.readOrWriteNullableInt32s(&r.RemovingReplicas) }},
+		taggedField{4, 0, r.AddingReplicas != nil, func() { c.readOrWriteNullableInt32s(&r.AddingReplicas) }},
+		taggedField{5, 0, r.LeaderRecoveryState != RecoveryAsBefore, func() { c.readOrWriteInt8(&r.LeaderRecoveryState) }},
+		taggedField{6, 2, r.ELR != nil, func() { c.readOrWriteNullableInt32s(&r.ELR) }},
+		taggedField{7, 2, r.LastKnownELR != nil, func() { c.readOrWriteNullableInt32s(&r.LastKnownELR) }},
+		taggedField{8, 1, r.Directories != nil, func() { c.readOrWriteNullableUUIDs(&r.Directories) }},
 	)
 }
 
@@ -145,7 +145,7 @@ type ClearELRRecord struct {
 // RecordType implements Record.
 func (*ClearELRRecord) RecordType() RecordType { return KeyClearELR }
 
-func (r *ClearELRRecord) fields(c *codec) {
-	c.string(&r.TopicName)
-	c.taggedFields()
+func (r *ClearELRRecord) readOrWriteFields(c *fieldCodec) {
+	c.readOrWriteString(&r.TopicName)
+	c.readOrWriteTaggedFields()
 }

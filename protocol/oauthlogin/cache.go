@@ -45,13 +45,13 @@ func newTokenCache(request func(context.Context) (string, error)) *tokenCache {
 	return c
 }
 
-// markRejected records that a broker rejected the token, so that the cache renews it early. The
+// markTokenRejected records that a broker rejected the token, so that the cache renews it early. The
 // identity provider may have withdrawn the key that signed the token.
-func (c *tokenCache) markRejected() { c.rejected.Store(true) }
+func (c *tokenCache) markTokenRejected() { c.rejected.Store(true) }
 
-// get returns the token. Like Kafka, it renews the token after 80% of its lifetime. If the renewal
+// getOrRenewToken returns the token. Like Kafka, it renews the token after 80% of its lifetime. If the renewal
 // fails, get returns the old token until that token expires.
-func (c *tokenCache) get(ctx context.Context) (string, error) {
+func (c *tokenCache) getOrRenewToken(ctx context.Context) (string, error) {
 	var s tokenCacheState
 	select {
 	case s = <-c.state:
@@ -63,7 +63,7 @@ func (c *tokenCache) get(ctx context.Context) (string, error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		c.renewIfDue(context.WithoutCancel(ctx), &s)
+		c.renewIfNeeded(context.WithoutCancel(ctx), &s)
 		c.state <- s
 	}()
 	select {
@@ -77,8 +77,8 @@ func (c *tokenCache) get(ctx context.Context) (string, error) {
 	return s.token, nil
 }
 
-// renewIfDue requests a new token if the cached token is old or was rejected.
-func (c *tokenCache) renewIfDue(ctx context.Context, s *tokenCacheState) {
+// renewIfNeeded requests a new token if the cached token is old or was rejected.
+func (c *tokenCache) renewIfNeeded(ctx context.Context, s *tokenCacheState) {
 	now := time.Now()
 	if c.rejected.Swap(false) {
 		s.renewAt, s.expires = now, now

@@ -39,9 +39,9 @@ func TestCacheRenewsTokens(t *testing.T) {
 		} {
 			time.Sleep(time.Duration(step.second)*time.Second - time.Since(began))
 			if hangs = step.hangs; step.rejected {
-				c.markRejected()
+				c.markTokenRejected()
 			}
-			token, err := c.get(t.Context())
+			token, err := c.getOrRenewToken(t.Context())
 			if got, _, _ := strings.Cut(token, "."); got != step.want || (err != nil) != (step.want == "") {
 				t.Errorf("%s: got the token %q and the error %v, want %q", step.name, got, err, step.want)
 			}
@@ -57,7 +57,7 @@ func TestRequestOutlivesItsCaller(t *testing.T) {
 		})
 		for _, want := range []string{"", "token"} {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-			if got, err := c.get(ctx); got != want {
+			if got, err := c.getOrRenewToken(ctx); got != want {
 				t.Errorf("got the token %q and the error %v, want %q", got, err, want)
 			}
 			cancel()

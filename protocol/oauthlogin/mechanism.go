@@ -41,7 +41,7 @@ type saslMechanism struct {
 
 // NewMechanism returns the mechanism for Kafka's client settings and the options of the JAAS login
 // module. It does not contact the identity provider before the first login.
-func NewMechanism(get keystore.Settings, jaasOptions map[string]string) (sasl.Mechanism, error) {
+func NewMechanism(get keystore.SettingLookup, jaasOptions map[string]string) (sasl.Mechanism, error) {
 	for _, name := range []string{"sasl.login.callback.handler.class", "sasl.oauthbearer.jwt.retriever.class"} {
 		class := get(name)
 		if class != "" && !slices.Contains(builtInClasses, strings.TrimPrefix(class, "org.apache.kafka.common.security.oauthbearer.")) {
@@ -70,7 +70,7 @@ func NewMechanism(get keystore.Settings, jaasOptions map[string]string) (sasl.Me
 		return nil, err
 	}
 	cache := newTokenCache(p.requestToken)
-	m.token, m.onRejected = cache.get, cache.markRejected
+	m.token, m.onRejected = cache.getOrRenewToken, cache.markTokenRejected
 	return m, nil
 }
 

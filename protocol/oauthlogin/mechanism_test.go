@@ -52,7 +52,7 @@ func TestFirstMessage(t *testing.T) {
 		maps.Copy(settings, tc.settings)
 		maps.Copy(options, tc.options)
 		var message []byte
-		m, err := NewMechanism(keystore.ClientSettings(settings), options)
+		m, err := NewMechanism(keystore.NewClientSettingLookup(settings), options)
 		if err == nil {
 			_, message, err = m.Authenticate(t.Context(), "broker:9092")
 		}

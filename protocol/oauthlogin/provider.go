@@ -21,7 +21,7 @@ const maxResponseBytes = 1 << 20
 // options of the JAAS login module. The client does not follow redirects, because a redirect could
 // lead from https to http.
 func NewHTTPClient(host string, jaasOptions map[string]string) (*http.Client, error) {
-	get := keystore.ClientSettings(jaasOptions)
+	get := keystore.NewClientSettingLookup(jaasOptions)
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
 	stores, err := keystore.Load(get)
 	if err == nil {
@@ -40,7 +40,7 @@ type tokenEndpointClient struct {
 	clientID, clientSecret, scope string
 }
 
-func newTokenEndpointClient(endpoint *url.URL, get keystore.Settings, jaasOptions map[string]string) (p tokenEndpointClient, err error) {
+func newTokenEndpointClient(endpoint *url.URL, get keystore.SettingLookup, jaasOptions map[string]string) (p tokenEndpointClient, err error) {
 	const prefix = "sasl.oauthbearer.client.credentials.client."
 	p = tokenEndpointClient{
 		endpoint:     endpoint,

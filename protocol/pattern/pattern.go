@@ -24,9 +24,9 @@ const (
 // classes such as \pL, and character ranges that end in \x{...} or in a non-ASCII character.
 var unicodeClass = regexp.MustCompile(`\\[pP]|-\\x\{|-[^[:ascii:]]`)
 
-// Compile compiles an RE2 expression so that it matches only whole strings. Errors have the type
+// CompileFullMatchRegexp compiles an RE2 expression so that it matches only whole strings. Errors have the type
 // *syntax.Error.
-func Compile(expr string) (*regexp.Regexp, error) {
+func CompileFullMatchRegexp(expr string) (*regexp.Regexp, error) {
 	tooLarge := &syntax.Error{Code: syntax.ErrLarge, Expr: expr}
 	mayHaveClasses := strings.ContainsAny(expr, `[\`)
 	if len(expr) > maxSize || mayHaveClasses && len(unicodeClass.FindAllStringIndex(expr, -1)) > maxUnicodeClasses {
@@ -37,7 +37,7 @@ func Compile(expr string) (*regexp.Regexp, error) {
 	if err != nil {
 		return nil, err
 	}
-	if estimateInstructions(parsed) > maxSize {
+	if estimateCompiledSize(parsed) > maxSize {
 		return nil, tooLarge
 	}
 	if _, err := syntax.Parse(expr+`\E`, syntax.Perl); err == nil {
@@ -46,14 +46,14 @@ func Compile(expr string) (*regexp.Regexp, error) {
 	return regexp.Compile(`\A(?:` + expr + `)\z`)
 }
 
-// estimateInstructions returns the size of an expression after repetitions such as x{9} are expanded.
-func estimateInstructions(re *syntax.Regexp) int {
+// estimateCompiledSize returns the size of an expression after repetitions such as x{9} are expanded.
+func estimateCompiledSize(re *syntax.Regexp) int {
 	if re.Op == syntax.OpLiteral {
 		return len(re.Rune)
 	}
 	n := 1
 	for _, sub := range re.Sub {
-		n += estimateInstructions(sub)
+		n += estimateCompiledSize(sub)
 	}
 	if re.Op == syntax.OpRepeat {
 		n *= max(1, re.Min, re.Max)

@@ -18,7 +18,7 @@ func TestMatchesWholeStrings(t *testing.T) {
 		"the longest expression": {longest, longest, "a"},
 		"the most classes":       {strings.Repeat(`\pL`, maxUnicodeClasses), longest[:maxUnicodeClasses], "a"},
 	} {
-		if re, err := Compile(tc.expr); err != nil {
+		if re, err := CompileFullMatchRegexp(tc.expr); err != nil {
 			t.Errorf("%s: %.80v", name, err)
 		} else if !re.MatchString(tc.matching) || re.MatchString(tc.other) {
 			t.Errorf("%s: want a match of %.20q and none of %.20q", name, tc.matching, tc.other)
@@ -36,7 +36,7 @@ func TestExpensiveExpressionsAreRejected(t *testing.T) {
 		"many wide ranges":         "(?i)" + strings.Repeat("[B-\U0001e942]", maxUnicodeClasses+1),
 		"many escaped wide ranges": "(?i)" + strings.Repeat(`[B-\x{1e942}]`, maxUnicodeClasses+1),
 	} {
-		_, err := Compile(expr)
+		_, err := CompileFullMatchRegexp(expr)
 		if invalid, ok := errors.AsType[*syntax.Error](err); !ok || invalid.Code != syntax.ErrLarge {
 			t.Errorf("%s: error %.80v, want %q", name, err, syntax.ErrLarge)
 		}

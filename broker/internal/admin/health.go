@@ -32,7 +32,7 @@ type Health struct {
 const startupWait = 2 * time.Second
 
 // Router answers health checks from the beginning of a node's startup. It serves the other paths
-// after SetStartedHandler. It is safe for concurrent use.
+// after SetFallbackHandler. It is safe for concurrent use.
 type Router struct {
 	http.ServeMux
 
@@ -50,7 +50,7 @@ func NewRouter(checkHealth func() Health) *Router {
 		"/v1/ready":        func(w http.ResponseWriter) { w.WriteHeader(http.StatusNoContent) },
 		"/v1/status/ready": func(w http.ResponseWriter) { writeJSONResponse(w, map[string]any{"status": "ready"}) },
 	} {
-		r.handleWithOptionalSlash(path, func(w http.ResponseWriter, _ *http.Request) {
+		r.registerGetRoute(path, func(w http.ResponseWriter, _ *http.Request) {
 			if reason := checkHealth().NotReadyReason; reason != "" {
 				writeTextResponse(w, http.StatusServiceUnavailable, reason)
 				return
@@ -58,7 +58,7 @@ func NewRouter(checkHealth func() Health) *Router {
 			writeSuccess(w)
 		})
 	}
-	r.handleWithOptionalSlash("/v1/broker-state", func(w http.ResponseWriter, _ *http.Request) {
+	r.registerGetRoute("/v1/broker-state", func(w http.ResponseWriter, _ *http.Request) {
 		health := checkHealth()
 		body := map[string]any{"brokerState": health.State}
 		if health.State == Recovery {
@@ -78,14 +78,14 @@ func NewRouter(checkHealth func() Health) *Router {
 	return r
 }
 
-// handleWithOptionalSlash also accepts the path with a final slash, which Strimzi's scripts send.
-func (r *Router) handleWithOptionalSlash(path string, serve http.HandlerFunc) {
+// registerGetRoute also accepts the path with a final slash, which Strimzi's scripts send.
+func (r *Router) registerGetRoute(path string, serve http.HandlerFunc) {
 	r.Handle("GET "+path, serve)
 	r.Handle("GET "+path+"/{$}", serve)
 }
 
-// SetStartedHandler sets the handler for all paths that are not health checks. Call it only once.
-func (r *Router) SetStartedHandler(h http.Handler) {
+// SetFallbackHandler sets the handler for all paths that are not health checks. Call it only once.
+func (r *Router) SetFallbackHandler(h http.Handler) {
 	r.startedHandler = h
 	close(r.started)
 }

@@ -45,7 +45,7 @@ func (a asks) OffsetsPartition(string) int32 { return 0 }
 
 // waits counts the fetch watches and offset waiters of a node's partitions. It reads private
 // fields, because package replica does not export these numbers.
-func waits(t *testing.T, env *api.Env) (watches, offsets int) {
+func waits(t *testing.T, env *api.HandlerEnv) (watches, offsets int) {
 	t.Helper()
 	for p := range env.Replicas.Partitions() {
 		v := reflect.ValueOf(p).Elem()
@@ -60,14 +60,14 @@ func waits(t *testing.T, env *api.Env) (watches, offsets int) {
 
 // waiting is a node of which everything that a client may wait for never comes.
 type waiting struct {
-	*api.Env
+	*api.HandlerEnv
 	id    [16]byte // Of topic t.
 	asked atomic.Int32
 }
 
 func newWaiting(t *testing.T) *waiting {
 	n := &waiting{}
-	n.Env, n.id = api.NewCopiedNode(t)
+	n.HandlerEnv, n.id = api.NewCopiedNode(t)
 	a := asks{waiting: &n.asked}
 	n.Groups, n.Transactions = a, a
 	n.Control = func(ctx context.Context, _ controller.Request) (kmsg.Response, error) { return nil, a.wait(ctx) }
@@ -81,7 +81,7 @@ func newWaiting(t *testing.T) *waiting {
 
 // count is what waits: watches, waits for an offset, questions.
 func (n *waiting) count(t *testing.T) [3]int {
-	watches, offsets := waits(t, n.Env)
+	watches, offsets := waits(t, n.HandlerEnv)
 	return [3]int{watches, offsets, int(n.asked.Load())}
 }
 
@@ -198,7 +198,7 @@ func TestNothingWaitsForWhoHasLeft(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := newWaiting(t)
-				nc, err := serve(t, n.Env).Dial(t.Context(), "tcp", addr)
+				nc, err := serve(t, n.HandlerEnv).Dial(t.Context(), "tcp", addr)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -267,7 +267,7 @@ func TestSessionOutlivesABrokenFetch(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newWaiting(t)
-			f := &fetcher{t, n, serve(t, n.Env)}
+			f := &fetcher{t, n, serve(t, n.HandlerEnv)}
 			id := f.fetch(false, 0, 0).SessionID
 			for epoch := range int32(3) {
 				f.fetch(true, id, 1+epoch)

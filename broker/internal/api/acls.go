@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller/acl"
 )
 
-// describeACLs serves DescribeAcls (29), versions 0 to 3. Version 1 adds prefixed resources (KIP-290).
-func describeACLs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
+// serveDescribeACLs serves DescribeAcls (29), versions 0 to 3. Version 1 adds prefixed resources (KIP-290).
+func serveDescribeACLs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
@@ -43,15 +43,15 @@ func describeACLs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeACL
 	return resp, nil
 }
 
-// createACLs serves CreateAcls (30), versions 0 to 3.
-func createACLs(ctx context.Context, env *Env, call *Call, req *kmsg.CreateACLsRequest) (kmsg.Response, error) {
+// serveCreateACLs serves CreateAcls (30), versions 0 to 3.
+func serveCreateACLs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreateACLsRequest) (kmsg.Response, error) {
 	return env.changeACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
 		return &kmsg.CreateACLsResponse{Results: slices.Repeat([]kmsg.CreateACLsResponseResult{{ErrorCode: code, ErrorMessage: message}}, len(req.Creations))}
 	})
 }
 
-// deleteACLs serves DeleteAcls (31), versions 0 to 3.
-func deleteACLs(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteACLsRequest) (kmsg.Response, error) {
+// serveDeleteACLs serves DeleteAcls (31), versions 0 to 3.
+func serveDeleteACLs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteACLsRequest) (kmsg.Response, error) {
 	return env.changeACLs(ctx, call, req, func(code int16, message *string) kmsg.Response {
 		return &kmsg.DeleteACLsResponse{Results: slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: code, ErrorMessage: message}}, len(req.Filters))}
 	})
@@ -60,15 +60,15 @@ func deleteACLs(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteACLsR
 // errorResponseFunc returns a response in which the whole request fails with one error.
 type errorResponseFunc func(code int16, message *string) kmsg.Response
 
-func (e *Env) changeACLs(ctx context.Context, call *Call, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
+func (e *HandlerEnv) changeACLs(ctx context.Context, call *RawRequest, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
 	if e.Authorizer == nil {
 		return fail(kerr.SecurityDisabled.Code, new("No Authorizer is configured.")), nil
 	}
-	return e.callControllerIfAllowed(ctx, call, kmsg.ACLOperationAlter, req, fail)
+	return e.callControllerIfAuthorized(ctx, call, kmsg.ACLOperationAlter, req, fail)
 }
 
-// callControllerIfAllowed passes a request to the controller if the client may do op on the cluster.
-func (e *Env) callControllerIfAllowed(ctx context.Context, call *Call, op kmsg.ACLOperation, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
+// callControllerIfAuthorized passes a request to the controller if the client may do op on the cluster.
+func (e *HandlerEnv) callControllerIfAuthorized(ctx context.Context, call *RawRequest, op kmsg.ACLOperation, req kmsg.Request, fail errorResponseFunc) (kmsg.Response, error) {
 	if !e.mayAccessCluster(call.Conn, op) {
 		return fail(kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
 	}

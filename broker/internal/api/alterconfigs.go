@@ -11,9 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// alterConfigs serves AlterConfigs (33), versions 0 to 2. The new settings of a resource
+// serveAlterConfigs serves AlterConfigs (33), versions 0 to 2. The new settings of a resource
 // replace all old ones.
-func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
+func serveAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	resp.Resources = alterResourceConfigs(env, call, req.Resources, true,
 		func(r kmsg.AlterConfigsRequestResource) resourceConfigChanges {
@@ -44,9 +44,9 @@ func alterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.AlterConf
 	return resp, ctx.Err()
 }
 
-// incrementalAlterConfigs serves IncrementalAlterConfigs (44), versions 0 and 1. It sets
+// serveIncrementalAlterConfigs serves IncrementalAlterConfigs (44), versions 0 and 1. It sets
 // or deletes single settings, and adds or removes items of lists.
-func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
+func serveIncrementalAlterConfigs(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	resp.Resources = alterResourceConfigs(env, call, req.Resources, false,
 		func(r kmsg.IncrementalAlterConfigsRequestResource) resourceConfigChanges {
@@ -80,7 +80,7 @@ func incrementalAlterConfigs(ctx context.Context, env *Env, call *Call, req *kms
 // alterResourceConfigs validates the config changes for each resource of a request and sends the valid
 // ones to the controller. It returns the results in request order, even if the controller uses
 // another order.
-func alterResourceConfigs[Q, R any](env *Env, call *Call, asked []Q, older bool, of func(Q) resourceConfigChanges,
+func alterResourceConfigs[Q, R any](env *HandlerEnv, call *RawRequest, asked []Q, older bool, of func(Q) resourceConfigChanges,
 	refusal func(r configResource, errorCode int16, message *string) R, control func([]Q) (map[configResource]R, error),
 ) []R {
 	resources, times := make([]resourceConfigChanges, len(asked)), make(map[configResource]int)
@@ -93,7 +93,7 @@ func alterResourceConfigs[Q, R any](env *Env, call *Call, asked []Q, older bool,
 	var places []int // Indexes in out of the resources sent to the controller.
 	for i, q := range asked {
 		r := resources[i]
-		err := env.checkConfigsAlterable(call.Conn, r, times[r.configResource], older)
+		err := env.checkAlterConfigsResource(call.Conn, r, times[r.configResource], older)
 		if err == nil {
 			rest, places = append(rest, q), append(places, i)
 			continue
@@ -134,10 +134,10 @@ type resourceConfigChanges struct {
 	ops []controller.ConfigAlteration
 }
 
-// checkConfigsAlterable returns an error if the configs of a resource cannot be changed through
+// checkAlterConfigsResource returns an error if the configs of a resource cannot be changed through
 // this broker. Like Kafka, it validates the request before it checks authorization. The parameter
 // times counts how often the resource appears in the request.
-func (e *Env) checkConfigsAlterable(c *Conn, r resourceConfigChanges, times int, older bool) *controller.APIError {
+func (e *HandlerEnv) checkAlterConfigsResource(c *Conn, r resourceConfigChanges, times int, older bool) *controller.APIError {
 	if times > 1 {
 		return newConfigError(kerr.InvalidRequest, "Each resource must appear at most once.")
 	}
@@ -153,7 +153,7 @@ func (e *Env) checkConfigsAlterable(c *Conn, r resourceConfigChanges, times int,
 			return &controller.APIError{Kerr: kerr.ClusterAuthorizationFailed} // Kafka's brokers send no error message.
 		}
 		if logger {
-			return e.rejectLoggerChange(r.name)
+			return e.rejectLogLevelChange(r.name)
 		}
 		return e.checkBrokerConfigChange(c, r, older)
 	}
@@ -162,7 +162,7 @@ func (e *Env) checkConfigsAlterable(c *Conn, r resourceConfigChanges, times int,
 
 // checkBrokerConfigChange rejects unknown operations and changes to another broker's configs. A controller
 // listener accepts changes for any broker.
-func (e *Env) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
+func (e *HandlerEnv) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
 	if r.name != "" {
 		if id, refusal := parseNodeID(r.name); refusal != nil {
 			return refusal
@@ -180,7 +180,7 @@ func (e *Env) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, replaces
 	}
 	after := map[string]string{}
 	if !replacesAll {
-		maps.Copy(after, e.Image().Config(controller.KindBroker, r.name))
+		maps.Copy(after, e.Image().ResourceConfig(controller.KindBroker, r.name))
 	}
 	for _, o := range r.ops {
 		if o.Op == kmsg.IncrementalAlterConfigOpDelete || o.Value == nil {
@@ -195,9 +195,9 @@ func (e *Env) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, replaces
 	return nil
 }
 
-// rejectLoggerChange rejects all changes to broker loggers, because Moldau has a single log level,
+// rejectLogLevelChange rejects all changes to broker loggers, because Moldau has a single log level,
 // which is fixed at startup.
-func (e *Env) rejectLoggerChange(name string) *controller.APIError {
+func (e *HandlerEnv) rejectLogLevelChange(name string) *controller.APIError {
 	id, refusal := parseNodeID(name)
 	switch {
 	case refusal != nil:

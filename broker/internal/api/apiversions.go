@@ -27,11 +27,11 @@ type FeatureLevelRange struct {
 	Min, Max int16
 }
 
-// apiVersions serves ApiVersions (18), versions 0 to 5: the APIs on this listener and
+// serveAPIVersions serves ApiVersions (18), versions 0 to 5: the APIs on this listener and
 // their versions. Version 3 adds the name of the client software. Version 4 adds
 // features whose lowest level is 0, because older Java clients cannot read them
 // (KAFKA-17492). In version 5 the client may name the cluster and the node that it expects (KIP-1242).
-func apiVersions(_ context.Context, env *Env, call *Call, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
+func serveAPIVersions(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	if req.Version >= 3 {
 		if !softwareName.MatchString(req.ClientSoftwareName) || !softwareName.MatchString(req.ClientSoftwareVersion) {
@@ -86,9 +86,9 @@ func addFeaturesToResponse(resp *kmsg.ApiVersionsResponse, f Features, withZero 
 	resp.FinalizedFeaturesEpoch = f.Epoch
 }
 
-// unsupportedAPIVersionsResponse answers an ApiVersions request of an unknown version. The response
+// newUnsupportedVersionResponse answers an ApiVersions request of an unknown version. The response
 // has version 0, which every client can read, and the range of valid versions (KIP-511).
-func unsupportedAPIVersionsResponse(call *Call, r route) *kmsg.ApiVersionsResponse {
+func newUnsupportedVersionResponse(call *RawRequest, r route) *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = kerr.UnsupportedVersion.Code
 	resp.ApiKeys = append(resp.ApiKeys, r.advertisedVersions(call.Key))

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func askAPIVersions(t *testing.T, env *Env, version int16) *kmsg.ApiVersionsResponse {
+func askAPIVersions(t *testing.T, env *HandlerEnv, version int16) *kmsg.ApiVersionsResponse {
 	t.Helper()
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version = version
@@ -20,7 +20,7 @@ func askAPIVersions(t *testing.T, env *Env, version int16) *kmsg.ApiVersionsResp
 
 func TestApiVersionsTellsTheTable(t *testing.T) {
 	for version := int16(0); version <= 4; version++ {
-		resp := askAPIVersions(t, new(Env), version)
+		resp := askAPIVersions(t, new(HandlerEnv), version)
 		if resp.ErrorCode != 0 {
 			t.Fatalf("version %d: error %d", version, resp.ErrorCode)
 		}
@@ -47,7 +47,7 @@ func TestApiVersionsFromTheFuture(t *testing.T) {
 	for _, version := range []int16{6, 99, 32767} {
 		call := callOf(kmsg.NewPtrApiVersionsRequest())
 		call.Version, call.Body = version, []byte{0xff, 0xff, 0xff}
-		answer, err := new(Env).Serve(t.Context(), call)
+		answer, err := new(HandlerEnv).Serve(t.Context(), call)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func TestClientSoftware(t *testing.T) {
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = 3, tc.name, tc.version
 			call := callOf(req)
-			answer, err := new(Env).Serve(t.Context(), call)
+			answer, err := new(HandlerEnv).Serve(t.Context(), call)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -101,7 +101,7 @@ func TestClientSoftware(t *testing.T) {
 }
 
 func TestFeatures(t *testing.T) {
-	env := &Env{Features: func() Features {
+	env := &HandlerEnv{Features: func() Features {
 		return Features{
 			Supported: map[string]FeatureLevelRange{"metadata.version": {7, 29}, "group.version": {0, 1}},
 			Finalized: map[string]int16{"metadata.version": 29, "group.version": 1, "share.version": 0},

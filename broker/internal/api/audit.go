@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// UnknownServerErrorFields lists the response fields that contain UNKNOWN_SERVER_ERROR. Tests use
+// FindUnknownServerErrors lists the response fields that contain UNKNOWN_SERVER_ERROR. Tests use
 // it to find internal errors that are not mapped to a Kafka error code. It ignores APIs for which
 // Kafka itself can return that error.
-func UnknownServerErrorFields(resp kmsg.Response) []string {
+func FindUnknownServerErrors(resp kmsg.Response) []string {
 	if _, ok := mayBeUnknown[kmsg.Key(resp.Key())]; ok {
 		return nil
 	}

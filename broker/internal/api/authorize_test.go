@@ -30,11 +30,11 @@ func (a *authorizer) authorize(_ *Conn, op kmsg.ACLOperation, kind kmsg.ACLResou
 // authorizeFunc is an Authorizer. It gets an empty name for "any resource".
 type authorizeFunc func(c *Conn, op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool
 
-func (f authorizeFunc) Allows(a acl.Action, name string) bool {
+func (f authorizeFunc) Allows(a acl.AccessRequest, name string) bool {
 	return f(&Conn{Principal: a.Principal, Peer: &net.TCPAddr{IP: a.Host.AsSlice()}}, a.Operation, a.ResourceType, name)
 }
-func (f authorizeFunc) AllowsAny(a acl.Action) bool { return f.Allows(a, "") }
-func (authorizeFunc) LogDenial(acl.Action, string)  {}
+func (f authorizeFunc) AllowsAnyResource(a acl.AccessRequest) bool { return f.Allows(a, "") }
+func (authorizeFunc) LogDenial(acl.AccessRequest, string)          {}
 
 // deny refuses everything about one kind of resource.
 func deny(kind kmsg.ACLResourceType) func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool {

@@ -58,17 +58,17 @@ func (c *Conn) IP() netip.Addr {
 	return tcp.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// limitToLoginSession shortens a wait for records, because the client must not get records that are
+// capDeadlineAtSASLExpiry shortens a wait for records, because the client must not get records that are
 // written after its SASL session has expired.
-func (c *Conn) limitToLoginSession(deadline time.Time) time.Time {
+func (c *Conn) capDeadlineAtSASLExpiry(deadline time.Time) time.Time {
 	if expires := c.SASL.ExpiryTime(); !expires.IsZero() && expires.Before(deadline) {
 		return expires
 	}
 	return deadline
 }
 
-// Call is one request. Its body is not decoded yet.
-type Call struct {
+// RawRequest is one request. Its body is not decoded yet.
+type RawRequest struct {
 	Key, Version int16
 	Correlation  int32
 	// ClientID is the client.id setting of the client, or nil if the client sent null.
@@ -118,7 +118,7 @@ type RequestBodyStream interface {
 }
 
 // ClientIDOrEmpty returns the client id. Like Kafka, it returns an empty string if the id is null.
-func (c *Call) ClientIDOrEmpty() string {
+func (c *RawRequest) ClientIDOrEmpty() string {
 	if c.ClientID == nil {
 		return ""
 	}
@@ -153,7 +153,7 @@ type EncodedResponse struct {
 // ResponsePart is a piece of a response: bytes in memory or a span of a log file.
 type ResponsePart struct {
 	Bytes []byte
-	Span  Span // If it is not nil, Bytes is empty.
+	Span  FileRange // If it is not nil, Bytes is empty.
 }
 
 // Len returns the length of the part in bytes.
@@ -164,9 +164,9 @@ func (p ResponsePart) Len() int {
 	return len(p.Bytes)
 }
 
-// Span is a range of bytes in a segment file that is sent to the client unchanged. It
+// FileRange is a range of bytes in a segment file that is sent to the client unchanged. It
 // stays readable until EncodedResponse.Release.
-type Span interface {
+type FileRange interface {
 	Len() int
 	// AppendMappedBuffers appends the memory-mapped bytes of this file range to dst. The buffers may
 	// only be passed to writev; Go code must not read them. If the file is not mapped, the method

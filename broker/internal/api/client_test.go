@@ -22,7 +22,7 @@ import (
 const addr = "host1:9092" // As the node is registered.
 
 // serve puts a server before a node, in memory, and returns its network.
-func serve(t *testing.T, env *api.Env) *memnet.Network {
+func serve(t *testing.T, env *api.HandlerEnv) *memnet.Network {
 	t.Helper()
 	network := memnet.New()
 	s, err := server.New(server.Config{
@@ -50,7 +50,7 @@ func serve(t *testing.T, env *api.Env) *memnet.Network {
 func TestClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		env, topic := api.NewNode(t)
-		env.ProducerID = api.NewProducerIDManager(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }).Next
+		env.ProducerID = api.NewProducerIDManager(func(context.Context) (int64, int32, error) { return 1000, 1000, nil }).NextID
 		topic("t", 3)
 		network := serve(t, env)
 		client, err := kgo.NewClient(

@@ -32,11 +32,11 @@ func (t endpointType) String() string {
 	return "BROKER"
 }
 
-// describeCluster serves DescribeCluster (60), versions 0 to 2. It returns the brokers and their
+// serveDescribeCluster serves DescribeCluster (60), versions 0 to 2. It returns the brokers and their
 // advertised addresses for the client's listener. From version 1 on, the request asks for either
 // brokers or controllers; the choice must match the type of the listener. Version 2 can include
 // fenced brokers.
-func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
+func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
 	own := endpointBrokers
 	if call.Conn.Controller {
@@ -45,7 +45,7 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 	resp.EndpointType, resp.ControllerID, resp.ClusterAuthorizedOperations = int8(own), -1, unasked
 	// On a controller listener, Kafka requires the ALTER permission on the cluster. Moldau also allows
 	// brokers and controllers, because they use DescribeCluster to discover their cluster.
-	if call.Conn.Controller && !env.isClusterNode(call.Conn) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
+	if call.Conn.Controller && !env.hasClusterActionPermission(call.Conn) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
 	}
@@ -63,7 +63,7 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = 0
-		if env.hasClusterPermission(call.Conn, kmsg.ACLOperationDescribe) {
+		if env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe) {
 			resp.ClusterAuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 		}
 	}
@@ -71,7 +71,7 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 		return resp, env.describeControllers(ctx, call, resp)
 	}
 	im := env.Image()
-	resp.ClusterID, resp.ControllerID = im.ClusterID, env.brokerForAdminRequests(env.liveBrokers(call.Conn, im))
+	resp.ClusterID, resp.ControllerID = im.ClusterID, env.chooseAdminBrokerID(env.liveBrokers(call.Conn, im))
 	for b := range im.Brokers() {
 		host, port, ok := env.advertisedEndpoint(call.Conn, b)
 		if !ok || b.Fenced && !req.IncludeFencedBrokers {
@@ -86,7 +86,7 @@ func describeCluster(ctx context.Context, env *Env, call *Call, req *kmsg.Descri
 
 // describeControllers adds to resp the registered controllers that have a listener with the
 // same name as the client's listener.
-func (e *Env) describeControllers(ctx context.Context, call *Call, resp *kmsg.DescribeClusterResponse) error {
+func (e *HandlerEnv) describeControllers(ctx context.Context, call *RawRequest, resp *kmsg.DescribeClusterResponse) error {
 	q, err := e.Quorum(ctx)
 	if err != nil {
 		return err
@@ -129,10 +129,10 @@ var (
 )
 
 // authorizedOperations returns the operations that the client may do on a resource, as a bit field.
-func (e *Env) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) int32 {
+func (e *HandlerEnv) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) int32 {
 	var bits int32
 	for _, op := range ops {
-		if e.hasPermission(c, op, kind, name) {
+		if e.isAuthorizedNoAudit(c, op, kind, name) {
 			bits |= 1 << op
 		}
 	}
@@ -144,7 +144,7 @@ func (e *Env) authorizedOperations(c *Conn, ops []kmsg.ACLOperation, kind kmsg.A
 //
 // If b is the local broker and has no advertised address configured, the result is the address that
 // the client connected to.
-func (e *Env) advertisedEndpoint(c *Conn, b *controller.Broker) (host string, port int32, ok bool) {
+func (e *HandlerEnv) advertisedEndpoint(c *Conn, b *controller.Broker) (host string, port int32, ok bool) {
 	for _, ep := range b.Endpoints {
 		if ep.Listener != c.Listener {
 			continue
@@ -159,9 +159,9 @@ func (e *Env) advertisedEndpoint(c *Conn, b *controller.Broker) (host string, po
 	return "", 0, false
 }
 
-// warnIfLoopbackAdvertised calls the warning callback Env.Misled if the advertised host is a
+// warnIfLoopbackAdvertised calls the warning callback HandlerEnv.Misled if the advertised host is a
 // loopback address and the client is on another machine.
-func (e *Env) warnIfLoopbackAdvertised(c *Conn, host string) {
+func (e *HandlerEnv) warnIfLoopbackAdvertised(c *Conn, host string) {
 	if e.Misled == nil || !isLoopback(host) {
 		return
 	}
@@ -201,7 +201,7 @@ func splitAddr(a net.Addr) (host string, port int32, ok bool) {
 
 // liveBrokers lists the brokers that are not fenced and that clients of this listener can
 // reach, sorted by id.
-func (e *Env) liveBrokers(c *Conn, im *controller.Image) []*controller.Broker {
+func (e *HandlerEnv) liveBrokers(c *Conn, im *controller.Image) []*controller.Broker {
 	var out []*controller.Broker
 	for b := range im.Brokers() {
 		if _, _, ok := e.advertisedEndpoint(c, b); ok && !b.Fenced {
@@ -211,10 +211,10 @@ func (e *Env) liveBrokers(c *Conn, im *controller.Image) []*controller.Broker {
 	return out
 }
 
-// brokerForAdminRequests returns the broker to which clients should send admin requests: this broker if
+// chooseAdminBrokerID returns the broker to which clients should send admin requests: this broker if
 // it is alive, otherwise any live broker, or -1 if there is none. Every broker serves admin
 // requests; Kafka picks one at random.
-func (e *Env) brokerForAdminRequests(alive []*controller.Broker) int32 {
+func (e *HandlerEnv) chooseAdminBrokerID(alive []*controller.Broker) int32 {
 	for _, b := range alive {
 		if b.ID == e.NodeID {
 			return b.ID
@@ -257,10 +257,10 @@ type QuorumEndpoint struct {
 	Port uint16
 }
 
-// describeQuorum serves DescribeQuorum (55), versions 0 to 2. It returns the leader of the metadata
+// serveDescribeQuorum serves DescribeQuorum (55), versions 0 to 2. It returns the leader of the metadata
 // quorum and the progress of each voter and observer. Version 1 adds fetch timestamps. Version 2
 // adds directory ids, endpoints and error messages.
-func describeQuorum(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
+func serveDescribeQuorum(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeQuorumRequest) (*kmsg.DescribeQuorumResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
@@ -338,23 +338,23 @@ func requestsOnlyMetadataPartition(req *kmsg.DescribeQuorumRequest) bool {
 		len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
 }
 
-// electLeaders serves ElectLeaders (43), versions 0 to 2. It elects the preferred leaders of
+// serveElectLeaders serves ElectLeaders (43), versions 0 to 2. It elects the preferred leaders of
 // partitions. From version 1 on, it can also run an unclean election, which may lose records.
 // A null topic list means all topics.
-func electLeaders(ctx context.Context, env *Env, call *Call, req *kmsg.ElectLeadersRequest) (*kmsg.ElectLeadersResponse, error) {
+func serveElectLeaders(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ElectLeadersRequest) (*kmsg.ElectLeadersResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
-		return electLeadersErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
+		return newElectLeadersErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		return electLeadersErrorResponse(req, controllerErrorCode(err)), ctx.Err()
+		return newElectLeadersErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
 	return out.(*kmsg.ElectLeadersResponse), nil
 }
 
-// electLeadersErrorResponse returns a response that fails the whole request. Version 0 has no top-level
+// newElectLeadersErrorResponse returns a response that fails the whole request. Version 0 has no top-level
 // error code, so each partition gets the code too.
-func electLeadersErrorResponse(req *kmsg.ElectLeadersRequest, errorCode int16) *kmsg.ElectLeadersResponse {
+func newElectLeadersErrorResponse(req *kmsg.ElectLeadersRequest, errorCode int16) *kmsg.ElectLeadersResponse {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	resp.ErrorCode = errorCode
 	for _, t := range req.Topics {
@@ -371,22 +371,22 @@ func electLeadersErrorResponse(req *kmsg.ElectLeadersRequest, errorCode int16) *
 	return resp
 }
 
-// alterReassignments serves AlterPartitionReassignments (45), versions 0 and 1. It moves
+// serveAlterReassignments serves AlterPartitionReassignments (45), versions 0 and 1. It moves
 // partitions to other brokers, or cancels a move. In version 1, the client can forbid changing
 // the replication factor.
-func alterReassignments(ctx context.Context, env *Env, call *Call, req *kmsg.AlterPartitionAssignmentsRequest) (*kmsg.AlterPartitionAssignmentsResponse, error) {
+func serveAlterReassignments(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterPartitionAssignmentsRequest) (*kmsg.AlterPartitionAssignmentsResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
-		return alterReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
+		return newAlterReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		return alterReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
+		return newAlterReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
 	return out.(*kmsg.AlterPartitionAssignmentsResponse), nil
 }
 
-// alterReassignmentsErrorResponse returns an error for the whole request and for each partition.
-func alterReassignmentsErrorResponse(req *kmsg.AlterPartitionAssignmentsRequest, errorCode int16) *kmsg.AlterPartitionAssignmentsResponse {
+// newAlterReassignmentsErrorResponse returns an error for the whole request and for each partition.
+func newAlterReassignmentsErrorResponse(req *kmsg.AlterPartitionAssignmentsRequest, errorCode int16) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	message := kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description)
 	resp.ErrorCode, resp.ErrorMessage = errorCode, message
@@ -403,22 +403,22 @@ func alterReassignmentsErrorResponse(req *kmsg.AlterPartitionAssignmentsRequest,
 	return resp
 }
 
-// listReassignments serves ListPartitionReassignments (46), version 0. It lists the partitions
+// serveListReassignments serves ListPartitionReassignments (46), version 0. It lists the partitions
 // that are being reassigned. A null topic list means all topics.
-func listReassignments(ctx context.Context, env *Env, call *Call, req *kmsg.ListPartitionReassignmentsRequest) (*kmsg.ListPartitionReassignmentsResponse, error) {
+func serveListReassignments(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListPartitionReassignmentsRequest) (*kmsg.ListPartitionReassignmentsResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
-		return listReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
+		return newListReassignmentsErrorResponse(req, kerr.ClusterAuthorizationFailed.Code), nil
 	}
 	out, err := env.Control(ctx, controller.Request{Body: req})
 	if err != nil {
-		return listReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
+		return newListReassignmentsErrorResponse(req, controllerErrorCode(err)), ctx.Err()
 	}
 	return out.(*kmsg.ListPartitionReassignmentsResponse), nil
 }
 
-// listReassignmentsErrorResponse returns an error for the whole request. Like Kafka, it also lists the
+// newListReassignmentsErrorResponse returns an error for the whole request. Like Kafka, it also lists the
 // requested partitions, without replicas.
-func listReassignmentsErrorResponse(req *kmsg.ListPartitionReassignmentsRequest, errorCode int16) *kmsg.ListPartitionReassignmentsResponse {
+func newListReassignmentsErrorResponse(req *kmsg.ListPartitionReassignmentsRequest, errorCode int16) *kmsg.ListPartitionReassignmentsResponse {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	resp.ErrorCode = errorCode
 	resp.ErrorMessage = kmsg.StringPtr(kerr.TypedErrorForCode(errorCode).Description)
@@ -447,9 +447,9 @@ func controllerErrorCode(err error) int16 {
 	return kerr.RequestTimedOut.Code
 }
 
-// updateFeatures serves UpdateFeatures (57), versions 0 to 2. It changes the finalized
+// serveUpdateFeatures serves UpdateFeatures (57), versions 0 to 2. It changes the finalized
 // levels of features. From version 2 on, there is only one error for all features.
-func updateFeatures(ctx context.Context, env *Env, call *Call, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
+func serveUpdateFeatures(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.UpdateFeaturesRequest) (*kmsg.UpdateFeaturesResponse, error) {
 	resp := req.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)

@@ -50,7 +50,7 @@ func TestDescribeQuorum(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				env := &Env{NodeID: tc.nodeID, Quorum: func(context.Context) (QuorumState, error) {
+				env := &HandlerEnv{NodeID: tc.nodeID, Quorum: func(context.Context) (QuorumState, error) {
 					return QuorumState{
 						LeaderID: 1, Epoch: 3, HighWatermark: 8,
 						Voters: []QuorumReplica{
@@ -134,7 +134,7 @@ func TestPlacementRefused(t *testing.T) {
 					}
 					return nil, tc.control
 				}
-				for i, got := range r.codes(ask(t, n.Env, r.req)) {
+				for i, got := range r.codes(ask(t, n.HandlerEnv, r.req)) {
 					if got != tc.want {
 						t.Errorf("code %d is %d, want %d", i, got, tc.want)
 					}

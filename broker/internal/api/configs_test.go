@@ -101,7 +101,7 @@ var alterCases = map[string]alterCase{
 }
 
 // alter asks for the changes of cases in one request and returns what each is answered.
-func alter(t *testing.T, env *Env, older bool, cases ...alterCase) (answers []string) {
+func alter(t *testing.T, env *HandlerEnv, older bool, cases ...alterCase) (answers []string) {
 	t.Helper()
 	value := func(o alterOp) *string {
 		if o.value == "<null>" {
@@ -252,7 +252,7 @@ func TestDescribeConfigs(t *testing.T) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Version, req.IncludeSynonyms = 4, tc.synonyms
 		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: tc.kind, ResourceName: tc.resource, ConfigNames: tc.names}}
-		if diff := cmp.Diff(tc.want, shownAll(ask(t, n.Env, req))); diff != "" {
+		if diff := cmp.Diff(tc.want, shownAll(ask(t, n.HandlerEnv, req))); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
@@ -267,7 +267,7 @@ func TestDescribeConfigsOfNoKind(t *testing.T) {
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"}, {ResourceType: 3, ResourceName: "odd"}}
 	const why = `INVALID_REQUEST ErrorMessage:"This most likely occurs because of a request being malformed by the client library or the message was sent to an incompatible broker. See the broker logs for more details."`
 	want := `{Resources:[{` + why + ` ResourceType:TOPIC ResourceName:"t"} {` + why + ` ResourceType:UNKNOWN ResourceName:"odd"}]}`
-	if diff := cmp.Diff(want, shownAll(ask(t, n.Env, req))); diff != "" {
+	if diff := cmp.Diff(want, shownAll(ask(t, n.HandlerEnv, req))); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -309,7 +309,7 @@ func TestListConfigResources(t *testing.T) {
 	list := func(version int16, kinds ...int8) ([]resource, int16) {
 		req := kmsg.NewPtrListConfigResourcesRequest()
 		req.Version, req.ResourceTypes = version, kinds
-		resp := ask(t, n.Env, req).(*kmsg.ListConfigResourcesResponse)
+		resp := ask(t, n.HandlerEnv, req).(*kmsg.ListConfigResourcesResponse)
 		var got []resource
 		for _, r := range resp.ConfigResources {
 			got = append(got, resource{r.Type, r.Name})

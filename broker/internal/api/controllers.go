@@ -27,38 +27,38 @@ func init() {
 
 // betweenNodes are the APIs that only nodes of the cluster use.
 var betweenNodes = map[kmsg.Key]route{
-	kmsg.Fetch:            newDecodedRequestRoute(4, 18, clusterAction, serveRaftRequest[*kmsg.FetchRequest, *kmsg.FetchResponse]),
-	kmsg.FetchSnapshot:    newDecodedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.FetchSnapshotRequest, *kmsg.FetchSnapshotResponse]),
-	kmsg.Vote:             newDecodedRequestRoute(0, 2, clusterAction, serveRaftRequest[*kmsg.VoteRequest, *kmsg.VoteResponse]),
-	kmsg.BeginQuorumEpoch: newDecodedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
-	kmsg.EndQuorumEpoch:   newDecodedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
-	kmsg.UpdateRaftVoter:  newDecodedRequestRoute(0, 0, clusterAction, serveRaftRequest[*kmsg.UpdateRaftVoterRequest, *kmsg.UpdateRaftVoterResponse]),
+	kmsg.Fetch:            newTypedRequestRoute(4, 18, clusterAction, serveRaftRequest[*kmsg.FetchRequest, *kmsg.FetchResponse]),
+	kmsg.FetchSnapshot:    newTypedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.FetchSnapshotRequest, *kmsg.FetchSnapshotResponse]),
+	kmsg.Vote:             newTypedRequestRoute(0, 2, clusterAction, serveRaftRequest[*kmsg.VoteRequest, *kmsg.VoteResponse]),
+	kmsg.BeginQuorumEpoch: newTypedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.BeginQuorumEpochRequest, *kmsg.BeginQuorumEpochResponse]),
+	kmsg.EndQuorumEpoch:   newTypedRequestRoute(0, 1, clusterAction, serveRaftRequest[*kmsg.EndQuorumEpochRequest, *kmsg.EndQuorumEpochResponse]),
+	kmsg.UpdateRaftVoter:  newTypedRequestRoute(0, 0, clusterAction, serveRaftRequest[*kmsg.UpdateRaftVoterRequest, *kmsg.UpdateRaftVoterResponse]),
 
-	kmsg.BrokerRegistration: newDecodedRequestRoute(0, 4, clusterAction, newControllerRequestHandler[*kmsg.BrokerRegistrationRequest](
+	kmsg.BrokerRegistration: newTypedRequestRoute(0, 4, clusterAction, newControllerRequestHandler[*kmsg.BrokerRegistrationRequest](
 		func(r *kmsg.BrokerRegistrationResponse) *int16 { return &r.ErrorCode })),
-	kmsg.BrokerHeartbeat: newDecodedRequestRoute(0, 2, clusterAction, newControllerRequestHandler[*kmsg.BrokerHeartbeatRequest](
+	kmsg.BrokerHeartbeat: newTypedRequestRoute(0, 2, clusterAction, newControllerRequestHandler[*kmsg.BrokerHeartbeatRequest](
 		func(r *kmsg.BrokerHeartbeatResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AlterPartition: newDecodedRequestRoute(2, 3, clusterAction, newControllerRequestHandler[*kmsg.AlterPartitionRequest](
+	kmsg.AlterPartition: newTypedRequestRoute(2, 3, clusterAction, newControllerRequestHandler[*kmsg.AlterPartitionRequest](
 		func(r *kmsg.AlterPartitionResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AllocateProducerIDs: newDecodedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.AllocateProducerIDsRequest](
+	kmsg.AllocateProducerIDs: newTypedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.AllocateProducerIDsRequest](
 		func(r *kmsg.AllocateProducerIDsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.AssignReplicasToDirs: newDecodedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.AssignReplicasToDirsRequest](
+	kmsg.AssignReplicasToDirs: newTypedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.AssignReplicasToDirsRequest](
 		func(r *kmsg.AssignReplicasToDirsResponse) *int16 { return &r.ErrorCode })),
-	kmsg.ControllerRegistration: newDecodedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.ControllerRegistrationRequest](
+	kmsg.ControllerRegistration: newTypedRequestRoute(0, 0, clusterAction, newControllerRequestHandler[*kmsg.ControllerRegistrationRequest](
 		func(r *kmsg.ControllerRegistrationResponse) *int16 { return &r.ErrorCode })),
 
-	kmsg.Envelope: newDecodedRequestRoute(0, 0, clusterAction, serveEnvelope),
+	kmsg.Envelope: newTypedRequestRoute(0, 0, clusterAction, serveEnvelope),
 }
 
 // clusterAction is the permission that cluster nodes need to send requests to each other.
 var clusterAction = requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}
 
 // newControllerRequestHandler returns a handler that passes another node's request to the active controller.
-// The controller responds once the resulting records are committed. errorCode returns a
+// The controller responds once the resulting records are committed. errorCodeForVersion returns a
 // pointer to the response's top-level error code, which is used for errors such as
 // NOT_CONTROLLER.
-func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16) func(context.Context, *Env, *Call, Q) (R, error) {
-	return func(ctx context.Context, env *Env, call *Call, req Q) (R, error) {
+func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16) func(context.Context, *HandlerEnv, *RawRequest, Q) (R, error) {
+	return func(ctx context.Context, env *HandlerEnv, call *RawRequest, req Q) (R, error) {
 		resp := req.ResponseKind().(R)
 		if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 			*errorCode(resp) = kerr.ClusterAuthorizationFailed.Code
@@ -75,15 +75,15 @@ func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func
 
 // serveRaftRequest serves a request about the metadata log. This includes Fetch, because on a
 // controller listener Fetch reads only the metadata log.
-func serveRaftRequest[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *Env, call *Call, req Q) (R, error) {
+func serveRaftRequest[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *HandlerEnv, call *RawRequest, req Q) (R, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
-		return raftErrorResponse(req, kerr.ClusterAuthorizationFailed.Code).(R), nil
+		return newRaftErrorResponse(req, kerr.ClusterAuthorizationFailed.Code).(R), nil
 	}
 	return sendRaftRequest[R](ctx, env, req)
 }
 
-// raftErrorResponse returns the response for a request about the metadata log that fails as a whole.
-func raftErrorResponse(req kmsg.Request, code int16) kmsg.Response {
+// newRaftErrorResponse returns the response for a request about the metadata log that fails as a whole.
+func newRaftErrorResponse(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
 	reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").SetInt(int64(code))   // All these responses have the field.
 	if fetched, ok := resp.(*kmsg.FetchResponse); ok && req.GetVersion() < 13 { // Old versions have the error in each partition.
@@ -100,24 +100,24 @@ func raftErrorResponse(req kmsg.Request, code int16) kmsg.Response {
 	return resp
 }
 
-// addRaftVoter serves AddRaftVoter (80), versions 0 and 1: an observer becomes a voter (KIP-853).
+// serveAddRaftVoter serves AddRaftVoter (80), versions 0 and 1: an observer becomes a voter (KIP-853).
 // Version 1 may ask for the response before the commit (KIP-1186).
-func addRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResponse, error) {
+func serveAddRaftVoter(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return &kmsg.AddRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
 	}
 	return sendRaftRequest[*kmsg.AddRaftVoterResponse](ctx, env, req)
 }
 
-// removeRaftVoter serves RemoveRaftVoter (81), version 0: a voter becomes an observer (KIP-853).
-func removeRaftVoter(ctx context.Context, env *Env, call *Call, req *kmsg.RemoveRaftVoterRequest) (*kmsg.RemoveRaftVoterResponse, error) {
+// serveRemoveRaftVoter serves RemoveRaftVoter (81), version 0: a voter becomes an observer (KIP-853).
+func serveRemoveRaftVoter(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.RemoveRaftVoterRequest) (*kmsg.RemoveRaftVoterResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return &kmsg.RemoveRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
 	}
 	return sendRaftRequest[*kmsg.RemoveRaftVoterResponse](ctx, env, req)
 }
 
-func sendRaftRequest[R kmsg.Response](ctx context.Context, env *Env, req kmsg.Request) (R, error) {
+func sendRaftRequest[R kmsg.Response](ctx context.Context, env *HandlerEnv, req kmsg.Request) (R, error) {
 	resp, err := env.MetadataLog(ctx, req)
 	if err != nil {
 		var none R
@@ -126,23 +126,23 @@ func sendRaftRequest[R kmsg.Response](ctx context.Context, env *Env, req kmsg.Re
 	return resp.(R), nil
 }
 
-// unregisterBroker serves UnregisterBroker (64), version 0. It removes the registration of a
+// serveUnregisterBroker serves UnregisterBroker (64), version 0. It removes the registration of a
 // broker that has left the cluster permanently.
-func unregisterBroker(ctx context.Context, env *Env, call *Call, req *kmsg.UnregisterBrokerRequest) (*kmsg.UnregisterBrokerResponse, error) {
+func serveUnregisterBroker(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.UnregisterBrokerRequest) (*kmsg.UnregisterBrokerResponse, error) {
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
 	return unregisterNode(ctx, env, call, req, resp, &resp.ErrorCode)
 }
 
-// unregisterController serves UnregisterController (94), version 0. It removes the registration of a
+// serveUnregisterController serves UnregisterController (94), version 0. It removes the registration of a
 // controller that has left the cluster permanently (KIP-1312).
-func unregisterController(ctx context.Context, env *Env, call *Call, req *kmsg.UnregisterControllerRequest) (*kmsg.UnregisterControllerResponse, error) {
+func serveUnregisterController(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.UnregisterControllerRequest) (*kmsg.UnregisterControllerResponse, error) {
 	resp := kmsg.NewPtrUnregisterControllerResponse()
 	return unregisterNode(ctx, env, call, req, resp, &resp.ErrorCode)
 }
 
-// unregisterNode passes a request to the controller. If that fails, it sets errorCode, which is a
+// unregisterNode passes a request to the controller. If that fails, it sets errorCodeForVersion, which is a
 // field of the response "failed", and returns that response.
-func unregisterNode[R kmsg.Response](ctx context.Context, env *Env, call *Call, req kmsg.Request, failed R, errorCode *int16) (R, error) {
+func unregisterNode[R kmsg.Response](ctx context.Context, env *HandlerEnv, call *RawRequest, req kmsg.Request, failed R, errorCode *int16) (R, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		*errorCode = kerr.ClusterAuthorizationFailed.Code
 		return failed, nil

@@ -167,14 +167,14 @@ func TestWhatShardsAreAsked(t *testing.T) {
 	list := kmsg.NewPtrListGroupsRequest()
 	list.Version, list.StatesFilter = 5, []string{"Empty"}
 	ask(t, env, list)
-	if rq, ok := groups.(group.Request); !ok || rq.ClientID != "test-client" || rq.Body.(*kmsg.ListGroupsRequest).StatesFilter[0] != "Empty" {
+	if rq, ok := groups.(group.ClientRequest); !ok || rq.ClientID != "test-client" || rq.Body.(*kmsg.ListGroupsRequest).StatesFilter[0] != "Empty" {
 		t.Errorf("ListGroups asks %+v", groups)
 	}
 	listTxns := kmsg.NewPtrListTransactionsRequest()
 	listTxns.StateFilters = []string{"Ongoing", "Odd"}
 	resp := ask(t, env, listTxns).(*kmsg.ListTransactionsResponse)
 	want, _, _ := txn.NewListFilter(listTxns)
-	if rq, ok := txns.(txn.ListRequest); !ok || shownFilter(rq.Filter) != shownFilter(want) {
+	if rq, ok := txns.(txn.ListTransactionsRequest); !ok || shownFilter(rq.Filter) != shownFilter(want) {
 		t.Errorf("ListTransactions asks %+v, want %+v", txns, want)
 	}
 	if diff := cmp.Diff([]string{"Odd"}, resp.UnknownStateFilters); diff != "" {
@@ -184,7 +184,7 @@ func TestWhatShardsAreAsked(t *testing.T) {
 
 func TestClientsWithoutAnID(t *testing.T) {
 	id := "c"
-	if a, b := (&Call{}).ClientIDOrEmpty(), (&Call{ClientID: &id}).ClientIDOrEmpty(); a != "" || b != "c" {
+	if a, b := (&RawRequest{}).ClientIDOrEmpty(), (&RawRequest{ClientID: &id}).ClientIDOrEmpty(); a != "" || b != "c" {
 		t.Errorf("%q and %q", a, b)
 	}
 }
@@ -193,11 +193,11 @@ func TestClientsWithoutAnID(t *testing.T) {
 func TestLogLevel(t *testing.T) {
 	for want, level := range map[string]slog.Level{"DEBUG": -9, "INFO": slog.LevelInfo, "WARN": slog.LevelWarn, "ERROR": slog.LevelError, "OFF": slog.LevelError + 1} {
 		l := slog.New(slog.NewTextHandler(&strings.Builder{}, &slog.HandlerOptions{Level: level}))
-		if got := logLevel(l); got != want {
+		if got := log4jLevelName(l); got != want {
 			t.Errorf("%v: %s, want %s", level, got, want)
 		}
 	}
-	if got := logLevel(nil); got != "OFF" {
+	if got := log4jLevelName(nil); got != "OFF" {
 		t.Errorf("no logger: %s", got)
 	}
 }
@@ -215,29 +215,29 @@ func TestRunsOfProducerIDs(t *testing.T) {
 		first int64
 		n     int32
 	}{{4, 100, 4}, {6, 104, 6}, {11, 110, 10}, {9, 120, 9}, {9, 129, 1}, {1, 130, 1}} {
-		first, n, err := ids.NextRange(t.Context(), tc.count)
+		first, n, err := ids.NextIDRange(t.Context(), tc.count)
 		if err != nil || first != tc.first || n != tc.n {
 			t.Errorf("%d ids: %d from %d, %v; want %d from %d", tc.count, n, first, err, tc.n, tc.first)
 		}
 	}
-	if id, err := ids.Next(t.Context()); id != 131 || err != nil {
+	if id, err := ids.NextID(t.Context()); id != 131 || err != nil {
 		t.Errorf("next is %d, %v", id, err)
 	}
-	if _, _, err := ids.NextRange(t.Context(), 8); err != nil {
+	if _, _, err := ids.NextIDRange(t.Context(), 8); err != nil {
 		t.Error(err)
 	}
 	fail = errors.New("no controller")
-	if first, n, err := ids.NextRange(t.Context(), 1); !errors.Is(err, fail) || first != -1 || n != 0 {
+	if first, n, err := ids.NextIDRange(t.Context(), 1); !errors.Is(err, fail) || first != -1 || n != 0 {
 		t.Errorf("%d from %d: %v", n, first, err)
 	}
 	fail = nil
-	if _, err := ids.Next(t.Context()); err != nil {
+	if _, err := ids.NextID(t.Context()); err != nil {
 		t.Errorf("after a failure: %v", err)
 	}
 	taken := <-ids.block
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := ids.Next(ctx); !errors.Is(err, context.Canceled) {
+	if _, err := ids.NextID(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("while another asks: %v", err)
 	}
 	ids.block <- taken

@@ -25,7 +25,7 @@ import (
 // node1 is a broker's partitions in memory, behind the handlers: what a client
 // of one node sees. Other brokers are told of and do not run.
 type node1 struct {
-	*Env
+	*HandlerEnv
 	t       *testing.T
 	manager *replica.Manager
 	images  *controller.ImageBuilder
@@ -48,13 +48,13 @@ func newNode(t *testing.T, brokers int) *node1 {
 			t.Error(err)
 		}
 	})
-	n.Env = &Env{
+	n.HandlerEnv = &HandlerEnv{
 		NodeID: 1, ClusterID: "cluster", Buffers: new(protocol.BufferPool),
 		Image: n.image, Replicas: n.manager, Transactions: newTxns(),
-		Settings: func() config.ValueLookup { return config.LayeredSettings{}.BrokerValues() },
+		Settings: func() config.ValueLookup { return config.LayeredSettings{}.BrokerValueLookup() },
 		Fetches:  NewFetchSessions(session.Config{}, rand.New(rand.NewPCG(3, 4))),
-		Audit: func(_ *Call, resp kmsg.Response) {
-			if found := UnknownServerErrorFields(resp); found != nil {
+		Audit: func(_ *RawRequest, resp kmsg.Response) {
+			if found := FindUnknownServerErrors(resp); found != nil {
 				t.Errorf("UNKNOWN_SERVER_ERROR: %v", found)
 			}
 		},
@@ -87,7 +87,7 @@ func (n *node1) publish() {
 func (n *node1) commit(records ...record.Record) {
 	n.t.Helper()
 	for _, r := range records {
-		rec := coordinator.Record{Value: record.Encode(r, record.Level42IV1.RecordVersion(r))}
+		rec := coordinator.Record{Value: record.EncodeRecord(r, record.Level42IV1.RecordVersion(r))}
 		if err := n.images.Replay(coordinator.RecordMetadata{Offset: n.offset}, rec); err != nil {
 			n.t.Fatal(err)
 		}
@@ -179,7 +179,7 @@ func (n *node1) fill(topic string, p int32, values ...string) {
 func valuesIn(t *testing.T, in []byte) (values []string) {
 	t.Helper()
 	for len(in) > 0 {
-		b, rest, err := batch.ParseNext(in)
+		b, rest, err := batch.ParseFirstBatch(in)
 		if err != nil {
 			break // Cut at the limit, as Kafka cuts.
 		}

@@ -16,17 +16,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// describeConfigs serves DescribeConfigs (32), versions 0 to 4: the settings of topics, this
+// serveDescribeConfigs serves DescribeConfigs (32), versions 0 to 4: the settings of topics, this
 // broker, all brokers, groups and client metrics subscriptions, and the log level of this
 // broker. Version 1 adds synonyms (values from sources with lower precedence). Version 3 adds
 // types and documentation.
-func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
+func serveDescribeConfigs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	im := env.Image()
 	if slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool { return !resourceTypeHasConfigs(r.ResourceType) }) {
 		// As in Kafka, one unsupported resource type fails all resources of the request, with a generic
 		// message.
-		return describeConfigsErrorResponse(req, newConfigError(kerr.InvalidRequest, "%s", kerr.InvalidRequest.Description)), nil
+		return newDescribeConfigsErrorResponse(req, newConfigError(kerr.InvalidRequest, "%s", kerr.InvalidRequest.Description)), nil
 	}
 	var hidden []kmsg.DescribeConfigsResponseResource // Unauthorized resources; Kafka lists them last.
 	for _, r := range req.Resources {
@@ -56,7 +56,7 @@ func describeConfigs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 
 // configDescriber builds the response entry for one resource of a DescribeConfigs request.
 type configDescriber struct {
-	env   *Env
+	env   *HandlerEnv
 	im    *controller.Image
 	req   *kmsg.DescribeConfigsRequest
 	names []string // The requested settings; empty means all.
@@ -93,8 +93,8 @@ func resourceTypeHasConfigs(kind kmsg.ConfigResourceType) bool {
 	return false
 }
 
-// describeConfigsErrorResponse returns the same error for all resources of a request.
-func describeConfigsErrorResponse(req *kmsg.DescribeConfigsRequest, refusal *controller.APIError) *kmsg.DescribeConfigsResponse {
+// newDescribeConfigsErrorResponse returns the same error for all resources of a request.
+func newDescribeConfigsErrorResponse(req *kmsg.DescribeConfigsRequest, refusal *controller.APIError) *kmsg.DescribeConfigsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	for _, r := range req.Resources {
 		rr := kmsg.NewDescribeConfigsResponseResource()
@@ -107,7 +107,7 @@ func describeConfigsErrorResponse(req *kmsg.DescribeConfigsRequest, refusal *con
 
 // authorizeConfigAccess returns an error if the client is not authorized for the operation on the
 // configs of a resource.
-func (e *Env) authorizeConfigAccess(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.APIError {
+func (e *HandlerEnv) authorizeConfigAccess(c *Conn, op kmsg.ACLOperation, kind kmsg.ConfigResourceType, name string) *controller.APIError {
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic && !e.mayAccessTopic(c, op, name):
 		return newConfigError(kerr.TopicAuthorizationFailed, "%s", *authorizationFailedMessage(kerr.TopicAuthorizationFailed))
@@ -119,7 +119,7 @@ func (e *Env) authorizeConfigAccess(c *Conn, op kmsg.ACLOperation, kind kmsg.Con
 	return nil
 }
 
-func (d *configDescriber) isRequested(name string) bool {
+func (d *configDescriber) isConfigRequested(name string) bool {
 	return len(d.names) == 0 || slices.Contains(d.names, name)
 }
 
@@ -131,11 +131,11 @@ func (d *configDescriber) describeTopicConfigs(name string) ([]kmsg.DescribeConf
 		return nil, &controller.APIError{Kerr: kerr.UnknownTopicOrPartition} // Kafka has no message here.
 	}
 	layers := d.env.Layers(d.im)
-	layers.Topic = d.im.Config(controller.KindTopic, name)
+	layers.Topic = d.im.ResourceConfig(controller.KindTopic, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range config.TopicSettings() {
-		if d.isRequested(def.Name) {
-			out = append(out, d.describeSetting(def, layers.TopicValue(def), false, layers.TopicSynonyms(def)))
+		if d.isConfigRequested(def.Name) {
+			out = append(out, d.describeConfigEntry(def, layers.EffectiveTopicValue(def), false, layers.TopicSynonyms(def)))
 		}
 	}
 	return out, nil
@@ -150,8 +150,8 @@ func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeCon
 		return nil, err
 	}
 	var out []kmsg.DescribeConfigsResponseResourceConfig
-	for _, def := range slices.Concat(config.BrokerSettings(), unknownConfigDefs(layers)) {
-		if !d.isRequested(def.Name) {
+	for _, def := range slices.Concat(config.BrokerSettings(), placeholderConfigDefinitions(layers)) {
+		if !d.isConfigRequested(def.Name) {
 			continue
 		}
 		synonyms := layers.BrokerSynonyms(def.Name)
@@ -161,7 +161,7 @@ func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeCon
 			}
 			synonyms = synonyms[:1]
 		}
-		e := d.describeSetting(def, layers.BrokerValue(def), def.Update == config.ReadOnly, synonyms)
+		e := d.describeConfigEntry(def, layers.EffectiveBrokerValue(def), def.Update == config.ReadOnly, synonyms)
 		if def.NoDefault && len(synonyms) == 0 {
 			e.Value = nil
 		}
@@ -170,24 +170,24 @@ func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeCon
 	return out, nil
 }
 
-// unknownConfigDefs creates placeholder definitions for configured broker settings that Kafka does not
+// placeholderConfigDefinitions creates placeholder definitions for configured broker settings that Kafka does not
 // define. These are per-listener settings and unknown names. DescribeConfigs must list them, because
 // admin tools delete only settings that it lists.
-func unknownConfigDefs(layers config.LayeredSettings) []*config.Definition {
+func placeholderConfigDefinitions(layers config.LayeredSettings) []*config.SettingDefinition {
 	names := map[string]bool{}
 	for _, layer := range []map[string]string{layers.Broker, layers.ClusterDefault, layers.Static} {
 		for name := range layer {
 			names[name] = true
 		}
 	}
-	var out []*config.Definition
+	var out []*config.SettingDefinition
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		base, ok := config.LookupBrokerSetting(name)
 		switch {
 		case !ok:
-			out = append(out, &config.Definition{Name: name, Type: config.Unknown, NoDefault: true})
+			out = append(out, &config.SettingDefinition{Name: name, Type: config.Unknown, NoDefault: true})
 		case base.Name != name:
-			out = append(out, &config.Definition{Name: name, Type: base.Type, NoDefault: true})
+			out = append(out, &config.SettingDefinition{Name: name, Type: base.Type, NoDefault: true})
 		}
 	}
 	return out
@@ -213,16 +213,16 @@ func (d *configDescriber) describeLoggers(name string) ([]kmsg.DescribeConfigsRe
 	if err := d.checkLocalBrokerID(name, ""); err != nil {
 		return nil, err
 	}
-	if !d.isRequested("root") {
+	if !d.isConfigRequested("root") {
 		return nil, nil
 	}
 	e := kmsg.NewDescribeConfigsResponseResourceConfig()
-	e.Name, e.Value, e.Source = "root", kmsg.StringPtr(logLevel(d.env.Logger)), kmsg.ConfigSourceDynamicBrokerLoggerConfig
+	e.Name, e.Value, e.Source = "root", kmsg.StringPtr(log4jLevelName(d.env.Logger)), kmsg.ConfigSourceDynamicBrokerLoggerConfig
 	return []kmsg.DescribeConfigsResponseResourceConfig{e}, nil
 }
 
-// logLevel returns the lowest level that is logged, by its log4j name.
-func logLevel(l *slog.Logger) string {
+// log4jLevelName returns the lowest level that is logged, by its log4j name.
+func log4jLevelName(l *slog.Logger) string {
 	if l == nil {
 		return "OFF"
 	}
@@ -239,7 +239,7 @@ func (d *configDescriber) describeGroupConfigs(name string) ([]kmsg.DescribeConf
 		return nil, newConfigError(kerr.InvalidRequest, "Group name must not be empty")
 	}
 	layers := d.env.Layers(d.im)
-	layers.Group = d.im.Config(controller.KindGroup, name)
+	layers.Group = d.im.ResourceConfig(controller.KindGroup, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	defs := slices.Clone(config.GroupSettings())
 	for _, setting := range slices.Sorted(maps.Keys(layers.Group)) {
@@ -248,9 +248,9 @@ func (d *configDescriber) describeGroupConfigs(name string) ([]kmsg.DescribeConf
 		}
 	}
 	for _, def := range defs {
-		if d.isRequested(def.Name) {
+		if d.isConfigRequested(def.Name) {
 			synonyms := layers.GroupSynonyms(def)
-			out = append(out, d.describeSetting(def, synonyms[0].Value, false, synonyms))
+			out = append(out, d.describeConfigEntry(def, synonyms[0].Value, false, synonyms))
 		}
 	}
 	return out, nil
@@ -260,32 +260,32 @@ func (d *configDescriber) describeClientMetrics(name string) ([]kmsg.DescribeCon
 	if name == "" {
 		return nil, newConfigError(kerr.InvalidRequest, "Client metrics subscription name must not be empty")
 	}
-	set := d.im.Config(controller.KindClientMetrics, name)
+	set := d.im.ResourceConfig(controller.KindClientMetrics, name)
 	var out []kmsg.DescribeConfigsResponseResourceConfig
 	for _, def := range config.ClientMetricsSettings() {
-		if !d.isRequested(def.Name) {
+		if !d.isConfigRequested(def.Name) {
 			continue
 		}
 		value, synonyms := def.Default, []config.ValueWithSource(nil)
 		if v, ok := set[def.Name]; ok {
 			value, synonyms = v, []config.ValueWithSource{{Name: def.Name, Value: v, Source: config.SourceClientMetrics}}
 		}
-		out = append(out, d.describeSetting(def, value, false, synonyms))
+		out = append(out, d.describeConfigEntry(def, value, false, synonyms))
 	}
 	return out, nil
 }
 
 // normalizeConfigValue normalizes a config value in the way Kafka displays it. It returns an invalid value
 // unchanged.
-func normalizeConfigValue(def *config.Definition, value string) string {
-	if normal, err := def.Normalize(value); err == nil {
+func normalizeConfigValue(def *config.SettingDefinition, value string) string {
+	if normal, err := def.NormalizeValue(value); err == nil {
 		return normal
 	}
 	return value
 }
 
-// describeSetting returns the description of one setting.
-func (d *configDescriber) describeSetting(def *config.Definition, value string, readOnly bool, synonyms []config.ValueWithSource) kmsg.DescribeConfigsResponseResourceConfig {
+// describeConfigEntry returns the description of one setting.
+func (d *configDescriber) describeConfigEntry(def *config.SettingDefinition, value string, readOnly bool, synonyms []config.ValueWithSource) kmsg.DescribeConfigsResponseResourceConfig {
 	e := kmsg.NewDescribeConfigsResponseResourceConfig()
 	e.Name, e.ReadOnly, e.IsSensitive = def.Name, readOnly, def.IsSensitive()
 	if !def.IsSensitive() {
@@ -321,10 +321,10 @@ var listableKinds = []kmsg.ConfigResourceType{
 	kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeTopic,
 }
 
-// listConfigResources serves ListConfigResources (74), versions 0 and 1: the resources that
+// serveListConfigResources serves ListConfigResources (74), versions 0 and 1: the resources that
 // have settings. A group or client metrics subscription is listed only if at least one value
 // is configured for it.
-func listConfigResources(_ context.Context, env *Env, call *Call, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
+func serveListConfigResources(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribeConfigs) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
@@ -358,7 +358,7 @@ func listConfigResources(_ context.Context, env *Env, call *Call, req *kmsg.List
 }
 
 // configResourceNames lists the resources of one kind.
-func (e *Env) configResourceNames(c *Conn, im *controller.Image, kind kmsg.ConfigResourceType) (names []string) {
+func (e *HandlerEnv) configResourceNames(c *Conn, im *controller.Image, kind kmsg.ConfigResourceType) (names []string) {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		for t := range im.Topics() {

@@ -11,11 +11,11 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// listGroups serves ListGroups (16), versions 0 to 5. It lists the groups that this broker
+// serveListGroups serves ListGroups (16), versions 0 to 5. It lists the groups that this broker
 // coordinates. Version 4 adds a filter by group state. Version 5 adds a filter by group type.
-func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
+func serveListGroups(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
-	outs, err := env.Groups.CallAllShards(ctx, func() any { return group.Request{ClientID: call.ClientIDOrEmpty(), Body: req} })
+	outs, err := env.Groups.CallAllShards(ctx, func() any { return group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: req} })
 	if err != nil {
 		if ctx.Err() != nil {
 			return resp, ctx.Err()
@@ -23,10 +23,10 @@ func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsR
 		resp.ErrorCode = CoordinatorErrorCode(err)
 		return resp, nil
 	}
-	all := env.hasClusterPermission(call.Conn, kmsg.ACLOperationDescribe)
+	all := env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe)
 	for _, out := range outs {
 		for _, g := range out.(*kmsg.ListGroupsResponse).Groups {
-			if all || env.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, g.Group) {
+			if all || env.isAuthorizedNoAudit(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, g.Group) {
 				resp.Groups = append(resp.Groups, g)
 			}
 		}
@@ -35,15 +35,15 @@ func listGroups(ctx context.Context, env *Env, call *Call, req *kmsg.ListGroupsR
 	return resp, nil
 }
 
-// describeGroups serves DescribeGroups (15), versions 0 to 6. It returns the state, members and
+// serveDescribeGroups serves DescribeGroups (15), versions 0 to 6. It returns the state, members and
 // assignments of classic groups. Version 3 adds authorized operations. From version 6 on, an
 // unknown group gets GROUP_ID_NOT_FOUND. Older versions report it in the state Dead. As in Kafka,
 // groups that the client may not describe come first.
-func describeGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
+func serveDescribeGroups(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
 	may, not := env.splitGroupsByAuthorization(call.Conn, kmsg.ACLOperationDescribe, req.Groups)
 	for i, id := range append(not, may...) {
-		g := describeGroupErrorResult(id, kerr.GroupAuthorizationFailed.Code)
+		g := newDescribeGroupErrorResult(id, kerr.GroupAuthorizationFailed.Code)
 		if i >= len(not) {
 			var err error
 			if g, err = env.describeGroup(ctx, call, req, id); err != nil {
@@ -63,32 +63,32 @@ func describeGroups(ctx context.Context, env *Env, call *Call, req *kmsg.Describ
 	return resp, nil
 }
 
-func (e *Env) describeGroup(ctx context.Context, call *Call, req *kmsg.DescribeGroupsRequest, id string) (kmsg.DescribeGroupsResponseGroup, error) {
+func (e *HandlerEnv) describeGroup(ctx context.Context, call *RawRequest, req *kmsg.DescribeGroupsRequest, id string) (kmsg.DescribeGroupsResponseGroup, error) {
 	one := kmsg.NewPtrDescribeGroupsRequest()
 	one.Version, one.Groups = req.Version, []string{id}
-	out, err := e.Groups.CallShard(ctx, id, group.Request{ClientID: call.ClientIDOrEmpty(), Body: one})
+	out, err := e.Groups.CallShard(ctx, id, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: one})
 	if ctx.Err() != nil {
 		return kmsg.DescribeGroupsResponseGroup{}, ctx.Err()
 	}
 	if err != nil {
-		return describeGroupErrorResult(id, CoordinatorErrorCode(err)), nil
+		return newDescribeGroupErrorResult(id, CoordinatorErrorCode(err)), nil
 	}
 	return out.(*kmsg.DescribeGroupsResponse).Groups[0], nil
 }
 
-func describeGroupErrorResult(id string, errorCode int16) kmsg.DescribeGroupsResponseGroup {
+func newDescribeGroupErrorResult(id string, errorCode int16) kmsg.DescribeGroupsResponseGroup {
 	g := kmsg.NewDescribeGroupsResponseGroup()
 	g.Group, g.ErrorCode = id, errorCode
 	return g
 }
 
-// consumerGroupDescribe serves ConsumerGroupDescribe (69), versions 0 and 1: state,
+// serveConsumerGroupDescribe serves ConsumerGroupDescribe (69), versions 0 and 1: state,
 // members and assignments of groups with the consumer protocol. Version 1 adds the
 // protocol of each member.
-func consumerGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
+func serveConsumerGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
 	var err error
-	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isConsumerProtocolEnabled(), consumerGroupErrorResult,
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isConsumerProtocolEnabled(), newConsumerGroupErrorResult,
 		func(id string) (kmsg.ConsumerGroupDescribeResponseGroup, error) {
 			return env.describeConsumerGroup(ctx, call, *req, id)
 		})
@@ -98,7 +98,7 @@ func consumerGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.
 // describeEachGroup returns the results of a request that describes groups of one type. describe returns
 // the error of the coordinator, if any. As in Kafka, groups that the client may not describe come
 // first, then those with an empty id.
-func describeEachGroup[G any](ctx context.Context, env *Env, call *Call, ids []string, isTypeEnabled bool,
+func describeEachGroup[G any](ctx context.Context, env *HandlerEnv, call *RawRequest, ids []string, isTypeEnabled bool,
 	errorResult func(id string, errorCode int16) G, describe func(id string) (G, error),
 ) ([]G, error) {
 	var rejected, described []G
@@ -129,7 +129,7 @@ func describeEachGroup[G any](ctx context.Context, env *Env, call *Call, ids []s
 	return append(rejected, described...), nil
 }
 
-func (e *Env) describeConsumerGroup(ctx context.Context, call *Call, req kmsg.ConsumerGroupDescribeRequest, id string) (g kmsg.ConsumerGroupDescribeResponseGroup, err error) {
+func (e *HandlerEnv) describeConsumerGroup(ctx context.Context, call *RawRequest, req kmsg.ConsumerGroupDescribeRequest, id string) (g kmsg.ConsumerGroupDescribeResponseGroup, err error) {
 	req.Groups = []string{id}
 	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, &req))
 	if err != nil {
@@ -137,7 +137,7 @@ func (e *Env) describeConsumerGroup(ctx context.Context, call *Call, req kmsg.Co
 	}
 	g = out.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
 	if !e.mayDescribeAllTopics(call.Conn, assignedTopics(g)) {
-		g = consumerGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+		g = newConsumerGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
 		g.ErrorMessage = kmsg.StringPtr("The group has described topic(s) that the client is not authorized to describe.")
 	}
 	if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
@@ -146,7 +146,7 @@ func (e *Env) describeConsumerGroup(ctx context.Context, call *Call, req kmsg.Co
 	return g, nil
 }
 
-func consumerGroupErrorResult(id string, errorCode int16) kmsg.ConsumerGroupDescribeResponseGroup {
+func newConsumerGroupErrorResult(id string, errorCode int16) kmsg.ConsumerGroupDescribeResponseGroup {
 	g := kmsg.NewConsumerGroupDescribeResponseGroup()
 	g.Group, g.ErrorCode = id, errorCode
 	return g
@@ -165,10 +165,10 @@ func assignedTopics(g kmsg.ConsumerGroupDescribeResponseGroup) (topics []string)
 	return topics
 }
 
-// deleteGroups serves DeleteGroups (42), versions 0 to 3. It deletes empty groups and
+// serveDeleteGroups serves DeleteGroups (42), versions 0 to 3. It deletes empty groups and
 // their committed offsets. As in Kafka, groups that the client may not delete come last,
 // and repeated groups count once.
-func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
+func serveDeleteGroups(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	add := func(id string, errorCode int16) {
 		g := kmsg.NewDeleteGroupsResponseGroup()
@@ -183,7 +183,7 @@ func deleteGroups(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteGro
 		}
 		one := kmsg.NewPtrDeleteGroupsRequest()
 		one.Version, one.Groups = req.Version, []string{id}
-		out, err := env.Groups.CallShard(ctx, id, group.Request{ClientID: call.ClientIDOrEmpty(), Body: one})
+		out, err := env.Groups.CallShard(ctx, id, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: one})
 		if ctx.Err() != nil {
 			return resp, ctx.Err()
 		}

@@ -2,7 +2,7 @@
 // errors.go turns errors into Kafka's codes.
 //
 // A connection (package server) passes in a Call, whose body is not decoded yet, and gets an
-// Answer, which consists of encoded bytes and byte ranges (spans) of log files. Env.Serve
+// Answer, which consists of encoded bytes and byte ranges (spans) of log files. HandlerEnv.Serve
 // performs the steps common to all APIs: it finds the route, checks the version, decodes the
 // request, calls the handler and encodes the response. If Serve returns an error, the
 // connection must be closed, as Kafka does after a request that it cannot parse.
@@ -11,13 +11,13 @@
 //
 // Add a handler to the file that has related APIs, such as logs.go:
 //
-//	// deleteRecords serves DeleteRecords (21), versions 0 to 2: ...
-//	func deleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error)
+//	// serveDeleteRecords serves DeleteRecords (21), versions 0 to 2: ...
+//	func serveDeleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error)
 //
 // Add a line to table.go with the lowest version, the highest version and the ACL permission
 // that the client needs:
 //
-//	kmsg.DeleteRecords: decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
+//	kmsg.DeleteRecords: decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, serveDeleteRecords),
 //
 // Add rows to the table in rights_test.go, which lists the API's responses with and without
 // each permission. A test fails if either is missing, or if the API's highest version differs
@@ -32,7 +32,7 @@
 // on other packages.
 //
 // An API that must not use kmsg for its request or response (Produce, Fetch) uses newRawRequestRoute
-// instead of newDecodedRequestRoute, and builds its own EncodedResponse.
+// instead of newTypedRequestRoute, and builds its own EncodedResponse.
 //
 // Start reading at table.go, then call.go. Other packages handle sockets (server), partitions
 // (replica), and groups and transactions (coordinator).

@@ -19,10 +19,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// Env holds the dependencies of the request handlers. Package broker fills it in once. It does not
+// HandlerEnv holds the dependencies of the request handlers. Package broker fills it in once. It does not
 // change while requests are served, and it is safe for concurrent use. Tests fill in only what the
 // tested handler needs.
-type Env struct {
+type HandlerEnv struct {
 	// NodeID is this broker's node.id.
 	NodeID int32
 	// ClusterID is the cluster id of the data directory.
@@ -111,10 +111,10 @@ type Env struct {
 	ProducerID func(ctx context.Context) (int64, error)
 
 	// Requests counts the error codes in responses. It may be nil.
-	Requests *instrument.Requests
+	Requests *instrument.RequestMetrics
 	// Audit, if not nil, is called with every response that kmsg encodes. Tests use it to
 	// check rules that apply to all handlers.
-	Audit func(*Call, kmsg.Response)
+	Audit func(*RawRequest, kmsg.Response)
 }
 
 // ControllerSender sends a request to the active controller, and returns the response.
@@ -127,7 +127,7 @@ type ReplicaManager interface {
 	LogDir() replica.LogDir
 }
 
-func (e *Env) features() Features {
+func (e *HandlerEnv) features() Features {
 	if e.Features == nil {
 		return Features{Epoch: -1}
 	}

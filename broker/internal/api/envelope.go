@@ -18,7 +18,7 @@ import (
 // forwardToController sends a client's request to the active controller, in an Envelope request with the
 // client's principal and address (KIP-590). ok is false if this node must respond itself,
 // because it is the active controller or cannot reach the active controller.
-func (e *Env) forwardToController(ctx context.Context, call *Call) (answer EncodedResponse, ok bool) {
+func (e *HandlerEnv) forwardToController(ctx context.Context, call *RawRequest) (answer EncodedResponse, ok bool) {
 	req := kmsg.NewPtrEnvelopeRequest()
 	req.RequestData = protocol.AppendRequestHeader(nil, protocol.RequestHeader{
 		Key: call.Key, Version: call.Version, Correlation: call.Correlation, ClientID: clientID(call),
@@ -37,13 +37,13 @@ func (e *Env) forwardToController(ctx context.Context, call *Call) (answer Encod
 
 // mustForwardToController reports whether the request came to a broker that is not the active controller,
 // and so must be forwarded.
-func (e *Env) mustForwardToController(call *Call) bool {
+func (e *HandlerEnv) mustForwardToController(call *RawRequest) bool {
 	return !call.Conn.Controller && e.Active != nil && !e.Active()
 }
 
 // sendToControllerAsClient sends req, instead of the client's original request, to the active controller.
 // The request runs with the client's permissions and its controller_mutation_rate.
-func (e *Env) sendToControllerAsClient(ctx context.Context, call *Call, req kmsg.Request) (kmsg.Response, error) {
+func (e *HandlerEnv) sendToControllerAsClient(ctx context.Context, call *RawRequest, req kmsg.Request) (kmsg.Response, error) {
 	if e.mustForwardToController(call) {
 		changed := *call
 		changed.Key, changed.Version, changed.Body = req.Key(), req.GetVersion(), req.AppendTo(nil)
@@ -54,7 +54,7 @@ func (e *Env) sendToControllerAsClient(ctx context.Context, call *Call, req kmsg
 	return e.Control(ctx, controller.Request{Body: req, Principal: call.Conn.Principal, AllowMutations: call.meter.allowTopicAutoCreation})
 }
 
-func decodeForwardedResponse(call *Call, answer EncodedResponse) (kmsg.Response, error) {
+func decodeForwardedResponse(call *RawRequest, answer EncodedResponse) (kmsg.Response, error) {
 	_, body, err := protocol.ReadResponseHeader(answer.Parts[0].Bytes[4:], call.Key, call.Version)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func decodeForwardedResponse(call *Call, answer EncodedResponse) (kmsg.Response,
 
 // throttleForwardedResponse applies the client's quotas to a response of the controller. The controller
 // cannot mute the client's connection, so this broker does it.
-func (e *Env) throttleForwardedResponse(call *Call, answer EncodedResponse) (EncodedResponse, error) {
+func (e *HandlerEnv) throttleForwardedResponse(call *RawRequest, answer EncodedResponse) (EncodedResponse, error) {
 	if call.meter == nil {
 		return answer, nil
 	}
@@ -77,7 +77,7 @@ func (e *Env) throttleForwardedResponse(call *Call, answer EncodedResponse) (Enc
 	return e.serializeResponse(call, call.Version, resp), nil
 }
 
-func clientID(call *Call) []byte {
+func clientID(call *RawRequest) []byte {
 	if call.ClientID == nil {
 		return nil
 	}
@@ -95,7 +95,7 @@ func clientIPBytes(c *Conn) []byte {
 //
 // If the Envelope request itself fails, the error code is set in the Envelope response. The
 // forwarding broker then retries, or closes the client's connection.
-func serveEnvelope(ctx context.Context, env *Env, call *Call, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+func serveEnvelope(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 	resp := kmsg.NewPtrEnvelopeResponse()
 	refuse := func(err *kerr.Error) (*kmsg.EnvelopeResponse, error) {
 		resp.ErrorCode = err.Code
@@ -123,7 +123,7 @@ func serveEnvelope(ctx context.Context, env *Env, call *Call, req *kmsg.Envelope
 	}
 	conn := *call.Conn
 	conn.Principal, conn.ByToken, conn.Peer = principal, byToken, &net.TCPAddr{IP: req.ClientHostAddress}
-	inner := &Call{
+	inner := &RawRequest{
 		Key: header.Key, Version: header.Version, Correlation: header.Correlation, Body: body,
 		Conn: &conn, Received: call.Received, Reserve: call.Reserve, forwarded: true,
 	}
@@ -142,16 +142,16 @@ func serveEnvelope(ctx context.Context, env *Env, call *Call, req *kmsg.Envelope
 	if answer.Release != nil {
 		answer.Release()
 	}
-	if reportsLostLeadership(inner, frame) {
+	if isNotControllerResponse(inner, frame) {
 		return refuse(kerr.NotController) // The broker then tries the next controller, so the client sees no error.
 	}
 	resp.ResponseData = slices.Clip(frame[4:])
 	return resp, nil
 }
 
-// reportsLostLeadership reports whether an encoded response says that this node is no longer the
+// isNotControllerResponse reports whether an encoded response says that this node is no longer the
 // active controller. Kafka checks the same error codes (Request.shouldReturnNotController).
-func reportsLostLeadership(call *Call, frame []byte) bool {
+func isNotControllerResponse(call *RawRequest, frame []byte) bool {
 	code := kerr.NotController.Code
 	if call.Key == int16(kmsg.DescribeQuorum) {
 		code = kerr.NotLeaderForPartition.Code

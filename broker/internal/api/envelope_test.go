@@ -17,8 +17,8 @@ import (
 )
 
 // controllerNode is the active controller, which notes who deletes topics.
-func controllerNode(t *testing.T, active *bool, asker *string) *Env {
-	return &Env{
+func controllerNode(t *testing.T, active *bool, asker *string) *HandlerEnv {
+	return &HandlerEnv{
 		Active: func() bool { return *active },
 		Authorizer: authorizeFunc(func(c *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 			if op != kmsg.ACLOperationClusterAction {
@@ -37,7 +37,7 @@ func controllerNode(t *testing.T, active *bool, asker *string) *Env {
 }
 
 // between sends a request over a controller listener.
-func between(t *testing.T, env *Env, req kmsg.Request) kmsg.Response {
+func between(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Response {
 	t.Helper()
 	call := callOf(req)
 	call.Conn.Controller = true
@@ -53,7 +53,7 @@ func between(t *testing.T, env *Env, req kmsg.Request) kmsg.Response {
 func TestForwardedRequestHasTheClientsRights(t *testing.T) {
 	active, asker := true, ""
 	there := controllerNode(t, &active, &asker)
-	here := &Env{Active: func() bool { return false }}
+	here := &HandlerEnv{Active: func() bool { return false }}
 	here.Forward = func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 		return between(t, there, req).(*kmsg.EnvelopeResponse), nil
 	}
@@ -80,7 +80,7 @@ func TestEnvelopeFailsIfControllerResignsDuringRequest(t *testing.T) {
 		return nil, coordinator.ErrNotCoordinator
 	}
 	var got int16
-	here := &Env{Forward: func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+	here := &HandlerEnv{Forward: func(_ context.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
 		resp := between(t, there, req).(*kmsg.EnvelopeResponse)
 		got = resp.ErrorCode
 		return resp, nil
@@ -128,7 +128,7 @@ func TestEnvelopeRefusals(t *testing.T) {
 
 // Without this check, a client could vote, register as a broker, or forward requests as any user.
 func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
-	env := &Env{Authorizer: authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
+	env := &HandlerEnv{Authorizer: authorizeFunc(func(_ *Conn, op kmsg.ACLOperation, _ kmsg.ACLResourceType, _ string) bool {
 		return op != kmsg.ACLOperationClusterAction
 	})}
 	for key, r := range betweenNodes {
@@ -143,7 +143,7 @@ func TestRequestsBetweenNodesNeedClusterAction(t *testing.T) {
 // TestNodesAreToldWhoIsNoController holds that a request of a broker to a controller that is
 // not active gets NOT_CONTROLLER, so that the broker looks for the other one.
 func TestNodesAreToldWhoIsNoController(t *testing.T) {
-	env := &Env{Ask: func(context.Context, controller.Request) (kmsg.Response, error) {
+	env := &HandlerEnv{Ask: func(context.Context, controller.Request) (kmsg.Response, error) {
 		return nil, coordinator.ErrNotCoordinator
 	}}
 	for key, r := range betweenNodes {
@@ -168,7 +168,7 @@ func TestDescribeClusterFitsTheListener(t *testing.T) {
 	n.commit(&record.RegisterControllerRecord{ControllerID: 2, EndPoints: []record.Endpoint{
 		{Name: "PLAINTEXT", Host: "h", Port: 9}, {Name: "OTHER", Host: "h", Port: 10},
 	}})
-	env := n.Env
+	env := n.HandlerEnv
 	env.ClusterID = "id"
 	env.Quorum = func(context.Context) (QuorumState, error) { return QuorumState{LeaderID: 2}, nil }
 	for name, tt := range map[string]struct {

@@ -106,13 +106,13 @@ func batchErrorCode(err error) (int16, bool) {
 	switch {
 	case isErrorOfType[*batch.TooLargeError](err):
 		return kerr.MessageTooLarge.Code, true
-	case isErrorOfType[*batch.CodecError](err):
+	case isErrorOfType[*batch.UnsupportedCodecError](err):
 		return kerr.UnsupportedCompressionType.Code, true
 	case isErrorOfType[*producer.StaleEpochError](err):
 		return kerr.InvalidProducerEpoch.Code, true
-	case isErrorOfType[*producer.SequenceError](err):
+	case isErrorOfType[*producer.OutOfOrderSequenceError](err):
 		return kerr.OutOfOrderSequenceNumber.Code, true
-	case isErrorOfType[*producer.TxnStateError](err), isErrorOfType[*producer.UnverifiedTxnError](err):
+	case isErrorOfType[*producer.InvalidTxnStateError](err), isErrorOfType[*producer.UnverifiedTxnError](err):
 		return kerr.InvalidTxnState.Code, true
 	case isErrorOfType[*producer.CoordinatorFencedError](err):
 		return kerr.TransactionCoordinatorFenced.Code, true
@@ -143,7 +143,7 @@ func isErrorOfType[E error](err error) bool {
 }
 
 // mayBeUnknown lists the cases in which Kafka itself answers UNKNOWN_SERVER_ERROR. Tests
-// fail if any other response has this code (see UnknownServerErrorFields).
+// fail if any other response has this code (see FindUnknownServerErrors).
 var mayBeUnknown = map[kmsg.Key]string{
 	kmsg.JoinGroup:    "the group's record is larger than the topic allows",
 	kmsg.SyncGroup:    "the group's record is larger than the topic allows",

@@ -46,10 +46,10 @@ func TestCode(t *testing.T) {
 		{&batch.CorruptError{Legacy: true}, kerr.InvalidRecord},
 		{&batch.CorruptError{}, kerr.CorruptMessage},
 		{&batch.TooLargeError{}, kerr.MessageTooLarge},
-		{&batch.CodecError{}, kerr.UnsupportedCompressionType},
+		{&batch.UnsupportedCodecError{}, kerr.UnsupportedCompressionType},
 		{&producer.StaleEpochError{}, kerr.InvalidProducerEpoch},
-		{&producer.SequenceError{}, kerr.OutOfOrderSequenceNumber},
-		{&producer.TxnStateError{}, kerr.InvalidTxnState},
+		{&producer.OutOfOrderSequenceError{}, kerr.OutOfOrderSequenceNumber},
+		{&producer.InvalidTxnStateError{}, kerr.InvalidTxnState},
 		{&producer.UnverifiedTxnError{}, kerr.InvalidTxnState},
 		{&producer.CoordinatorFencedError{}, kerr.TransactionCoordinatorFenced},
 		{session.ErrNotFound, kerr.FetchSessionIDNotFound},
@@ -162,7 +162,7 @@ func TestNotEntered(t *testing.T) {
 		{kerr.InvalidTxnState, verifyPlain, kerr.InvalidTxnState, "the partition is not in the transaction"},
 		{kerr.InvalidProducerEpoch, verifyPlain, kerr.InvalidProducerEpoch, ""},
 	} {
-		got := txnVerificationErrorResult(tc.code.Code, tc.how)
+		got := newTxnVerificationErrorResult(tc.code.Code, tc.how)
 		message := ""
 		if got.message != nil {
 			message = *got.message

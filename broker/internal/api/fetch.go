@@ -17,20 +17,20 @@ import (
 	"github.com/moldau-broker/moldau/logstore/producer"
 )
 
-// fetch serves Fetch (1), versions 4 to 18. It returns records of several partitions, and
+// serveFetch serves Fetch (1), versions 4 to 18. It returns records of several partitions, and
 // waits if there are fewer than the client wants.
 //
 // Version 5 adds the log start offset, version 7 fetch sessions (KIP-227), version 9 leader
 // epochs, version 12 the offset where logs diverge, and version 16 the current leader
 // (KIP-951). From version 11 on, followers can serve consumers (KIP-392). Version 13 has topic
 // ids instead of names. Versions 15, 17 and 18 add fields for followers.
-func fetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+func serveFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
 		return EncodedResponse{}, err
 	}
 	req := decoded.(*kmsg.FetchRequest)
-	f := &fetchCall{partitionLookup: env.newPartitionLookup(call), req: req, fetches: env.Fetches, began: time.Now()}
+	f := &fetchOperation{partitionLookup: env.newPartitionLookup(call), req: req, fetches: env.Fetches, began: time.Now()}
 	if f.fetches == nil {
 		f.fetches = NewFetchSessions(session.Config{Slots: -1}, nil)
 	}
@@ -54,12 +54,12 @@ func fetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
 	return f.encodeResponse(0, id), nil
 }
 
-// fetchCall is the state of one Fetch call.
-type fetchCall struct {
+// fetchOperation is the state of one Fetch call.
+type fetchOperation struct {
 	partitionLookup
 	req       *kmsg.FetchRequest
 	fetches   *FetchSessions
-	poll      fetchSessionHandle
+	poll      fetchSessionContext
 	began     time.Time
 	isolation replica.IsolationLevel
 	replicaID int32 // Negative for consumers, otherwise the id of a follower.
@@ -80,7 +80,7 @@ type partitionFetchState struct {
 	topic     *controller.Topic  // Nil if the topic does not exist.
 	partition *replica.Partition // Nil if this broker cannot read the partition.
 	out       fetchedPartition
-	span      logstore.Span
+	span      logstore.BatchSpan
 	readAgain bool // The session's next fetch must read the partition, even if it has not changed.
 	refused   bool // Rejected before reading; the fetch still waits for other partitions.
 	included  bool
@@ -93,9 +93,9 @@ const debugReplica = -2
 // defaultFetchBytes is the default of fetch.max.bytes.
 const defaultFetchBytes = 55 << 20
 
-func (f *fetchCall) isFromFollower() bool { return f.replicaID >= 0 }
+func (f *fetchOperation) isFromFollower() bool { return f.replicaID >= 0 }
 
-func (f *fetchCall) initFromRequest() {
+func (f *fetchOperation) initFromRequest() {
 	f.replicaID, f.epoch = f.req.ReplicaID, -1
 	if f.req.Version >= 15 {
 		f.replicaID, f.epoch = f.req.ReplicaState.ID, f.req.ReplicaState.Epoch
@@ -113,14 +113,14 @@ func (f *fetchCall) initFromRequest() {
 		f.maxBytes = defaultFetchBytes
 	}
 	f.maxBytes = max(0, min(f.maxBytes, int(f.req.MaxBytes)))
-	if f.call.meter != nil && f.isFromFollower() && f.env.isClusterNode(f.call.Conn) {
+	if f.call.meter != nil && f.isFromFollower() && f.env.hasClusterActionPermission(f.call.Conn) {
 		f.call.meter = nil
 	}
 	f.minBytes = min(int(f.req.MinBytes), f.maxBytes)
 }
 
 // toSessionRequest converts the Fetch request to the form that the fetch session cache uses.
-func (f *fetchCall) toSessionRequest() session.FetchRequest {
+func (f *fetchOperation) toSessionRequest() session.FetchRequest {
 	s := session.FetchRequest{
 		SessionID: session.NoSession, Epoch: session.FinalEpoch,
 		UsesIDs: f.req.Version >= 13, Follower: f.isFromFollower(),
@@ -132,7 +132,7 @@ func (f *fetchCall) toSessionRequest() session.FetchRequest {
 		for _, p := range t.Partitions {
 			s.Parts = append(s.Parts, session.RequestedPartition{
 				PartitionKey: session.PartitionKey{Topic: t.Topic, TopicID: t.TopicID, Partition: p.Partition},
-				FetchParams: session.FetchParams{
+				PartitionFetchParams: session.PartitionFetchParams{
 					Offset: p.FetchOffset, LogStart: p.LogStartOffset, MaxBytes: p.PartitionMaxBytes,
 					CurrentEpoch: p.CurrentLeaderEpoch, LastEpoch: p.LastFetchedEpoch,
 				},
@@ -149,7 +149,7 @@ func (f *fetchCall) toSessionRequest() session.FetchRequest {
 
 // readUntilMinBytesOrTimeout reads the partitions until there are enough records or the request's maximum wait time has
 // passed.
-func (f *fetchCall) readUntilMinBytesOrTimeout(ctx context.Context) error {
+func (f *fetchOperation) readUntilMinBytesOrTimeout(ctx context.Context) error {
 	if f.readPartitions(false, !f.isSessionless()) {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (f *fetchCall) readUntilMinBytesOrTimeout(ctx context.Context) error {
 			return nil
 		}
 	}
-	deadline := f.call.Conn.limitToLoginSession(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond))
+	deadline := f.call.Conn.capDeadlineAtSASLExpiry(f.began.Add(time.Duration(f.req.MaxWaitMillis) * time.Millisecond))
 	defer func(began time.Time) { f.waited = time.Since(began) }(time.Now())
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
@@ -190,14 +190,14 @@ func (f *fetchCall) readUntilMinBytesOrTimeout(ctx context.Context) error {
 }
 
 // isSessionless reports whether the client fetches without a fetch session.
-func (f *fetchCall) isSessionless() bool {
+func (f *fetchOperation) isSessionless() bool {
 	return f.req.Version < 7 || f.req.SessionEpoch == session.FinalEpoch
 }
 
 // readPartitions reads all partitions that may have changed, and reports whether the response
 // can be sent now. If watch is true, it subscribes to changes of the partitions before reading
 // them, so that no change is missed.
-func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
+func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 	f.reads = f.reads[:0]
 	asks, of, ok := f.fetches.partitionsToRead(f.poll, f.topicName)
 	if !ok {
@@ -234,7 +234,7 @@ func (f *fetchCall) readPartitions(again, watch bool) (enough bool) {
 }
 
 // topicName returns the name of the topic with the given id, or "" if the topic is unknown.
-func (f *fetchCall) topicName(id [16]byte) string {
+func (f *fetchOperation) topicName(id [16]byte) string {
 	if t, ok := f.image.TopicByID(id); ok {
 		return t.Name
 	}
@@ -242,7 +242,7 @@ func (f *fetchCall) topicName(id [16]byte) string {
 }
 
 // resolvePartition finds the replica of a partition and checks whether the client may read it.
-func (f *fetchCall) resolvePartition(a session.PartitionToRead) partitionFetchState {
+func (f *fetchOperation) resolvePartition(a session.PartitionToRead) partitionFetchState {
 	r := partitionFetchState{ask: a}
 	name := a.Topic
 	if f.req.Version >= 13 {
@@ -252,7 +252,7 @@ func (f *fetchCall) resolvePartition(a session.PartitionToRead) partitionFetchSt
 	r.topic, ok = f.image.Topic(name)
 	t := topicNameOrID{a.Topic, a.TopicID}
 	refuse := func(errorCode int16) partitionFetchState {
-		r.topic, r.refused, r.out = nil, true, fetchErrorResult(t, a.Partition, errorCode)
+		r.topic, r.refused, r.out = nil, true, newFetchErrorResult(t, a.Partition, errorCode)
 		r.out.aborted = []producer.AbortedTxn{} // An empty list and not null, as in Kafka.
 		return r
 	}
@@ -266,7 +266,7 @@ func (f *fetchCall) resolvePartition(a session.PartitionToRead) partitionFetchSt
 	case !ok || int(a.Partition) < 0 || int(a.Partition) >= len(r.topic.Partitions):
 		return refuse(kerr.UnknownTopicOrPartition.Code)
 	}
-	r.out = fetchErrorResult(t, a.Partition, 0)
+	r.out = newFetchErrorResult(t, a.Partition, 0)
 	if f.req.Version >= 13 && r.topic.ID != a.TopicID { // The topic was deleted and created again.
 		r.out.code = kerr.InconsistentTopicID.Code
 		return r
@@ -276,7 +276,7 @@ func (f *fetchCall) resolvePartition(a session.PartitionToRead) partitionFetchSt
 		err = kerr.InconsistentTopicID
 	}
 	if err != nil {
-		r.out.code = f.errorCode(err)
+		r.out.code = f.errorCodeForVersion(err)
 		return r
 	}
 	r.partition = p
@@ -285,7 +285,7 @@ func (f *fetchCall) resolvePartition(a session.PartitionToRead) partitionFetchSt
 
 // readPartitionRecords reads records from one partition, up to the number of bytes that still fit
 // in the response. If minOne is true, it reads the first batch even if that batch is larger.
-func (f *fetchCall) readPartitionRecords(r *partitionFetchState, left int, minOne, again bool) {
+func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, minOne, again bool) {
 	q := replica.ReadRequest{
 		Offset: r.ask.Offset, CurrentEpoch: r.ask.CurrentEpoch, LastFetchedEpoch: r.ask.LastEpoch,
 		MaxBytes: max(0, min(int(r.ask.MaxBytes), left)), MinOne: minOne,
@@ -304,7 +304,7 @@ func (f *fetchCall) readPartitionRecords(r *partitionFetchState, left int, minOn
 		res, err = r.partition.Read(time.Now(), q)
 	}
 	if err != nil {
-		r.out.code = f.errorCode(err)
+		r.out.code = f.errorCodeForVersion(err)
 		return
 	}
 	r.out.highWatermark, r.out.stable, r.out.logStart = res.HighWatermark, res.Stable, res.LogStart
@@ -321,9 +321,9 @@ func (f *fetchCall) readPartitionRecords(r *partitionFetchState, left int, minOn
 	}
 }
 
-// errorCode returns the Kafka error code for err. Versions up to 5 do not support
+// errorCodeForVersion returns the Kafka error code for err. Versions up to 5 do not support
 // KAFKA_STORAGE_ERROR and get NOT_LEADER_OR_FOLLOWER instead.
-func (f *fetchCall) errorCode(err error) int16 {
+func (f *fetchOperation) errorCodeForVersion(err error) int16 {
 	c := errorCodeOf(err)
 	if c == kerr.KafkaStorageError.Code && f.req.Version <= 5 {
 		return kerr.NotLeaderForPartition.Code
@@ -332,15 +332,15 @@ func (f *fetchCall) errorCode(err error) int16 {
 }
 
 // releaseRecords releases the records that were read.
-func (f *fetchCall) releaseRecords() {
+func (f *fetchOperation) releaseRecords() {
 	for i := range f.reads {
 		f.reads[i].span.Release()
-		f.reads[i].span, f.reads[i].out.records = logstore.Span{}, nil
+		f.reads[i].span, f.reads[i].out.records = logstore.BatchSpan{}, nil
 	}
 }
 
 // encodeResponse encodes the response.
-func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResponse {
+func (f *fetchOperation) encodeResponse(errorCode int16, sessionID int32) EncodedResponse {
 	resp := fetchResponse{version: f.req.Version, code: errorCode, sessionID: sessionID}
 	bytes := 0
 	for i := range f.reads {
@@ -350,12 +350,12 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResp
 			bytes += r.out.size()
 			f.env.Requests.CountError(f.call.Key, r.out.code)
 			if r.partition != nil {
-				r.partition.CountFetch(r.span.Len(), f.isFromFollower())
+				r.partition.CountFetchTraffic(r.span.Len(), f.isFromFollower())
 			}
 		}
 	}
 	f.env.Requests.CountError(f.call.Key, errorCode)
-	throttle := f.call.meter.finishFetch(bytes)
+	throttle := f.call.meter.chargeFetchRequest(bytes)
 	resp.throttleMs = int32(throttle.Milliseconds())
 	if !f.isFromFollower() { // Followers have the addresses in their metadata.
 		resp.nodes = f.nodes
@@ -380,7 +380,7 @@ func (f *fetchCall) encodeResponse(errorCode int16, sessionID int32) EncodedResp
 
 // addLeaderHint adds the partition's current leader to the response if this broker is not the
 // leader, or if the client has an old leader epoch.
-func (f *fetchCall) addLeaderHint(r *partitionFetchState) {
+func (f *fetchOperation) addLeaderHint(r *partitionFetchState) {
 	if f.req.Version < 16 || r.topic == nil {
 		return
 	}

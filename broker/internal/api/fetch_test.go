@@ -43,7 +43,7 @@ func fetchOf(version int16, topic string, id [16]byte, wants ...want1) *kmsg.Fet
 
 func askFetch(t *testing.T, n *node1, req *kmsg.FetchRequest) *kmsg.FetchResponse {
 	t.Helper()
-	return ask(t, n.Env, req).(*kmsg.FetchResponse)
+	return ask(t, n.HandlerEnv, req).(*kmsg.FetchResponse)
 }
 
 // told is what a response says, in short: "0: 3:c 4:d" for records of partition

@@ -17,7 +17,7 @@ type FetchSessions struct {
 	mu struct {
 		sync.Mutex // Never held while a partition is read or waited for.
 
-		cache *session.Cache
+		cache *session.FetchSessionCache
 		rng   *rand.Rand
 	}
 }
@@ -25,7 +25,7 @@ type FetchSessions struct {
 // NewFetchSessions returns an empty cache of sessions. rng creates the session ids.
 func NewFetchSessions(cfg session.Config, rng *rand.Rand) *FetchSessions {
 	f := &FetchSessions{}
-	f.mu.cache = session.NewCache(cfg)
+	f.mu.cache = session.NewFetchSessionCache(cfg)
 	f.mu.rng = rng
 	return f
 }
@@ -52,36 +52,36 @@ type watchedPartition struct {
 	watch     *replica.PartitionWatch
 }
 
-// fetchSessionHandle is the session state of one Fetch request. Another connection may use the same
+// fetchSessionContext is the session state of one Fetch request. Another connection may use the same
 // session concurrently, so access to the session requires FetchSessions.mu.
-type fetchSessionHandle struct {
+type fetchSessionContext struct {
 	*session.FetchContext
 	listener *fetchSessionNotifier // The session's listener when the fetch began.
 }
 
 // beginFetch finds or creates the fetch session for a Fetch request.
-func (f *FetchSessions) beginFetch(now time.Time, q session.FetchRequest, isolation replica.IsolationLevel) (fetchSessionHandle, error) {
+func (f *FetchSessions) beginFetch(now time.Time, q session.FetchRequest, isolation replica.IsolationLevel) (fetchSessionContext, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	poll, err := f.mu.cache.BeginFetch(now, q)
 	if err != nil {
-		return fetchSessionHandle{}, err
+		return fetchSessionContext{}, err
 	}
 	for _, e := range poll.Removed {
 		unwatchPartition(e)
 	}
 	f.unwatchClosedSessionsLocked(poll)
 	if l, ok := poll.Session.Tag.(*fetchSessionNotifier); ok && l.isolation == isolation {
-		return fetchSessionHandle{poll, l}, nil
+		return fetchSessionContext{poll, l}, nil
 	}
 	// The session is new, or its isolation level has changed. Read every partition again.
 	for e := range poll.Session.Partitions() {
 		unwatchPartition(e)
-		poll.Session.MarkPartitionReady(e)
+		poll.Session.MarkPartitionChanged(e)
 	}
 	l := &fetchSessionNotifier{replica.NewFetchWaiter(), isolation, make(chan struct{}, 1)}
 	poll.Session.Tag = l
-	return fetchSessionHandle{poll, l}, nil
+	return fetchSessionContext{poll, l}, nil
 }
 
 // unwatchClosedSessionsLocked stops watching the partitions of sessions that have ended.
@@ -106,11 +106,11 @@ func unwatchPartition(e *session.CachedPartition) {
 // The callback converts topic ids to names.
 //
 // ok is false if a newer Fetch request has taken over the session. That request is then woken up.
-func (f *FetchSessions) partitionsToRead(poll fetchSessionHandle, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
+func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, w := range poll.listener.waiter.TakeChangedWatches(nil) {
-		poll.Session.MarkPartitionReady(w.Tag.(*session.CachedPartition))
+		poll.Session.MarkPartitionChanged(w.Tag.(*session.CachedPartition))
 	}
 	if poll.HasNewerRequest() {
 		select {
@@ -125,7 +125,7 @@ func (f *FetchSessions) partitionsToRead(poll fetchSessionHandle, name func(id [
 
 // watchPartitions subscribes the session to changes of the given partitions. Call it before reading
 // them, so that no change is missed.
-func (f *FetchSessions) watchPartitions(poll fetchSessionHandle, reads []partitionFetchState) {
+func (f *FetchSessions) watchPartitions(poll fetchSessionContext, reads []partitionFetchState) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l := poll.listener
@@ -148,7 +148,7 @@ func (f *FetchSessions) watchPartitions(poll fetchSessionHandle, reads []partiti
 
 // finishFetch updates the fetch session after the partitions were read. It marks the partitions
 // that the response must include, and returns the session id for the response.
-func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionHandle, reads []partitionFetchState) (id int32, err error) {
+func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionContext, reads []partitionFetchState) (id int32, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range reads {
@@ -165,7 +165,7 @@ func (f *FetchSessions) finishFetch(now time.Time, poll fetchSessionHandle, read
 }
 
 // cancelFetch cleans up after a fetch whose client has disconnected.
-func (f *FetchSessions) cancelFetch(poll fetchSessionHandle) {
+func (f *FetchSessions) cancelFetch(poll fetchSessionContext) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.unwatchIfSessionlessLocked(poll.FetchContext)

@@ -292,7 +292,7 @@ func TestFollowerFetchesBeforeLeaderKnowsTopic(t *testing.T) {
 			t.Fatal(diff)
 		}
 		askFetch(t, n, followerFetch(early, id, 2))
-		if got := n.partition("early", 0).Followers()[0]; got.End != 0 || got.BrokerEpoch != 11 {
+		if got := n.partition("early", 0).FollowerProgress()[0]; got.End != 0 || got.BrokerEpoch != 11 {
 			t.Errorf("the leader has not recorded the follower's fetch: %+v", got)
 		}
 	})
@@ -308,14 +308,14 @@ func TestIdleFollowerOutsideISRIsRecorded(t *testing.T) {
 		id := askFetch(t, n, followerFetch(topic, 0, 0, want1{0, 1})).SessionID
 		askFetch(t, n, followerFetch(topic, id, 1))
 		askFetch(t, n, followerFetch(topic, 0, -1, want1{0, 0})) // The cancelled fetch.
-		shrink := record.NewPartitionChange(topic, 0)
+		shrink := record.NewPartitionChangeRecord(topic, 0)
 		shrink.ISR = []int32{1}
 		time.AfterFunc(100*time.Millisecond, func() { n.commit(shrink) })
 		askFetch(t, n, followerFetch(topic, id, 2))
 		req := followerFetch(topic, id, 3)
 		req.ReplicaState.Epoch = 12
 		askFetch(t, n, req)
-		if got := n.partition("t", 0).Followers()[0]; got.End != 1 || got.BrokerEpoch != 12 {
+		if got := n.partition("t", 0).FollowerProgress()[0]; got.End != 1 || got.BrokerEpoch != 12 {
 			t.Errorf("the leader has not recorded the follower's fetch: %+v", got)
 		}
 	})

@@ -34,7 +34,7 @@ type fetchedPartition struct {
 	preferred     int32
 	diverging     *epochEndOffset // Nil if the logs do not diverge.
 	currentLeader leaderHint
-	records       Span // Nil if there are no records.
+	records       FileRange // Nil if there are no records.
 }
 
 type epochEndOffset struct {
@@ -42,9 +42,9 @@ type epochEndOffset struct {
 	end   int64
 }
 
-// fetchErrorResult returns a partition entry for a Fetch response, with the given error code and no
+// newFetchErrorResult returns a partition entry for a Fetch response, with the given error code and no
 // records.
-func fetchErrorResult(t topicNameOrID, index int32, code int16) fetchedPartition {
+func newFetchErrorResult(t topicNameOrID, index int32, code int16) fetchedPartition {
 	return fetchedPartition{
 		topic: t, index: index, code: code,
 		highWatermark: -1, stable: -1, logStart: -1, preferred: -1, currentLeader: noLeader,
@@ -58,16 +58,16 @@ func (p *fetchedPartition) size() int {
 	return p.records.Len()
 }
 
-// fileRangeInResponse holds a range of a segment file and the byte offset at which that range is
+// fileRangeInsertion holds a range of a segment file and the byte offset at which that range is
 // inserted into the encoded response.
-type fileRangeInResponse struct {
+type fileRangeInsertion struct {
 	at   int
-	span Span
+	span FileRange
 }
 
 // appendTo appends the encoded response to dst, but leaves out the record data. The second result
 // lists the record data and the positions where the caller must insert it.
-func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInResponse) ([]byte, []fileRangeInResponse) {
+func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInsertion) ([]byte, []fileRangeInsertion) {
 	w := wireWriter{b: dst, flex: f.version >= 12}
 	w.writeInt32(f.throttleMs)
 	if f.version >= 7 {
@@ -85,7 +85,7 @@ func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInResponse) ([]byte
 		w.writeLength(n)
 		for i := range rest[:n] {
 			if at := rest[i].appendTo(&w, f.version); rest[i].size() > 0 {
-				cuts = append(cuts, fileRangeInResponse{at, rest[i].records})
+				cuts = append(cuts, fileRangeInsertion{at, rest[i].records})
 			}
 			if w.flex {
 				rest[i].appendTags(&w)
@@ -171,7 +171,7 @@ func (p *fetchedPartition) appendTags(w *wireWriter) {
 
 // insertFileRanges splits an encoded response at the positions of the records and inserts the
 // segment file ranges there. It returns the parts in sending order.
-func insertFileRanges(encoded []byte, cuts []fileRangeInResponse) []ResponsePart {
+func insertFileRanges(encoded []byte, cuts []fileRangeInsertion) []ResponsePart {
 	parts := make([]ResponsePart, 0, 2*len(cuts)+1)
 	from := 0
 	for _, c := range cuts {

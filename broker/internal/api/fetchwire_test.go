@@ -24,7 +24,7 @@ func (s memSpan) File() (uintptr, int64, bool)            { return 0, 0, false }
 
 // drawFetched draws a partition, and returns it as kmsg has it too.
 func drawFetched(t *rapid.T) (fetchedPartition, kmsg.FetchResponseTopicPartition) {
-	p := fetchErrorResult(topicNameOrID{}, rapid.Int32().Draw(t, "index"), rapid.SampledFrom([]int16{0, 1, 6}).Draw(t, "code"))
+	p := newFetchErrorResult(topicNameOrID{}, rapid.Int32().Draw(t, "index"), rapid.SampledFrom([]int16{0, 1, 6}).Draw(t, "code"))
 	k := kmsg.NewFetchResponseTopicPartition()
 	k.Partition, k.ErrorCode = p.index, p.code
 	k.RecordBatches = []byte{} // Never null, as Kafka's.

@@ -9,14 +9,14 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// offsetCommit serves OffsetCommit (8), versions 0 to 10. It returns errors for partitions
+// serveOffsetCommit serves OffsetCommit (8), versions 0 to 10. It returns errors for partitions
 // that do not exist or that the client may not read, and sends the other partitions to the
 // coordinator. Version 10 has topic ids instead of names.
-func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCommitRequest) (*kmsg.OffsetCommitResponse, error) {
+func serveOffsetCommit(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetCommitRequest) (*kmsg.OffsetCommitResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	refuseAll := func(topics []kmsg.OffsetCommitRequestTopic, errorCode int16) {
 		for _, t := range topics {
-			resp.Topics = append(resp.Topics, offsetCommitErrorResult(t, errorCode))
+			resp.Topics = append(resp.Topics, newOffsetCommitErrorResult(t, errorCode))
 		}
 	}
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, req.Group) {
@@ -55,7 +55,7 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 	}
 	body := *req
 	body.Topics = known
-	out, err := env.Groups.CallShard(ctx, req.Group, group.Request{
+	out, err := env.Groups.CallShard(ctx, req.Group, group.ClientRequest{
 		ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: &body,
 	})
 	if ctx.Err() != nil {
@@ -64,7 +64,7 @@ func offsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetCom
 	if err != nil {
 		more := make([]kmsg.OffsetCommitResponseTopic, len(known))
 		for i, t := range known {
-			more[i] = offsetCommitErrorResult(t, CoordinatorErrorCode(err))
+			more[i] = newOffsetCommitErrorResult(t, CoordinatorErrorCode(err))
 		}
 		resp.Topics = mergeOffsetCommitResults(resp.Topics, more)
 	} else {
@@ -111,7 +111,7 @@ func mergeOffsetCommitResults(to, more []kmsg.OffsetCommitResponseTopic) []kmsg.
 	return to
 }
 
-func offsetCommitErrorResult(t kmsg.OffsetCommitRequestTopic, errorCode int16) kmsg.OffsetCommitResponseTopic {
+func newOffsetCommitErrorResult(t kmsg.OffsetCommitRequestTopic, errorCode int16) kmsg.OffsetCommitResponseTopic {
 	rt := kmsg.NewOffsetCommitResponseTopic()
 	rt.Topic, rt.TopicID = t.Topic, t.TopicID
 	for _, p := range t.Partitions {
@@ -122,10 +122,10 @@ func offsetCommitErrorResult(t kmsg.OffsetCommitRequestTopic, errorCode int16) k
 	return rt
 }
 
-// offsetFetch serves OffsetFetch (9), versions 0 to 10. From version 2 on, a null topic list
+// serveOffsetFetch serves OffsetFetch (9), versions 0 to 10. From version 2 on, a null topic list
 // means all topics. Version 8 allows several groups per request. Version 10 has topic ids
 // instead of names.
-func offsetFetch(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
+func serveOffsetFetch(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= 8 {
 		for _, g := range req.Groups {
@@ -192,7 +192,7 @@ func fillLegacyOffsetFetchResponse(req *kmsg.OffsetFetchRequest, rg kmsg.OffsetF
 
 // fetchOffsets returns the committed offsets of one group, in the response format of version 8
 // and later.
-func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) (kmsg.OffsetFetchResponseGroup, error) {
+func (e *HandlerEnv) fetchOffsets(ctx context.Context, call *RawRequest, req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) (kmsg.OffsetFetchResponseGroup, error) {
 	rg := kmsg.NewOffsetFetchResponseGroup()
 	rg.Group = g.Group
 	if !e.mayAccessGroup(call.Conn, kmsg.ACLOperationDescribe, g.Group) {
@@ -202,7 +202,7 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 	asked, refused := e.filterOffsetFetchTopics(call, req.Version, g)
 	// Ask the coordinator even if no topics remain, because a group-level error takes
 	// precedence over topic errors.
-	out, err := e.Groups.CallShard(ctx, g.Group, group.Request{ClientID: call.ClientIDOrEmpty(), Body: singleGroupOffsetFetchRequest(req, asked)})
+	out, err := e.Groups.CallShard(ctx, g.Group, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: newGroupOffsetFetchRequest(req, asked)})
 	if ctx.Err() != nil {
 		return rg, ctx.Err()
 	}
@@ -217,7 +217,7 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 	}
 	im := e.Image()
 	for _, t := range answered.Topics {
-		if !e.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic) {
+		if !e.isAuthorizedNoAudit(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic) {
 			continue // If all topics are requested, those that the client may not describe are left out.
 		}
 		if req.Version >= 10 && t.TopicID == [16]byte{} {
@@ -233,9 +233,9 @@ func (e *Env) fetchOffsets(ctx context.Context, call *Call, req *kmsg.OffsetFetc
 	return rg, nil
 }
 
-// singleGroupOffsetFetchRequest builds an OffsetFetch request for a single group, to send to the group's
+// newGroupOffsetFetchRequest builds an OffsetFetch request for a single group, to send to the group's
 // coordinator shard. The request has version 8 or later.
-func singleGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) *kmsg.OffsetFetchRequest {
+func newGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFetchRequestGroup) *kmsg.OffsetFetchRequest {
 	body := kmsg.NewPtrOffsetFetchRequest()
 	body.Version, body.RequireStable = max(req.Version, 8), req.RequireStable
 	body.Groups = []kmsg.OffsetFetchRequestGroup{g}
@@ -244,7 +244,7 @@ func singleGroupOffsetFetchRequest(req *kmsg.OffsetFetchRequest, g kmsg.OffsetFe
 
 // filterOffsetFetchTopics splits the requested topics into topics to send to the coordinator and topics
 // that are rejected with an error.
-func (e *Env) filterOffsetFetchTopics(call *Call, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
+func (e *HandlerEnv) filterOffsetFetchTopics(call *RawRequest, version int16, g kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, refused []kmsg.OffsetFetchResponseGroupTopic) {
 	asked = g
 	if g.Topics == nil {
 		return asked, nil
@@ -280,9 +280,9 @@ func (e *Env) filterOffsetFetchTopics(call *Call, version int16, g kmsg.OffsetFe
 	return asked, refused
 }
 
-// offsetDelete serves OffsetDelete (47), version 0. It deletes committed offsets of
+// serveOffsetDelete serves OffsetDelete (47), version 0. It deletes committed offsets of
 // topics that no member of the group subscribes to.
-func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
+func serveOffsetDelete(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationDelete, req.Group) {
 		resp.ErrorCode = kerr.GroupAuthorizationFailed.Code
@@ -325,7 +325,7 @@ func offsetDelete(ctx context.Context, env *Env, call *Call, req *kmsg.OffsetDel
 	}
 	// Ask the coordinator even if no topics remain, because a group-level error takes
 	// precedence over topic errors.
-	out, err := env.Groups.CallShard(ctx, req.Group, group.Request{ClientID: call.ClientIDOrEmpty(), Body: &body})
+	out, err := env.Groups.CallShard(ctx, req.Group, group.ClientRequest{ClientID: call.ClientIDOrEmpty(), Body: &body})
 	switch {
 	case ctx.Err() != nil:
 		return resp, ctx.Err()

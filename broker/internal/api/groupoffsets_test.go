@@ -72,7 +72,7 @@ func TestOffsetFetchOfTopicsWithoutID(t *testing.T) {
 	n.topic("u", 2, 1)
 	n.Groups = obligingGroups{} // Which has offsets of t still.
 	want = `{Groups:[{Group:"g" Topics:[{TopicID:id2 Partitions:[{Offset:5}]}]}]}`
-	if diff := cmp.Diff(want, shownAll(ask(t, n.Env, req))); diff != "" {
+	if diff := cmp.Diff(want, shownAll(ask(t, n.HandlerEnv, req))); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -110,7 +110,7 @@ func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 			req.Version, req.Group = version, "g"
 			req.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: "t", Partitions: []int32{0, 1}}, {Topic: "u", Partitions: []int32{7}}}
 			req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g", MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", TopicID: id, Partitions: []int32{0, 1}}}}}
-			resp := ask(t, n.Env, req).(*kmsg.OffsetFetchResponse)
+			resp := ask(t, n.HandlerEnv, req).(*kmsg.OffsetFetchResponse)
 			var got []string
 			for _, rt := range resp.Topics {
 				for _, p := range rt.Partitions {
@@ -143,7 +143,7 @@ func TestOffsetFetchOfNoCoordinator(t *testing.T) {
 type knowingGroups struct{ groupsOf }
 
 func (knowingGroups) CallShard(_ context.Context, _ string, in any) (any, error) {
-	req := in.(group.Request).Body.(*kmsg.OffsetFetchRequest)
+	req := in.(group.ClientRequest).Body.(*kmsg.OffsetFetchRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	out := kmsg.NewOffsetFetchResponseGroup()
 	if m := req.Groups[0].MemberID; m != nil && *m != "m" {
@@ -189,7 +189,7 @@ func TestOffsetFetchOfUnknownIDs(t *testing.T) {
 			rg.Topics = append(rg.Topics, kmsg.OffsetFetchRequestGroupTopic{TopicID: id, Partitions: []int32{0}})
 		}
 		req.Groups = append(req.Groups, rg)
-		g := ask(t, n.Env, req).(*kmsg.OffsetFetchResponse).Groups[0]
+		g := ask(t, n.HandlerEnv, req).(*kmsg.OffsetFetchResponse).Groups[0]
 		got := []string{fmt.Sprint("group: ", g.ErrorCode)}
 		for _, rt := range g.Topics {
 			got = append(got, fmt.Sprintf("%d at %d: %d", rt.TopicID[0], rt.Partitions[0].Offset, rt.Partitions[0].ErrorCode))
@@ -204,7 +204,7 @@ func TestOffsetFetchOfUnknownIDs(t *testing.T) {
 type deletingGroups struct{ groupsOf }
 
 func (deletingGroups) CallShard(_ context.Context, name string, in any) (any, error) {
-	req := in.(group.Request).Body.(*kmsg.OffsetDeleteRequest)
+	req := in.(group.ClientRequest).Body.(*kmsg.OffsetDeleteRequest)
 	resp := req.ResponseKind().(*kmsg.OffsetDeleteResponse)
 	if name == "none" {
 		resp.ErrorCode = kerr.GroupIDNotFound.Code
@@ -248,7 +248,7 @@ func TestOffsetDelete(t *testing.T) {
 	} {
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group, req.Topics = tc.group, tc.ask
-		resp := ask(t, n.Env, req).(*kmsg.OffsetDeleteResponse)
+		resp := ask(t, n.HandlerEnv, req).(*kmsg.OffsetDeleteResponse)
 		var got []string
 		if resp.ErrorCode != 0 {
 			got = append(got, fmt.Sprint("error ", resp.ErrorCode))

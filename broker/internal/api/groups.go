@@ -55,7 +55,7 @@ func CoordinatorErrorCode(err error) int16 {
 // callGroupCoordinator sends a request to the group's coordinator and returns the response. If the
 // client is not authorized or the call fails, it uses the callback to set the error code in an
 // empty response.
-func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *Call, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
+func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv, call *RawRequest, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
 	resp := body.ResponseKind().(R)
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, groupID) {
 		failed(resp, kerr.GroupAuthorizationFailed.Code)
@@ -72,10 +72,10 @@ func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *Env, call *
 	return resp, nil
 }
 
-// findCoordinator serves FindCoordinator (10), versions 0 to 6. It returns the broker that
+// serveFindCoordinator serves FindCoordinator (10), versions 0 to 6. It returns the broker that
 // coordinates a group or a transactional id. Version 1 adds the coordinator type. Version 4 allows
 // several keys per request. Version 6 adds the coordinators of share partitions.
-func findCoordinator(ctx context.Context, env *Env, call *Call, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
+func serveFindCoordinator(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	keys := req.CoordinatorKeys
 	if req.Version < 4 {
@@ -94,7 +94,7 @@ func findCoordinator(ctx context.Context, env *Env, call *Call, req *kmsg.FindCo
 }
 
 // findCoordinatorForKey returns the FindCoordinator result for one group id or transactional id.
-func (e *Env) findCoordinatorForKey(ctx context.Context, call *Call, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+func (e *HandlerEnv) findCoordinatorForKey(ctx context.Context, call *RawRequest, kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	c := kmsg.NewFindCoordinatorResponseCoordinator()
 	c.Key, c.NodeID, c.Port = key, -1, -1
 	refuse := func(err *kerr.Error) kmsg.FindCoordinatorResponseCoordinator {
@@ -123,7 +123,7 @@ func (e *Env) findCoordinatorForKey(ctx context.Context, call *Call, kind int8, 
 		}
 		find = e.Transactions.FindCoordinator
 	case kind == coordinatorOfShareStates:
-		partition, valid := share.ParseKey(key)
+		partition, valid := share.ParsePartitionKey(key)
 		if call.Version >= 6 && !e.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 			c.ErrorCode, c.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 			return c
@@ -157,11 +157,11 @@ func (e *Env) findCoordinatorForKey(ctx context.Context, call *Call, kind int8, 
 	return c
 }
 
-// joinGroup serves JoinGroup (11), versions 0 to 9. A member joins and gets its response
+// serveJoinGroup serves JoinGroup (11), versions 0 to 9. A member joins and gets its response
 // when the rebalance is over. Version 1 adds the rebalance timeout. From version 4 on, a
 // new member first gets its id and must join again with it. Version 5 adds static
 // members.
-func joinGroup(ctx context.Context, env *Env, call *Call, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
+func serveJoinGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
 	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.JoinGroupResponse, errorCode int16) {
 		resp.ErrorCode, resp.Generation, resp.MemberID = errorCode, -1, req.MemberID
 		if errorCode == kerr.GroupAuthorizationFailed.Code {
@@ -173,9 +173,9 @@ func joinGroup(ctx context.Context, env *Env, call *Call, req *kmsg.JoinGroupReq
 	})
 }
 
-// syncGroup serves SyncGroup (14), versions 0 to 5. The leader of the group sends the
+// serveSyncGroup serves SyncGroup (14), versions 0 to 5. The leader of the group sends the
 // assignments of all members, and each member gets its own.
-func syncGroup(ctx context.Context, env *Env, call *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+func serveSyncGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 	// From version 5 on, a member must send its protocol type and name (KIP-559). Kafka checks
 	// this before authorization and before it looks up the group.
 	if req.Version >= 5 && (req.ProtocolType == nil || req.Protocol == nil) {
@@ -188,10 +188,10 @@ func syncGroup(ctx context.Context, env *Env, call *Call, req *kmsg.SyncGroupReq
 	})
 }
 
-// heartbeat serves Heartbeat (12), versions 0 to 4. It keeps a member in its group and
+// serveHeartbeat serves Heartbeat (12), versions 0 to 4. It keeps a member in its group and
 // tells it about a rebalance. While the group is loading, the response has no error,
 // because each member gets a full session timeout after loading.
-func heartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
+func serveHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
 	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.HeartbeatResponse, errorCode int16) {
 		if errorCode != kerr.CoordinatorLoadInProgress.Code {
 			resp.ErrorCode = errorCode
@@ -199,9 +199,9 @@ func heartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.HeartbeatReq
 	})
 }
 
-// leaveGroup serves LeaveGroup (13), versions 0 to 5. From version 3 on, several members
+// serveLeaveGroup serves LeaveGroup (13), versions 0 to 5. From version 3 on, several members
 // can leave at once.
-func leaveGroup(ctx context.Context, env *Env, call *Call, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
+func serveLeaveGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
 	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.LeaveGroupResponse, errorCode int16) {
 		resp.ErrorCode = errorCode
 	})
@@ -210,10 +210,10 @@ func leaveGroup(ctx context.Context, env *Env, call *Call, req *kmsg.LeaveGroupR
 // groupFeature is the feature that enables the consumer group protocol of KIP-848.
 const groupFeature = "group.version"
 
-// consumerGroupHeartbeat serves ConsumerGroupHeartbeat (68), versions 0 and 1 (KIP-848).
+// serveConsumerGroupHeartbeat serves ConsumerGroupHeartbeat (68), versions 0 and 1 (KIP-848).
 // A member joins, stays or leaves, and gets its assignment. Version 1 adds topic patterns
 // and member ids that the client creates.
-func consumerGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
+func serveConsumerGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	switch {
 	case !env.isConsumerProtocolEnabled():
@@ -235,35 +235,35 @@ func consumerGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg
 }
 
 // isConsumerProtocolEnabled reports whether the consumer group protocol of KIP-848 is enabled.
-func (e *Env) isConsumerProtocolEnabled() bool {
+func (e *HandlerEnv) isConsumerProtocolEnabled() bool {
 	return e.features().Finalized[groupFeature] >= 1
 }
 
 // newGroupCoordinatorRequest wraps a request for the group coordinator.
-func (e *Env) newGroupCoordinatorRequest(call *Call, body kmsg.Request) group.Request {
-	rq := group.Request{ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: body}
+func (e *HandlerEnv) newGroupCoordinatorRequest(call *RawRequest, body kmsg.Request) group.ClientRequest {
+	rq := group.ClientRequest{ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: body}
 	if e.Image != nil {
 		if im := e.Image(); im != nil {
-			rq.Cluster = groupMetadataAdapter{im, e}
+			rq.Cluster = clusterMetadataAdapter{im, e}
 		}
 	}
 	rq.Visible = e.authorizedTopicFilter(call.Conn, kmsg.ACLOperationDescribe)
 	return rq
 }
 
-// groupMetadataAdapter gives the group coordinator access to a metadata image.
-type groupMetadataAdapter struct {
+// clusterMetadataAdapter gives the group coordinator access to a metadata image.
+type clusterMetadataAdapter struct {
 	im  *controller.Image
-	env *Env
+	env *HandlerEnv
 }
 
-var _ group.ClusterMetadata = groupMetadataAdapter{}
+var _ group.ClusterMetadata = clusterMetadataAdapter{}
 
 // Version implements group.ClusterMetadata.
-func (c groupMetadataAdapter) Version() int64 { return c.im.Offset }
+func (c clusterMetadataAdapter) Version() int64 { return c.im.Offset }
 
 // Topic implements group.ClusterMetadata.
-func (c groupMetadataAdapter) Topic(name string) (group.Topic, bool) {
+func (c clusterMetadataAdapter) Topic(name string) (group.Topic, bool) {
 	t, ok := c.im.Topic(name)
 	if !ok {
 		return group.Topic{}, false
@@ -272,7 +272,7 @@ func (c groupMetadataAdapter) Topic(name string) (group.Topic, bool) {
 }
 
 // TopicByID implements group.ClusterMetadata.
-func (c groupMetadataAdapter) TopicByID(id [16]byte) (group.Topic, bool) {
+func (c clusterMetadataAdapter) TopicByID(id [16]byte) (group.Topic, bool) {
 	t, ok := c.im.TopicByID(id)
 	if !ok {
 		return group.Topic{}, false
@@ -280,7 +280,7 @@ func (c groupMetadataAdapter) TopicByID(id [16]byte) (group.Topic, bool) {
 	return c.toGroupTopic(t), true
 }
 
-func (c groupMetadataAdapter) toGroupTopic(t *controller.Topic) group.Topic {
+func (c clusterMetadataAdapter) toGroupTopic(t *controller.Topic) group.Topic {
 	return group.Topic{ID: t.ID, Name: t.Name, Partitions: int32(len(t.Partitions)), Racks: func(n int32) (racks []string) {
 		p, ok := t.Partition(n)
 		if !ok {
@@ -296,7 +296,7 @@ func (c groupMetadataAdapter) toGroupTopic(t *controller.Topic) group.Topic {
 }
 
 // TopicNames implements group.ClusterMetadata.
-func (c groupMetadataAdapter) TopicNames() iter.Seq[string] {
+func (c clusterMetadataAdapter) TopicNames() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for t := range c.im.Topics() {
 			if !yield(t.Name) {
@@ -307,8 +307,8 @@ func (c groupMetadataAdapter) TopicNames() iter.Seq[string] {
 }
 
 // GroupConfig implements group.ClusterMetadata.
-func (c groupMetadataAdapter) GroupConfig(id string) map[string]string {
+func (c clusterMetadataAdapter) GroupConfig(id string) map[string]string {
 	layers := c.env.Layers(c.im)
-	layers.Group = c.im.Config(controller.KindGroup, id)
+	layers.Group = c.im.ResourceConfig(controller.KindGroup, id)
 	return layers.DynamicGroupValues()
 }

@@ -60,7 +60,7 @@ func TestGroupCluster(t *testing.T) {
 	if got := c.GroupConfig("h"); len(got) != 0 {
 		t.Errorf("settings of h: %v", got)
 	}
-	if got := new(Env).newGroupCoordinatorRequest(call, kmsg.NewPtrHeartbeatRequest()); got.Cluster != nil {
+	if got := new(HandlerEnv).newGroupCoordinatorRequest(call, kmsg.NewPtrHeartbeatRequest()); got.Cluster != nil {
 		t.Errorf("a cluster of nothing: %v", got.Cluster)
 	}
 }

@@ -23,8 +23,8 @@ const directoryTag = 10_000
 const hasLogTag = 10_001
 
 // Serve answers ApiVersions, SASL requests and DescribeCluster, and closes the connection after other requests.
-func (id ControllerIdentity) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
-	env := &Env{}
+func (id ControllerIdentity) Serve(ctx context.Context, call *RawRequest) (EncodedResponse, error) {
+	env := &HandlerEnv{}
 	r := controllerRoutes[call.Key]
 	switch {
 	case r.early || call.checkAuthenticated() != nil:

@@ -9,12 +9,12 @@ import (
 
 // Empty controllers elect a leader among themselves unless another controller reports a log.
 func TestControllerReportsLogBeforeAnyRegistration(t *testing.T) {
-	env := &Env{
+	env := &HandlerEnv{
 		ClusterID: "cluster", Image: newNode(t, 1).Image,
 		Quorum: func(context.Context) (QuorumState, error) { return QuorumState{LeaderID: -1}, nil },
 	}
 	resp := kmsg.NewPtrDescribeClusterResponse()
-	if err := env.describeControllers(t.Context(), &Call{Conn: &Conn{Listener: "CONTROLLER"}}, resp); err != nil {
+	if err := env.describeControllers(t.Context(), &RawRequest{Conn: &Conn{Listener: "CONTROLLER"}}, resp); err != nil {
 		t.Fatal(err)
 	}
 	if id, ok := ParseControllerIdentity(resp); !ok || !id.HasLog || len(resp.Brokers) > 0 {

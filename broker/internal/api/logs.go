@@ -15,7 +15,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// listOffsets serves ListOffsets (2), versions 1 to 11. It returns the offset for a timestamp,
+// serveListOffsets serves ListOffsets (2), versions 1 to 11. It returns the offset for a timestamp,
 // or for a special timestamp such as earliest or latest.
 //
 // Version 2 adds the isolation level, version 4 leader epochs, and version 10 a timeout that
@@ -26,10 +26,10 @@ import (
 //
 // A broker that measures the lag of groups also asks for timestamps; see package lag. It needs only
 // CLUSTER_ACTION, which allows it to fetch every topic.
-func listOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
+func serveListOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := kmsg.NewPtrListOffsetsResponse()
-	view, twice := env.newPartitionLookup(call), duplicatePartitions(req)
-	measuresLag := lag.AsksForRecordTimes(req) && env.isClusterNode(call.Conn)
+	view, twice := env.newPartitionLookup(call), findDuplicatePartitions(req)
+	measuresLag := lag.HasRecordTimestampsTag(req) && env.hasClusterActionPermission(call.Conn)
 	served := newTopicResultMerger(func(into *kmsg.ListOffsetsResponseTopic, more kmsg.ListOffsetsResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
@@ -39,7 +39,7 @@ func listOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.ListOffset
 		rt.Topic = t.Topic
 		if !measuresLag && !env.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
 			for _, p := range t.Partitions {
-				rt.Partitions = append(rt.Partitions, listOffsetsErrorResult(p.Partition, kerr.TopicAuthorizationFailed.Code))
+				rt.Partitions = append(rt.Partitions, newListOffsetsErrorResult(p.Partition, kerr.TopicAuthorizationFailed.Code))
 			}
 			refused = append(refused, rt)
 			continue
@@ -51,11 +51,11 @@ func listOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.ListOffset
 				continue // A repeated partition was answered already.
 			}
 			delete(twice, tp)
-			rp := listOffsetsErrorResult(p.Partition, 0)
+			rp := newListOffsetsErrorResult(p.Partition, 0)
 			switch {
 			case again:
 				rp.ErrorCode = kerr.InvalidRequest.Code
-			case !isSupportedTimestamp(p.Timestamp, req.Version):
+			case !isListOffsetsTimestampSupported(p.Timestamp, req.Version):
 				rp.ErrorCode = kerr.UnsupportedVersion.Code
 			default:
 				found, err := view.listOffset(req, t.Topic, p)
@@ -71,13 +71,13 @@ func listOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.ListOffset
 	}
 	resp.Topics = slices.Concat(served.topics, refused)
 	if measuresLag {
-		lag.AddRecordTimes(ctx, view.image, env.Replicas, req, resp)
+		lag.AddRecordTimestampsTag(ctx, view.image, env.Replicas, req, resp)
 	}
 	return resp, nil
 }
 
-// listOffsetsErrorResult returns a ListOffsets partition result that has an error code and no offset.
-func listOffsetsErrorResult(partition int32, errorCode int16) kmsg.ListOffsetsResponseTopicPartition {
+// newListOffsetsErrorResult returns a ListOffsets partition result that has an error code and no offset.
+func newListOffsetsErrorResult(partition int32, errorCode int16) kmsg.ListOffsetsResponseTopicPartition {
 	rp := kmsg.NewListOffsetsResponseTopicPartition()
 	rp.Partition, rp.ErrorCode, rp.Offset, rp.Timestamp, rp.LeaderEpoch = partition, errorCode, -1, -1, -1
 	return rp
@@ -107,9 +107,9 @@ func listOffsetsErrorCode(err error, version int16) int16 {
 	return c
 }
 
-// isSupportedTimestamp reports whether the given ListOffsets version supports the timestamp value
+// isListOffsetsTimestampSupported reports whether the given ListOffsets version supports the timestamp value
 // ms.
-func isSupportedTimestamp(ms int64, version int16) bool {
+func isListOffsetsTimestampSupported(ms int64, version int16) bool {
 	switch ms {
 	case replica.MaxTimestamp:
 		return version >= 7
@@ -128,8 +128,8 @@ type topicPartition struct {
 	partition int32
 }
 
-// duplicatePartitions returns the partitions that a request repeats.
-func duplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
+// findDuplicatePartitions returns the partitions that a request repeats.
+func findDuplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
 	seen := make(map[topicPartition]bool)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -141,12 +141,12 @@ func duplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
 	return seen
 }
 
-// offsetForLeaderEpoch serves OffsetForLeaderEpoch (23), versions 0 to 4: the end offset
+// serveOffsetForLeaderEpoch serves OffsetForLeaderEpoch (23), versions 0 to 4: the end offset
 // of a leader epoch. Consumers and followers use it to notice that a log was truncated.
-func offsetForLeaderEpoch(_ context.Context, env *Env, call *Call, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
+func serveOffsetForLeaderEpoch(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	view := env.newPartitionLookup(call)
-	all := env.isClusterNode(call.Conn)
+	all := env.hasClusterActionPermission(call.Conn)
 	var refused []kmsg.OffsetForLeaderEpochResponseTopic // Unauthorized topics; Kafka lists them last.
 	for _, t := range req.Topics {
 		rt := kmsg.NewOffsetForLeaderEpochResponseTopic()
@@ -176,10 +176,10 @@ func offsetForLeaderEpoch(_ context.Context, env *Env, call *Call, req *kmsg.Off
 	return resp, nil
 }
 
-// deleteRecords serves DeleteRecords (21), versions 0 to 2. It advances the log start offset
+// serveDeleteRecords serves DeleteRecords (21), versions 0 to 2. It advances the log start offset
 // of partitions. It responds with the new low watermark when all live replicas have advanced
 // their log start offset too, or when the request times out.
-func deleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
+func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond)
 	defer cancel()
 	resp := kmsg.NewPtrDeleteRecordsResponse()
@@ -242,9 +242,9 @@ func dedupePartitionsKeepLast(topics []kmsg.DeleteRecordsRequestTopic) (once []k
 	return once
 }
 
-// describeProducers serves DescribeProducers (61), version 0: the idempotent and
+// serveDescribeProducers serves DescribeProducers (61), version 0: the idempotent and
 // transactional producers that the leader of a partition knows (KIP-664).
-func describeProducers(_ context.Context, env *Env, call *Call, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
+func serveDescribeProducers(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	view := env.newPartitionLookup(call)
 	for _, t := range req.Topics {
@@ -288,13 +288,13 @@ func (v partitionLookup) activeProducers(topic string, n int32) ([]kmsg.Describe
 		err = r.Err()
 	}
 	if err == nil {
-		err = r.LeaderAndISR().CheckLeader()
+		err = r.LeaderAndISR().CheckIsLeader()
 	}
 	if err != nil {
 		return nil, errorCodeOf(err)
 	}
 	var active []kmsg.DescribeProducersResponseTopicPartitionActiveProducer
-	for _, e := range r.Producers() {
+	for _, e := range r.ProducerStates() {
 		p := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
 		p.ProducerID, p.ProducerEpoch = e.ProducerID, int32(e.Epoch)
 		p.LastSequence, p.LastTimestamp = e.LastSequence, e.TimestampMs
@@ -304,10 +304,10 @@ func (v partitionLookup) activeProducers(topic string, n int32) ([]kmsg.Describe
 	return active, 0
 }
 
-// describeLogDirs serves DescribeLogDirs (35), versions 0 to 5. It returns the disk usage of this
+// serveDescribeLogDirs serves DescribeLogDirs (35), versions 0 to 5. It returns the disk usage of this
 // broker's partitions. Version 3 adds a top-level error code. Version 4 adds the size of the
 // volume. Version 5 says whether the directory is cordoned.
-func describeLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
+func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
@@ -326,15 +326,15 @@ func describeLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.Describe
 }
 
 // describeLogDirTopics returns the requested partitions that this broker has, by topic.
-func (e *Env) describeLogDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.DescribeLogDirsResponseDirTopic) {
-	for _, p := range e.requestedReplicas(req) {
+func (e *HandlerEnv) describeLogDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.DescribeLogDirsResponseDirTopic) {
+	for _, p := range e.replicasForDescribeLogDirs(req) {
 		if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic() {
 			t := kmsg.NewDescribeLogDirsResponseDirTopic()
 			t.Topic = p.Topic()
 			topics = append(topics, t)
 		}
 		rp := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-		rp.Partition, rp.Size = p.Number(), p.SizeBytes()
+		rp.Partition, rp.Size = p.Index(), p.SizeBytes()
 		rp.OffsetLag = max(0, p.HighWatermark()-p.LogEndOffset())
 		t := &topics[len(topics)-1]
 		t.Partitions = append(t.Partitions, rp)
@@ -342,9 +342,9 @@ func (e *Env) describeLogDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []k
 	return topics
 }
 
-// requestedReplicas returns the local replicas that the request names, sorted by topic and
+// replicasForDescribeLogDirs returns the local replicas that the request names, sorted by topic and
 // partition. A null topic list means all replicas.
-func (e *Env) requestedReplicas(req *kmsg.DescribeLogDirsRequest) []*replica.Partition {
+func (e *HandlerEnv) replicasForDescribeLogDirs(req *kmsg.DescribeLogDirsRequest) []*replica.Partition {
 	var found []*replica.Partition
 	if req.Topics == nil {
 		found = slices.Collect(e.Replicas.Partitions())
@@ -357,16 +357,16 @@ func (e *Env) requestedReplicas(req *kmsg.DescribeLogDirsRequest) []*replica.Par
 		}
 	}
 	slices.SortFunc(found, func(a, b *replica.Partition) int {
-		return cmp.Or(cmp.Compare(a.Topic(), b.Topic()), cmp.Compare(a.Number(), b.Number()))
+		return cmp.Or(cmp.Compare(a.Topic(), b.Topic()), cmp.Compare(a.Index(), b.Index()))
 	})
 	return slices.Compact(found)
 }
 
-func (e *Env) isLogDirCordoned() bool { return e.Cordoned != nil && e.Cordoned() }
+func (e *HandlerEnv) isLogDirCordoned() bool { return e.Cordoned != nil && e.Cordoned() }
 
-// alterReplicaLogDirs serves AlterReplicaLogDirs (34), versions 0 to 2. The broker has one directory,
+// serveAlterReplicaLogDirs serves AlterReplicaLogDirs (34), versions 0 to 2. The broker has one directory,
 // so no replica ever moves: the request succeeds for replicas that are in the named directory already.
-func alterReplicaLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
+func serveAlterReplicaLogDirs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
 	merged := newTopicResultMerger(func(into *kmsg.AlterReplicaLogDirsResponseTopic, more kmsg.AlterReplicaLogDirsResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
 	})
@@ -400,7 +400,7 @@ func alterReplicaLogDirs(_ context.Context, env *Env, call *Call, req *kmsg.Alte
 
 // localReplicaErrorCode returns the error code for AlterReplicaLogDirs if this broker has no usable
 // replica of a partition.
-func (e *Env) localReplicaErrorCode(topic string, partition int32) int16 {
+func (e *HandlerEnv) localReplicaErrorCode(topic string, partition int32) int16 {
 	_, err := e.Replicas.Partition(topic, partition)
 	_, exists := e.Image().Partition(topic, partition)
 	switch {

@@ -27,7 +27,7 @@ func askOffset(t *testing.T, n *node1, version int16, topic string, timestamp in
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Timestamp, p.CurrentLeaderEpoch = timestamp, -1
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{p}}}
-	got := ask(t, n.Env, req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+	got := ask(t, n.HandlerEnv, req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
 	return listed{got.ErrorCode, got.Offset, got.Timestamp}
 }
 
@@ -100,7 +100,7 @@ func TestListOffsetsTwice(t *testing.T) {
 		Code      int16
 	}
 	var got []answer
-	resp := ask(t, n.Env, req).(*kmsg.ListOffsetsResponse)
+	resp := ask(t, n.HandlerEnv, req).(*kmsg.ListOffsetsResponse)
 	for _, rt := range resp.Topics {
 		for _, p := range rt.Partitions {
 			got = append(got, answer{rt.Topic, p.Partition, p.ErrorCode})
@@ -138,7 +138,7 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 			p := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 			p.CurrentLeaderEpoch, p.LeaderEpoch = tc.current, tc.epoch
 			req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "t", Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{p}}}
-			got := ask(t, n.Env, req).(*kmsg.OffsetForLeaderEpochResponse).Topics[0].Partitions[0]
+			got := ask(t, n.HandlerEnv, req).(*kmsg.OffsetForLeaderEpochResponse).Topics[0].Partitions[0]
 			if got.ErrorCode != tc.code || got.LeaderEpoch != tc.wantEpoch || got.EndOffset != tc.wantEnd {
 				t.Errorf("version %d, %s: %+v", version, name, got)
 			}
@@ -175,7 +175,7 @@ func TestDeleteRecords(t *testing.T) {
 		p := kmsg.NewDeleteRecordsRequestTopicPartition()
 		p.Offset = tc.offset
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: tc.topic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{p}}}
-		got := ask(t, n.Env, req).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
+		got := ask(t, n.HandlerEnv, req).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
 		if got.ErrorCode != tc.code || got.LowWatermark != tc.low {
 			t.Errorf("%s %d: %+v", tc.topic, tc.offset, got)
 		}
@@ -209,7 +209,7 @@ func TestDeleteRecordsTwice(t *testing.T) {
 	} {
 		req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: t.topic, Partitions: t.parts})
 	}
-	got := ask(t, n.Env, req).(*kmsg.DeleteRecordsResponse).Topics
+	got := ask(t, n.HandlerEnv, req).(*kmsg.DeleteRecordsResponse).Topics
 	want := []kmsg.DeleteRecordsResponseTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsResponseTopicPartition{{Partition: 0, LowWatermark: 2}, {Partition: 1}}}}
 	if diff := cmp.Diff(want, got, cmpopts.EquateEmpty(), cmpopts.IgnoreTypes(kmsg.Tags{})); diff != "" {
 		t.Error(diff)
@@ -235,7 +235,7 @@ func TestDeleteRecordsWaitsForReplicas(t *testing.T) {
 		p.Offset = 1
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{p}}}
 		began := time.Now()
-		got := ask(t, n.Env, req).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
+		got := ask(t, n.HandlerEnv, req).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
 		if got.ErrorCode != kerr.RequestTimedOut.Code || time.Since(began) != 3*time.Second {
 			t.Errorf("%+v after %v", got, time.Since(began))
 		}
@@ -250,7 +250,7 @@ func TestDescribeProducers(t *testing.T) {
 	describe := func(topic string) kmsg.DescribeProducersResponseTopicPartition {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		req.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
-		return ask(t, n.Env, req).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0]
+		return ask(t, n.HandlerEnv, req).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0]
 	}
 	if got := describe("t"); got.ErrorCode != 0 || len(got.ActiveProducers) != 0 {
 		t.Errorf("nothing was produced: %+v", got)
@@ -281,7 +281,7 @@ func TestDescribeLogDirs(t *testing.T) {
 	for version := int16(0); version <= 4; version++ {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Version = version
-		resp := ask(t, n.Env, req).(*kmsg.DescribeLogDirsResponse)
+		resp := ask(t, n.HandlerEnv, req).(*kmsg.DescribeLogDirsResponse)
 		if len(resp.Dirs) != 1 || resp.Dirs[0].Dir != "/data" || len(resp.Dirs[0].Topics) != 2 {
 			t.Fatalf("version %d: %+v", version, resp)
 		}
@@ -293,11 +293,11 @@ func TestDescribeLogDirs(t *testing.T) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
 	req.Version = 4
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: "b", Partitions: []int32{1, 7, 1}}, {Topic: "nope", Partitions: []int32{0}}}
-	if dirs := ask(t, n.Env, req).(*kmsg.DescribeLogDirsResponse).Dirs; len(dirs[0].Topics) != 1 || len(dirs[0].Topics[0].Partitions) != 1 {
+	if dirs := ask(t, n.HandlerEnv, req).(*kmsg.DescribeLogDirsResponse).Dirs; len(dirs[0].Topics) != 1 || len(dirs[0].Topics[0].Partitions) != 1 {
 		t.Errorf("asked for one: %+v", dirs)
 	}
 	n.Authorizer = authorizeFunc(func(*Conn, kmsg.ACLOperation, kmsg.ACLResourceType, string) bool { return false })
-	if resp := ask(t, n.Env, req).(*kmsg.DescribeLogDirsResponse); resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code || len(resp.Dirs) != 0 {
+	if resp := ask(t, n.HandlerEnv, req).(*kmsg.DescribeLogDirsResponse); resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code || len(resp.Dirs) != 0 {
 		t.Errorf("without the right: %+v", resp)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// metadata serves Metadata (3), versions 0 to 13. It returns the brokers, with the
+// serveMetadata serves Metadata (3), versions 0 to 13. It returns the brokers, with the
 // addresses for clients of this listener, and the partitions and leaders of the requested
 // topics. It may create a missing topic.
 //
@@ -21,7 +21,7 @@ import (
 // version 4 on, the client can disable automatic topic creation. Versions 8 to 10 include the
 // authorized operations of the cluster. Version 10 adds topic ids, and from version 12 on
 // clients can request topics by id.
-func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+func serveMetadata(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	im := env.Image()
 	alive := env.liveBrokers(call.Conn, im)
@@ -35,32 +35,32 @@ func metadata(ctx context.Context, env *Env, call *Call, req *kmsg.MetadataReque
 		resp.Brokers = append(resp.Brokers, rb)
 	}
 	resp.ClusterID = kmsg.StringPtr(im.ClusterID)
-	resp.ControllerID = env.brokerForAdminRequests(alive)
+	resp.ControllerID = env.chooseAdminBrokerID(alive)
 	resp.AuthorizedOperations = unasked
 	if req.IncludeClusterAuthorizedOperations && req.Version >= 8 && req.Version <= 10 {
 		resp.AuthorizedOperations = 0
-		if env.hasClusterPermission(call.Conn, kmsg.ACLOperationDescribe) {
+		if env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationDescribe) {
 			resp.AuthorizedOperations = env.authorizedOperations(call.Conn, clusterOperations, kmsg.ACLResourceTypeCluster, clusterName)
 		}
 	}
 
 	m := topicMetadataBuilder{env: env, call: call, req: req, im: im}
-	resp.Topics = m.describeRequested(ctx)
+	resp.Topics = m.describeRequestedTopics(ctx)
 	return resp, nil
 }
 
 // topicMetadataBuilder builds the topic entries of one Metadata response from a single metadata
 // image.
 type topicMetadataBuilder struct {
-	env  *Env
-	call *Call
+	env  *HandlerEnv
+	call *RawRequest
 	req  *kmsg.MetadataRequest
 	im   *controller.Image
 }
 
-func (m *topicMetadataBuilder) describeRequested(ctx context.Context) []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) describeRequestedTopics(ctx context.Context) []kmsg.MetadataResponseTopic {
 	if m.req.Topics == nil || m.req.Version == 0 && len(m.req.Topics) == 0 {
-		return m.describeAll()
+		return m.describeAllTopics()
 	}
 	byID := false // If any topic is requested by id, Kafka ignores all topic names.
 	for _, t := range m.req.Topics {
@@ -68,22 +68,22 @@ func (m *topicMetadataBuilder) describeRequested(ctx context.Context) []kmsg.Met
 	}
 	for _, t := range m.req.Topics {
 		if t.Topic == nil && !byID || m.req.Version < 12 && (t.Topic == nil || byID) {
-			return m.rejectAll()
+			return m.rejectAllTopics()
 		}
 	}
 	if byID {
-		return m.describeByID()
+		return m.describeTopicsByID()
 	}
-	return m.describeByName(ctx)
+	return m.describeTopicsByName(ctx)
 }
 
-// rejectAll returns INVALID_REQUEST for every requested topic. It is used if a topic has neither
+// rejectAllTopics returns INVALID_REQUEST for every requested topic. It is used if a topic has neither
 // a name nor an id, or has an id in a version that does not support ids. From version 12 on,
 // Kafka 4.4 returns UNKNOWN_SERVER_ERROR for a missing name instead.
-func (m *topicMetadataBuilder) rejectAll() []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) rejectAllTopics() []kmsg.MetadataResponseTopic {
 	out := make([]kmsg.MetadataResponseTopic, 0, len(m.req.Topics))
 	for _, t := range m.req.Topics {
-		rt := m.topicErrorResult(t.Topic, t.TopicID, kerr.InvalidRequest.Code)
+		rt := m.newTopicErrorResult(t.Topic, t.TopicID, kerr.InvalidRequest.Code)
 		if rt.Topic == nil {
 			rt.Topic = kmsg.StringPtr("")
 		}
@@ -92,20 +92,20 @@ func (m *topicMetadataBuilder) rejectAll() []kmsg.MetadataResponseTopic {
 	return out
 }
 
-// describeAll returns the metadata of every topic that the client may describe.
-func (m *topicMetadataBuilder) describeAll() []kmsg.MetadataResponseTopic {
+// describeAllTopics returns the metadata of every topic that the client may describe.
+func (m *topicMetadataBuilder) describeAllTopics() []kmsg.MetadataResponseTopic {
 	out := []kmsg.MetadataResponseTopic{}
 	for t := range m.im.Topics() {
-		if m.env.hasPermission(m.call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Name) {
+		if m.env.isAuthorizedNoAudit(m.call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Name) {
 			out = append(out, m.describeExistingTopic(t))
 		}
 	}
 	return out
 }
 
-// describeByID returns the metadata of the topics requested by id. Unknown ids come first, and topics
+// describeTopicsByID returns the metadata of the topics requested by id. Unknown ids come first, and topics
 // that the client may not describe come last, as in Kafka.
-func (m *topicMetadataBuilder) describeByID() []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) describeTopicsByID() []kmsg.MetadataResponseTopic {
 	var unknown, found, refused []kmsg.MetadataResponseTopic
 	seen := map[[16]byte]bool{{}: true}
 	for _, asked := range m.req.Topics {
@@ -116,10 +116,10 @@ func (m *topicMetadataBuilder) describeByID() []kmsg.MetadataResponseTopic {
 		t, ok := m.im.TopicByID(asked.TopicID)
 		switch {
 		case !ok:
-			unknown = append(unknown, m.topicErrorResult(nil, asked.TopicID, kerr.UnknownTopicID.Code))
+			unknown = append(unknown, m.newTopicErrorResult(nil, asked.TopicID, kerr.UnknownTopicID.Code))
 		case !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, t.Name):
 			// Leave out the name, because the client may not describe this topic.
-			refused = append(refused, m.topicErrorResult(nil, asked.TopicID, kerr.TopicAuthorizationFailed.Code))
+			refused = append(refused, m.newTopicErrorResult(nil, asked.TopicID, kerr.TopicAuthorizationFailed.Code))
 		default:
 			found = append(found, m.describeExistingTopic(t))
 		}
@@ -127,10 +127,10 @@ func (m *topicMetadataBuilder) describeByID() []kmsg.MetadataResponseTopic {
 	return slices.Concat(unknown, found, refused)
 }
 
-// describeByName returns the metadata of the topics requested by name, in Kafka's order: existing
+// describeTopicsByName returns the metadata of the topics requested by name, in Kafka's order: existing
 // topics, missing topics, topics that the client may not create, and topics that it may not
 // describe.
-func (m *topicMetadataBuilder) describeByName(ctx context.Context) []kmsg.MetadataResponseTopic {
+func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.MetadataResponseTopic {
 	var missing, uncreated, refused []kmsg.MetadataResponseTopic
 	out := []kmsg.MetadataResponseTopic{}
 	seen := map[string]bool{}
@@ -141,7 +141,7 @@ func (m *topicMetadataBuilder) describeByName(ctx context.Context) []kmsg.Metada
 		}
 		seen[name] = true
 		if !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationDescribe, name) {
-			refused = append(refused, m.topicErrorResult(asked.Topic, [16]byte{}, kerr.TopicAuthorizationFailed.Code))
+			refused = append(refused, m.newTopicErrorResult(asked.Topic, [16]byte{}, kerr.TopicAuthorizationFailed.Code))
 			continue
 		}
 		if t, ok := m.im.Topic(name); ok {
@@ -153,7 +153,7 @@ func (m *topicMetadataBuilder) describeByName(ctx context.Context) []kmsg.Metada
 			missing = append(missing, m.describeExistingTopic(t))
 			continue
 		}
-		rt := m.topicErrorResult(asked.Topic, [16]byte{}, errorCodeOf(err))
+		rt := m.newTopicErrorResult(asked.Topic, [16]byte{}, errorCodeOf(err))
 		if rt.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 			rt.IsInternal = isInternalTopic(name)
 			uncreated = append(uncreated, rt)
@@ -177,7 +177,7 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 		}
 		return nil, kerr.UnknownTopicOrPartition
 	}
-	if !m.env.hasClusterPermission(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
+	if !m.env.mayAccessClusterNoAudit(m.call.Conn, kmsg.ACLOperationCreate) && !m.env.mayAccessTopic(m.call.Conn, kmsg.ACLOperationCreate, name) {
 		return nil, kerr.TopicAuthorizationFailed
 	}
 	err := m.env.AutoCreate(ctx, name, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
@@ -194,7 +194,7 @@ func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string)
 
 // describeExistingTopic returns the metadata of an existing topic.
 func (m *topicMetadataBuilder) describeExistingTopic(t *controller.Topic) kmsg.MetadataResponseTopic {
-	rt := m.topicErrorResult(kmsg.StringPtr(t.Name), t.ID, 0)
+	rt := m.newTopicErrorResult(kmsg.StringPtr(t.Name), t.ID, 0)
 	rt.IsInternal = isInternalTopic(t.Name)
 	rt.AuthorizedOperations = m.authorizedOperations(t.Name)
 	rt.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
@@ -251,7 +251,7 @@ func (m *topicMetadataBuilder) removeOfflineReplicas(rp *kmsg.MetadataResponseTo
 }
 
 // offlineReplicas lists the replicas of a partition that clients cannot reach.
-func (e *Env) offlineReplicas(c *Conn, im *controller.Image, p *controller.Partition) []int32 {
+func (e *HandlerEnv) offlineReplicas(c *Conn, im *controller.Image, p *controller.Partition) []int32 {
 	var out []int32
 	for _, id := range p.Replicas {
 		b, ok := im.Broker(id)
@@ -265,8 +265,8 @@ func (e *Env) offlineReplicas(c *Conn, im *controller.Image, p *controller.Parti
 	return out
 }
 
-// topicErrorResult returns a topic entry with the given error code and no partitions.
-func (m *topicMetadataBuilder) topicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.MetadataResponseTopic {
+// newTopicErrorResult returns a topic entry with the given error code and no partitions.
+func (m *topicMetadataBuilder) newTopicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.MetadataResponseTopic {
 	rt := kmsg.NewMetadataResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = name, id, errorCode, unasked
 	if name == nil && m.req.Version < 12 && errorCode == 0 {
@@ -275,14 +275,14 @@ func (m *topicMetadataBuilder) topicErrorResult(name *string, id [16]byte, error
 	return rt
 }
 
-// describeTopicPartitions serves DescribeTopicPartitions (75), version 0: the partitions
+// serveDescribeTopicPartitions serves DescribeTopicPartitions (75), version 0: the partitions
 // of topics, sorted by name, in pages. A page ends at the limit of the request or at
 // max.request.partition.size.limit. The cursor in the response is where the next page
 // begins.
-func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.DescribeTopicPartitionsRequest) (*kmsg.DescribeTopicPartitionsResponse, error) {
+func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeTopicPartitionsRequest) (*kmsg.DescribeTopicPartitionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	im := env.Image()
-	names, err := topicNamesFromCursor(im, req)
+	names, err := topicNamesStartingAtCursor(im, req)
 	if err != nil {
 		for _, t := range req.Topics {
 			resp.Topics = append(resp.Topics, newDescribeTopicResult(t.Topic, errorCodeOf(err)))
@@ -343,7 +343,7 @@ func describeTopicPartitions(_ context.Context, env *Env, call *Call, req *kmsg.
 
 // splitTopicsByAuthorization splits names into topics that the client may describe, and the
 // others.
-func (e *Env) splitTopicsByAuthorization(c *Conn, names []string) (describable, hidden []string) {
+func (e *HandlerEnv) splitTopicsByAuthorization(c *Conn, names []string) (describable, hidden []string) {
 	for _, name := range names {
 		if e.mayAccessTopic(c, kmsg.ACLOperationDescribe, name) {
 			describable = append(describable, name)
@@ -354,10 +354,10 @@ func (e *Env) splitTopicsByAuthorization(c *Conn, names []string) (describable, 
 	return describable, hidden
 }
 
-// topicNamesFromCursor returns the sorted names of the requested topics, starting at the cursor. If
+// topicNamesStartingAtCursor returns the sorted names of the requested topics, starting at the cursor. If
 // the request names topics, the cursor's topic must be one of them. If it names none, all topics
 // are listed, and the cursor may point to a deleted topic.
-func topicNamesFromCursor(im *controller.Image, req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
+func topicNamesStartingAtCursor(im *controller.Image, req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
 	var names []string
 	for _, t := range req.Topics {
 		names = append(names, t.Topic)
@@ -385,7 +385,7 @@ func newDescribeTopicResult(name string, errorCode int16) kmsg.DescribeTopicPart
 	return rt
 }
 
-func (e *Env) describePartition(c *Conn, im *controller.Image, p *controller.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+func (e *HandlerEnv) describePartition(c *Conn, im *controller.Image, p *controller.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	rp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	rp.Partition, rp.LeaderEpoch = p.ID, p.LeaderEpoch
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR

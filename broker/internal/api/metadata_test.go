@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func toldTopics(t *testing.T, env *Env, req *kmsg.MetadataRequest) (got []string) {
+func toldTopics(t *testing.T, env *HandlerEnv, req *kmsg.MetadataRequest) (got []string) {
 	t.Helper()
 	for _, topic := range ask(t, env, req).(*kmsg.MetadataResponse).Topics {
 		name := "null"
@@ -90,7 +90,7 @@ func TestMetadataCreates(t *testing.T) {
 		}
 		req := metadataOf(tc.version, "new")
 		req.AllowAutoTopicCreation = tc.allowed
-		if diff := cmp.Diff([]string{tc.want}, toldTopics(t, n.Env, req)); diff != "" {
+		if diff := cmp.Diff([]string{tc.want}, toldTopics(t, n.HandlerEnv, req)); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
@@ -155,7 +155,7 @@ func TestDescribeTopicPartitions(t *testing.T) {
 			if tc.cursor != nil {
 				req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: tc.cursor.topic, Partition: tc.cursor.partition}
 			}
-			resp := ask(t, n.Env, req).(*kmsg.DescribeTopicPartitionsResponse)
+			resp := ask(t, n.HandlerEnv, req).(*kmsg.DescribeTopicPartitionsResponse)
 			var got []place
 			for _, rt := range resp.Topics {
 				if rt.ErrorCode != tc.code {

@@ -50,7 +50,7 @@ func otherNode(t *testing.T) *node1 {
 func TestLeadersThatAreNotReached(t *testing.T) {
 	n := otherNode(t)
 	for version, listener := range map[int16]*kerr.Error{5: kerr.LeaderNotAvailable, 6: kerr.ListenerNotFound, 12: kerr.ListenerNotFound} {
-		resp := ask(t, n.Env, metadataOf(version, "of1", "of2", "of3", "of4", "of5")).(*kmsg.MetadataResponse)
+		resp := ask(t, n.HandlerEnv, metadataOf(version, "of1", "of2", "of3", "of4", "of5")).(*kmsg.MetadataResponse)
 		var brokers []int32
 		for _, b := range resp.Brokers {
 			brokers = append(brokers, b.NodeID)
@@ -76,7 +76,7 @@ func TestLeadersThatAreNotReached(t *testing.T) {
 		req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 	}
 	var got []string
-	for _, topic := range ask(t, n.Env, req).(*kmsg.DescribeTopicPartitionsResponse).Topics {
+	for _, topic := range ask(t, n.HandlerEnv, req).(*kmsg.DescribeTopicPartitionsResponse).Topics {
 		line := fmt.Sprint(*topic.Topic, " ", topic.ErrorCode)
 		for _, p := range topic.Partitions {
 			slices.Sort(p.OfflineReplicas)
@@ -99,7 +99,7 @@ func TestMetadataOfVersion0(t *testing.T) {
 		TopicID: [16]byte{9}, Replicas: []int32{1, 3, 4}, ISR: []int32{4, 1}, Leader: 4, LeaderEpoch: 1, Directories: make([][16]byte, 3),
 	})
 	var got []string
-	for _, topic := range ask(t, n.Env, metadataOf(0, "of1", "of3", "of5", "all", "parted")).(*kmsg.MetadataResponse).Topics {
+	for _, topic := range ask(t, n.HandlerEnv, metadataOf(0, "of1", "of3", "of5", "all", "parted")).(*kmsg.MetadataResponse).Topics {
 		p := topic.Partitions[0]
 		got = append(got, fmt.Sprintf("%s: %d %d %d %d", *topic.Topic, p.Leader, p.ErrorCode, p.Replicas, p.ISR))
 	}
@@ -107,7 +107,7 @@ func TestMetadataOfVersion0(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if again := ask(t, n.Env, metadataOf(12, "of1")).(*kmsg.MetadataResponse).Topics[0].Partitions[0]; len(again.Replicas) != 5 {
+	if again := ask(t, n.HandlerEnv, metadataOf(12, "of1")).(*kmsg.MetadataResponse).Topics[0].Partitions[0]; len(again.Replicas) != 5 {
 		t.Errorf("the image has changed: %+v", again)
 	}
 }
@@ -119,7 +119,7 @@ func TestFencedBrokers(t *testing.T) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version, req.IncludeFencedBrokers = 2, asked
 		var got []string
-		for _, b := range ask(t, n.Env, req).(*kmsg.DescribeClusterResponse).Brokers {
+		for _, b := range ask(t, n.HandlerEnv, req).(*kmsg.DescribeClusterResponse).Brokers {
 			got = append(got, fmt.Sprint(b.NodeID))
 			if b.IsFenced {
 				got = append(got, "fenced")
@@ -132,7 +132,7 @@ func TestFencedBrokers(t *testing.T) {
 	for kind, want := range map[int8]*kerr.Error{2: kerr.MismatchedEndpointType, 0: kerr.UnsupportedEndpointType, 3: kerr.UnsupportedEndpointType} {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.Version, req.EndpointType = 1, kind
-		resp := ask(t, n.Env, req).(*kmsg.DescribeClusterResponse)
+		resp := ask(t, n.HandlerEnv, req).(*kmsg.DescribeClusterResponse)
 		if resp.ErrorCode != want.Code || resp.ErrorMessage == nil || len(resp.Brokers) != 0 || resp.ControllerID != -1 {
 			t.Errorf("endpoints of kind %d: %s", kind, shownAll(resp))
 		}
@@ -145,7 +145,7 @@ func TestContact(t *testing.T) {
 	n := otherNode(t)
 	im := n.image()
 	for listener, want := range map[string]int32{"PLAINTEXT": 1, "OTHER": 3, "NONE": -1} {
-		if got := n.brokerForAdminRequests(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
+		if got := n.chooseAdminBrokerID(n.liveBrokers(&Conn{Listener: listener}, im)); got != want {
 			t.Errorf("%s: broker %d, want %d", listener, got, want)
 		}
 	}
@@ -165,7 +165,7 @@ func TestCoordinatorsThatAreNotReached(t *testing.T) {
 		n.Groups = coordinatedBy{node: node}
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.Version, req.CoordinatorKey = 3, "g"
-		resp := ask(t, n.Env, req).(*kmsg.FindCoordinatorResponse)
+		resp := ask(t, n.HandlerEnv, req).(*kmsg.FindCoordinatorResponse)
 		host := ""
 		if want == 0 {
 			host = fmt.Sprint("host", node)
@@ -176,7 +176,7 @@ func TestCoordinatorsThatAreNotReached(t *testing.T) {
 	}
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.Version, req.CoordinatorType, req.CoordinatorKey = 3, 2, "g"
-	if got := ask(t, n.Env, req).(*kmsg.FindCoordinatorResponse).ErrorCode; got != kerr.InvalidRequest.Code {
+	if got := ask(t, n.HandlerEnv, req).(*kmsg.FindCoordinatorResponse).ErrorCode; got != kerr.InvalidRequest.Code {
 		t.Errorf("a coordinator of no known kind: %d", got)
 	}
 }
@@ -246,13 +246,13 @@ func TestMisled(t *testing.T) {
 		"nobody knows from where":       {"localhost", nil, at("10.0.0.7:9092"), false},
 	} {
 		told := false
-		env := &Env{Misled: func(*Conn, string) { told = true }}
+		env := &HandlerEnv{Misled: func(*Conn, string) { told = true }}
 		env.warnIfLoopbackAdvertised(&Conn{Peer: tc.peer, Local: tc.local}, tc.host)
 		if told != tc.want {
 			t.Errorf("%s: %v", name, told)
 		}
 	}
-	new(Env).warnIfLoopbackAdvertised(&Conn{}, "localhost") // Env.Misled is nil.
+	new(HandlerEnv).warnIfLoopbackAdvertised(&Conn{}, "localhost") // HandlerEnv.Misled is nil.
 }
 
 func TestHost(t *testing.T) {

@@ -16,12 +16,12 @@ var errRecreated = fmt.Errorf("the topic was made again: %w", kerr.NotLeaderForP
 // partitionLookup looks up partitions and their leaders for one request, using a single metadata
 // image.
 type partitionLookup struct {
-	env   *Env
-	call  *Call
+	env   *HandlerEnv
+	call  *RawRequest
 	image *controller.Image
 }
 
-func (e *Env) newPartitionLookup(call *Call) partitionLookup {
+func (e *HandlerEnv) newPartitionLookup(call *RawRequest) partitionLookup {
 	return partitionLookup{e, call, e.Image()}
 }
 

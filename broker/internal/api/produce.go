@@ -18,7 +18,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// produce serves Produce (0), versions 3 to 13. It appends one batch to each partition,
+// serveProduce serves Produce (0), versions 3 to 13. It appends one batch to each partition,
 // and each can fail separately. With acks=all it answers when the batches are committed.
 //
 // Version 5 adds the log start offset, version 8 per-record errors, and version 10 the current
@@ -32,14 +32,14 @@ import (
 // partition and all later ones are rejected. Kafka rejects all partitions in this case. A
 // transactional request is validated completely before any append, so its partitions are
 // rejected together.
-func produce(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
-	p := produceCall{partitionLookup: env.newPartitionLookup(call), q: produceRequests.Get().(*produceRequest)}
+func serveProduce(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
+	p := produceOperation{partitionLookup: env.newPartitionLookup(call), q: produceRequests.Get().(*produceRequest)}
 	bytes := len(call.Body)
 	if call.Stream != nil {
 		bytes = call.Stream.RemainingFrameBytes()
 	}
 	err := p.appendBatches(ctx)
-	p.throttle = call.meter.finishProduce(bytes, p.q.acks) // Also after an error, because some batches may be stored.
+	p.throttle = call.meter.chargeProduceRequest(bytes, p.q.acks) // Also after an error, because some batches may be stored.
 	if err != nil {
 		if errors.Is(err, protocol.ErrFrameEnd) || errors.Is(err, errMalformed) || errors.Is(err, errTooMany) {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: err.Error()}
@@ -47,7 +47,7 @@ func produce(ctx context.Context, env *Env, call *Call) (EncodedResponse, error)
 		p.q.returnToPool()
 		return EncodedResponse{}, err
 	}
-	if call.AllowLater && p.throttle == 0 && !p.allBatchesCommitted() && p.needsNoMemoryReservation() {
+	if call.AllowLater && p.throttle == 0 && !p.allBatchesCommitted() && p.canSkipMemoryReservation() {
 		return EncodedResponse{Later: p.copyForDelayedResponse().waitUntilBatchesCommitted}, nil
 	}
 	return p.waitUntilBatchesCommitted(ctx), nil
@@ -66,27 +66,27 @@ func (q *produceRequest) returnToPool() {
 	produceRequests.Put(q)
 }
 
-// produceCall is the state of one Produce call.
-type produceCall struct {
+// produceOperation is the state of one Produce call.
+type produceOperation struct {
 	partitionLookup
 	q     *produceRequest
 	now   time.Time
 	nodes []brokerAddress // The leaders of partitions that this broker does not lead.
 
-	whole         bool                             // The whole request was checked before the first append.
-	refusal       int16                            // If not 0, the error code for all remaining partitions.
-	because       *string                          // The error message that goes with refusal, or nil.
-	elements      int                              // Number of topics and partitions so far.
-	memory        int                              // Memory used by results but not reserved yet, in bytes.
-	mayTxn        bool                             // The client may use the transactional id, and there is a transactional batch.
-	txnPartitions map[topicPartition]*txnPartition // The partitions with transactional batches.
+	whole         bool                                     // The whole request was checked before the first append.
+	refusal       int16                                    // If not 0, the error code for all remaining partitions.
+	because       *string                                  // The error message that goes with refusal, or nil.
+	elements      int                                      // Number of topics and partitions so far.
+	memory        int                                      // Memory used by results but not reserved yet, in bytes.
+	mayTxn        bool                                     // The client may use the transactional id, and there is a transactional batch.
+	txnPartitions map[topicPartition]*txnPartitionToVerify // The partitions with transactional batches.
 	waiting       []uncommittedBatch
 	throttle      time.Duration
 }
 
 // appendBatches appends the request's batches to their partitions. It starts while the request is
 // still being received, unless the whole request must be validated first.
-func (p *produceCall) appendBatches(ctx context.Context) error {
+func (p *produceOperation) appendBatches(ctx context.Context) error {
 	in := p.call.Stream
 	if in == nil || p.isTransactional(in) {
 		body := inMemoryRequestBody(p.call.Body)
@@ -112,7 +112,7 @@ func (p *produceCall) appendBatches(ctx context.Context) error {
 	p.elements = topics
 	p.now = time.Now()
 	for ; topics > 0 && r.err == nil; topics-- {
-		p.appendNextTopicBatches(&r)
+		p.appendBatchesOfNextTopic(&r)
 	}
 	r.skipTaggedFields()
 	return r.err
@@ -120,7 +120,7 @@ func (p *produceCall) appendBatches(ctx context.Context) error {
 
 // isTransactional reports whether the request has a transactional id. It ignores read errors,
 // because they occur again when the request is parsed.
-func (p *produceCall) isTransactional(in RequestBodyStream) bool {
+func (p *produceOperation) isTransactional(in RequestBodyStream) bool {
 	if p.call.Version >= 9 {
 		b, _ := in.Peek(1)
 		return len(b) == 1 && b[0] != 0
@@ -130,7 +130,7 @@ func (p *produceCall) isTransactional(in RequestBodyStream) bool {
 }
 
 // checkRequest checks the whole request before the first append.
-func (p *produceCall) checkRequest(body inMemoryRequestBody) error {
+func (p *produceOperation) checkRequest(body inMemoryRequestBody) error {
 	head := body
 	r := newProduceRequestReader(&head, p.call.Version)
 	r.readHeader(p.q)
@@ -144,7 +144,7 @@ func (p *produceCall) checkRequest(body inMemoryRequestBody) error {
 // rejected.
 //
 // As in Kafka, malformed records found before this check also reject all remaining partitions.
-func (p *produceCall) authorizeTransactionalBatch(records []byte) {
+func (p *produceOperation) authorizeTransactionalBatch(records []byte) {
 	if p.mayTxn || p.refusal != 0 {
 		return
 	}
@@ -162,7 +162,7 @@ func (p *produceCall) authorizeTransactionalBatch(records []byte) {
 }
 
 // rejectRemainingPartitions sets the error code and message for all remaining partitions of the request.
-func (p *produceCall) rejectRemainingPartitions(errorCode int16, because string) {
+func (p *produceOperation) rejectRemainingPartitions(errorCode int16, because string) {
 	p.refusal, p.because = errorCode, &because
 }
 
@@ -171,7 +171,7 @@ func (p *produceCall) rejectRemainingPartitions(errorCode int16, because string)
 // with a batch of any format. It validates only the size and the magic byte, as Kafka does
 // before authorization.
 func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batch.CorruptError) {
-	b, _, err := batch.ParseNext(records)
+	b, _, err := batch.ParseFirstBatch(records)
 	bad, ok := errors.AsType[*batch.CorruptError](err)
 	switch {
 	case !ok:
@@ -190,8 +190,8 @@ func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batc
 // to read the attributes field of a batch with magic 2.
 const minBatchBytes = 26
 
-// appendNextTopicBatches reads the next topic from the request and appends its batches to their partitions.
-func (p *produceCall) appendNextTopicBatches(r *produceRequestReader) {
+// appendBatchesOfNextTopic reads the next topic from the request and appends its batches to their partitions.
+func (p *produceOperation) appendBatchesOfNextTopic(r *produceRequestReader) {
 	t := r.readTopic()
 	if p.elements += t.parts; p.elements > maxElements {
 		r.err = cmp.Or(r.err, errTooMany)
@@ -204,7 +204,7 @@ func (p *produceCall) appendNextTopicBatches(r *produceRequestReader) {
 		if !p.whole {
 			p.authorizeTransactionalBatch(records)
 		}
-		part := producePartitionResult{index, produceErrorResult(cmp.Or(p.refusal, refusal))}
+		part := producePartitionResult{index, newProduceErrorResult(cmp.Or(p.refusal, refusal))}
 		part.message = p.because
 		if part.code == 0 {
 			p.appendToPartition(topic, &part, records)
@@ -224,7 +224,7 @@ const freeProduceMemory = 64 << 10
 
 // reserveResultMemory accounts for n more bytes of per-partition results. Small amounts are added
 // up, and are reserved from the memory budget only when their sum exceeds freeProduceMemory.
-func (p *produceCall) reserveResultMemory(n int) error {
+func (p *produceOperation) reserveResultMemory(n int) error {
 	if p.memory += n; p.memory <= freeProduceMemory || p.call.Reserve == nil {
 		return nil
 	}
@@ -234,7 +234,7 @@ func (p *produceCall) reserveResultMemory(n int) error {
 
 // lookupTopic looks up a requested topic in the metadata image. A non-zero error code applies to all
 // partitions of the topic.
-func (p *produceCall) lookupTopic(t *produceRequestTopic) (*controller.Topic, int16) {
+func (p *produceOperation) lookupTopic(t *produceRequestTopic) (*controller.Topic, int16) {
 	var topic *controller.Topic
 	var ok bool
 	if p.q.version >= 13 {
@@ -255,8 +255,8 @@ func (p *produceCall) lookupTopic(t *produceRequestTopic) (*controller.Topic, in
 }
 
 // appendToPartition appends to one partition and stores the result.
-func (p *produceCall) appendToPartition(topic *controller.Topic, part *producePartitionResult, records []byte) {
-	refuse := func(c int16) { part.produceResult = produceErrorResult(c) }
+func (p *produceOperation) appendToPartition(topic *controller.Topic, part *producePartitionResult, records []byte) {
+	refuse := func(c int16) { part.produceResult = newProduceErrorResult(c) }
 	if part.index < 0 || int(part.index) >= len(topic.Partitions) {
 		refuse(kerr.UnknownTopicOrPartition.Code)
 		return
@@ -281,7 +281,7 @@ func (p *produceCall) appendToPartition(topic *controller.Topic, part *producePa
 	var guard producer.VerificationGuard
 	if e := p.txnPartitions[topicPartition{topic.Name, part.index}]; e != nil {
 		if e.code != 0 {
-			part.produceResult = txnVerificationErrorResult(e.code, txnVerificationModeForVersion(p.q.version, produceAbortable, produceAdd))
+			part.produceResult = newTxnVerificationErrorResult(e.code, txnVerificationModeForVersion(p.q.version, produceAbortable, produceAdd))
 			return
 		}
 		guard = e.guard
@@ -290,7 +290,7 @@ func (p *produceCall) appendToPartition(topic *controller.Topic, part *producePa
 		Acks: replica.Acks(p.q.acks), AllowZstd: p.q.allowsZstd(), Guard: guard,
 	})
 	if err != nil {
-		part.produceResult = rejectedBatchResult(err, r)
+		part.produceResult = newRejectedBatchResult(err, r)
 		return
 	}
 	part.baseOffset, part.appendTimeMs, part.logStart = a.Base, a.AppendTimeMs, a.LogStart
@@ -303,10 +303,10 @@ func (p *produceCall) appendToPartition(topic *controller.Topic, part *producePa
 // internal topics.
 const adminClient = "__admin_client"
 
-// rejectedBatchResult builds the Produce result for a rejected batch. As in Kafka, only some errors
+// newRejectedBatchResult builds the Produce result for a rejected batch. As in Kafka, only some errors
 // include the log start offset, and only errors about individual records include a message.
-func rejectedBatchResult(err error, r *replica.Partition) produceResult {
-	res := produceErrorResult(errorCodeOf(err))
+func newRejectedBatchResult(err error, r *replica.Partition) produceResult {
+	res := newProduceErrorResult(errorCodeOf(err))
 	switch res.code {
 	case kerr.InvalidProducerEpoch.Code, kerr.OutOfOrderSequenceNumber.Code, kerr.InvalidTxnState.Code, kerr.NotEnoughReplicas.Code:
 		res.logStart = r.LogStartOffset()
@@ -325,7 +325,7 @@ func rejectedBatchResult(err error, r *replica.Partition) produceResult {
 // checkRecords checks the records of a partition against the rules of the request version. Kafka
 // does so before it checks the transaction, the acks and the leader.
 func (q *produceRequest) checkRecords(records []byte) error {
-	_, err := batch.ParseSingle(records, q.allowsZstd())
+	_, err := batch.ParseSingleBatch(records, q.allowsZstd())
 	return err
 }
 
@@ -333,7 +333,7 @@ func (q *produceRequest) allowsZstd() bool { return q.version >= 7 }
 
 // addLeaderHints adds the current leader to the result of each partition that this broker does
 // not lead.
-func (p *produceCall) addLeaderHints() {
+func (p *produceOperation) addLeaderHints() {
 	if p.q.version < 10 {
 		return
 	}
@@ -350,7 +350,7 @@ func (p *produceCall) addLeaderHints() {
 
 // buildResponse returns the response. With acks=0 no response is sent; if a partition failed, the
 // connection is closed instead, so that the client refreshes its metadata.
-func (p *produceCall) buildResponse() EncodedResponse {
+func (p *produceOperation) buildResponse() EncodedResponse {
 	if p.q.acks == 0 {
 		a := EncodedResponse{None: true, Throttle: p.throttle}
 		for i := range p.q.parts {
@@ -365,16 +365,16 @@ func (p *produceCall) buildResponse() EncodedResponse {
 	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf), Throttle: p.throttle}
 }
 
-// ProduceLocally appends a batch of this broker to a partition that it leads, with acks=all. The error
+// ProduceToLocalLeader appends a batch of this broker to a partition that it leads, with acks=all. The error
 // wraps the *kerr.Error that a client would get.
-func ProduceLocally(ctx context.Context, replicas ReplicaManager, topic string, partition int32, records []byte) error {
+func ProduceToLocalLeader(ctx context.Context, replicas ReplicaManager, topic string, partition int32, records []byte) error {
 	var appended replica.AppendResult
 	p, err := replicas.Partition(topic, partition)
 	if err == nil {
 		appended, err = p.Produce(time.Now(), records, replica.ProduceOptions{Acks: replica.AcksAll, AllowZstd: true})
 	}
 	if err == nil {
-		err = p.WaitCommitted(ctx, appended)
+		err = p.WaitUntilCommitted(ctx, appended)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", err, kerr.ErrorForCode(errorCodeOf(err)))

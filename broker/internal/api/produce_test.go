@@ -27,7 +27,7 @@ type produced struct {
 func askProduce(t *testing.T, n *node1, req *kmsg.ProduceRequest) []produced {
 	t.Helper()
 	var all []produced
-	for _, topic := range ask(t, n.Env, req).(*kmsg.ProduceResponse).Topics {
+	for _, topic := range ask(t, n.HandlerEnv, req).(*kmsg.ProduceResponse).Topics {
 		for _, p := range topic.Partitions {
 			all = append(all, produced{p.ErrorCode, p.BaseOffset})
 		}
@@ -126,7 +126,7 @@ func TestProduceSaysWhichRecords(t *testing.T) {
 	b.Append(now, nil, []byte("0"))
 	b.Append(now, []byte("k"), []byte("1"))
 	b.Append(now, nil, []byte("2"))
-	resp := ask(t, n.Env, produceOf(8, -1, "t", [16]byte{}, b.Build())).(*kmsg.ProduceResponse)
+	resp := ask(t, n.HandlerEnv, produceOf(8, -1, "t", [16]byte{}, b.Build())).(*kmsg.ProduceResponse)
 	p := resp.Topics[0].Partitions[0]
 	if p.ErrorCode != kerr.InvalidRecord.Code || len(p.ErrorRecords) != 2 || p.ErrorRecords[0].RelativeOffset != 0 || p.ErrorRecords[1].RelativeOffset != 2 ||
 		p.ErrorMessage == nil || p.LogStartOffset != 0 {
@@ -138,7 +138,7 @@ func TestProduceTellsWhoLeads(t *testing.T) {
 	n := newNode(t, 2)
 	n.topic("t", 1, 2, 2)
 	for version, want := range map[int16]int32{9: -1, 10: 2} {
-		resp := ask(t, n.Env, produceOf(version, 1, "t", [16]byte{}, batchOf("a"), batchOf("b"))).(*kmsg.ProduceResponse)
+		resp := ask(t, n.HandlerEnv, produceOf(version, 1, "t", [16]byte{}, batchOf("a"), batchOf("b"))).(*kmsg.ProduceResponse)
 		for _, p := range resp.Topics[0].Partitions {
 			if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.CurrentLeader.LeaderID != want {
 				t.Errorf("version %d: %+v", version, p)
@@ -351,7 +351,7 @@ func TestWhatIsToldOfARefusedBatch(t *testing.T) {
 		"a record to come":  {future.Build(), kerr.InvalidTimestamp.Code, 0, true},
 		"bytes behind it":   {append(batchOf("a"), 1, 2, 3), 0, 0, false},
 	} {
-		p := ask(t, n.Env, produceOf(9, 1, "t", [16]byte{}, tc.batch)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		p := ask(t, n.HandlerEnv, produceOf(9, 1, "t", [16]byte{}, tc.batch)).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 		if p.ErrorCode != tc.code || p.LogStartOffset != tc.logStart || (p.ErrorMessage != nil) != tc.message {
 			t.Errorf("%s: %+v", name, p)
 		}
@@ -440,8 +440,8 @@ func TestRefusedBatch(t *testing.T) {
 		faults   int
 	}{
 		{&producer.StaleEpochError{}, kerr.InvalidProducerEpoch, 2, "", 0},
-		{&producer.SequenceError{}, kerr.OutOfOrderSequenceNumber, 2, "", 0},
-		{&producer.TxnStateError{}, kerr.InvalidTxnState, 2, "", 0},
+		{&producer.OutOfOrderSequenceError{}, kerr.OutOfOrderSequenceNumber, 2, "", 0},
+		{&producer.InvalidTxnStateError{}, kerr.InvalidTxnState, 2, "", 0},
 		{&producer.UnverifiedTxnError{}, kerr.InvalidTxnState, 2, "", 0},
 		{&replica.NotEnoughReplicasError{}, kerr.NotEnoughReplicas, 2, "", 0},
 		{&replica.NotEnoughReplicasError{Appended: true}, kerr.NotEnoughReplicasAfterAppend, -1, "", 0},
@@ -453,7 +453,7 @@ func TestRefusedBatch(t *testing.T) {
 		{&batch.InvalidRecordsError{Message: "bad", Records: faults}, kerr.InvalidRecord, 2, "bad", 1},
 		{&batch.InvalidRecordsError{Message: "late", Timestamp: true, Records: faults}, kerr.InvalidTimestamp, 2, "late", 1},
 	} {
-		got := rejectedBatchResult(tc.err, p)
+		got := newRejectedBatchResult(tc.err, p)
 		message := ""
 		if got.message != nil {
 			message = *got.message
@@ -488,5 +488,5 @@ func TestProduceTellsWhereItIs(t *testing.T) {
 
 func shownProduce(t *testing.T, n *node1, version int16) kmsg.ProduceResponseTopicPartition {
 	t.Helper()
-	return ask(t, n.Env, produceOf(version, 1, "t", [16]byte{}, batchOf("x"))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+	return ask(t, n.HandlerEnv, produceOf(version, 1, "t", [16]byte{}, batchOf("x"))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 }

@@ -26,11 +26,11 @@ func NewProducerIDManager(allot func(context.Context) (start int64, n int32, err
 	return ids
 }
 
-// NextRange allocates consecutive producer ids and returns the first id and the number of ids (1 <=
+// NextIDRange allocates consecutive producer ids and returns the first id and the number of ids (1 <=
 // n <= count). It requests a new block if the current one is used up, and fails if that request
 // fails or ctx is done.
-func (ids *ProducerIDManager) NextRange(ctx context.Context, count int32) (first int64, n int32, err error) {
-	b, err := ids.takeBlock(ctx)
+func (ids *ProducerIDManager) NextIDRange(ctx context.Context, count int32) (first int64, n int32, err error) {
+	b, err := ids.acquireIDBlock(ctx)
 	if err != nil {
 		return -1, 0, err
 	}
@@ -40,16 +40,16 @@ func (ids *ProducerIDManager) NextRange(ctx context.Context, count int32) (first
 	return first, n, nil
 }
 
-// Next returns a new producer id. It requests a new block if the current one is used up, and
+// NextID returns a new producer id. It requests a new block if the current one is used up, and
 // fails if that request fails or ctx is done.
-func (ids *ProducerIDManager) Next(ctx context.Context) (int64, error) {
-	id, _, err := ids.NextRange(ctx, 1)
+func (ids *ProducerIDManager) NextID(ctx context.Context) (int64, error) {
+	id, _, err := ids.NextIDRange(ctx, 1)
 	return id, err
 }
 
-// takeBlock returns the current block of producer ids, or a new block if the current one is used
+// acquireIDBlock returns the current block of producer ids, or a new block if the current one is used
 // up. Other callers wait until this caller sends the block back to the channel ids.block.
-func (ids *ProducerIDManager) takeBlock(ctx context.Context) (producerIDBlock, error) {
+func (ids *ProducerIDManager) acquireIDBlock(ctx context.Context) (producerIDBlock, error) {
 	var b producerIDBlock
 	select {
 	case b = <-ids.block:

@@ -25,7 +25,7 @@ const (
 //
 // Adding fails while the coordinator is still completing the previous transaction. The broker then
 // retries for a while, which is faster than making the client send the records again.
-func (p *produceCall) ensurePartitionsInTxn(ctx context.Context, body inMemoryRequestBody) error {
+func (p *produceOperation) ensurePartitionsInTxn(ctx context.Context, body inMemoryRequestBody) error {
 	verify, parts := p.findTransactionalBatches(body)
 	if len(parts) == 0 {
 		return nil
@@ -54,14 +54,14 @@ func (p *produceCall) ensurePartitionsInTxn(ctx context.Context, body inMemoryRe
 			return ctx.Err()
 		}
 	}
-	p.txnPartitions = make(map[topicPartition]*txnPartition, len(parts))
+	p.txnPartitions = make(map[topicPartition]*txnPartitionToVerify, len(parts))
 	for i := range parts {
 		p.txnPartitions[topicPartition{parts[i].topic, parts[i].n}] = &parts[i]
 	}
 	return nil
 }
 
-func hasConcurrentTransactionsError(parts []txnPartition) bool {
+func hasConcurrentTransactionsError(parts []txnPartitionToVerify) bool {
 	for i := range parts {
 		if parts[i].code == kerr.ConcurrentTransactions.Code {
 			return true
@@ -73,7 +73,7 @@ func hasConcurrentTransactionsError(parts []txnPartition) bool {
 // findTransactionalBatches scans the request for valid transactional batches. It returns their
 // producer and their local partitions. It rejects the request if the batches have different
 // producer ids or epochs.
-func (p *produceCall) findTransactionalBatches(body inMemoryRequestBody) (verify producer.TxnVerificationRequest, parts []txnPartition) {
+func (p *produceOperation) findTransactionalBatches(body inMemoryRequestBody) (verify producer.TxnVerificationRequest, parts []txnPartitionToVerify) {
 	r := newProduceRequestReader(&body, p.call.Version)
 	var q produceRequest
 	first := true
@@ -84,7 +84,7 @@ func (p *produceCall) findTransactionalBatches(body inMemoryRequestBody) (verify
 			if refusal != 0 || index < 0 || int(index) >= len(topic.Partitions) || p.q.checkRecords(records) != nil {
 				return
 			}
-			b, _, _ := batch.ParseNext(records) // checkRecords has already validated the batch.
+			b, _, _ := batch.ParseFirstBatch(records) // checkRecords has already validated the batch.
 			if !b.IsTransactional() || b.ProducerID() < 0 {
 				return
 			}
@@ -95,7 +95,7 @@ func (p *produceCall) findTransactionalBatches(body inMemoryRequestBody) (verify
 				p.rejectRemainingPartitions(kerr.InvalidProducerIDMapping.Code, "the request has transactional batches of more than one producer or epoch")
 			}
 			if r, err := p.localReplica(topic, index); err == nil && !isInternalTopic(topic.Name) {
-				parts = append(parts, txnPartition{topic: topic.Name, n: index, replica: r, seq: b.BaseSequence()})
+				parts = append(parts, txnPartitionToVerify{topic: topic.Name, n: index, replica: r, seq: b.BaseSequence()})
 			}
 		}
 		for i := 0; i < t.parts && r.err == nil; i++ {
@@ -109,12 +109,12 @@ func (p *produceCall) findTransactionalBatches(body inMemoryRequestBody) (verify
 	return verify, parts
 }
 
-// txnVerificationErrorResult returns the result for a batch whose partition could not be added to the
+// newTxnVerificationErrorResult returns the result for a batch whose partition could not be added to the
 // transaction. For retriable failures, it picks an error code that makes the client retry
 // without refreshing its metadata.
-func txnVerificationErrorResult(c int16, mode txnVerificationMode) produceResult {
+func newTxnVerificationErrorResult(c int16, mode txnVerificationMode) produceResult {
 	say := func(code int16, text string) produceResult {
-		res := produceErrorResult(code)
+		res := newProduceErrorResult(code)
 		res.message = &text
 		return res
 	}
@@ -131,7 +131,7 @@ func txnVerificationErrorResult(c int16, mode txnVerificationMode) produceResult
 	case kerr.InvalidTxnState.Code:
 		return say(c, "the partition is not in the transaction")
 	}
-	return produceErrorResult(c)
+	return newProduceErrorResult(c)
 }
 
 // txnVerificationMode says whether the broker adds partitions to a transaction or only verifies that the
@@ -162,8 +162,8 @@ func txnVerificationModeForVersion(version, abortable, add int16) txnVerificatio
 	return verifyPlain
 }
 
-// txnPartition is a partition that must be part of a transaction before the broker appends to it.
-type txnPartition struct {
+// txnPartitionToVerify is a partition that must be part of a transaction before the broker appends to it.
+type txnPartitionToVerify struct {
 	topic   string
 	n       int32
 	replica *replica.Partition
@@ -176,9 +176,9 @@ type txnPartition struct {
 }
 
 // ensurePartitionsInTxn asks the transaction coordinator to add or verify each partition that the
-// transaction writes to for the first time. It stores each result in the partition's txnPartition.
+// transaction writes to for the first time. It stores each result in the partition's txnPartitionToVerify.
 // The only possible error is ctx.Err().
-func (e *Env) ensurePartitionsInTxn(ctx context.Context, id string, verify producer.TxnVerificationRequest, mode txnVerificationMode, parts []txnPartition) error {
+func (e *HandlerEnv) ensurePartitionsInTxn(ctx context.Context, id string, verify producer.TxnVerificationRequest, mode txnVerificationMode, parts []txnPartitionToVerify) error {
 	if mode != addPartitions && !e.Settings().Bool("transaction.partition.verification.enable") {
 		for i := range parts {
 			parts[i].guard = producer.Trusted
@@ -210,7 +210,7 @@ func (e *Env) ensurePartitionsInTxn(ctx context.Context, id string, verify produ
 	if len(in.Topics) == 0 {
 		return nil // The transaction is open in all partitions already.
 	}
-	out, err := e.addTxnPartitionsLocalOrRemote(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in, ClientVersion: 2})
+	out, err := e.addTxnPartitionsAtCoordinator(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in, ClientVersion: 2})
 	if err != nil {
 		return err
 	}

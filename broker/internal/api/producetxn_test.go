@@ -40,7 +40,7 @@ func (b *busyTxns) CallShard(ctx context.Context, _ string, in any) (any, error)
 }
 
 func settingsOf(values map[string]string) func() config.ValueLookup {
-	return func() config.ValueLookup { return config.LayeredSettings{Static: values}.BrokerValues() }
+	return func() config.ValueLookup { return config.LayeredSettings{Static: values}.BrokerValueLookup() }
 }
 
 func inTransaction(version int16) *kmsg.ProduceRequest {

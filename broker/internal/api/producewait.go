@@ -17,14 +17,14 @@ type uncommittedBatch struct {
 }
 
 // allBatchesCommitted reports whether every appended batch is below the high watermark of its partition.
-func (p *produceCall) allBatchesCommitted() bool {
+func (p *produceOperation) allBatchesCommitted() bool {
 	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }
 
-// needsNoMemoryReservation reports whether the per-partition results of a Produce request are so
+// canSkipMemoryReservation reports whether the per-partition results of a Produce request are so
 // small that they need not count towards the server's memory limit. It returns false if a batch was
 // rejected, because that result may contain a long error message or topic name.
-func (p *produceCall) needsNoMemoryReservation() bool {
+func (p *produceOperation) canSkipMemoryReservation() bool {
 	bytes := len(p.q.parts) * producePartMemory
 	for _, t := range p.q.topics {
 		bytes += produceTopicMemory + len(t.name)
@@ -34,15 +34,15 @@ func (p *produceCall) needsNoMemoryReservation() bool {
 
 // copyForDelayedResponse copies the state that is needed to answer the Produce request later. The
 // copy is needed because the connection reuses p.call for its next request.
-func (p *produceCall) copyForDelayedResponse() *produceCall {
-	call := &Call{Key: p.call.Key, Version: p.call.Version, Correlation: p.call.Correlation, Conn: p.call.Conn}
-	return &produceCall{partitionLookup: p.env.newPartitionLookup(call), q: p.q, waiting: p.waiting}
+func (p *produceOperation) copyForDelayedResponse() *produceOperation {
+	call := &RawRequest{Key: p.call.Key, Version: p.call.Version, Correlation: p.call.Correlation, Conn: p.call.Conn}
+	return &produceOperation{partitionLookup: p.env.newPartitionLookup(call), q: p.q, waiting: p.waiting}
 }
 
 // waitUntilBatchesCommitted waits until all batches are committed, or until the timeout of the request, and
 // returns the response. Batches that are not committed by then stay in the log, and the
 // client gets REQUEST_TIMED_OUT.
-func (p *produceCall) waitUntilBatchesCommitted(ctx context.Context) EncodedResponse {
+func (p *produceOperation) waitUntilBatchesCommitted(ctx context.Context) EncodedResponse {
 	defer p.q.returnToPool()
 	var waitBegan time.Time
 	if !p.allBatchesCommitted() { // Partitions without followers need no timer.
@@ -52,7 +52,7 @@ func (p *produceCall) waitUntilBatchesCommitted(ctx context.Context) EncodedResp
 		defer cancel()
 	}
 	for _, w := range p.waiting {
-		if err := w.replica.WaitCommitted(ctx, w.batch); err != nil {
+		if err := w.replica.WaitUntilCommitted(ctx, w.batch); err != nil {
 			p.q.parts[w.part].code = errorCodeOf(err)
 			p.image = p.env.Image() // Refresh the metadata, because the leader may have changed during the wait.
 		}

@@ -37,8 +37,8 @@ type produceResult struct {
 	currentLeader leaderHint
 }
 
-// produceErrorResult returns the result for a partition that nothing was appended to.
-func produceErrorResult(code int16) produceResult {
+// newProduceErrorResult returns the result for a partition that nothing was appended to.
+func newProduceErrorResult(code int16) produceResult {
 	return produceResult{code: code, baseOffset: -1, appendTimeMs: -1, logStart: -1, currentLeader: noLeader}
 }
 

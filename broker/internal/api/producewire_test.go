@@ -123,7 +123,7 @@ func TestProduceResponseAsKmsgReadsIt(t *testing.T) {
 			rt.Topic, rt.TopicID = topic.Topic, topic.TopicID
 			q.topics = append(q.topics, produceRequestTopic{topic.Topic, topic.TopicID, len(topic.Partitions)})
 			for _, part := range topic.Partitions {
-				p := producePartitionResult{part.Partition, produceErrorResult(0)}
+				p := producePartitionResult{part.Partition, newProduceErrorResult(0)}
 				rt.Partitions = append(rt.Partitions, drawResult(t, req.Version, &p))
 				q.parts = append(q.parts, p)
 			}

@@ -11,8 +11,8 @@ import (
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// describeClientQuotas serves DescribeClientQuotas (48), versions 0 and 1 (KIP-546).
-func describeClientQuotas(_ context.Context, env *Env, call *Call, req *kmsg.DescribeClientQuotasRequest) (*kmsg.DescribeClientQuotasResponse, error) {
+// serveDescribeClientQuotas serves DescribeClientQuotas (48), versions 0 and 1 (KIP-546).
+func serveDescribeClientQuotas(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeClientQuotasRequest) (*kmsg.DescribeClientQuotasResponse, error) {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribeConfigs) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
@@ -76,9 +76,9 @@ func matchesQuotaFilter(req *kmsg.DescribeClientQuotasRequest, entity []records.
 	return !req.Strict || len(entity) == len(req.Components)
 }
 
-// alterClientQuotas serves AlterClientQuotas (49), versions 0 and 1.
-func alterClientQuotas(ctx context.Context, env *Env, call *Call, req *kmsg.AlterClientQuotasRequest) (kmsg.Response, error) {
-	return env.callControllerIfAllowed(ctx, call, kmsg.ACLOperationAlterConfigs, req, func(code int16, message *string) kmsg.Response {
+// serveAlterClientQuotas serves AlterClientQuotas (49), versions 0 and 1.
+func serveAlterClientQuotas(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterClientQuotasRequest) (kmsg.Response, error) {
+	return env.callControllerIfAuthorized(ctx, call, kmsg.ACLOperationAlterConfigs, req, func(code int16, message *string) kmsg.Response {
 		resp := kmsg.NewPtrAlterClientQuotasResponse()
 		for _, e := range req.Entries {
 			resp.Entries = append(resp.Entries, controller.NewAlterQuotaResponseEntry(e, code, message))

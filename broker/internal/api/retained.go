@@ -5,9 +5,9 @@ import (
 	"reflect"
 )
 
-// deepSizeBytes returns how many bytes a decoded request or response takes in memory. It uses
+// totalMemoryBytes returns how many bytes a decoded request or response takes in memory. It uses
 // reflection, which is slow, so it is called only for large requests.
-func deepSizeBytes(v any) int64 {
+func totalMemoryBytes(v any) int64 {
 	return int64(reflect.TypeOf(v).Elem().Size()) + referencedMemoryBytes(reflect.ValueOf(v).Elem())
 }
 
@@ -91,8 +91,8 @@ const chargeStep = 256 << 10
 // reserveResponseMemory reserves memory for one piece of a response, covering both the Go value and its
 // encoding. Use it for responses that can be much larger than their requests. If it fails, the
 // handler must return the error.
-func (c *Call) reserveResponseMemory(piece any) error {
-	c.charged += 2 * deepSizeBytes(piece)
+func (c *RawRequest) reserveResponseMemory(piece any) error {
+	c.charged += 2 * totalMemoryBytes(piece)
 	if c.charged < chargeStep || c.Reserve == nil {
 		return nil
 	}

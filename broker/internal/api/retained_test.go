@@ -61,7 +61,7 @@ func TestTooManyElements(t *testing.T) {
 func TestCharge(t *testing.T) {
 	var asked int64
 	refused := errors.New("no memory")
-	call := &Call{Reserve: func(n int64) error {
+	call := &RawRequest{Reserve: func(n int64) error {
 		if asked += n; asked > 10<<20 {
 			return refused
 		}
@@ -147,12 +147,12 @@ func TestAnswersAreCharged(t *testing.T) {
 // TestChargeAtItsBound asks for memory when exactly a step has come together.
 func TestChargeAtItsBound(t *testing.T) {
 	piece := kmsg.NewDescribeConfigsResponseResource()
-	each := 2 * deepSizeBytes(&piece)
+	each := 2 * totalMemoryBytes(&piece)
 	for name, tc := range map[string]struct{ before, want int64 }{
 		"one byte short": {chargeStep - each - 1, 0}, "just enough": {chargeStep - each, chargeStep},
 	} {
 		asked := int64(0)
-		call := &Call{charged: tc.before, Reserve: func(n int64) error { asked = n; return nil }}
+		call := &RawRequest{charged: tc.before, Reserve: func(n int64) error { asked = n; return nil }}
 		if err := call.reserveResponseMemory(&piece); err != nil || asked != tc.want {
 			t.Errorf("%s: %d asked for, %v", name, asked, err)
 		}

@@ -39,7 +39,7 @@ type rightsRow struct {
 	noAuthorizer string // The response of a broker without an authorizer, if it differs from served.
 }
 
-func (r rightsRow) newCall() *Call {
+func (r rightsRow) newCall() *RawRequest {
 	call := callOf(r.req())
 	if r.principal != "" {
 		call.Conn.Principal = r.principal
@@ -386,7 +386,7 @@ var alteredResources = append([]configResource{
 
 // rightsNode is node 1 of two with topics t and u, each of one record, and r, of which
 // broker 2 has a copy. Its coordinators and its controller do whatever they are asked.
-func rightsNode(t *testing.T) *Env {
+func rightsNode(t *testing.T) *HandlerEnv {
 	n := newNode(t, 2)
 	n.topic("t", 1, 1)
 	n.topic("u", 2, 1)
@@ -411,9 +411,9 @@ func rightsNode(t *testing.T) *Env {
 		n.topic(topic, 9, 1)
 		return nil
 	}
-	n.ShareState = newObligingShareState(n.Env)
+	n.ShareState = newObligingShareState(n.HandlerEnv)
 	n.openShareSession()
-	return n.Env
+	return n.HandlerEnv
 }
 
 // obligingGroups is a coordinator of groups g and h.
@@ -433,7 +433,7 @@ func (obligingGroups) CallShard(_ context.Context, name string, in any) (any, er
 	if reply := answerShareGroupInput(in); reply != nil {
 		return reply, nil
 	}
-	rq := in.(group.Request)
+	rq := in.(group.ClientRequest)
 	switch resp := rq.Body.ResponseKind().(type) {
 	case *kmsg.JoinGroupResponse:
 		resp.Generation, resp.MemberID, resp.Protocol = 1, "m", kmsg.StringPtr("range")
@@ -481,13 +481,13 @@ func offsetsOf(body kmsg.Request) kmsg.Response {
 	case *kmsg.OffsetCommitRequest:
 		resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, offsetCommitErrorResult(t, 0))
+			resp.Topics = append(resp.Topics, newOffsetCommitErrorResult(t, 0))
 		}
 		return resp
 	case *kmsg.TxnOffsetCommitRequest:
 		resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, txnOffsetCommitErrorResult(t, 0))
+			resp.Topics = append(resp.Topics, newTxnOffsetCommitErrorResult(t, 0))
 		}
 		return resp
 	case *kmsg.OffsetDeleteRequest:
@@ -536,7 +536,7 @@ func (obligingTxns) CallShard(_ context.Context, id string, in any) (any, error)
 	if add, ok := in.(txn.AddPartitionsRequest); ok {
 		return buildAddPartitionsToTxnResult(add.AddPartitionsToTxnRequestTransaction, func(string, int32) int16 { return 0 }), nil
 	}
-	switch resp := in.(txn.Request).Body.ResponseKind().(type) {
+	switch resp := in.(txn.ClientRequest).Body.ResponseKind().(type) {
 	case *kmsg.InitProducerIDResponse:
 		resp.ProducerID, resp.ProducerEpoch = 7, 1
 		return resp, nil
@@ -570,10 +570,10 @@ func obligingControl(_ context.Context, rq controller.Request) (kmsg.Response, e
 	case *kmsg.DeleteTopicsRequest:
 		resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 		for _, name := range req.TopicNames {
-			resp.Topics = append(resp.Topics, deleteTopicErrorResult(&name, [16]byte{}, 0))
+			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, [16]byte{}, 0))
 		}
 		for _, t := range req.Topics {
-			resp.Topics = append(resp.Topics, deleteTopicErrorResult(t.Topic, t.TopicID, 0))
+			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(t.Topic, t.TopicID, 0))
 		}
 		return resp, nil
 	case *kmsg.CreatePartitionsRequest:

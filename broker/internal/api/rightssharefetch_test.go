@@ -56,6 +56,6 @@ func (n *node1) openShareSession() {
 // emptyShareStore has one share partition, which starts at offset 0. It cannot be written.
 type emptyShareStore struct{ share.StateStore }
 
-func (emptyShareStore) Read(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
+func (emptyShareStore) ReadStates(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
 	return &kmsg.ReadShareGroupStateResponse{Topics: []kmsg.ReadShareGroupStateResponseTopic{{Partitions: []kmsg.ReadShareGroupStateResponseTopicPartition{{}}}}}
 }

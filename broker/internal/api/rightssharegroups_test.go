@@ -11,7 +11,7 @@ import (
 )
 
 // newObligingShareState returns a client for which each partition starts at offset 0 and has the lag 1.
-func newObligingShareState(env *Env) *sharestate.Client {
+func newObligingShareState(env *HandlerEnv) *sharestate.Client {
 	return sharestate.NewClient(sharestate.Options{
 		NodeID: 1, Logger: env.Logger, Shares: obligingGroups{}, Groups: obligingGroups{}, ErrorCode: CoordinatorErrorCode, Image: env.Image,
 		HighWatermark: func(string, int32) (int64, error) { return 1, nil },
@@ -20,14 +20,14 @@ func newObligingShareState(env *Env) *sharestate.Client {
 
 // answerShareGroupInput answers for a share group that consumes topic t. It returns nil for other inputs.
 func answerShareGroupInput(in any) any {
-	if rq, ok := in.(group.Request); ok {
+	if rq, ok := in.(group.ClientRequest); ok {
 		in = rq.Body
 	}
 	switch in := in.(type) {
-	case share.Request:
-		return share.Result{}
-	case sharegroup.GroupDeletionRequest:
-		return sharegroup.Deletion{}
+	case share.PartitionStateRequest:
+		return share.PartitionStateResult{}
+	case sharegroup.StatesToDeleteRequest:
+		return sharegroup.DeleteStateRequest{}
 	case sharegroup.InitializedPartitionsRequest:
 		return assign.PartitionSet{{1, 0xee}: {0}}
 	case *kmsg.ShareGroupHeartbeatRequest:
@@ -39,10 +39,10 @@ func answerShareGroupInput(in any) any {
 		return &kmsg.ShareGroupDescribeResponse{Groups: []kmsg.ShareGroupDescribeResponseGroup{g}}
 	case *kmsg.AlterShareGroupOffsetsRequest:
 		topics := make([]kmsg.AlterShareGroupOffsetsResponseTopic, len(in.Topics))
-		return sharegroup.OffsetsAlteration{Response: &kmsg.AlterShareGroupOffsetsResponse{Topics: topics}}
+		return sharegroup.AlterOffsetsPlan{Response: &kmsg.AlterShareGroupOffsetsResponse{Topics: topics}}
 	case *kmsg.DeleteShareGroupOffsetsRequest:
 		topics := make([]kmsg.DeleteShareGroupOffsetsResponseTopic, len(in.Topics))
-		return sharegroup.OffsetsDeletion{Response: &kmsg.DeleteShareGroupOffsetsResponse{Topics: topics}}
+		return sharegroup.DeleteOffsetsPlan{Response: &kmsg.DeleteShareGroupOffsetsResponse{Topics: topics}}
 	}
 	return nil
 }

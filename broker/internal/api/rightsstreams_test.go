@@ -12,10 +12,10 @@ func fillStreamsResponse(resp kmsg.Response) any {
 	changelogs := []kmsg.TopicInfo{{Topic: "u"}}
 	switch resp := resp.(type) {
 	case *kmsg.StreamsGroupHeartbeatResponse:
-		resp.Status = append(resp.Status, *topology.NewStatus(topology.StatusMissingInternalTopics, "missing"))
+		resp.Status = append(resp.Status, *topology.NewHeartbeatStatus(topology.StatusMissingInternalTopics, "missing"))
 		return &streams.HeartbeatReply{StreamsGroupHeartbeatResponse: resp, MissingTopics: changelogs}
 	case *kmsg.StreamsGroupDescribeResponse:
-		g := streamsGroupErrorResult("g", 0)
+		g := newStreamsGroupErrorResult("g", 0)
 		g.Topology = &kmsg.StreamsGroupDescribeResponseGroupTopology{
 			Subtopologies: []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{{SourceTopics: []string{"t"}, StateChangelogTopics: changelogs}},
 		}

@@ -16,7 +16,7 @@ import (
 var errSessionExpired = errors.New("the SASL session expired, and the client did not re-authenticate (connections.max.reauth.ms, or the token's lifetime)")
 
 // checkAuthenticated returns an error if the client has not authenticated, or if its session has expired.
-func (c *Call) checkAuthenticated() error {
+func (c *RawRequest) checkAuthenticated() error {
 	if !c.Conn.Authenticated {
 		return &notAuthenticatedError{Key: c.Key, Listener: c.Conn.Listener, Protocol: c.Conn.Protocol}
 	}
@@ -26,9 +26,9 @@ func (c *Call) checkAuthenticated() error {
 	return nil
 }
 
-// saslHandshake serves SaslHandshake (17), versions 0 and 1. It selects the mechanism. After
+// serveSaslHandshake serves SaslHandshake (17), versions 0 and 1. It selects the mechanism. After
 // version 0 the client sends raw SASL messages, and after version 1 SaslAuthenticate requests.
-func saslHandshake(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+func serveSaslHandshake(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
 		return EncodedResponse{}, err
@@ -49,9 +49,9 @@ func saslHandshake(ctx context.Context, env *Env, call *Call) (EncodedResponse, 
 	return answer, nil
 }
 
-// saslAuthenticate serves SaslAuthenticate (36), versions 0 to 2. Each request carries one SASL
+// serveSaslAuthenticate serves SaslAuthenticate (36), versions 0 to 2. Each request carries one SASL
 // message. From version 1 on, the last response contains the session lifetime (KIP-368).
-func saslAuthenticate(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+func serveSaslAuthenticate(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
 		return EncodedResponse{}, err
@@ -64,7 +64,7 @@ func saslAuthenticate(ctx context.Context, env *Env, call *Call) (EncodedRespons
 	case !conn.SASL.ExpectsAuthMessage():
 		return EncodedResponse{}, errors.New("the client sent SaslAuthenticate before SaslHandshake")
 	}
-	var failure *sasl.Failure
+	var failure *sasl.AuthenticationError
 	if resp.SASLAuthBytes, failure = conn.authenticate(ctx, decoded.(*kmsg.SASLAuthenticateRequest).SASLAuthBytes); failure != nil {
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &failure.Message
 		return conn.failLogin(ctx, env.serializeResponse(call, call.Version, resp), failure), nil
@@ -87,7 +87,7 @@ func ServeRawSASLMessage(ctx context.Context, conn *Conn, message []byte) Encode
 }
 
 // authenticate passes a message to the SASL session. If that completes the login, it sets the principal.
-func (c *Conn) authenticate(ctx context.Context, message []byte) ([]byte, *sasl.Failure) {
+func (c *Conn) authenticate(ctx context.Context, message []byte) ([]byte, *sasl.AuthenticationError) {
 	reply, failure := c.SASL.Authenticate(ctx, time.Now(), message)
 	if id, ok := c.SASL.Identity(); ok {
 		c.Authenticated, c.Principal, c.ByToken = true, "User:"+id.User, id.ByToken

@@ -56,7 +56,7 @@ func (e *notAuthenticatedError) Error() string {
 //
 // ctx is canceled when the client disconnects. Serve recovers only from panics during decoding,
 // because any other panic is a bug in the broker.
-func (e *Env) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
+func (e *HandlerEnv) Serve(ctx context.Context, call *RawRequest) (EncodedResponse, error) {
 	table := e.routesForListener(call.Conn)
 	r, ok := table[call.Key]
 	if !ok {
@@ -64,7 +64,7 @@ func (e *Env) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
 	}
 	if call.Version < r.min || call.Version > r.max {
 		if call.Key == int16(kmsg.ApiVersions) {
-			return e.serializeResponse(call, 0, unsupportedAPIVersionsResponse(call, r)), nil
+			return e.serializeResponse(call, 0, newUnsupportedVersionResponse(call, r)), nil
 		}
 		return EncodedResponse{}, &UnsupportedAPIError{Key: call.Key, Version: call.Version, Min: r.min, Max: r.max}
 	}
@@ -88,7 +88,7 @@ func (e *Env) Serve(ctx context.Context, call *Call) (EncodedResponse, error) {
 // decodeRequest decodes the body of a call. The request shares no memory with the connection's
 // buffer, so a handler may keep any part of it. Like Kafka, it ignores bytes after the
 // last field.
-func decodeRequest(call *Call) (req kmsg.Request, err error) {
+func decodeRequest(call *RawRequest) (req kmsg.Request, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = &decodeError{Key: call.Key, Version: call.Version, Reason: fmt.Sprint(r)}
@@ -106,13 +106,13 @@ func decodeRequest(call *Call) (req kmsg.Request, err error) {
 		return nil, &decodeError{Key: call.Key, Version: call.Version, Reason: fmt.Sprintf("a string has more than %d bytes", maxStringBytes)}
 	}
 	if call.Retain != nil {
-		call.Retain(deepSizeBytes(req))
+		call.Retain(totalMemoryBytes(req))
 	}
 	return req, nil
 }
 
 // serializeResponse encodes a response in the given version.
-func (e *Env) serializeResponse(call *Call, version int16, resp kmsg.Response) EncodedResponse {
+func (e *HandlerEnv) serializeResponse(call *RawRequest, version int16, resp kmsg.Response) EncodedResponse {
 	resp.SetVersion(version)
 	throttle := call.meter.applyThrottle(resp)
 	e.Requests.CountResponseErrors(resp)
@@ -126,7 +126,7 @@ func (e *Env) serializeResponse(call *Call, version int16, resp kmsg.Response) E
 	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: e.bufferReleaseFunc(buf), Throttle: throttle}
 }
 
-func (e *Env) allocateBuffer(n int) *protocol.Buffer {
+func (e *HandlerEnv) allocateBuffer(n int) *protocol.Buffer {
 	if e.Buffers == nil {
 		return &protocol.Buffer{B: make([]byte, n)}
 	}
@@ -134,7 +134,7 @@ func (e *Env) allocateBuffer(n int) *protocol.Buffer {
 }
 
 // bufferReleaseFunc returns a function for EncodedResponse.Release that returns a buffer to the pool.
-func (e *Env) bufferReleaseFunc(buf *protocol.Buffer) func() {
+func (e *HandlerEnv) bufferReleaseFunc(buf *protocol.Buffer) func() {
 	if e.Buffers == nil {
 		return nil
 	}
@@ -142,7 +142,7 @@ func (e *Env) bufferReleaseFunc(buf *protocol.Buffer) func() {
 }
 
 // beginResponseFrame appends a placeholder for the size prefix, followed by the response header.
-func beginResponseFrame(dst []byte, call *Call, version int16) []byte {
+func beginResponseFrame(dst []byte, call *RawRequest, version int16) []byte {
 	dst = append(dst, 0, 0, 0, 0)
 	return protocol.AppendResponseHeader(dst, call.Key, version, call.Correlation)
 }

@@ -18,9 +18,9 @@ import (
 )
 
 // callOf is the call that a client's request becomes.
-func callOf(req kmsg.Request) *Call {
+func callOf(req kmsg.Request) *RawRequest {
 	id := "test-client"
-	return &Call{
+	return &RawRequest{
 		Key: req.Key(), Version: req.GetVersion(), Correlation: 9, ClientID: &id,
 		Body: req.AppendTo(nil), Received: time.Now(),
 		Conn: &Conn{Listener: "PLAINTEXT", Protocol: "PLAINTEXT", Authenticated: true, Principal: "User:ANONYMOUS"},
@@ -28,12 +28,12 @@ func callOf(req kmsg.Request) *Call {
 }
 
 // ask serves the request and decodes the answer as a client would.
-func ask(t *testing.T, env *Env, req kmsg.Request) kmsg.Response {
+func ask(t *testing.T, env *HandlerEnv, req kmsg.Request) kmsg.Response {
 	t.Helper()
 	return serveAndDecode(t, env, callOf(req))
 }
 
-func serveAndDecode(t *testing.T, env *Env, call *Call) kmsg.Response {
+func serveAndDecode(t *testing.T, env *HandlerEnv, call *RawRequest) kmsg.Response {
 	t.Helper()
 	answer, err := env.Serve(t.Context(), call)
 	if err != nil {
@@ -86,17 +86,17 @@ func flatten(t *testing.T, answer EncodedResponse) []byte {
 
 func TestServeRefuses(t *testing.T) {
 	for name, tc := range map[string]struct {
-		change func(*Call)
+		change func(*RawRequest)
 		want   string
 	}{
-		"an API that is not served":  {func(c *Call) { c.Key, c.Version = 4, 0 }, "LeaderAndISR (API key 4) is not served"},
-		"a negative API key":         {func(c *Call) { c.Key = -1 }, "API key -1"},
-		"a body that ends too early": {func(c *Call) { c.Version, c.Body = 3, []byte{5} }, "malformed ApiVersions request, version 3"},
+		"an API that is not served":  {func(c *RawRequest) { c.Key, c.Version = 4, 0 }, "LeaderAndISR (API key 4) is not served"},
+		"a negative API key":         {func(c *RawRequest) { c.Key = -1 }, "API key -1"},
+		"a body that ends too early": {func(c *RawRequest) { c.Version, c.Body = 3, []byte{5} }, "malformed ApiVersions request, version 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			call := callOf(kmsg.NewPtrApiVersionsRequest())
 			tc.change(call)
-			_, err := new(Env).Serve(t.Context(), call)
+			_, err := new(HandlerEnv).Serve(t.Context(), call)
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("error %v, want %q", err, tc.want)
 			}
@@ -106,8 +106,8 @@ func TestServeRefuses(t *testing.T) {
 
 // testRoute runs a handler through all that Serve does, under a key that is
 // taken for the test.
-func testRoute(h func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)) route {
-	return newDecodedRequestRoute(0, 9, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
+func testRoute(h func(context.Context, *HandlerEnv, *RawRequest, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)) route {
+	return newTypedRequestRoute(0, 9, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic}, h)
 }
 
 // TestDecodedRequestIsTheHandlersOwn overwrites the connection's buffer after
@@ -115,7 +115,7 @@ func testRoute(h func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kms
 // kept unharmed.
 func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	var kept *kmsg.SyncGroupRequest
-	r := newDecodedRequestRoute(0, 5, nothing, func(_ context.Context, _ *Env, _ *Call, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+	r := newTypedRequestRoute(0, 5, nothing, func(_ context.Context, _ *HandlerEnv, _ *RawRequest, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 		kept = req
 		return kmsg.NewPtrSyncGroupResponse(), nil
 	})
@@ -123,7 +123,7 @@ func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 	req.Version = 5
 	req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: "a", MemberAssignment: []byte("to a")}}
 	call := callOf(req)
-	if _, err := r.serve(t.Context(), new(Env), call); err != nil {
+	if _, err := r.serve(t.Context(), new(HandlerEnv), call); err != nil {
 		t.Fatal(err)
 	}
 	clear(call.Body)
@@ -133,7 +133,7 @@ func TestDecodedRequestIsTheHandlersOwn(t *testing.T) {
 }
 
 func TestThrottleTimeMutesTheConnection(t *testing.T) {
-	r := testRoute(func(context.Context, *Env, *Call, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+	r := testRoute(func(context.Context, *HandlerEnv, *RawRequest, *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 		resp := kmsg.NewPtrMetadataResponse()
 		resp.ThrottleMillis = 250
 		return resp, nil
@@ -142,7 +142,7 @@ func TestThrottleTimeMutesTheConnection(t *testing.T) {
 	for _, version := range []int16{5, 9} { // Before version 6, clients do not wait by themselves (KIP-219).
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = version
-		answer, err := r.serve(t.Context(), new(Env), callOf(req))
+		answer, err := r.serve(t.Context(), new(HandlerEnv), callOf(req))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -156,7 +156,7 @@ func TestLoginComesFirst(t *testing.T) {
 	call := callOf(kmsg.NewPtrMetadataRequest())
 	call.Conn.Authenticated, call.Conn.Listener, call.Conn.Protocol = false, "EXTERNAL", "SASL_SSL"
 	call.Key, call.Version = int16(kmsg.ApiVersions), 0
-	if _, err := new(Env).Serve(t.Context(), call); err != nil {
+	if _, err := new(HandlerEnv).Serve(t.Context(), call); err != nil {
 		t.Errorf("ApiVersions before login: %v", err)
 	}
 	for key, r := range routes {
@@ -164,7 +164,7 @@ func TestLoginComesFirst(t *testing.T) {
 			continue
 		}
 		call.Key, call.Version, call.Body = key, r.max, nil
-		_, err := (&Env{Telemetry: new(telemetry.Receiver)}).Serve(t.Context(), call)
+		_, err := (&HandlerEnv{Telemetry: new(telemetry.Receiver)}).Serve(t.Context(), call)
 		if _, ok := errors.AsType[*notAuthenticatedError](err); !ok {
 			t.Errorf("%s before login: %v", kmsg.NameForKey(key), err)
 		}
@@ -176,19 +176,19 @@ func TestUnknowns(t *testing.T) {
 	resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{Partitions: []kmsg.MetadataResponseTopicPartition{
 		{ErrorCode: kerr.NotLeaderForPartition.Code}, {ErrorCode: kerr.UnknownServerError.Code},
 	}})
-	if diff := cmp.Diff([]string{"Metadata.Topics[0].Partitions[1].ErrorCode"}, UnknownServerErrorFields(resp)); diff != "" {
+	if diff := cmp.Diff([]string{"Metadata.Topics[0].Partitions[1].ErrorCode"}, FindUnknownServerErrors(resp)); diff != "" {
 		t.Error(diff)
 	}
 	join := kmsg.NewPtrJoinGroupResponse()
 	join.ErrorCode = kerr.UnknownServerError.Code
-	if got := UnknownServerErrorFields(join); got != nil {
+	if got := FindUnknownServerErrors(join); got != nil {
 		t.Errorf("%v, though Kafka sends it there", got)
 	}
 }
 
 func TestRetained(t *testing.T) {
 	req := kmsg.NewPtrMetadataRequest()
-	empty := deepSizeBytes(req)
+	empty := totalMemoryBytes(req)
 	for range 1000 {
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic = kmsg.StringPtr("twelve bytes")
@@ -196,7 +196,7 @@ func TestRetained(t *testing.T) {
 	}
 	// At least a pointer to a string header and its bytes a topic, at most
 	// twice that and what append set aside.
-	if got := (deepSizeBytes(req) - empty) / 1000; got < 12+16+24 || got > 200 {
+	if got := (totalMemoryBytes(req) - empty) / 1000; got < 12+16+24 || got > 200 {
 		t.Errorf("%d bytes a topic", got)
 	}
 }
@@ -218,7 +218,7 @@ func FuzzDecode(f *testing.F) {
 		if req == nil || version < 0 || version > req.MaxVersion() {
 			return
 		}
-		call := &Call{Key: key, Version: version, Body: body}
+		call := &RawRequest{Key: key, Version: version, Body: body}
 		var held int64
 		call.Retain = func(n int64) { held = n }
 		if _, err := decodeRequest(call); err != nil {

@@ -22,12 +22,12 @@ const (
 	acquireExactCount   = 1
 )
 
-// shareCall is the state of one ShareFetch or ShareAcknowledge call. It implements share.Client.
-type shareCall struct {
+// shareFetchOperation is the state of one ShareFetch or ShareAcknowledge call. It implements share.FetchRequester.
+type shareFetchOperation struct {
 	partitionLookup
 	ctx      context.Context
 	deadline time.Time
-	session  *share.Session
+	session  *share.MemberSession
 	acks     []share.PartitionAcks
 	fetched  []share.FetchResult
 	// readableTopic caches the last topic that the client was allowed to read, so that the check is
@@ -35,20 +35,20 @@ type shareCall struct {
 	readableTopic *controller.Topic
 }
 
-// shareFetch serves ShareFetch (78), versions 1 and 2 (KIP-932). It applies the acknowledgements in
+// serveShareFetch serves ShareFetch (78), versions 1 and 2 (KIP-932). It applies the acknowledgements in
 // the request and acquires records. Version 2 adds acquire modes and renewals.
-func shareFetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+func serveShareFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
 		return EncodedResponse{}, err
 	}
 	req := decoded.(*kmsg.ShareFetchRequest)
-	c := &shareCall{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
-	fetchRequest := c.convertFetchRequest(req)
+	c := &shareFetchOperation{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
+	fetchRequest := c.toInternalFetchRequest(req)
 	if refusal := c.findFetchSession(req); refusal != nil {
 		if errors.Is(refusal, kerr.ShareSessionLimitReached) {
 			// The delay keeps the client from asking again at once.
-			if _, err := c.Wait(nil); err != nil {
+			if _, err := c.WaitForRecords(nil); err != nil {
 				return EncodedResponse{}, err
 			}
 		}
@@ -65,16 +65,16 @@ func shareFetch(ctx context.Context, env *Env, call *Call) (EncodedResponse, err
 	return c.encodeFetchResponse(), nil
 }
 
-// convertFetchRequest converts a ShareFetch request to its internal form. It also stores the
+// toInternalFetchRequest converts a ShareFetch request to its internal form. It also stores the
 // request's acknowledgements and deadline in c.
-func (c *shareCall) convertFetchRequest(req *kmsg.ShareFetchRequest) share.FetchRequest {
+func (c *shareFetchOperation) toInternalFetchRequest(req *kmsg.ShareFetchRequest) share.FetchRequest {
 	out := share.FetchRequest{
 		Client: c, MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond,
-		Demand:   inflight.Demand{MaxRecords: int64(req.MaxRecords), ChunkRecords: int64(req.BatchSize), Exact: req.ShareAcquireMode == acquireExactCount},
+		Demand:   inflight.AcquireRequest{MaxRecords: int64(req.MaxRecords), ChunkRecords: int64(req.BatchSize), Exact: req.ShareAcquireMode == acquireExactCount},
 		MaxBytes: min(int(req.MaxBytes), cmp.Or(c.env.FetchMaxBytes, defaultFetchBytes), c.call.meter.remainingFetchQuotaBytes()),
 	}
 	out.MinBytes = min(int(req.MinBytes), out.MaxBytes)
-	c.deadline = c.call.Conn.limitToLoginSession(time.Now().Add(out.MaxWait))
+	c.deadline = c.call.Conn.capDeadlineAtSASLExpiry(time.Now().Add(out.MaxWait))
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			a := share.PartitionAcks{PartitionID: share.PartitionID{TopicID: t.TopicID, Partition: p.Partition}}
@@ -84,7 +84,7 @@ func (c *shareCall) convertFetchRequest(req *kmsg.ShareFetchRequest) share.Fetch
 			c.acks, out.Added = append(c.acks, a), append(out.Added, a.PartitionID)
 		}
 	}
-	if !slices.ContainsFunc(c.acks, hasValidAcks) {
+	if !slices.ContainsFunc(c.acks, hasValidAcknowledgements) {
 		c.acks = nil
 	}
 	for _, t := range req.ForgottenTopicsData {
@@ -97,10 +97,10 @@ func (c *shareCall) convertFetchRequest(req *kmsg.ShareFetchRequest) share.Fetch
 	return out
 }
 
-func hasValidAcks(a share.PartitionAcks) bool { return a.Err == nil && len(a.Acks) > 0 }
+func hasValidAcknowledgements(a share.PartitionAcks) bool { return a.Err == nil && len(a.Acks) > 0 }
 
 // findFetchSession validates a ShareFetch request, and opens or continues its session.
-func (c *shareCall) findFetchSession(req *kmsg.ShareFetchRequest) error {
+func (c *shareFetchOperation) findFetchSession(req *kmsg.ShareFetchRequest) error {
 	err := c.checkGroupAndMember(req.GroupID, req.MemberID)
 	switch {
 	case err != nil:
@@ -116,9 +116,9 @@ func (c *shareCall) findFetchSession(req *kmsg.ShareFetchRequest) error {
 	return err
 }
 
-// shareAcknowledge serves ShareAcknowledge (79), versions 1 and 2 (KIP-932). Version 2 adds renewals.
-func shareAcknowledge(ctx context.Context, env *Env, call *Call, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
-	c := &shareCall{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
+// serveShareAcknowledge serves ShareAcknowledge (79), versions 1 and 2 (KIP-932). Version 2 adds renewals.
+func serveShareAcknowledge(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
+	c := &shareFetchOperation{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
 	err := c.checkGroupAndMember(req.GroupID, req.MemberID)
 	if err == nil {
 		c.session, err = env.SharePartitions.ContinueSession(*req.GroupID, *req.MemberID, req.ShareSessionEpoch)
@@ -143,7 +143,7 @@ func shareAcknowledge(ctx context.Context, env *Env, call *Call, req *kmsg.Share
 	return c.buildAcknowledgeResponse(), nil
 }
 
-func (c *shareCall) checkGroupAndMember(group, member *string) error {
+func (c *shareFetchOperation) checkGroupAndMember(group, member *string) error {
 	if group == nil {
 		return kerr.InvalidRequest
 	}
@@ -158,20 +158,20 @@ func (c *shareCall) checkGroupAndMember(group, member *string) error {
 
 // validateAcknowledgements sets Err for each partition in c.acks whose acknowledgements are invalid or
 // not authorized.
-func (c *shareCall) validateAcknowledgements(announcesRenewal bool) {
+func (c *shareFetchOperation) validateAcknowledgements(announcesRenewal bool) {
 	for i := range c.acks {
 		a := &c.acks[i]
-		if a.Err = c.CheckPartition(a.PartitionID); !errors.Is(a.Err, kerr.UnknownTopicID) {
+		if a.Err = c.CheckPartitionAccess(a.PartitionID); !errors.Is(a.Err, kerr.UnknownTopicID) {
 			a.Err = cmp.Or(inflight.ValidateAcknowledgements(a.Acks, announcesRenewal), a.Err)
 		}
 	}
-	if !slices.ContainsFunc(c.acks, hasValidAcks) { // Kafka then lists only the errors.
+	if !slices.ContainsFunc(c.acks, hasValidAcknowledgements) { // Kafka then lists only the errors.
 		c.acks = slices.DeleteFunc(c.acks, func(a share.PartitionAcks) bool { return a.Err == nil })
 	}
 }
 
-// CheckPartition implements share.Client.
-func (c *shareCall) CheckPartition(id share.PartitionID) error {
+// CheckPartitionAccess implements share.FetchRequester.
+func (c *shareFetchOperation) CheckPartitionAccess(id share.PartitionID) error {
 	if c.readableTopic == nil || c.readableTopic.ID != id.TopicID {
 		topic, ok := c.image.TopicByID(id.TopicID)
 		if !ok {
@@ -188,14 +188,14 @@ func (c *shareCall) CheckPartition(id share.PartitionID) error {
 	return nil
 }
 
-// FindReplica implements share.Client.
-func (c *shareCall) FindReplica(id share.PartitionID) (*replica.Partition, error) {
+// FindReplica implements share.FetchRequester.
+func (c *shareFetchOperation) FindReplica(id share.PartitionID) (*replica.Partition, error) {
 	topic, _ := c.image.TopicByID(id.TopicID)
 	return c.localReplica(topic, id.Partition)
 }
 
-// Wait implements share.Client.
-func (c *shareCall) Wait(wakeup <-chan struct{}) (mustRespond bool, err error) {
+// WaitForRecords implements share.FetchRequester.
+func (c *shareFetchOperation) WaitForRecords(wakeup <-chan struct{}) (mustRespond bool, err error) {
 	defer func() { c.image, c.readableTopic = c.env.Image(), nil }()
 	timer := time.NewTimer(time.Until(c.deadline))
 	defer timer.Stop()

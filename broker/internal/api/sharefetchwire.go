@@ -18,7 +18,7 @@ type sharePartitionResult struct {
 
 // resultsByTopic merges the results of fetching and acknowledging. It also returns the addresses of
 // the leaders that the results name.
-func (c *shareCall) resultsByTopic() (topics [][]*sharePartitionResult, leaders []brokerAddress) {
+func (c *shareFetchOperation) resultsByTopic() (topics [][]*sharePartitionResult, leaders []brokerAddress) {
 	topicIndexes, results := map[[16]byte]int{}, map[share.PartitionID]*sharePartitionResult{}
 	findOrAddResult := func(id share.PartitionID, err error) *sharePartitionResult {
 		r := results[id]
@@ -48,22 +48,22 @@ func (c *shareCall) resultsByTopic() (topics [][]*sharePartitionResult, leaders 
 	return topics, leaders
 }
 
-// shareErrorMessage returns the error message for the client. It returns nil if the message would
+// clientSafeErrorMessage returns the error message for the client. It returns nil if the message would
 // only repeat the error code, or could reveal local file paths.
-func shareErrorMessage(err error) *string {
+func clientSafeErrorMessage(err error) *string {
 	if code := errorCodeOf(err); err == kerr.ErrorForCode(code) || code == kerr.KafkaStorageError.Code { //nolint:errorlint // A wrapped error has more to say.
 		return nil
 	}
 	return new(err.Error())
 }
 
-func (c *shareCall) buildAcknowledgeResponse() *kmsg.ShareAcknowledgeResponse {
-	resp := &kmsg.ShareAcknowledgeResponse{AcquisitionLockTimeoutMillis: int32(c.session.LockDuration().Milliseconds())}
+func (c *shareFetchOperation) buildAcknowledgeResponse() *kmsg.ShareAcknowledgeResponse {
+	resp := &kmsg.ShareAcknowledgeResponse{AcquisitionLockTimeoutMillis: int32(c.session.RecordLockDuration().Milliseconds())}
 	topics, leaders := c.resultsByTopic()
 	for _, results := range topics {
 		topic := kmsg.ShareAcknowledgeResponseTopic{TopicID: results[0].TopicID}
 		for _, r := range results {
-			p := kmsg.ShareAcknowledgeResponseTopicPartition{Partition: r.Partition, ErrorCode: errorCodeOf(r.ackErr), ErrorMessage: shareErrorMessage(r.ackErr)}
+			p := kmsg.ShareAcknowledgeResponseTopicPartition{Partition: r.Partition, ErrorCode: errorCodeOf(r.ackErr), ErrorMessage: clientSafeErrorMessage(r.ackErr)}
 			p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = r.leader.id, r.leader.epoch
 			topic.Partitions = append(topic.Partitions, p)
 		}
@@ -77,26 +77,26 @@ func (c *shareCall) buildAcknowledgeResponse() *kmsg.ShareAcknowledgeResponse {
 
 // encodeFetchResponse encodes a ShareFetch response except for its records, which are sent directly
 // from the segment files. It does not use the kmsg encoder, because that would copy the records.
-func (c *shareCall) encodeFetchResponse() EncodedResponse {
+func (c *shareFetchOperation) encodeFetchResponse() EncodedResponse {
 	recordBytes := 0
 	for _, f := range c.fetched {
 		recordBytes += f.Records.Len()
 	}
-	throttle := c.call.meter.finishFetch(recordBytes)
+	throttle := c.call.meter.chargeFetchRequest(recordBytes)
 	topics, leaders := c.resultsByTopic()
 	buf := c.env.allocateBuffer(0)
 	w := wireWriter{b: beginResponseFrame(buf.B[:0], c.call, c.call.Version), flex: true}
 	w.writeInt32(int32(throttle.Milliseconds()))
-	w.writeShareError(nil)
-	w.writeInt32(int32(c.session.LockDuration().Milliseconds()))
+	w.writeErrorCodeAndMessage(nil)
+	w.writeInt32(int32(c.session.RecordLockDuration().Milliseconds()))
 	w.writeLength(len(topics))
-	var fileRanges []fileRangeInResponse
+	var fileRanges []fileRangeInsertion
 	for _, results := range topics {
 		w.writeUUID(results[0].TopicID)
 		w.writeLength(len(results))
 		for _, r := range results {
 			if at := r.appendTo(&w); r.Records.Len() > 0 {
-				fileRanges = append(fileRanges, fileRangeInResponse{at, r.Records})
+				fileRanges = append(fileRanges, fileRangeInsertion{at, r.Records})
 			}
 		}
 		w.writeEmptyTaggedFields()
@@ -118,8 +118,8 @@ func (c *shareCall) encodeFetchResponse() EncodedResponse {
 // appendTo writes the partition without its records, and returns the position at which they belong.
 func (r *sharePartitionResult) appendTo(w *wireWriter) (recordsAt int) {
 	w.writeInt32(r.Partition)
-	w.writeShareError(r.Err)
-	w.writeShareError(r.ackErr)
+	w.writeErrorCodeAndMessage(r.Err)
+	w.writeErrorCodeAndMessage(r.ackErr)
 	w.writeInt32(r.leader.id)
 	w.writeInt32(r.leader.epoch)
 	w.writeEmptyTaggedFields()
@@ -136,7 +136,7 @@ func (r *sharePartitionResult) appendTo(w *wireWriter) (recordsAt int) {
 	return recordsAt
 }
 
-func (w *wireWriter) writeShareError(err error) {
+func (w *wireWriter) writeErrorCodeAndMessage(err error) {
 	w.writeInt16(errorCodeOf(err))
-	w.writeNullableString(shareErrorMessage(err))
+	w.writeNullableString(clientSafeErrorMessage(err))
 }

@@ -15,11 +15,13 @@ import (
 // maxShareMemberIDBytes is the length of a UUID with dashes.
 const maxShareMemberIDBytes = 36
 
-func (e *Env) areShareGroupsEnabled() bool { return e.features().Finalized[records.FeatureShare] >= 1 }
+func (e *HandlerEnv) areShareGroupsEnabled() bool {
+	return e.features().Finalized[records.FeatureShare] >= 1
+}
 
 // checkShareGroupAccess returns an error unless share groups are enabled and the client may do an
 // operation on the group.
-func (e *Env) checkShareGroupAccess(call *Call, op kmsg.ACLOperation, groupID string) *kerr.Error {
+func (e *HandlerEnv) checkShareGroupAccess(call *RawRequest, op kmsg.ACLOperation, groupID string) *kerr.Error {
 	switch {
 	case !e.areShareGroupsEnabled():
 		return kerr.UnsupportedVersion
@@ -29,9 +31,9 @@ func (e *Env) checkShareGroupAccess(call *Call, op kmsg.ACLOperation, groupID st
 	return nil
 }
 
-// shareGroupHeartbeat serves ShareGroupHeartbeat (76), version 1 (KIP-932). A member joins, stays or
+// serveShareGroupHeartbeat serves ShareGroupHeartbeat (76), version 1 (KIP-932). A member joins, stays or
 // leaves, and gets its assignment.
-func shareGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
+func serveShareGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	switch err := env.checkShareGroupAccess(call, kmsg.ACLOperationRead, req.GroupID); {
 	case err != nil:
@@ -48,19 +50,19 @@ func shareGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.Sh
 	return resp, nil
 }
 
-// shareGroupDescribe serves ShareGroupDescribe (77), version 1: state, members and assignments of share
+// serveShareGroupDescribe serves ShareGroupDescribe (77), version 1: state, members and assignments of share
 // groups.
-func shareGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
+func serveShareGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)
 	var err error
-	resp.Groups, err = describeEachGroup(ctx, env, call, req.GroupIDs, env.areShareGroupsEnabled(), shareGroupErrorResult,
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.GroupIDs, env.areShareGroupsEnabled(), newShareGroupErrorResult,
 		func(id string) (kmsg.ShareGroupDescribeResponseGroup, error) {
 			return env.describeShareGroup(ctx, call, req, id)
 		})
 	return resp, err
 }
 
-func (e *Env) describeShareGroup(ctx context.Context, call *Call, req *kmsg.ShareGroupDescribeRequest, id string) (g kmsg.ShareGroupDescribeResponseGroup, err error) {
+func (e *HandlerEnv) describeShareGroup(ctx context.Context, call *RawRequest, req *kmsg.ShareGroupDescribeRequest, id string) (g kmsg.ShareGroupDescribeResponseGroup, err error) {
 	one := &kmsg.ShareGroupDescribeRequest{Version: req.Version, GroupIDs: []string{id}}
 	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, one))
 	if err != nil {
@@ -70,7 +72,7 @@ func (e *Env) describeShareGroup(ctx context.Context, call *Call, req *kmsg.Shar
 	for _, m := range g.Members {
 		for _, t := range m.Assignment.TopicPartitions {
 			if !e.mayAccessTopic(call.Conn, kmsg.ACLOperationDescribe, t.Topic) {
-				g = shareGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+				g = newShareGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
 				g.ErrorMessage = new("The group has described topic(s) that the client is not authorized to describe.")
 				return g, nil
 			}
@@ -82,23 +84,23 @@ func (e *Env) describeShareGroup(ctx context.Context, call *Call, req *kmsg.Shar
 	return g, nil
 }
 
-func shareGroupErrorResult(id string, errorCode int16) kmsg.ShareGroupDescribeResponseGroup {
+func newShareGroupErrorResult(id string, errorCode int16) kmsg.ShareGroupDescribeResponseGroup {
 	return kmsg.ShareGroupDescribeResponseGroup{GroupID: id, ErrorCode: errorCode, AuthorizedOperations: unasked}
 }
 
-// serveShareGroupState serves the five APIs with which brokers call the share coordinator:
+// serveShareCoordinatorRequest serves the five APIs with which brokers call the share coordinator:
 // InitializeShareGroupState (83), ReadShareGroupState (84), WriteShareGroupState (85),
 // DeleteShareGroupState (86) and ReadShareGroupStateSummary (87).
-func serveShareGroupState(ctx context.Context, env *Env, call *Call, req kmsg.Request) (kmsg.Response, error) {
+func serveShareCoordinatorRequest(ctx context.Context, env *HandlerEnv, call *RawRequest, req kmsg.Request) (kmsg.Response, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		return sharestate.NewErrorResponse(req, kerr.ClusterAuthorizationFailed.Code, *authorizationFailedMessage(kerr.ClusterAuthorizationFailed)), nil
 	}
-	return env.ShareState.Serve(ctx, req), nil
+	return env.ShareState.HandleStateRequest(ctx, req), nil
 }
 
-// describeShareGroupOffsets serves DescribeShareGroupOffsets (90), versions 0 and 1. It returns the start
+// serveDescribeShareGroupOffsets serves DescribeShareGroupOffsets (90), versions 0 and 1. It returns the start
 // offsets of share groups. Version 1 adds the lag (KIP-1226).
-func describeShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeShareGroupOffsetsRequest) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
+func serveDescribeShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeShareGroupOffsetsRequest) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
 	for _, rg := range req.Groups {
 		g := env.describeOffsetsOfShareGroup(ctx, call, rg)
@@ -112,7 +114,7 @@ func describeShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *k
 
 // describeOffsetsOfShareGroup describes the requested topics. A null list selects all topics of the
 // group that the client may describe.
-func (e *Env) describeOffsetsOfShareGroup(ctx context.Context, call *Call, rg kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
+func (e *HandlerEnv) describeOffsetsOfShareGroup(ctx context.Context, call *RawRequest, rg kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
 	g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: rg.GroupID}
 	if err := e.checkShareGroupAccess(call, kmsg.ACLOperationDescribe, rg.GroupID); err != nil {
 		g.ErrorCode = err.Code
@@ -123,7 +125,7 @@ func (e *Env) describeOffsetsOfShareGroup(ctx context.Context, call *Call, rg km
 		all, err := e.ShareState.ListGroupTopics(ctx, rg.GroupID)
 		g.ErrorCode = CoordinatorErrorCode(err)
 		allowed = slices.DeleteFunc(all, func(t kmsg.DescribeShareGroupOffsetsRequestGroupTopic) bool {
-			return !e.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic)
+			return !e.isAuthorizedNoAudit(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, t.Topic)
 		})
 	}
 	var denied []kmsg.DescribeShareGroupOffsetsResponseGroupTopic
@@ -144,8 +146,8 @@ func (e *Env) describeOffsetsOfShareGroup(ctx context.Context, call *Call, rg km
 	return g
 }
 
-// checkShareOffsetsChange returns an error code and message unless the client may change a group's offsets.
-func (e *Env) checkShareOffsetsChange(call *Call, op kmsg.ACLOperation, groupID string) (int16, *string) {
+// checkCanAlterShareOffsets returns an error code and message unless the client may change a group's offsets.
+func (e *HandlerEnv) checkCanAlterShareOffsets(call *RawRequest, op kmsg.ACLOperation, groupID string) (int16, *string) {
 	switch err := e.checkShareGroupAccess(call, op, groupID); {
 	case err == kerr.GroupAuthorizationFailed:
 		return err.Code, authorizationFailedMessage(err)
@@ -157,10 +159,10 @@ func (e *Env) checkShareOffsetsChange(call *Call, op kmsg.ACLOperation, groupID 
 	return 0, nil
 }
 
-// alterShareGroupOffsets serves AlterShareGroupOffsets (91), version 0. It sets the start offsets of an
+// serveAlterShareGroupOffsets serves AlterShareGroupOffsets (91), version 0. It sets the start offsets of an
 // empty or new share group, and forgets all deliveries in these partitions.
-func alterShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
-	if code, message := env.checkShareOffsetsChange(call, kmsg.ACLOperationRead, req.GroupID); code != 0 {
+func serveAlterShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
+	if code, message := env.checkCanAlterShareOffsets(call, kmsg.ACLOperationRead, req.GroupID); code != 0 {
 		return &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: code, ErrorMessage: message}, nil
 	}
 	allowed := &kmsg.AlterShareGroupOffsetsRequest{Version: req.Version, GroupID: req.GroupID}
@@ -188,10 +190,10 @@ func alterShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg
 	return resp, nil
 }
 
-// deleteShareGroupOffsets serves DeleteShareGroupOffsets (92), version 0. It deletes a share
+// serveDeleteShareGroupOffsets serves DeleteShareGroupOffsets (92), version 0. It deletes a share
 // group's stored progress in all partitions of the given topics. The group must have no members.
-func deleteShareGroupOffsets(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteShareGroupOffsetsRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
-	if code, message := env.checkShareOffsetsChange(call, kmsg.ACLOperationDelete, req.GroupID); code != 0 {
+func serveDeleteShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteShareGroupOffsetsRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
+	if code, message := env.checkCanAlterShareOffsets(call, kmsg.ACLOperationDelete, req.GroupID); code != 0 {
 		return &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: code, ErrorMessage: message}, nil
 	}
 	allowed := &kmsg.DeleteShareGroupOffsetsRequest{Version: req.Version, GroupID: req.GroupID}

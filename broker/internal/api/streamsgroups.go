@@ -17,14 +17,14 @@ import (
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-func (e *Env) isStreamsProtocolEnabled() bool {
+func (e *HandlerEnv) isStreamsProtocolEnabled() bool {
 	return e.features().Finalized[records.FeatureStreams] >= 1
 }
 
-// streamsGroupHeartbeat serves StreamsGroupHeartbeat (88), versions 0 and 1 (KIP-1071). A thread of
+// serveStreamsGroupHeartbeat serves StreamsGroupHeartbeat (88), versions 0 and 1 (KIP-1071). A thread of
 // a Kafka Streams application joins, stays or leaves, and gets its tasks. In version 1 the
 // coordinator can ask for a description of the topology (KIP-1331).
-func streamsGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
+func serveStreamsGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
 	if code, message := env.checkStreamsHeartbeat(call.Conn, req); code != 0 {
 		return streams.NewHeartbeatErrorReply(req, code, message).StreamsGroupHeartbeatResponse, nil
 	}
@@ -45,7 +45,7 @@ func streamsGroupHeartbeat(ctx context.Context, env *Env, call *Call, req *kmsg.
 }
 
 // checkStreamsHeartbeat checks the client's rights and the topic names in its topology.
-func (e *Env) checkStreamsHeartbeat(conn *Conn, req *kmsg.StreamsGroupHeartbeatRequest) (code int16, message *string) {
+func (e *HandlerEnv) checkStreamsHeartbeat(conn *Conn, req *kmsg.StreamsGroupHeartbeatRequest) (code int16, message *string) {
 	switch {
 	case !e.isStreamsProtocolEnabled():
 		return kerr.UnsupportedVersion.Code, nil
@@ -82,14 +82,14 @@ func listSubtopologyTopics(sources, sinks []string, repartitioned, changelogs []
 	return slices.Concat(sources, sinks, topology.TopicNames(repartitioned), topology.TopicNames(changelogs))
 }
 
-func (e *Env) mayDescribeAllTopics(conn *Conn, topics []string) bool {
+func (e *HandlerEnv) mayDescribeAllTopics(conn *Conn, topics []string) bool {
 	return !slices.ContainsFunc(topics, func(topic string) bool { return !e.mayAccessTopic(conn, kmsg.ACLOperationDescribe, topic) })
 }
 
 // createStreamsTopics creates the missing internal topics of a streams group with the client's rights
 // and quota. It returns a description of what failed, or "". The next heartbeat tries again.
-func (e *Env) createStreamsTopics(ctx context.Context, call *Call, reply *streams.HeartbeatReply) (failure string) {
-	if !e.hasClusterPermission(call.Conn, kmsg.ACLOperationCreate) {
+func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *RawRequest, reply *streams.HeartbeatReply) (failure string) {
+	if !e.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationCreate) {
 		denied := slices.DeleteFunc(topology.TopicNames(reply.MissingTopics), func(topic string) bool {
 			return e.mayAccessTopic(call.Conn, kmsg.ACLOperationCreate, topic)
 		})
@@ -125,19 +125,19 @@ func (e *Env) createStreamsTopics(ctx context.Context, call *Call, reply *stream
 	return "Creation failed: " + topology.AbbreviateList(failures, "more")
 }
 
-// streamsGroupDescribe serves StreamsGroupDescribe (89), versions 0 and 1: the topology, members and
+// serveStreamsGroupDescribe serves StreamsGroupDescribe (89), versions 0 and 1: the topology, members and
 // tasks of streams groups. Version 1 adds the assignor and the description of the topology.
-func streamsGroupDescribe(ctx context.Context, env *Env, call *Call, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
+func serveStreamsGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupDescribeResponse)
 	var err error
-	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isStreamsProtocolEnabled(), streamsGroupErrorResult,
+	resp.Groups, err = describeEachGroup(ctx, env, call, req.Groups, env.isStreamsProtocolEnabled(), newStreamsGroupErrorResult,
 		func(id string) (kmsg.StreamsGroupDescribeResponseGroup, error) {
 			return env.describeStreamsGroup(ctx, call, *req, id)
 		})
 	return resp, err
 }
 
-func (e *Env) describeStreamsGroup(ctx context.Context, call *Call, req kmsg.StreamsGroupDescribeRequest, id string) (g kmsg.StreamsGroupDescribeResponseGroup, err error) {
+func (e *HandlerEnv) describeStreamsGroup(ctx context.Context, call *RawRequest, req kmsg.StreamsGroupDescribeRequest, id string) (g kmsg.StreamsGroupDescribeResponseGroup, err error) {
 	req.Groups = []string{id}
 	out, err := e.Groups.CallShard(ctx, id, e.newGroupCoordinatorRequest(call, &req))
 	if err != nil {
@@ -148,7 +148,7 @@ func (e *Env) describeStreamsGroup(ctx context.Context, call *Call, req kmsg.Str
 	}
 	for _, s := range g.Topology.Subtopologies {
 		if !e.mayDescribeAllTopics(call.Conn, listSubtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.RepartitionSourceTopics, s.StateChangelogTopics)) {
-			g = streamsGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
+			g = newStreamsGroupErrorResult(id, kerr.TopicAuthorizationFailed.Code)
 			g.ErrorMessage = new("The described group uses topics that the client is not authorized to describe.")
 			return g, nil
 		}
@@ -159,15 +159,15 @@ func (e *Env) describeStreamsGroup(ctx context.Context, call *Call, req kmsg.Str
 	return g, nil
 }
 
-func streamsGroupErrorResult(id string, errorCode int16) kmsg.StreamsGroupDescribeResponseGroup {
+func newStreamsGroupErrorResult(id string, errorCode int16) kmsg.StreamsGroupDescribeResponseGroup {
 	return kmsg.StreamsGroupDescribeResponseGroup{Group: id, ErrorCode: errorCode, AuthorizedOperations: unasked}
 }
 
 type topologyDescriptionResponse = kmsg.StreamsGroupTopologyDescriptionUpdateResponse
 
-// updateTopologyDescription serves StreamsGroupTopologyDescriptionUpdate (93), version 0. A member
+// serveUpdateTopologyDescription serves StreamsGroupTopologyDescriptionUpdate (93), version 0. A member
 // uploads the graph of its processors, which StreamsGroupDescribe then shows.
-func updateTopologyDescription(ctx context.Context, env *Env, call *Call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) (*topologyDescriptionResponse, error) {
+func serveUpdateTopologyDescription(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) (*topologyDescriptionResponse, error) {
 	if !env.isStreamsProtocolEnabled() {
 		return &topologyDescriptionResponse{Version: req.Version, ErrorCode: kerr.UnsupportedVersion.Code}, nil
 	}

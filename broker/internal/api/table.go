@@ -12,102 +12,102 @@ import (
 // The highest version of each API matches Kafka 4.4. The broker also serves old versions
 // that Kafka 4 has removed, where kmsg can still decode them.
 var routes = newRouteTable(map[kmsg.Key]route{
-	kmsg.ApiVersions: newDecodedRequestRoute(0, 5, nothing, apiVersions).servedOnAllListeners().allowedBeforeAuthentication(),
+	kmsg.ApiVersions: newTypedRequestRoute(0, 5, nothing, serveAPIVersions).withAllListeners().withoutAuthentication(),
 
-	kmsg.Produce: newRawRequestRoute(3, 13, requiredPermission{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, produce).withAdvertisedMinVersion(0),
-	kmsg.Fetch:   newRawRequestRoute(4, 18, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, fetch),
+	kmsg.Produce: newRawRequestRoute(3, 13, requiredPermission{kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic}, serveProduce).withAdvertisedMinVersion(0),
+	kmsg.Fetch:   newRawRequestRoute(4, 18, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, serveFetch),
 
-	kmsg.ListOffsets:          newDecodedRequestRoute(1, 11, describeTopic, listOffsets),
-	kmsg.OffsetForLeaderEpoch: newDecodedRequestRoute(0, 4, describeTopic, offsetForLeaderEpoch),
-	kmsg.DeleteRecords:        newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteRecords),
-	kmsg.DescribeProducers:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, describeProducers),
-	kmsg.DescribeLogDirs:      newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeLogDirs),
-	kmsg.AlterReplicaLogDirs:  newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReplicaLogDirs),
-	kmsg.InitProducerID:       newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster}, initProducerID),
+	kmsg.ListOffsets:          newTypedRequestRoute(1, 11, describeTopic, serveListOffsets),
+	kmsg.OffsetForLeaderEpoch: newTypedRequestRoute(0, 4, describeTopic, serveOffsetForLeaderEpoch),
+	kmsg.DeleteRecords:        newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, serveDeleteRecords),
+	kmsg.DescribeProducers:    newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic}, serveDescribeProducers),
+	kmsg.DescribeLogDirs:      newTypedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, serveDescribeLogDirs),
+	kmsg.AlterReplicaLogDirs:  newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveAlterReplicaLogDirs),
+	kmsg.InitProducerID:       newTypedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationIdempotentWrite, kmsg.ACLResourceTypeCluster}, serveInitProducerID),
 
-	kmsg.ShareFetch:       newRawRequestRoute(1, 2, readGroup, shareFetch),
-	kmsg.ShareAcknowledge: newDecodedRequestRoute(1, 2, readGroup, shareAcknowledge),
+	kmsg.ShareFetch:       newRawRequestRoute(1, 2, readGroup, serveShareFetch),
+	kmsg.ShareAcknowledge: newTypedRequestRoute(1, 2, readGroup, serveShareAcknowledge),
 
-	kmsg.Metadata:                newDecodedRequestRoute(0, 13, describeTopic, metadata),
-	kmsg.DescribeCluster:         newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeCluster).servedOnAllListeners(),
-	kmsg.DescribeTopicPartitions: newDecodedRequestRoute(0, 0, describeTopic, describeTopicPartitions),
-	kmsg.DescribeQuorum:          newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeQuorum).forwardedToController(),
-	kmsg.UpdateFeatures:          newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, updateFeatures).forwardedToController(),
-	kmsg.UnregisterBroker:        newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterBroker).forwardedToController(),
-	kmsg.UnregisterController:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, unregisterController).forwardedToController(),
-	kmsg.AddRaftVoter:            newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, addRaftVoter).forwardedToController(),
-	kmsg.RemoveRaftVoter:         newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, removeRaftVoter).forwardedToController(),
+	kmsg.Metadata:                newTypedRequestRoute(0, 13, describeTopic, serveMetadata),
+	kmsg.DescribeCluster:         newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, serveDescribeCluster).withAllListeners(),
+	kmsg.DescribeTopicPartitions: newTypedRequestRoute(0, 0, describeTopic, serveDescribeTopicPartitions),
+	kmsg.DescribeQuorum:          newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, serveDescribeQuorum).withControllerForwarding(),
+	kmsg.UpdateFeatures:          newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveUpdateFeatures).withControllerForwarding(),
+	kmsg.UnregisterBroker:        newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveUnregisterBroker).withControllerForwarding(),
+	kmsg.UnregisterController:    newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveUnregisterController).withControllerForwarding(),
+	kmsg.AddRaftVoter:            newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveAddRaftVoter).withControllerForwarding(),
+	kmsg.RemoveRaftVoter:         newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveRemoveRaftVoter).withControllerForwarding(),
 
-	kmsg.CreateTopics:     newDecodedRequestRoute(0, 7, requiredPermission{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, createTopics).forwardedToController(),
-	kmsg.DeleteTopics:     newDecodedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, deleteTopics).forwardedToController(),
-	kmsg.CreatePartitions: newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeTopic}, createPartitions).forwardedToController(),
+	kmsg.CreateTopics:     newTypedRequestRoute(0, 7, requiredPermission{kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic}, serveCreateTopics).withControllerForwarding(),
+	kmsg.DeleteTopics:     newTypedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, serveDeleteTopics).withControllerForwarding(),
+	kmsg.CreatePartitions: newTypedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeTopic}, serveCreatePartitions).withControllerForwarding(),
 
-	kmsg.ElectLeaders:               newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, electLeaders).forwardedToController(),
-	kmsg.AlterPartitionAssignments:  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterReassignments).forwardedToController(),
-	kmsg.ListPartitionReassignments: newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, listReassignments).forwardedToController(),
+	kmsg.ElectLeaders:               newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveElectLeaders).withControllerForwarding(),
+	kmsg.AlterPartitionAssignments:  newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveAlterReassignments).withControllerForwarding(),
+	kmsg.ListPartitionReassignments: newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, serveListReassignments).withControllerForwarding(),
 
-	kmsg.ListConfigResources:     newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, listConfigResources),
-	kmsg.DescribeConfigs:         newDecodedRequestRoute(0, 4, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic}, describeConfigs).servedOnAllListeners(),
-	kmsg.AlterConfigs:            newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, alterConfigs).forwardedToController().validatedBeforeForwarding(),
-	kmsg.IncrementalAlterConfigs: newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, incrementalAlterConfigs).forwardedToController().validatedBeforeForwarding(),
+	kmsg.ListConfigResources:     newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, serveListConfigResources),
+	kmsg.DescribeConfigs:         newTypedRequestRoute(0, 4, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic}, serveDescribeConfigs).withAllListeners(),
+	kmsg.AlterConfigs:            newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, serveAlterConfigs).withControllerForwarding().withValidationBeforeForwarding(),
+	kmsg.IncrementalAlterConfigs: newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeTopic}, serveIncrementalAlterConfigs).withControllerForwarding().withValidationBeforeForwarding(),
 
-	kmsg.AddPartitionsToTxn:   newDecodedRequestRoute(0, 5, writeTransactionalID, addPartitionsToTxn),
-	kmsg.AddOffsetsToTxn:      newDecodedRequestRoute(0, 4, writeTransactionalID, addOffsetsToTxn),
-	kmsg.EndTxn:               newDecodedRequestRoute(0, 5, writeTransactionalID, endTxn),
-	kmsg.WriteTxnMarkers:      newDecodedRequestRoute(1, 2, requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}, writeTxnMarkers),
-	kmsg.TxnOffsetCommit:      newDecodedRequestRoute(0, 6, writeTransactionalID, txnOffsetCommit),
-	kmsg.DescribeTransactions: newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, describeTransactions),
-	kmsg.ListTransactions:     newDecodedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, listTransactions),
+	kmsg.AddPartitionsToTxn:   newTypedRequestRoute(0, 5, writeTransactionalID, serveAddPartitionsToTxn),
+	kmsg.AddOffsetsToTxn:      newTypedRequestRoute(0, 4, writeTransactionalID, serveAddOffsetsToTxn),
+	kmsg.EndTxn:               newTypedRequestRoute(0, 5, writeTransactionalID, serveEndTxn),
+	kmsg.WriteTxnMarkers:      newTypedRequestRoute(1, 2, requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}, serveWriteTxnMarkers),
+	kmsg.TxnOffsetCommit:      newTypedRequestRoute(0, 6, writeTransactionalID, serveTxnOffsetCommit),
+	kmsg.DescribeTransactions: newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, serveDescribeTransactions),
+	kmsg.ListTransactions:     newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId}, serveListTransactions),
 
-	kmsg.FindCoordinator: newDecodedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, findCoordinator),
-	kmsg.JoinGroup:       newDecodedRequestRoute(0, 9, readGroup, joinGroup),
-	kmsg.SyncGroup:       newDecodedRequestRoute(0, 5, readGroup, syncGroup),
-	kmsg.Heartbeat:       newDecodedRequestRoute(0, 4, readGroup, heartbeat),
-	kmsg.LeaveGroup:      newDecodedRequestRoute(0, 5, readGroup, leaveGroup),
-	kmsg.OffsetCommit:    newDecodedRequestRoute(0, 10, readGroup, offsetCommit),
-	kmsg.OffsetFetch:     newDecodedRequestRoute(0, 10, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, offsetFetch),
-	kmsg.OffsetDelete:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, offsetDelete),
-	kmsg.ListGroups:      newDecodedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, listGroups),
-	kmsg.DescribeGroups:  newDecodedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, describeGroups),
-	kmsg.DeleteGroups:    newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteGroups),
+	kmsg.FindCoordinator: newTypedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, serveFindCoordinator),
+	kmsg.JoinGroup:       newTypedRequestRoute(0, 9, readGroup, serveJoinGroup),
+	kmsg.SyncGroup:       newTypedRequestRoute(0, 5, readGroup, serveSyncGroup),
+	kmsg.Heartbeat:       newTypedRequestRoute(0, 4, readGroup, serveHeartbeat),
+	kmsg.LeaveGroup:      newTypedRequestRoute(0, 5, readGroup, serveLeaveGroup),
+	kmsg.OffsetCommit:    newTypedRequestRoute(0, 10, readGroup, serveOffsetCommit),
+	kmsg.OffsetFetch:     newTypedRequestRoute(0, 10, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, serveOffsetFetch),
+	kmsg.OffsetDelete:    newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, serveOffsetDelete),
+	kmsg.ListGroups:      newTypedRequestRoute(0, 5, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, serveListGroups),
+	kmsg.DescribeGroups:  newTypedRequestRoute(0, 6, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, serveDescribeGroups),
+	kmsg.DeleteGroups:    newTypedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, serveDeleteGroups),
 
-	kmsg.ConsumerGroupHeartbeat: newDecodedRequestRoute(0, 1, readGroup, consumerGroupHeartbeat),
-	kmsg.ConsumerGroupDescribe:  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, consumerGroupDescribe),
+	kmsg.ConsumerGroupHeartbeat: newTypedRequestRoute(0, 1, readGroup, serveConsumerGroupHeartbeat),
+	kmsg.ConsumerGroupDescribe:  newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, serveConsumerGroupDescribe),
 
-	kmsg.ShareGroupHeartbeat:        newDecodedRequestRoute(1, 1, readGroup, shareGroupHeartbeat),
-	kmsg.ShareGroupDescribe:         newDecodedRequestRoute(1, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, shareGroupDescribe),
-	kmsg.DescribeShareGroupOffsets:  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, describeShareGroupOffsets),
-	kmsg.AlterShareGroupOffsets:     newDecodedRequestRoute(0, 0, readGroup, alterShareGroupOffsets),
-	kmsg.DeleteShareGroupOffsets:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, deleteShareGroupOffsets),
-	kmsg.InitializeShareGroupState:  newDecodedRequestRoute(0, 0, clusterAction, serveShareGroupState),
-	kmsg.ReadShareGroupState:        newDecodedRequestRoute(0, 0, clusterAction, serveShareGroupState),
-	kmsg.WriteShareGroupState:       newDecodedRequestRoute(0, 1, clusterAction, serveShareGroupState),
-	kmsg.DeleteShareGroupState:      newDecodedRequestRoute(0, 0, clusterAction, serveShareGroupState),
-	kmsg.ReadShareGroupStateSummary: newDecodedRequestRoute(0, 1, clusterAction, serveShareGroupState),
+	kmsg.ShareGroupHeartbeat:        newTypedRequestRoute(1, 1, readGroup, serveShareGroupHeartbeat),
+	kmsg.ShareGroupDescribe:         newTypedRequestRoute(1, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, serveShareGroupDescribe),
+	kmsg.DescribeShareGroupOffsets:  newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, serveDescribeShareGroupOffsets),
+	kmsg.AlterShareGroupOffsets:     newTypedRequestRoute(0, 0, readGroup, serveAlterShareGroupOffsets),
+	kmsg.DeleteShareGroupOffsets:    newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeGroup}, serveDeleteShareGroupOffsets),
+	kmsg.InitializeShareGroupState:  newTypedRequestRoute(0, 0, clusterAction, serveShareCoordinatorRequest),
+	kmsg.ReadShareGroupState:        newTypedRequestRoute(0, 0, clusterAction, serveShareCoordinatorRequest),
+	kmsg.WriteShareGroupState:       newTypedRequestRoute(0, 1, clusterAction, serveShareCoordinatorRequest),
+	kmsg.DeleteShareGroupState:      newTypedRequestRoute(0, 0, clusterAction, serveShareCoordinatorRequest),
+	kmsg.ReadShareGroupStateSummary: newTypedRequestRoute(0, 1, clusterAction, serveShareCoordinatorRequest),
 
-	kmsg.StreamsGroupHeartbeat:                 newDecodedRequestRoute(0, 1, readGroup, streamsGroupHeartbeat),
-	kmsg.StreamsGroupDescribe:                  newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, streamsGroupDescribe),
-	kmsg.StreamsGroupTopologyDescriptionUpdate: newDecodedRequestRoute(0, 0, readGroup, updateTopologyDescription),
+	kmsg.StreamsGroupHeartbeat:                 newTypedRequestRoute(0, 1, readGroup, serveStreamsGroupHeartbeat),
+	kmsg.StreamsGroupDescribe:                  newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup}, serveStreamsGroupDescribe),
+	kmsg.StreamsGroupTopologyDescriptionUpdate: newTypedRequestRoute(0, 0, readGroup, serveUpdateTopologyDescription),
 
-	kmsg.SASLHandshake:    newRawRequestRoute(0, 1, nothing, saslHandshake).servedOnAllListeners().allowedBeforeAuthentication(),
-	kmsg.SASLAuthenticate: newRawRequestRoute(0, 2, nothing, saslAuthenticate).servedOnAllListeners().allowedBeforeAuthentication(),
+	kmsg.SASLHandshake:    newRawRequestRoute(0, 1, nothing, serveSaslHandshake).withAllListeners().withoutAuthentication(),
+	kmsg.SASLAuthenticate: newRawRequestRoute(0, 2, nothing, serveSaslAuthenticate).withAllListeners().withoutAuthentication(),
 
-	kmsg.DescribeACLs: newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeACLs).servedOnAllListeners(),
-	kmsg.CreateACLs:   newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, createACLs).forwardedToController(),
-	kmsg.DeleteACLs:   newDecodedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, deleteACLs).forwardedToController(),
+	kmsg.DescribeACLs: newTypedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, serveDescribeACLs).withAllListeners(),
+	kmsg.CreateACLs:   newTypedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveCreateACLs).withControllerForwarding(),
+	kmsg.DeleteACLs:   newTypedRequestRoute(0, 3, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveDeleteACLs).withControllerForwarding(),
 
-	kmsg.DescribeUserSCRAMCredentials: newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, describeSCRAMCredentials).servedOnAllListeners(),
-	kmsg.AlterUserSCRAMCredentials:    newDecodedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, alterSCRAMCredentials).forwardedToController(),
-	kmsg.DescribeClientQuotas:         newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, describeClientQuotas),
-	kmsg.AlterClientQuotas:            newDecodedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeCluster}, alterClientQuotas).forwardedToController(),
+	kmsg.DescribeUserSCRAMCredentials: newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster}, serveDescribeSCRAMCredentials).withAllListeners(),
+	kmsg.AlterUserSCRAMCredentials:    newTypedRequestRoute(0, 0, requiredPermission{kmsg.ACLOperationAlter, kmsg.ACLResourceTypeCluster}, serveAlterSCRAMCredentials).withControllerForwarding(),
+	kmsg.DescribeClientQuotas:         newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeCluster}, serveDescribeClientQuotas),
+	kmsg.AlterClientQuotas:            newTypedRequestRoute(0, 1, requiredPermission{kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeCluster}, serveAlterClientQuotas).withControllerForwarding(),
 
-	kmsg.CreateDelegationToken:   newDecodedRequestRoute(0, 3, nothing, createDelegationToken).forwardedToController().validatedBeforeForwarding(),
-	kmsg.RenewDelegationToken:    newDecodedRequestRoute(0, 2, nothing, renewDelegationToken).forwardedToController().validatedBeforeForwarding(),
-	kmsg.ExpireDelegationToken:   newDecodedRequestRoute(0, 2, nothing, expireDelegationToken).forwardedToController().validatedBeforeForwarding(),
-	kmsg.DescribeDelegationToken: newDecodedRequestRoute(0, 3, nothing, describeDelegationTokens).servedOnAllListeners(),
+	kmsg.CreateDelegationToken:   newTypedRequestRoute(0, 3, nothing, serveCreateDelegationToken).withControllerForwarding().withValidationBeforeForwarding(),
+	kmsg.RenewDelegationToken:    newTypedRequestRoute(0, 2, nothing, serveRenewDelegationToken).withControllerForwarding().withValidationBeforeForwarding(),
+	kmsg.ExpireDelegationToken:   newTypedRequestRoute(0, 2, nothing, serveExpireDelegationToken).withControllerForwarding().withValidationBeforeForwarding(),
+	kmsg.DescribeDelegationToken: newTypedRequestRoute(0, 3, nothing, serveDescribeDelegationTokens).withAllListeners(),
 
-	kmsg.GetTelemetrySubscriptions: newDecodedRequestRoute(0, 0, nothing, getTelemetrySubscriptions),
-	kmsg.PushTelemetry:             newDecodedRequestRoute(0, 0, nothing, pushTelemetry),
+	kmsg.GetTelemetrySubscriptions: newTypedRequestRoute(0, 0, nothing, serveGetTelemetrySubscriptions),
+	kmsg.PushTelemetry:             newTypedRequestRoute(0, 0, nothing, servePushTelemetry),
 })
 
 // requiredPermission is the minimum ACL permission for using an API: an operation on a resource
@@ -138,13 +138,13 @@ type route struct {
 	early         bool // Also served before the client has authenticated.
 	forwarded     bool // Only the active controller serves it.
 	checksFirst   bool // The handler forwards the request, after checks on the broker.
-	serve         func(context.Context, *Env, *Call) (EncodedResponse, error)
+	serve         func(context.Context, *HandlerEnv, *RawRequest) (EncodedResponse, error)
 }
 
-// newDecodedRequestRoute returns an entry for the API table. The entry decodes the request, calls the
+// newTypedRequestRoute returns an entry for the API table. The entry decodes the request, calls the
 // handler h, and encodes the response.
-func newDecodedRequestRoute[Q kmsg.Request, R kmsg.Response](min, max int16, n requiredPermission, h func(context.Context, *Env, *Call, Q) (R, error)) route {
-	return newRawRequestRoute(min, max, n, func(ctx context.Context, env *Env, call *Call) (EncodedResponse, error) {
+func newTypedRequestRoute[Q kmsg.Request, R kmsg.Response](min, max int16, n requiredPermission, h func(context.Context, *HandlerEnv, *RawRequest, Q) (R, error)) route {
+	return newRawRequestRoute(min, max, n, func(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
 		req, err := decodeRequest(call)
 		if err != nil {
 			return EncodedResponse{}, err
@@ -159,34 +159,34 @@ func newDecodedRequestRoute[Q kmsg.Request, R kmsg.Response](min, max int16, n r
 
 // newRawRequestRoute returns the route of an API that decodes its request and encodes its response
 // itself.
-func newRawRequestRoute(min, max int16, n requiredPermission, serve func(context.Context, *Env, *Call) (EncodedResponse, error)) route {
+func newRawRequestRoute(min, max int16, n requiredPermission, serve func(context.Context, *HandlerEnv, *RawRequest) (EncodedResponse, error)) route {
 	return route{min: min, max: max, advertisedMin: min, need: n, serve: serve}
 }
 
-// servedOnAllListeners marks the API as served on both client and controller listeners.
-func (r route) servedOnAllListeners() route {
+// withAllListeners marks the API as served on both client and controller listeners.
+func (r route) withAllListeners() route {
 	r.onController = true
 	return r
 }
 
-// forwardedToController marks the API as handled by the active controller. Other nodes accept the
+// withControllerForwarding marks the API as handled by the active controller. Other nodes accept the
 // request on every listener and forward it.
-func (r route) forwardedToController() route {
+func (r route) withControllerForwarding() route {
 	r.onController, r.forwarded = true, true
 	return r
 }
 
-// validatedBeforeForwarding marks an API whose requests are not forwarded to the controller
+// withValidationBeforeForwarding marks an API whose requests are not forwarded to the controller
 // automatically. Instead, the handler runs on the receiving broker, validates the request, and
 // forwards only the valid part.
-func (r route) validatedBeforeForwarding() route {
+func (r route) withValidationBeforeForwarding() route {
 	r.checksFirst = true
 	return r
 }
 
-// allowedBeforeAuthentication marks the API as available to clients that have not authenticated
+// withoutAuthentication marks the API as available to clients that have not authenticated
 // yet.
-func (r route) allowedBeforeAuthentication() route {
+func (r route) withoutAuthentication() route {
 	r.early = true
 	return r
 }
@@ -199,7 +199,7 @@ func (r route) withAdvertisedMinVersion(min int16) route {
 }
 
 // routesForListener returns the routes of the APIs that the connection's listener serves.
-func (e *Env) routesForListener(c *Conn) map[int16]route {
+func (e *HandlerEnv) routesForListener(c *Conn) map[int16]route {
 	if c.Controller {
 		return controllerRoutes
 	}

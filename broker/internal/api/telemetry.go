@@ -20,18 +20,18 @@ var routesWithoutTelemetry = func() map[int16]route {
 	return table
 }()
 
-// getTelemetrySubscriptions serves GetTelemetrySubscriptions (71), version 0 (KIP-714).
-func getTelemetrySubscriptions(_ context.Context, env *Env, call *Call, req *kmsg.GetTelemetrySubscriptionsRequest) (*kmsg.GetTelemetrySubscriptionsResponse, error) {
-	return env.Telemetry.HandleGetSubscriptions(call.telemetryClient(req.ClientInstanceID)), nil
+// serveGetTelemetrySubscriptions serves GetTelemetrySubscriptions (71), version 0 (KIP-714).
+func serveGetTelemetrySubscriptions(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.GetTelemetrySubscriptionsRequest) (*kmsg.GetTelemetrySubscriptionsResponse, error) {
+	return env.Telemetry.HandleGetSubscriptions(call.telemetryClientInfo(req.ClientInstanceID)), nil
 }
 
-// pushTelemetry serves PushTelemetry (72), version 0 (KIP-714).
-func pushTelemetry(_ context.Context, env *Env, call *Call, req *kmsg.PushTelemetryRequest) (*kmsg.PushTelemetryResponse, error) {
-	return env.Telemetry.HandlePushTelemetry(call.telemetryClient(req.ClientInstanceID), req), nil
+// servePushTelemetry serves PushTelemetry (72), version 0 (KIP-714).
+func servePushTelemetry(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.PushTelemetryRequest) (*kmsg.PushTelemetryResponse, error) {
+	return env.Telemetry.HandlePushTelemetry(call.telemetryClientInfo(req.ClientInstanceID), req), nil
 }
 
-func (c *Call) telemetryClient(id clients.InstanceID) clients.Client {
-	client := clients.Client{
+func (c *RawRequest) telemetryClientInfo(id clients.InstanceID) clients.ClientInfo {
+	client := clients.ClientInfo{
 		InstanceID: id, ID: c.ClientIDOrEmpty(), Principal: c.Conn.Principal, Address: c.Conn.Host(),
 		SoftwareName: cmp.Or(c.Conn.SoftwareName, "unknown"), SoftwareVersion: cmp.Or(c.Conn.SoftwareVersion, "unknown"),
 	}

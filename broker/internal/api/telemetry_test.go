@@ -22,7 +22,7 @@ var rightsOfTelemetry = []rightsRow{
 }
 
 func TestTelemetryIsAdvertisedOnlyWithAReceiver(t *testing.T) {
-	for want, env := range map[bool]*Env{false: new(Env), true: rightsNode(t)} {
+	for want, env := range map[bool]*HandlerEnv{false: new(HandlerEnv), true: rightsNode(t)} {
 		for _, key := range []kmsg.Key{kmsg.GetTelemetrySubscriptions, kmsg.PushTelemetry} {
 			got := slices.ContainsFunc(askAPIVersions(t, env, 3).ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 			if got != want {
@@ -41,7 +41,7 @@ func TestTelemetryFollowsSubscriptions(t *testing.T) {
 	expect := func(code int16, metrics ...string) {
 		t.Helper()
 		call := callOf(&kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: [16]byte{7}})
-		if got := serveAndDecode(t, n.Env, call).(*kmsg.GetTelemetrySubscriptionsResponse); got.ErrorCode != code || !slices.Equal(got.RequestedMetrics, metrics) {
+		if got := serveAndDecode(t, n.HandlerEnv, call).(*kmsg.GetTelemetrySubscriptionsResponse); got.ErrorCode != code || !slices.Equal(got.RequestedMetrics, metrics) {
 			t.Errorf("got %+v, want error %d and %q", got, code, metrics)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 // measures the time until the handler first waits, minus the time spent reading from the client.
 type requestQuotaMeter struct {
 	quotas     *quota.Manager
-	client     quota.Client
+	client     quota.ClientIdentity
 	began      time.Time
 	timeExempt bool // The request does not count for request_percentage.
 
@@ -33,48 +33,48 @@ type requestQuotaMeter struct {
 
 // startQuotaMeter starts measuring a request's usage of the client's quotas, and returns the
 // context for the handler. It skips requests between cluster nodes, which are never throttled.
-func (e *Env) startQuotaMeter(ctx context.Context, call *Call, r route) context.Context {
+func (e *HandlerEnv) startQuotaMeter(ctx context.Context, call *RawRequest, r route) context.Context {
 	betweenBrokers := r.need == clusterAction || call.Conn.Controller && !call.forwarded ||
 		call.Key == int16(kmsg.OffsetForLeaderEpoch) || call.Key == int16(kmsg.AddPartitionsToTxn) && call.Version >= 4
-	if r.early || betweenBrokers && e.isClusterNode(call.Conn) {
+	if r.early || betweenBrokers && e.hasClusterActionPermission(call.Conn) {
 		return ctx
 	}
 	_, user, _ := strings.Cut(call.Conn.Principal, ":")
 	call.meter = &requestQuotaMeter{
-		quotas: e.Quotas, client: quota.Client{User: user, ID: call.ClientIDOrEmpty()}, began: time.Now(), timeExempt: call.Conn.Controller,
+		quotas: e.Quotas, client: quota.ClientIdentity{User: user, ID: call.ClientIDOrEmpty()}, began: time.Now(), timeExempt: call.Conn.Controller,
 	}
 	if call.Stream != nil {
-		call.Stream = waitTimingStream{call.Stream, call.meter}
+		call.Stream = quotaMeteredBodyStream{call.Stream, call.meter}
 	}
-	return waitRecordingContext{ctx, call.meter}
+	return waitDetectingContext{ctx, call.meter}
 }
 
-// waitRecordingContext detects when a request handler stops working and starts to wait. It treats the
+// waitDetectingContext detects when a request handler stops working and starts to wait. It treats the
 // first call to Done as the start of the wait, and records that time.
-type waitRecordingContext struct {
+type waitDetectingContext struct {
 	context.Context
 	meter *requestQuotaMeter
 }
 
-func (c waitRecordingContext) Done() <-chan struct{} {
+func (c waitDetectingContext) Done() <-chan struct{} {
 	c.meter.firstWait.CompareAndSwap(nil, new(time.Now()))
 	return c.Context.Done()
 }
 
-// waitTimingStream measures how long the handler waits for the bytes of its request.
-type waitTimingStream struct {
+// quotaMeteredBodyStream measures how long the handler waits for the bytes of its request.
+type quotaMeteredBodyStream struct {
 	RequestBodyStream
 	meter *requestQuotaMeter
 }
 
-func (s waitTimingStream) Peek(n int) ([]byte, error) {
+func (s quotaMeteredBodyStream) Peek(n int) ([]byte, error) {
 	defer func(began time.Time) { s.meter.reading += time.Since(began) }(time.Now())
 	return s.RequestBodyStream.Peek(n)
 }
 
-// finish counts the request's processing time against the request_percentage quota. It returns the
+// chargeRequestTime counts the request's processing time against the request_percentage quota. It returns the
 // longer of the throttle times for request_percentage and controller_mutation_rate.
-func (m *requestQuotaMeter) finish() time.Duration {
+func (m *requestQuotaMeter) chargeRequestTime() time.Duration {
 	if m == nil {
 		return 0
 	}
@@ -84,12 +84,12 @@ func (m *requestQuotaMeter) finish() time.Duration {
 	}
 	now := time.Now()
 	busy := cmp.Or(m.firstWait.Load(), &now).Sub(m.began) - m.reading
-	return max(throttle, m.quotas.ChargeRequestTime(now, m.client, max(busy, 0)))
+	return max(throttle, m.quotas.RecordRequestTime(now, m.client, max(busy, 0)))
 }
 
-// finishProduce counts a Produce request against the quotas, and returns the throttle time. As in
+// chargeProduceRequest counts a Produce request against the quotas, and returns the throttle time. As in
 // Kafka, a request with acks=0 does not count against request_percentage.
-func (m *requestQuotaMeter) finishProduce(bytes int, acks int16) time.Duration {
+func (m *requestQuotaMeter) chargeProduceRequest(bytes int, acks int16) time.Duration {
 	if m != nil && acks == 0 {
 		m.timeExempt = true
 	}
@@ -104,7 +104,7 @@ func (m *requestQuotaMeter) remainingFetchQuotaBytes() int {
 	return m.quotas.RemainingFetchBytes(time.Now(), m.client)
 }
 
-func (m *requestQuotaMeter) finishFetch(bytes int) time.Duration {
+func (m *requestQuotaMeter) chargeFetchRequest(bytes int) time.Duration {
 	return m.chargeTimeAndBytes(records.QuotaConsumerBytes, bytes)
 }
 
@@ -114,7 +114,7 @@ func (m *requestQuotaMeter) chargeTimeAndBytes(quotaName string, bytes int) time
 	if m == nil {
 		return 0
 	}
-	return max(m.finish(), m.quotas.ChargeUsage(time.Now(), quotaName, m.client, float64(bytes)))
+	return max(m.chargeRequestTime(), m.quotas.RecordUsage(time.Now(), quotaName, m.client, float64(bytes)))
 }
 
 // mutationQuotaChecker returns the callback with which the controller checks controller_mutation_rate. If
@@ -125,7 +125,7 @@ func (m *requestQuotaMeter) mutationQuotaChecker(strict bool) func(partitions in
 		return nil
 	}
 	return func(partitions int) bool {
-		throttle := m.quotas.ChargePartitionMutations(time.Now(), m.client, partitions, strict)
+		throttle := m.quotas.RecordPartitionMutations(time.Now(), m.client, partitions, strict)
 		if throttle > 0 {
 			m.mutationThrottle.Store(int64(throttle))
 		}
@@ -136,13 +136,13 @@ func (m *requestQuotaMeter) mutationQuotaChecker(strict bool) func(partitions in
 // allowTopicAutoCreation checks controller_mutation_rate for a topic that is created automatically.
 // As in Kafka, the Metadata response gets no throttle time.
 func (m *requestQuotaMeter) allowTopicAutoCreation(partitions int) bool {
-	return m == nil || m.quotas.ChargePartitionMutations(time.Now(), m.client, partitions, true) == 0
+	return m == nil || m.quotas.RecordPartitionMutations(time.Now(), m.client, partitions, true) == 0
 }
 
 // applyThrottle writes the throttle time into a response, and returns that time. If the controller
 // has already put a longer throttle time into the response, the longer time is kept.
 func (m *requestQuotaMeter) applyThrottle(resp kmsg.Response) time.Duration {
-	throttle := m.finish()
+	throttle := m.chargeRequestTime()
 	if r, ok := resp.(kmsg.ThrottleResponse); ok {
 		ms, _ := r.Throttle()
 		throttle = max(throttle, time.Duration(ms)*time.Millisecond)

@@ -20,9 +20,9 @@ func (c *Conn) mayManageDelegationTokens() bool {
 	return !c.ByToken && c.Principal != protocol.AnonymousPrincipal
 }
 
-// createDelegationToken serves CreateDelegationToken (38), versions 0 to 3 (KIP-48). Version 3 can create a
+// serveCreateDelegationToken serves CreateDelegationToken (38), versions 0 to 3 (KIP-48). Version 3 can create a
 // token for another user (KIP-373).
-func createDelegationToken(ctx context.Context, env *Env, call *Call, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
+func serveCreateDelegationToken(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
 	conn := call.Conn
 	fail := func(code int16) kmsg.Response {
 		resp := controller.NewCreateDelegationTokenResponse(req, conn.Principal, code)
@@ -36,15 +36,15 @@ func createDelegationToken(ctx context.Context, env *Env, call *Call, req *kmsg.
 	return env.serveDelegationTokenChange(ctx, call, req, fail)
 }
 
-// renewDelegationToken serves RenewDelegationToken (39), versions 0 to 2.
-func renewDelegationToken(ctx context.Context, env *Env, call *Call, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
+// serveRenewDelegationToken serves RenewDelegationToken (39), versions 0 to 2.
+func serveRenewDelegationToken(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
 	return env.serveDelegationTokenChange(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.RenewDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
 }
 
-// expireDelegationToken serves ExpireDelegationToken (40), versions 0 to 2.
-func expireDelegationToken(ctx context.Context, env *Env, call *Call, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
+// serveExpireDelegationToken serves ExpireDelegationToken (40), versions 0 to 2.
+func serveExpireDelegationToken(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
 	return env.serveDelegationTokenChange(ctx, call, req, func(code int16) kmsg.Response {
 		return &kmsg.ExpireDelegationTokenResponse{ErrorCode: code, ExpiryTimestamp: -1}
 	})
@@ -53,7 +53,7 @@ func expireDelegationToken(ctx context.Context, env *Env, call *Call, req *kmsg.
 // serveDelegationTokenChange forwards a delegation token request to the controller. It first checks that the client
 // may manage tokens, because Apache Kafka's controller accepts forwarded requests even from
 // anonymous clients.
-func (e *Env) serveDelegationTokenChange(ctx context.Context, call *Call, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
+func (e *HandlerEnv) serveDelegationTokenChange(ctx context.Context, call *RawRequest, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
 	if !call.Conn.mayManageDelegationTokens() {
 		return fail(kerr.DelegationTokenRequestNotAllowed.Code), nil
 	}
@@ -64,9 +64,9 @@ func (e *Env) serveDelegationTokenChange(ctx context.Context, call *Call, req km
 	return resp, nil
 }
 
-// describeDelegationTokens serves DescribeDelegationToken (41), versions 0 to 3. It returns the tokens that the
+// serveDescribeDelegationTokens serves DescribeDelegationToken (41), versions 0 to 3. It returns the tokens that the
 // client owns, has requested, may renew or may describe.
-func describeDelegationTokens(_ context.Context, env *Env, call *Call, req *kmsg.DescribeDelegationTokenRequest) (*kmsg.DescribeDelegationTokenResponse, error) {
+func serveDescribeDelegationTokens(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeDelegationTokenRequest) (*kmsg.DescribeDelegationTokenResponse, error) {
 	resp, conn := kmsg.NewPtrDescribeDelegationTokenResponse(), call.Conn
 	switch {
 	case !conn.mayManageDelegationTokens():
@@ -86,8 +86,8 @@ func describeDelegationTokens(_ context.Context, env *Env, call *Call, req *kmsg
 			continue
 		}
 		if slices.Contains(involved, conn.Principal) ||
-			env.hasPermission(conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken, t.TokenID) ||
-			env.hasPermission(conn, kmsg.ACLOperationDescribeTokens, kmsg.ACLResourceTypeUser, t.Owner) {
+			env.isAuthorizedNoAudit(conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken, t.TokenID) ||
+			env.isAuthorizedNoAudit(conn, kmsg.ACLOperationDescribeTokens, kmsg.ACLResourceTypeUser, t.Owner) {
 			resp.TokenDetails = append(resp.TokenDetails, toDelegationTokenDetail(t, env.TokenSecret))
 		}
 	}

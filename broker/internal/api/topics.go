@@ -10,12 +10,12 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// createTopics serves CreateTopics (19), versions 0 to 7. It responds when the topics are
+// serveCreateTopics serves CreateTopics (19), versions 0 to 7. It responds when the topics are
 // committed and this broker has applied them. Version 1 adds validate-only requests, version 5
 // adds partitions and settings to the response, and version 7 adds topic ids.
-func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
+func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
-	every := env.hasClusterPermission(call.Conn, kmsg.ACLOperationCreate)
+	every := env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationCreate)
 	times := make(map[string]int)
 	for _, t := range req.Topics {
 		times[t.Topic]++
@@ -30,7 +30,7 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 			body.Topics = append(body.Topics, t)
 			continue
 		}
-		rt := createTopicErrorResult(t.Topic, kerr.TopicAuthorizationFailed)
+		rt := newCreateTopicErrorResult(t.Topic, kerr.TopicAuthorizationFailed)
 		rt.ErrorMessage = kmsg.StringPtr("Authorization failed.")
 		refused = append(refused, rt)
 	}
@@ -39,7 +39,7 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 	})
 	if err != nil {
 		for _, t := range body.Topics {
-			resp.Topics = append(resp.Topics, createTopicErrorResult(t.Topic, kerr.TypedErrorForCode(controllerErrorCode(err))))
+			resp.Topics = append(resp.Topics, newCreateTopicErrorResult(t.Topic, kerr.TypedErrorForCode(controllerErrorCode(err))))
 		}
 		resp.Topics = append(resp.Topics, refused...)
 		return resp, ctx.Err()
@@ -48,17 +48,17 @@ func createTopics(ctx context.Context, env *Env, call *Call, req *kmsg.CreateTop
 	return resp, nil
 }
 
-func createTopicErrorResult(name string, err *kerr.Error) kmsg.CreateTopicsResponseTopic {
+func newCreateTopicErrorResult(name string, err *kerr.Error) kmsg.CreateTopicsResponseTopic {
 	rt := kmsg.NewCreateTopicsResponseTopic()
 	rt.Topic, rt.ErrorCode, rt.ErrorMessage = name, err.Code, kmsg.StringPtr(err.Description)
 	rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 	return rt
 }
 
-// deleteTopics serves DeleteTopics (20), versions 0 to 6. From version 6 on, clients can
+// serveDeleteTopics serves DeleteTopics (20), versions 0 to 6. From version 6 on, clients can
 // name topics by id. The response then has the name only if the client may describe the
 // topic.
-func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
+func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	body := *req
 	body.TopicNames, body.Topics = nil, nil
@@ -80,10 +80,10 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 	out, err := env.Control(ctx, controller.Request{Body: &body, AllowMutations: call.meter.mutationQuotaChecker(req.Version >= 5)})
 	if err != nil {
 		for _, name := range body.TopicNames {
-			resp.Topics = append(resp.Topics, deleteTopicErrorResult(&name, [16]byte{}, controllerErrorCode(err)))
+			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(&name, [16]byte{}, controllerErrorCode(err)))
 		}
 		for _, t := range body.Topics {
-			resp.Topics = append(resp.Topics, deleteTopicErrorResult(t.Topic, t.TopicID, controllerErrorCode(err)))
+			resp.Topics = append(resp.Topics, newDeleteTopicErrorResult(t.Topic, t.TopicID, controllerErrorCode(err)))
 		}
 		return resp, ctx.Err()
 	}
@@ -95,7 +95,7 @@ func deleteTopics(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteTop
 // skips invalid entries, such as duplicates, because the controller rejects them regardless of
 // permissions.
 type topicDeletionAuthorizer struct {
-	env   *Env
+	env   *HandlerEnv
 	conn  *Conn
 	im    *controller.Image
 	every bool           // The client has DELETE on the cluster, so it may delete every topic.
@@ -103,9 +103,9 @@ type topicDeletionAuthorizer struct {
 	ids   map[[16]byte]int
 }
 
-func (e *Env) newTopicDeletionAuthorizer(c *Conn, req *kmsg.DeleteTopicsRequest) topicDeletionAuthorizer {
+func (e *HandlerEnv) newTopicDeletionAuthorizer(c *Conn, req *kmsg.DeleteTopicsRequest) topicDeletionAuthorizer {
 	d := topicDeletionAuthorizer{env: e, conn: c, im: e.Image(), names: map[string]int{}, ids: map[[16]byte]int{}}
-	d.every = e.hasClusterPermission(c, kmsg.ACLOperationDelete)
+	d.every = e.mayAccessClusterNoAudit(c, kmsg.ACLOperationDelete)
 	for _, name := range req.TopicNames {
 		d.names[name]++
 	}
@@ -152,7 +152,7 @@ func (d *topicDeletionAuthorizer) authorizeByName(name string) *kmsg.DeleteTopic
 			err = kerr.UnknownTopicOrPartition
 		}
 	}
-	return deleteTopicResultWithMessage(&name, [16]byte{}, err)
+	return newDetailedDeleteTopicError(&name, [16]byte{}, err)
 }
 
 // authorizeByID checks whether the client may delete the topic with this id. It returns nil if the
@@ -168,17 +168,17 @@ func (d *topicDeletionAuthorizer) authorizeByID(id [16]byte) *kmsg.DeleteTopicsR
 	t, ok := d.im.TopicByID(id)
 	switch {
 	case !ok:
-		return deleteTopicResultWithMessage(nil, id, kerr.UnknownTopicID)
+		return newDetailedDeleteTopicError(nil, id, kerr.UnknownTopicID)
 	case d.isAllowed(kmsg.ACLOperationDelete, t.Name):
 		return nil
 	case d.isAllowed(kmsg.ACLOperationDescribe, t.Name):
-		return deleteTopicResultWithMessage(&t.Name, id, kerr.TopicAuthorizationFailed)
+		return newDetailedDeleteTopicError(&t.Name, id, kerr.TopicAuthorizationFailed)
 	}
-	return deleteTopicResultWithMessage(nil, id, kerr.TopicAuthorizationFailed)
+	return newDetailedDeleteTopicError(nil, id, kerr.TopicAuthorizationFailed)
 }
 
-func deleteTopicResultWithMessage(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTopicsResponseTopic {
-	rt := deleteTopicErrorResult(name, id, err.Code)
+func newDetailedDeleteTopicError(name *string, id [16]byte, err *kerr.Error) *kmsg.DeleteTopicsResponseTopic {
+	rt := newDeleteTopicErrorResult(name, id, err.Code)
 	rt.ErrorMessage = &err.Description
 	if err == kerr.TopicAuthorizationFailed {
 		rt.ErrorMessage = authorizationFailedMessage(err)
@@ -186,15 +186,15 @@ func deleteTopicResultWithMessage(name *string, id [16]byte, err *kerr.Error) *k
 	return &rt
 }
 
-func deleteTopicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.DeleteTopicsResponseTopic {
+func newDeleteTopicErrorResult(name *string, id [16]byte, errorCode int16) kmsg.DeleteTopicsResponseTopic {
 	rt := kmsg.NewDeleteTopicsResponseTopic()
 	rt.Topic, rt.TopicID, rt.ErrorCode = name, id, errorCode
 	return rt
 }
 
-// createPartitions serves CreatePartitions (37), versions 0 to 3. The requested count is
+// serveCreatePartitions serves CreatePartitions (37), versions 0 to 3. The requested count is
 // the total, not the number of new partitions.
-func createPartitions(ctx context.Context, env *Env, call *Call, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
+func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	refuse := func(topic string, errorCode int16) {
 		rt := kmsg.NewCreatePartitionsResponseTopic()

@@ -27,14 +27,14 @@ type TxnCoordinator interface {
 
 // mayAccessTransactionalID reports whether the client is authorized for an operation on a
 // transactional id.
-func (e *Env) mayAccessTransactionalID(conn *Conn, op kmsg.ACLOperation, id string) bool {
+func (e *HandlerEnv) mayAccessTransactionalID(conn *Conn, op kmsg.ACLOperation, id string) bool {
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeTransactionalId, id)
 }
 
 // callTxnCoordinator sends a request to the coordinator shard that owns the transactional id. If
-// the shard does not reply, errorCode gives the reason.
-func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *Env, id string, body kmsg.Request) (resp R, errorCode int16, err error) {
-	out, err := env.Transactions.CallShard(ctx, id, txn.Request{Body: body})
+// the shard does not reply, errorCodeForVersion gives the reason.
+func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv, id string, body kmsg.Request) (resp R, errorCode int16, err error) {
+	out, err := env.Transactions.CallShard(ctx, id, txn.ClientRequest{Body: body})
 	switch {
 	case err == nil:
 		return out.(R), 0, nil
@@ -44,12 +44,12 @@ func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *Env, id strin
 	return resp, CoordinatorErrorCode(err), nil
 }
 
-// initProducerID serves InitProducerId (22), versions 0 to 5. A producer without a
+// serveInitProducerID serves InitProducerId (22), versions 0 to 5. A producer without a
 // transactional id gets a new producer id with epoch 0, which is not stored. Otherwise
 // the transaction coordinator answers. Version 3 adds the current id and epoch of the
 // producer (KIP-360). PRODUCER_FENCED exists from version 4 on, TRANSACTION_ABORTABLE
 // from version 5 on.
-func initProducerID(ctx context.Context, env *Env, call *Call, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
+func serveInitProducerID(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	if resp.ErrorCode = env.checkInitProducerID(call.Conn, req); resp.ErrorCode != 0 {
@@ -78,7 +78,7 @@ func initProducerID(ctx context.Context, env *Env, call *Call, req *kmsg.InitPro
 
 // checkInitProducerID authorizes and validates an InitProducerId request. It returns an error
 // code, or 0 if the request is allowed.
-func (e *Env) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDRequest) int16 {
+func (e *HandlerEnv) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDRequest) int16 {
 	if req.TransactionalID != nil {
 		switch {
 		case !e.mayAccessTransactionalID(c, kmsg.ACLOperationWrite, *req.TransactionalID):
@@ -99,11 +99,11 @@ func (e *Env) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDRequest) int1
 // producers. From this version on, a request can hold several transactions (KIP-890).
 const addPartitionsBrokers = 4
 
-// addPartitionsToTxn serves AddPartitionsToTxn (24), versions 0 to 5. Up to version 3, a
+// serveAddPartitionsToTxn serves AddPartitionsToTxn (24), versions 0 to 5. Up to version 3, a
 // producer adds the partitions that it will write to. From version 4 on, the leaders of
 // the partitions add them, or check that the producer has added them. PRODUCER_FENCED
 // exists from version 2 on, TRANSACTION_ABORTABLE from version 5 on.
-func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
+func serveAddPartitionsToTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	if req.Version >= addPartitionsBrokers {
 		if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
@@ -143,7 +143,7 @@ func addPartitionsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.Add
 
 // addTxnPartitionsIfAuthorized adds partitions to a transaction if the client may write to them. It always
 // rejects internal topics.
-func (e *Env) addTxnPartitionsIfAuthorized(ctx context.Context, call *Call, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *HandlerEnv) addTxnPartitionsIfAuthorized(ctx context.Context, call *RawRequest, in kmsg.AddPartitionsToTxnRequestTransaction) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, in.TransactionalID) {
 		return buildAddPartitionsToTxnResult(in, func(string, int32) int16 { return kerr.TransactionalIDAuthorizationFailed.Code }), nil
 	}
@@ -155,7 +155,7 @@ func (e *Env) addTxnPartitionsIfAuthorized(ctx context.Context, call *Call, in k
 // addTxnPartitionsIfAllValid adds partitions to a transaction only if all of them exist and the client
 // may write to them. Otherwise it returns the specific error for each rejected partition, and
 // OPERATION_NOT_ATTEMPTED for the others.
-func (e *Env) addTxnPartitionsIfAllValid(ctx context.Context, in txn.AddPartitionsRequest, may func(topic string) bool) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *HandlerEnv) addTxnPartitionsIfAllValid(ctx context.Context, in txn.AddPartitionsRequest, may func(topic string) bool) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	im, sound := e.Image(), true
 	wrong := func(topic string, n int32) int16 {
 		if may != nil && !may(topic) {
@@ -176,35 +176,35 @@ func (e *Env) addTxnPartitionsIfAllValid(ctx context.Context, in txn.AddPartitio
 	if !sound {
 		return out, nil
 	}
-	return e.addTxnPartitions(ctx, in)
+	return e.addTxnPartitionsLocally(ctx, in)
 }
 
-// addTxnPartitions asks the coordinator to add partitions to a transaction, or to check that they
+// addTxnPartitionsLocally asks the coordinator to add partitions to a transaction, or to check that they
 // are in it. If the coordinator does not answer, each partition gets an error code.
-func (e *Env) addTxnPartitions(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *HandlerEnv) addTxnPartitionsLocally(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	out, err := e.Transactions.CallShard(ctx, in.TransactionalID, in)
 	if err == nil {
 		return out.(*kmsg.AddPartitionsToTxnResponseTransaction), nil
 	}
-	return addPartitionsToTxnErrorResult(ctx, in, err)
+	return newAddPartitionsToTxnErrorResult(ctx, in, err)
 }
 
-// addTxnPartitionsLocalOrRemote asks the coordinator to add partitions to a transaction, or to verify that
+// addTxnPartitionsAtCoordinator asks the coordinator to add partitions to a transaction, or to verify that
 // they are in it. The coordinator may be on this broker or on another one.
-func (e *Env) addTxnPartitionsLocalOrRemote(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func (e *HandlerEnv) addTxnPartitionsAtCoordinator(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if e.AddAtCoordinator == nil {
-		return e.addTxnPartitions(ctx, in)
+		return e.addTxnPartitionsLocally(ctx, in)
 	}
 	out, err := e.AddAtCoordinator(ctx, in)
 	if err == nil {
 		return out, nil
 	}
-	return addPartitionsToTxnErrorResult(ctx, in, err)
+	return newAddPartitionsToTxnErrorResult(ctx, in, err)
 }
 
-// addPartitionsToTxnErrorResult converts a coordinator error to a result in which every partition has the matching
+// newAddPartitionsToTxnErrorResult converts a coordinator error to a result in which every partition has the matching
 // error code.
-func addPartitionsToTxnErrorResult(ctx context.Context, in txn.AddPartitionsRequest, err error) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
+func newAddPartitionsToTxnErrorResult(ctx context.Context, in txn.AddPartitionsRequest, err error) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	if ctx.Err() != nil {
 		return nil, ctx.Err() // The client is gone.
 	}
@@ -229,11 +229,11 @@ func buildAddPartitionsToTxnResult(in kmsg.AddPartitionsToTxnRequestTransaction,
 	return &out
 }
 
-// addOffsetsToTxn serves AddOffsetsToTxn (25), versions 0 to 4. It adds the group's
+// serveAddOffsetsToTxn serves AddOffsetsToTxn (25), versions 0 to 4. It adds the group's
 // partition of __consumer_offsets to a transaction that will commit offsets.
 // PRODUCER_FENCED exists from version 2 on, TRANSACTION_ABORTABLE from version 4 on.
 // Producers with KIP-890 do not send this request.
-func addOffsetsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
+func serveAddOffsetsToTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
 	switch {
 	case !env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID):
@@ -248,7 +248,7 @@ func addOffsetsToTxn(ctx context.Context, env *Env, call *Call, req *kmsg.AddOff
 	in.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{
 		Topic: consumerOffsets, Partitions: []int32{env.Groups.OffsetsPartition(req.Group)},
 	}}
-	out, err := env.addTxnPartitions(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in})
+	out, err := env.addTxnPartitionsLocally(ctx, txn.AddPartitionsRequest{AddPartitionsToTxnRequestTransaction: in})
 	if err != nil {
 		return resp, err
 	}
@@ -265,11 +265,11 @@ func downgradeProducerFencedCode(since, version, errorCode int16) int16 {
 	return errorCode
 }
 
-// endTxn serves EndTxn (26), versions 0 to 5. It commits or aborts a transaction and
+// serveEndTxn serves EndTxn (26), versions 0 to 5. It commits or aborts a transaction and
 // answers when the decision is stored; the markers follow. PRODUCER_FENCED exists from
 // version 2 on, TRANSACTION_ABORTABLE from version 4 on. Version 5 returns the epoch for
 // the next transaction (KIP-890).
-func endTxn(ctx context.Context, env *Env, call *Call, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
+func serveEndTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	if !env.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationWrite, req.TransactionalID) {
@@ -283,9 +283,9 @@ func endTxn(ctx context.Context, env *Env, call *Call, req *kmsg.EndTxnRequest) 
 	return out, nil
 }
 
-// describeTransactions serves DescribeTransactions (65), version 0: the state of
+// serveDescribeTransactions serves DescribeTransactions (65), version 0: the state of
 // transactional ids, with the partitions that the client may describe.
-func describeTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.DescribeTransactionsRequest) (*kmsg.DescribeTransactionsResponse, error) {
+func serveDescribeTransactions(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeTransactionsRequest) (*kmsg.DescribeTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 	for _, id := range req.TransactionalIDs {
 		st, err := env.describeTransaction(ctx, call, id)
@@ -297,7 +297,7 @@ func describeTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.D
 	return resp, nil
 }
 
-func (e *Env) describeTransaction(ctx context.Context, call *Call, id string) (kmsg.DescribeTransactionsResponseTransactionState, error) {
+func (e *HandlerEnv) describeTransaction(ctx context.Context, call *RawRequest, id string) (kmsg.DescribeTransactionsResponseTransactionState, error) {
 	st := kmsg.NewDescribeTransactionsResponseTransactionState()
 	st.TransactionalID = id
 	if !e.mayAccessTransactionalID(call.Conn, kmsg.ACLOperationDescribe, id) {
@@ -321,24 +321,24 @@ func (e *Env) describeTransaction(ctx context.Context, call *Call, id string) (k
 	return st, nil
 }
 
-// listTransactions serves ListTransactions (66), versions 0 to 2. It lists the transactional ids
+// serveListTransactions serves ListTransactions (66), versions 0 to 2. It lists the transactional ids
 // that this broker coordinates. Version 1 adds a filter by duration. Version 2 adds a filter by id
 // pattern.
-func listTransactions(ctx context.Context, env *Env, call *Call, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
+func serveListTransactions(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
 	filter, unknown, errorCode := txn.NewListFilter(req)
 	if resp.ErrorCode = errorCode; errorCode != 0 {
 		return resp, nil
 	}
 	resp.UnknownStateFilters = unknown
-	outs, err := env.Transactions.CallAllShards(ctx, func() any { return txn.ListRequest{Filter: filter} })
+	outs, err := env.Transactions.CallAllShards(ctx, func() any { return txn.ListTransactionsRequest{Filter: filter} })
 	if err != nil {
 		resp.ErrorCode = CoordinatorErrorCode(err)
 		return resp, ctx.Err()
 	}
 	for _, out := range outs {
 		for _, st := range out.([]kmsg.ListTransactionsResponseTransactionState) {
-			if env.hasPermission(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, st.TransactionalID) {
+			if env.isAuthorizedNoAudit(call.Conn, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, st.TransactionalID) {
 				resp.TransactionStates = append(resp.TransactionStates, st)
 			}
 		}

@@ -73,7 +73,7 @@ func TestInitProducerID(t *testing.T) {
 		}
 		return int64(blocks) * 1000, 2, nil
 	})
-	env := &Env{ProducerID: ids.Next, Transactions: newTxns()}
+	env := &HandlerEnv{ProducerID: ids.NextID, Transactions: newTxns()}
 	for i, want := range []struct {
 		id   int64
 		code int16
@@ -155,10 +155,10 @@ func TestTxnOffsetCommitOfNoCoordinator(t *testing.T) {
 		n.Groups = failingGroups{err: err}
 		init := kmsg.NewPtrInitProducerIDRequest()
 		init.TransactionalID, init.TransactionTimeoutMillis, init.ProducerID, init.ProducerEpoch = kmsg.StringPtr("id"), 1000, -1, -1
-		who := ask(t, n.Env, init).(*kmsg.InitProducerIDResponse)
+		who := ask(t, n.HandlerEnv, init).(*kmsg.InitProducerIDResponse)
 		add := kmsg.NewPtrAddOffsetsToTxnRequest()
 		add.TransactionalID, add.Group, add.ProducerID, add.ProducerEpoch = "id", "g", who.ProducerID, who.ProducerEpoch
-		if got := ask(t, n.Env, add).(*kmsg.AddOffsetsToTxnResponse).ErrorCode; got != 0 {
+		if got := ask(t, n.HandlerEnv, add).(*kmsg.AddOffsetsToTxnResponse).ErrorCode; got != 0 {
 			t.Fatalf("AddOffsetsToTxn: %d", got)
 		}
 		for version := range int16(6) {
@@ -170,7 +170,7 @@ func TestTxnOffsetCommitOfNoCoordinator(t *testing.T) {
 			if version < 2 {
 				want = wants.old
 			}
-			got := ask(t, n.Env, req).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+			got := ask(t, n.HandlerEnv, req).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 			if got != want.Code {
 				t.Errorf("version %d when %v: %d, want %v", version, err, got, want)
 			}

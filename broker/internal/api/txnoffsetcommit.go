@@ -19,12 +19,12 @@ const (
 	txnOffsetsByID      = 6
 )
 
-// txnOffsetCommit serves TxnOffsetCommit (28), versions 0 to 6. It commits offsets of a group as
+// serveTxnOffsetCommit serves TxnOffsetCommit (28), versions 0 to 6. It commits offsets of a group as
 // part of a transaction. Version 2 adds leader epochs. Version 3 identifies the group member.
 // Version 4 adds TRANSACTION_ABORTABLE. From version 5 on, the request also adds the group's
 // __consumer_offsets partition to the transaction (KIP-890). Version 6 has topic ids instead of names
 // (KIP-1319).
-func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
+func serveTxnOffsetCommit(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	merged := newTopicResultMerger(func(into *kmsg.TxnOffsetCommitResponseTopic, more kmsg.TxnOffsetCommitResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
@@ -39,7 +39,7 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 	}
 	refuse := func(topics []kmsg.TxnOffsetCommitRequestTopic, errorCode int16) {
 		for _, t := range topics {
-			add(txnOffsetCommitErrorResult(t, errorCode))
+			add(newTxnOffsetCommitErrorResult(t, errorCode))
 		}
 	}
 	switch {
@@ -76,7 +76,7 @@ func txnOffsetCommit(ctx context.Context, env *Env, call *Call, req *kmsg.TxnOff
 
 // filterTxnOffsetCommitPartitions returns the partitions that exist and that the client may read. It
 // passes all other partitions to the callback, with an error code.
-func (e *Env) filterTxnOffsetCommitPartitions(call *Call, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
+func (e *HandlerEnv) filterTxnOffsetCommitPartitions(call *RawRequest, req *kmsg.TxnOffsetCommitRequest, refuse func([]kmsg.TxnOffsetCommitRequestTopic, int16)) []kmsg.TxnOffsetCommitRequestTopic {
 	im := e.Image()
 	var known []kmsg.TxnOffsetCommitRequestTopic
 	for _, t := range req.Topics {
@@ -119,19 +119,19 @@ func (e *Env) filterTxnOffsetCommitPartitions(call *Call, req *kmsg.TxnOffsetCom
 // commitOffsetsInTxn adds the group's __consumer_offsets partition to the transaction and sends the
 // commit to the group's coordinator shard. It returns an error code if the log fails or a
 // coordinator does not reply.
-func (e *Env) commitOffsetsInTxn(ctx context.Context, call *Call, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
+func (e *HandlerEnv) commitOffsetsInTxn(ctx context.Context, call *RawRequest, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
 	n := e.Groups.OffsetsPartition(req.Group)
 	p, err := e.newPartitionLookup(call).localReplicaByTopicName(consumerOffsets, n)
 	if err != nil {
 		return nil, kerr.NotCoordinator.Code, nil
 	}
-	part := []txnPartition{{topic: consumerOffsets, n: n, replica: p, seq: -1}}
+	part := []txnPartitionToVerify{{topic: consumerOffsets, n: n, replica: p, seq: -1}}
 	verify := producer.TxnVerificationRequest{ProducerID: req.ProducerID, Epoch: req.ProducerEpoch}
 	mode := txnVerificationModeForVersion(req.Version, txnOffsetsAbortable, txnOffsetsAdd)
 	if err := e.ensurePartitionsInTxn(ctx, req.TransactionalID, verify, mode, part); err != nil || part[0].code != 0 {
 		return nil, part[0].code, err
 	}
-	out, err := e.Groups.CallShard(ctx, req.Group, group.Request{
+	out, err := e.Groups.CallShard(ctx, req.Group, group.ClientRequest{
 		ClientID: call.ClientIDOrEmpty(), ClientHost: "/" + call.Conn.Host(), Body: req, Guard: uint64(part[0].guard),
 	})
 	switch {
@@ -170,7 +170,7 @@ func txnOffsetCommitCodeForClient(c, version int16) int16 {
 	return c
 }
 
-func txnOffsetCommitErrorResult(t kmsg.TxnOffsetCommitRequestTopic, errorCode int16) kmsg.TxnOffsetCommitResponseTopic {
+func newTxnOffsetCommitErrorResult(t kmsg.TxnOffsetCommitRequestTopic, errorCode int16) kmsg.TxnOffsetCommitResponseTopic {
 	rt := kmsg.NewTxnOffsetCommitResponseTopic()
 	rt.Topic, rt.TopicID = t.Topic, t.TopicID
 	for _, p := range t.Partitions {

@@ -112,7 +112,7 @@ func TestPartlyUnreadableProduce(t *testing.T) {
 		for _, version := range []int16{7, 9, 12} {
 			t.Run(fmt.Sprint(name, " in version ", version), func(t *testing.T) {
 				n, logs := nodeWithTxn(t)
-				resp := ask(t, n.Env, producingTo(version, -1, tc.id, tc.sent...)).(*kmsg.ProduceResponse)
+				resp := ask(t, n.HandlerEnv, producingTo(version, -1, tc.id, tc.sent...)).(*kmsg.ProduceResponse)
 				checkPartly(t, tc.want, resp)
 				if written := logs(); strings.HasPrefix(tc.want, "all ") && written != 0 {
 					t.Errorf("%d records were written", written)
@@ -170,7 +170,7 @@ func checkPartly(t *testing.T, want string, resp *kmsg.ProduceResponse) {
 func TestCutShortBatchNeedsNoRight(t *testing.T) {
 	n, _ := nodeWithTxn(t)
 	req := producingTo(9, -1, "other", sent{"t", batchOf("a")}, sent{"t", withLength(ofTxn(7), 48)[:50]})
-	checkPartly(t, ", CORRUPT_MESSAGE", ask(t, n.Env, req).(*kmsg.ProduceResponse))
+	checkPartly(t, ", CORRUPT_MESSAGE", ask(t, n.HandlerEnv, req).(*kmsg.ProduceResponse))
 }
 
 // TestUnreadableProduceWithoutAcks: with acks=0, the broker closes the connection.

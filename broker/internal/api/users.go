@@ -11,9 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// describeSCRAMCredentials serves DescribeUserScramCredentials (50), version 0 (KIP-554). It returns
+// serveDescribeSCRAMCredentials serves DescribeUserScramCredentials (50), version 0 (KIP-554). It returns
 // the mechanisms and iteration counts of the named users, or of all users if the request names none.
-func describeSCRAMCredentials(_ context.Context, env *Env, call *Call, req *kmsg.DescribeUserSCRAMCredentialsRequest) (*kmsg.DescribeUserSCRAMCredentialsResponse, error) {
+func serveDescribeSCRAMCredentials(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeUserSCRAMCredentialsRequest) (*kmsg.DescribeUserSCRAMCredentialsResponse, error) {
 	type result = kmsg.DescribeUserSCRAMCredentialsResponseResult
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationDescribe) {
@@ -48,9 +48,9 @@ func describeSCRAMCredentials(_ context.Context, env *Env, call *Call, req *kmsg
 	return resp, nil
 }
 
-// alterSCRAMCredentials serves AlterUserScramCredentials (51), version 0.
-func alterSCRAMCredentials(ctx context.Context, env *Env, call *Call, req *kmsg.AlterUserSCRAMCredentialsRequest) (kmsg.Response, error) {
-	return env.callControllerIfAllowed(ctx, call, kmsg.ACLOperationAlter, req, func(code int16, message *string) kmsg.Response {
+// serveAlterSCRAMCredentials serves AlterUserScramCredentials (51), version 0.
+func serveAlterSCRAMCredentials(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterUserSCRAMCredentialsRequest) (kmsg.Response, error) {
+	return env.callControllerIfAuthorized(ctx, call, kmsg.ACLOperationAlter, req, func(code int16, message *string) kmsg.Response {
 		var users []string
 		for _, d := range req.Deletions {
 			users = append(users, d.Name)

@@ -15,29 +15,29 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// writeTxnMarkers serves WriteTxnMarkers (27), versions 1 and 2. It writes commit or abort markers
+// serveWriteTxnMarkers serves WriteTxnMarkers (27), versions 1 and 2. It writes commit or abort markers
 // to partitions of this broker. The request comes from the transaction coordinator, or from an
 // administrator who aborts a hanging transaction. Version 2 adds the transaction version
 // (KIP-1228).
-func writeTxnMarkers(ctx context.Context, env *Env, call *Call, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
-	if !env.hasClusterPermission(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
+func serveWriteTxnMarkers(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
+	if !env.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationAlter) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 		for _, m := range req.Markers {
 			resp.Markers = append(resp.Markers, buildTxnMarkerResult(m, func(string, int32) int16 { return kerr.ClusterAuthorizationFailed.Code }))
 		}
 		return resp, nil
 	}
-	return WriteMarkers(ctx, env.Replicas, env.Groups, req), ctx.Err()
+	return WriteTxnMarkers(ctx, env.Replicas, env.Groups, req), ctx.Err()
 }
 
 // markersWait is how long to wait until markers are committed. It is the default of
 // Kafka's request.timeout.ms.
 const markersWait = 30 * time.Second
 
-// WriteMarkers writes transaction markers to partitions of this broker and waits until they
+// WriteTxnMarkers writes transaction markers to partitions of this broker and waits until they
 // are committed. Markers for __consumer_offsets are written by the group coordinator shard
 // that owns the partition, so that the shard can apply the transaction's offset commits.
-func WriteMarkers(ctx context.Context, replicas ReplicaManager, groups GroupCoordinator, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
+func WriteTxnMarkers(ctx context.Context, replicas ReplicaManager, groups GroupCoordinator, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	ctx, cancel := context.WithTimeout(ctx, markersWait)
 	defer cancel()
 	w := txnMarkerWriter{ctx: ctx, replicas: replicas, groups: groups, now: time.Now()}
@@ -53,7 +53,7 @@ func WriteMarkers(ctx context.Context, replicas ReplicaManager, groups GroupCoor
 		}
 	}
 	for _, c := range w.appended {
-		*c.code = errorCodeOf(c.replica.WaitCommitted(ctx, c.batch))
+		*c.code = errorCodeOf(c.replica.WaitUntilCommitted(ctx, c.batch))
 	}
 	w.marking.Wait()
 	return resp

@@ -55,8 +55,8 @@ var synonyms = map[string]string{
 	"CurrentLeaderEpoch": "LeaderEpoch", "LastFetchedEpoch": "LeaderEpoch", "ID": "TopicID",
 }
 
-// RememberResponseIDs stores the ids from a response, so that later requests can use them.
-func (f *RequestGenerator) RememberResponseIDs(resp kmsg.Response) {
+// RememberIDsFromResponse stores the ids from a response, so that later requests can use them.
+func (f *RequestGenerator) RememberIDsFromResponse(resp kmsg.Response) {
 	f.rememberIDFields("", reflect.ValueOf(resp).Elem())
 }
 
@@ -117,7 +117,7 @@ func (f *RequestGenerator) fillRandomValue(name string, v reflect.Value, depth i
 	if name == "UnknownTags" || name == "Version" {
 		return
 	}
-	if f.tryUseRememberedValue(name, v) {
+	if f.tryFillFromKnownValues(name, v) {
 		return
 	}
 	switch v.Kind() {
@@ -167,9 +167,9 @@ func (f *RequestGenerator) fillSlice(name string, v reflect.Value, depth int) {
 	}
 }
 
-// tryUseRememberedValue tries, in 80% of the calls, to fill a request field with a known value,
+// tryFillFromKnownValues tries, in 80% of the calls, to fill a request field with a known value,
 // such as an id from an earlier response. It reports whether it set the field.
-func (f *RequestGenerator) tryUseRememberedValue(name string, v reflect.Value) bool {
+func (f *RequestGenerator) tryFillFromKnownValues(name string, v reflect.Value) bool {
 	list := f.known[name]
 	if list == nil {
 		list = f.known[synonyms[name]]
@@ -245,7 +245,7 @@ func (f *RequestGenerator) randomString(name string) string {
 func (f *RequestGenerator) randomBytes(name string) []byte {
 	switch {
 	case name == "Records":
-		return f.randomBatch()
+		return f.randomRecordBatch()
 	case f.rng.IntN(3) == 0:
 		m := kmsg.NewConsumerMemberMetadata()
 		m.Topics = []string{"t", "u"}
@@ -258,8 +258,8 @@ func (f *RequestGenerator) randomBytes(name string) []byte {
 	return b
 }
 
-// randomBatch returns a valid record batch with random attributes.
-func (f *RequestGenerator) randomBatch() []byte {
+// randomRecordBatch returns a valid record batch with random attributes.
+func (f *RequestGenerator) randomRecordBatch() []byte {
 	meta := batch.DefaultHeaderFields(0, -1)
 	meta.Codec = codec.Codec(f.rng.IntN(5))
 	meta.Level = codec.DefaultLevel

@@ -41,7 +41,7 @@ type EncodedRequest struct {
 // It restores req before it returns.
 func EncodeAndLocateFields(req kmsg.Request) EncodedRequest {
 	l := fieldLocator{req: req, frame: EncodedRequest{Key: req.Key(), Version: req.GetVersion(), Body: req.AppendTo(nil)}}
-	l.walk(kmsg.NameForKey(req.Key()), reflect.ValueOf(req).Elem())
+	l.locateFields(kmsg.NameForKey(req.Key()), reflect.ValueOf(req).Elem())
 	return l.frame
 }
 
@@ -56,53 +56,53 @@ type fieldLocator struct {
 // the first byte of a varint.
 const stretch = 257
 
-func (l *fieldLocator) walk(path string, v reflect.Value) {
+func (l *fieldLocator) locateFields(path string, v reflect.Value) {
 	if strings.HasSuffix(path, ".UnknownTags") || strings.HasSuffix(path, ".Version") {
 		return
 	}
 	switch v.Kind() {
 	case reflect.Bool:
-		l.locateByChangingValue(v, reflect.ValueOf(!v.Bool()), FieldPosition{Kind: Number, Width: 1, Path: path})
+		l.locateFieldByDiff(v, reflect.ValueOf(!v.Bool()), FieldPosition{Kind: Number, Width: 1, Path: path})
 	case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		l.locateByChangingValue(v, reflect.ValueOf(^v.Int()).Convert(v.Type()), FieldPosition{Kind: Number, Width: v.Type().Bits() / 8, Path: path})
+		l.locateFieldByDiff(v, reflect.ValueOf(^v.Int()).Convert(v.Type()), FieldPosition{Kind: Number, Width: v.Type().Bits() / 8, Path: path})
 	case reflect.String:
-		l.locateByChangingValue(v, reflect.ValueOf(v.String()+strings.Repeat("x", stretch)), l.describeLengthPrefix(Text, v.Len(), path))
+		l.locateFieldByDiff(v, reflect.ValueOf(v.String()+strings.Repeat("x", stretch)), l.newLengthPrefixPosition(Text, v.Len(), path))
 	case reflect.Array:
 		to := reflect.New(v.Type()).Elem()
 		for i := range v.Len() {
 			to.Index(i).SetUint(^v.Index(i).Uint() & 0xff)
 		}
-		l.locateByChangingValue(v, to, FieldPosition{Kind: Number, Width: v.Len(), Path: path})
+		l.locateFieldByDiff(v, to, FieldPosition{Kind: Number, Width: v.Len(), Path: path})
 	case reflect.Pointer:
-		l.walkPointer(path, v)
+		l.locatePointerFields(path, v)
 	case reflect.Slice:
-		l.walkSlice(path, v)
+		l.locateSliceFields(path, v)
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() {
-				l.walk(path+"."+f.Name, v.Field(i))
+				l.locateFields(path+"."+f.Name, v.Field(i))
 			}
 		}
 	}
 }
 
-func (l *fieldLocator) walkPointer(path string, v reflect.Value) {
+func (l *fieldLocator) locatePointerFields(path string, v reflect.Value) {
 	if !v.IsNil() {
 		if v.Elem().Kind() == reflect.String {
 			to := v.Elem().String() + strings.Repeat("x", stretch)
-			l.locateByChangingValue(v, reflect.ValueOf(&to), l.describeLengthPrefix(Text, v.Elem().Len(), path))
+			l.locateFieldByDiff(v, reflect.ValueOf(&to), l.newLengthPrefixPosition(Text, v.Elem().Len(), path))
 			return
 		}
-		l.walk(path, v.Elem())
+		l.locateFields(path, v.Elem())
 		return
 	}
 	if v.Type().Elem().Kind() == reflect.String {
 		to := strings.Repeat("x", stretch)
-		l.locateByChangingValue(v, reflect.ValueOf(&to), l.describeLengthPrefix(Text, -1, path))
+		l.locateFieldByDiff(v, reflect.ValueOf(&to), l.newLengthPrefixPosition(Text, -1, path))
 	}
 }
 
-func (l *fieldLocator) walkSlice(path string, v reflect.Value) {
+func (l *fieldLocator) locateSliceFields(path string, v reflect.Value) {
 	kind, n := Array, v.Len()
 	if v.IsNil() {
 		n = -1
@@ -112,18 +112,18 @@ func (l *fieldLocator) walkSlice(path string, v reflect.Value) {
 	}
 	to := reflect.MakeSlice(v.Type(), v.Len()+stretch, v.Len()+stretch)
 	reflect.Copy(to, v)
-	l.locateByChangingValue(v, to, l.describeLengthPrefix(kind, n, path))
+	l.locateFieldByDiff(v, to, l.newLengthPrefixPosition(kind, n, path))
 	if kind == Blob {
 		return
 	}
 	for i := range v.Len() {
-		l.walk(path, v.Index(i))
+		l.locateFields(path, v.Index(i))
 	}
 }
 
-// describeLengthPrefix describes the length prefix of an encoded field that holds n bytes or n array
+// newLengthPrefixPosition describes the length prefix of an encoded field that holds n bytes or n array
 // elements.
-func (l *fieldLocator) describeLengthPrefix(kind FieldKind, n int, path string) FieldPosition {
+func (l *fieldLocator) newLengthPrefixPosition(kind FieldKind, n int, path string) FieldPosition {
 	f := FieldPosition{Kind: kind, Width: 4, Path: path}
 	switch {
 	case l.req.IsFlexible():
@@ -134,9 +134,9 @@ func (l *fieldLocator) describeLengthPrefix(kind FieldKind, n int, path string) 
 	return f
 }
 
-// locateByChangingValue finds the position of field v. It encodes the request with a different
+// locateFieldByDiff finds the position of field v. It encodes the request with a different
 // value in v and records where the encoding first differs.
-func (l *fieldLocator) locateByChangingValue(v, to reflect.Value, f FieldPosition) {
+func (l *fieldLocator) locateFieldByDiff(v, to reflect.Value, f FieldPosition) {
 	was := reflect.New(v.Type()).Elem()
 	was.Set(v)
 	v.Set(to)
@@ -168,9 +168,9 @@ func padToFourBytes(b []byte) []byte {
 	return append(b[:min(len(b), 4):min(len(b), 4)], 0, 0, 0, 0)[:4]
 }
 
-// BodyWithFieldValue returns a copy of the body in which the given field (a number, length or count) is set
+// CopyBodyAndSetField returns a copy of the body in which the given field (a number, length or count) is set
 // to n. The body can grow if the field is a varint.
-func (f EncodedRequest) BodyWithFieldValue(at FieldPosition, n int64) []byte {
+func (f EncodedRequest) CopyBodyAndSetField(at FieldPosition, n int64) []byte {
 	if at.Compact {
 		out := append([]byte(nil), f.Body[:at.Offset]...)
 		out = binary.AppendUvarint(out, uint64(n+1)&math.MaxUint32)

@@ -17,14 +17,14 @@ func MutateRequest(rng *rand.Rand, f, other EncodedRequest) (body []byte, how st
 		second := mutations[rng.IntN(len(mutations))]
 		g := f
 		g.Body = body
-		g.Fields = fieldsWithinBodyLength(f.Fields, len(body))
+		g.Fields = fieldsThatFitInBody(f.Fields, len(body))
 		return second.do(rng, g, other), m.name + ", " + second.name
 	}
 	return body, m.name
 }
 
-// fieldsWithinBodyLength returns the fields that lie within a body of the given length.
-func fieldsWithinBodyLength(fields []FieldPosition, length int) []FieldPosition {
+// fieldsThatFitInBody returns the fields that lie within a body of the given length.
+func fieldsThatFitInBody(fields []FieldPosition, length int) []FieldPosition {
 	var in []FieldPosition
 	for _, f := range fields {
 		if f.Offset+f.Width <= length {
@@ -38,9 +38,9 @@ var mutations = []struct {
 	name string
 	do   func(rng *rand.Rand, f, other EncodedRequest) []byte
 }{
-	{"a number at the edge", mutateNumber},
-	{"a length that lies", mutateLength},
-	{"a length that lies", mutateLength},
+	{"a number at the edge", mutateNumberField},
+	{"a length that lies", mutateLengthPrefix},
+	{"a length that lies", mutateLengthPrefix},
 	{"a null", setFieldToNull},
 	{"cut short", truncateBody},
 	{"bits flipped", flipBits},
@@ -65,7 +65,7 @@ func pickRandomField(rng *rand.Rand, f EncodedRequest, accept func(FieldPosition
 	return of[rng.IntN(len(of))], true
 }
 
-func mutateNumber(rng *rand.Rand, f, other EncodedRequest) []byte {
+func mutateNumberField(rng *rand.Rand, f, other EncodedRequest) []byte {
 	at, ok := pickRandomField(rng, f, func(x FieldPosition) bool { return x.Kind == Number })
 	if !ok {
 		return flipBits(rng, f, other)
@@ -74,10 +74,10 @@ func mutateNumber(rng *rand.Rand, f, other EncodedRequest) []byte {
 	if rng.IntN(3) == 0 {
 		n = f.FieldValue(at) + int64(rng.IntN(5)) - 2
 	}
-	return f.BodyWithFieldValue(at, n)
+	return f.CopyBodyAndSetField(at, n)
 }
 
-func mutateLength(rng *rand.Rand, f, other EncodedRequest) []byte {
+func mutateLengthPrefix(rng *rand.Rand, f, other EncodedRequest) []byte {
 	at, ok := pickRandomField(rng, f, func(x FieldPosition) bool { return x.Kind != Number })
 	if !ok {
 		return truncateBody(rng, f, other)
@@ -87,7 +87,7 @@ func mutateLength(rng *rand.Rand, f, other EncodedRequest) []byte {
 		-1, -2, 0, 1, f.FieldValue(at) - 1, f.FieldValue(at) + 1, left, left + 1, left - 1, left / 2, 127, 128, 0x7ffe, 0x7fff, 0x8000,
 		0xffff, 1 << 20, 1<<31 - 2, 1<<31 - 1, -1 << 31, 1<<32 - 2,
 	}
-	return f.BodyWithFieldValue(at, n[rng.IntN(len(n))])
+	return f.CopyBodyAndSetField(at, n[rng.IntN(len(n))])
 }
 
 func setFieldToNull(rng *rand.Rand, f, other EncodedRequest) []byte {
@@ -95,7 +95,7 @@ func setFieldToNull(rng *rand.Rand, f, other EncodedRequest) []byte {
 	if !ok {
 		return truncateBody(rng, f, other)
 	}
-	body := f.BodyWithFieldValue(at, -1)
+	body := f.CopyBodyAndSetField(at, -1)
 	// Remove the field's content as well, so that the rest of the request stays valid.
 	if n := int(f.FieldValue(at)); at.Kind != Array && n > 0 && at.Offset+at.Width+n <= len(body) {
 		return append(body[:at.Offset+at.Width:at.Offset+at.Width], body[at.Offset+at.Width+n:]...)

@@ -109,7 +109,7 @@ func worst(addr string, t *testing.T) []hostile.HugeArrayRequest {
 			limit, k.MinVersion = protocol.DefaultProduceBytes-64, max(k.MinVersion, 3)
 		}
 		for v := k.MinVersion; v <= k.MaxVersion; v++ {
-			for b := range hostile.HugeArrayRequests(f, k.ApiKey, v, limit) {
+			for b := range hostile.GenerateHugeArrayRequests(f, k.ApiKey, v, limit) {
 				if strings.Contains(b.String(), *worstMatch) {
 					all = append(all, b)
 				}

@@ -16,14 +16,14 @@ var periodStart = time.Unix(1000*periodSeconds, 0)
 func TestQuantilesAreCloseToExactValues(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		values := rapid.SliceOfN(rapid.Int64Range(0, int64(15*time.Minute)), 1, 200).Draw(t, "values")
-		var d RecentDurations
+		var d RollingHistogram
 		for _, v := range values {
 			d.Observe(periodStart, time.Duration(v))
 		}
 		slices.Sort(values)
 		q := rapid.Float64Range(0.01, 1).Draw(t, "q")
 		exact := time.Duration(values[int(math.Ceil(q*float64(len(values))))-1])
-		if got := d.Recent(periodStart).QuantileSeconds(q); got < exact.Seconds() || got > (exact+max(exact/8, time.Microsecond)).Seconds() {
+		if got := d.Snapshot(periodStart).QuantileSeconds(q); got < exact.Seconds() || got > (exact+max(exact/8, time.Microsecond)).Seconds() {
 			t.Errorf("got %v s, the exact value is %v", got, exact)
 		}
 	})
@@ -40,19 +40,19 @@ func TestOldValuesExpire(t *testing.T) {
 		"read with an earlier time":   {-time.Second, 600.0 / 30},
 		"after the clock was changed": {-time.Hour, 0},
 	} {
-		var r Rate
-		var d RecentDurations
+		var r RateMeter
+		var d RollingHistogram
 		r.Add(periodStart, 600)
 		d.Observe(periodStart, time.Hour)
 		now := periodStart.Add(tc.after)
-		if rate, longest := r.PerSecond(now), d.Recent(now).MaxSeconds(); rate != tc.rate || (longest == 3600) != (tc.rate > 0) {
+		if rate, longest := r.PerSecond(now), d.Snapshot(now).MaxSeconds(); rate != tc.rate || (longest == 3600) != (tc.rate > 0) {
 			t.Errorf("%s: the rate is %v, want %v; the maximum is %v", name, rate, tc.rate, longest)
 		}
 	}
 }
 
 func TestErrorsAreCountedOnAllLevelsOfAResponse(t *testing.T) {
-	var r Requests
+	var r RequestMetrics
 	for key := range int16(kmsg.MaxKey + 1) {
 		if resp := kmsg.ResponseForKey(key); resp != nil {
 			r.CountResponseErrors(resp)
@@ -61,18 +61,18 @@ func TestErrorsAreCountedOnAllLevelsOfAResponse(t *testing.T) {
 	r.CountResponseErrors(&kmsg.MetadataResponse{ErrorCode: 7, Topics: []kmsg.MetadataResponseTopic{
 		{ErrorCode: 5}, {Partitions: []kmsg.MetadataResponseTopicPartition{{}, {ErrorCode: 5}}},
 	}})
-	if diff := cmp.Diff(map[ResponseError]int64{{3, 7}: 1, {3, 5}: 2}, r.Errors()); diff != "" {
+	if diff := cmp.Diff(map[APIErrorCode]int64{{3, 7}: 1, {3, 5}: 2}, r.ErrorCounts()); diff != "" {
 		t.Error(diff)
 	}
 }
 
 // BenchmarkMeasureRequest measures what an admin listener adds to each request.
 func BenchmarkMeasureRequest(b *testing.B) {
-	var r Requests
+	var r RequestMetrics
 	received := time.Now()
 	b.ReportAllocs()
 	for b.Loop() {
-		timing := RequestTiming{HandlerBegan: r.Elapsed(received), HandlerEnded: r.Elapsed(received), WriteBegan: r.Elapsed(received), WaitMeasured: true}
+		timing := RequestTiming{HandlerBegan: r.TimeSince(received), HandlerEnded: r.TimeSince(received), WriteBegan: r.TimeSince(received), WaitMeasured: true}
 		r.Observe(0, received, timing.WriteBegan, timing)
 	}
 }

@@ -13,11 +13,11 @@ const maxLabelBytes = 255
 // hashSuffixBytes is the length of a tilde followed by 16 hexadecimal digits.
 const hashSuffixBytes = 17
 
-// LabelValue converts a name chosen by a client to a Prometheus label value. If the name is too
+// SanitizeLabelValue converts a name chosen by a client to a Prometheus label value. If the name is too
 // long or not UTF-8, it is shortened and its hash is appended, so that different names stay
 // different. A name that already looks shortened also gets a hash, so that it cannot collide with a
 // shortened name.
-func LabelValue(name string) string {
+func SanitizeLabelValue(name string) string {
 	looksHashed := len(name) >= hashSuffixBytes && name[len(name)-hashSuffixBytes] == '~' &&
 		strings.Trim(name[len(name)-hashSuffixBytes+1:], "0123456789abcdef") == ""
 	if len(name) <= maxLabelBytes && utf8.ValidString(name) && !looksHashed {

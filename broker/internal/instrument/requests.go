@@ -11,16 +11,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Phase is a part of the time that a request spends in the broker. The names are Kafka's.
-type Phase int
+// RequestPhase is a part of the time that a request spends in the broker. The names are Kafka's.
+type RequestPhase int
 
 // The phases add up to TotalTime.
 const (
-	RequestQueueTime  Phase = iota // Waiting for earlier requests of the connection, and for memory.
-	LocalTime                      // In the handler, except for RemoteTime.
-	RemoteTime                     // Waiting for replication or for new records.
-	ResponseQueueTime              // Waiting until earlier responses of the connection are written.
-	ResponseSendTime               // Writing the response.
+	RequestQueueTime  RequestPhase = iota // Waiting for earlier requests of the connection, and for memory.
+	LocalTime                             // In the handler, except for RemoteTime.
+	RemoteTime                            // Waiting for replication or for new records.
+	ResponseQueueTime                     // Waiting until earlier responses of the connection are written.
+	ResponseSendTime                      // Writing the response.
 	TotalTime
 	phaseCount
 )
@@ -36,31 +36,31 @@ type RequestTiming struct {
 	FromFollower bool // The request is a follower's Fetch.
 }
 
-// Requests measures the requests of a node by API. It is safe for concurrent use. A nil *Requests
+// RequestMetrics measures the requests of a node by API. It is safe for concurrent use. A nil *Requests
 // records nothing.
-type Requests struct {
-	apis [followerFetchIndex + 1]atomic.Pointer[apiRequestStats] // By API key; created on first use.
+type RequestMetrics struct {
+	apis [followerFetchIndex + 1]atomic.Pointer[apiLatencyHistograms] // By API key; created on first use.
 
 	mu struct {
 		sync.Mutex
 
-		errors map[ResponseError]int64
+		errors map[APIErrorCode]int64
 	}
 }
 
 const followerFetchIndex = kmsg.MaxKey + 1
 
-// apiRequestStats holds a latency histogram for each request phase of one API. One lock guards all
+// apiLatencyHistograms holds a latency histogram for each request phase of one API. One lock guards all
 // histograms, which is cheaper than atomic updates.
-type apiRequestStats struct {
+type apiLatencyHistograms struct {
 	sync.Mutex
-	rollingWindow[[phaseCount]Histogram]
+	rollingWindow[[phaseCount]DurationHistogram]
 
 	count int64
 }
 
-// Elapsed returns the time since a request arrived. If r is nil, it does not read the clock.
-func (r *Requests) Elapsed(received time.Time) time.Duration {
+// TimeSince returns the time since a request arrived. If r is nil, it does not read the clock.
+func (r *RequestMetrics) TimeSince(received time.Time) time.Duration {
 	if r == nil {
 		return 0
 	}
@@ -68,7 +68,7 @@ func (r *Requests) Elapsed(received time.Time) time.Duration {
 }
 
 // Observe records a finished request.
-func (r *Requests) Observe(key int16, received time.Time, total time.Duration, t RequestTiming) {
+func (r *RequestMetrics) Observe(key int16, received time.Time, total time.Duration, t RequestTiming) {
 	if r == nil || key < 0 || key > kmsg.MaxKey {
 		return
 	}
@@ -76,7 +76,7 @@ func (r *Requests) Observe(key int16, received time.Time, total time.Duration, t
 		key = followerFetchIndex
 	}
 	if r.apis[key].Load() == nil {
-		r.apis[key].CompareAndSwap(nil, new(apiRequestStats))
+		r.apis[key].CompareAndSwap(nil, new(apiLatencyHistograms))
 	}
 	api := r.apis[key].Load()
 	api.Lock()
@@ -84,28 +84,28 @@ func (r *Requests) Observe(key int16, received time.Time, total time.Duration, t
 	api.count++
 	api.advance(received.Add(total))
 	phases := &api.current
-	phases[RequestQueueTime].add(t.HandlerBegan)
+	phases[RequestQueueTime].observe(t.HandlerBegan)
 	if t.WaitMeasured {
-		phases[LocalTime].add(t.HandlerEnded - t.HandlerBegan - t.Waited)
-		phases[RemoteTime].add(t.Waited)
+		phases[LocalTime].observe(t.HandlerEnded - t.HandlerBegan - t.Waited)
+		phases[RemoteTime].observe(t.Waited)
 	}
-	phases[ResponseQueueTime].add(t.WriteBegan - t.HandlerEnded)
-	phases[ResponseSendTime].add(total - t.WriteBegan)
-	phases[TotalTime].add(total)
+	phases[ResponseQueueTime].observe(t.WriteBegan - t.HandlerEnded)
+	phases[ResponseSendTime].observe(total - t.WriteBegan)
+	phases[TotalTime].observe(total)
 }
 
 // RequestStats describes the requests of one API.
 type RequestStats struct {
 	Name   string
-	Count  int64                  // Since the start.
-	Recent [phaseCount]*Histogram // By Phase.
+	Count  int64                          // Since the start.
+	Recent [phaseCount]*DurationHistogram // By Phase.
 }
 
-// Stats describes each API that has had a request. As in Kafka, a fetch counts twice: as Fetch, and
+// StatsPerAPI describes each API that has had a request. As in Kafka, a fetch counts twice: as Fetch, and
 // as FetchConsumer or FetchFollower.
-func (r *Requests) Stats(now time.Time) []RequestStats {
-	consumers := r.apis[kmsg.Fetch].Load().stats(now, "FetchConsumer")
-	followers := r.apis[followerFetchIndex].Load().stats(now, "FetchFollower")
+func (r *RequestMetrics) StatsPerAPI(now time.Time) []RequestStats {
+	consumers := r.apis[kmsg.Fetch].Load().snapshot(now, "FetchConsumer")
+	followers := r.apis[followerFetchIndex].Load().snapshot(now, "FetchFollower")
 	fetches := RequestStats{Name: "Fetch", Count: consumers.Count + followers.Count}
 	for phase := range phaseCount {
 		fetches.Recent[phase] = consumers.Recent[phase].mergedWith(followers.Recent[phase])
@@ -113,15 +113,15 @@ func (r *Requests) Stats(now time.Time) []RequestStats {
 	all := []RequestStats{fetches, consumers, followers}
 	for key := range int16(followerFetchIndex) {
 		if api := r.apis[key].Load(); api != nil && key != int16(kmsg.Fetch) {
-			all = append(all, api.stats(now, kmsg.NameForKey(key)))
+			all = append(all, api.snapshot(now, kmsg.NameForKey(key)))
 		}
 	}
 	return all
 }
 
-func (api *apiRequestStats) stats(now time.Time, name string) RequestStats {
+func (api *apiLatencyHistograms) snapshot(now time.Time, name string) RequestStats {
 	if api == nil {
-		api = new(apiRequestStats)
+		api = new(apiLatencyHistograms)
 	}
 	api.Lock()
 	defer api.Unlock()
@@ -133,68 +133,68 @@ func (api *apiRequestStats) stats(now time.Time, name string) RequestStats {
 	return stats
 }
 
-// ResponseError is an error code in the responses of one API.
-type ResponseError struct{ Key, Code int16 }
+// APIErrorCode is an error code in the responses of one API.
+type APIErrorCode struct{ Key, Code int16 }
 
 // CountError counts an error code in a response, unless the code is 0.
-func (r *Requests) CountError(key, code int16) {
+func (r *RequestMetrics) CountError(key, code int16) {
 	if r == nil || code == 0 {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.errors == nil {
-		r.mu.errors = map[ResponseError]int64{}
+		r.mu.errors = map[APIErrorCode]int64{}
 	}
-	r.mu.errors[ResponseError{key, code}]++
+	r.mu.errors[APIErrorCode{key, code}]++
 }
 
-// Errors returns how often each error code was counted.
-func (r *Requests) Errors() map[ResponseError]int64 {
+// ErrorCounts returns how often each error code was counted.
+func (r *RequestMetrics) ErrorCounts() map[APIErrorCode]int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.mu.errors)
 }
 
 // CountResponseErrors counts the error codes on all levels of a response.
-func (r *Requests) CountResponseErrors(resp kmsg.Response) {
+func (r *RequestMetrics) CountResponseErrors(resp kmsg.Response) {
 	if r == nil {
 		return
 	}
 	v := reflect.ValueOf(resp).Elem()
 	fields, ok := errorFieldsByType.Load(v.Type())
 	if !ok {
-		fields = findErrorFields(v.Type())
+		fields = findErrorCodeFields(v.Type())
 		errorFieldsByType.Store(v.Type(), fields)
 	}
-	r.countErrorFields(resp.Key(), v, fields.([]errorField))
+	r.countErrorCodesInFields(resp.Key(), v, fields.([]errorCodeField))
 }
 
-// errorField is a field of a struct: an error code, or an array of structs that contain error codes.
-type errorField struct {
+// errorCodeField is a field of a struct: an error code, or an array of structs that contain error codes.
+type errorCodeField struct {
 	index      int
-	inElements []errorField
+	inElements []errorCodeField
 }
 
 // errorFieldsByType caches which fields of each response type contain error codes, so that counting
 // errors can skip all other fields.
 var errorFieldsByType sync.Map
 
-func findErrorFields(t reflect.Type) (found []errorField) {
+func findErrorCodeFields(t reflect.Type) (found []errorCodeField) {
 	for i := range t.NumField() {
 		switch f := t.Field(i); {
 		case f.Type.Kind() == reflect.Int16 && strings.HasSuffix(f.Name, "ErrorCode"):
-			found = append(found, errorField{index: i})
+			found = append(found, errorCodeField{index: i})
 		case f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct:
-			if inner := findErrorFields(f.Type.Elem()); inner != nil {
-				found = append(found, errorField{i, inner})
+			if inner := findErrorCodeFields(f.Type.Elem()); inner != nil {
+				found = append(found, errorCodeField{i, inner})
 			}
 		}
 	}
 	return found
 }
 
-func (r *Requests) countErrorFields(key int16, v reflect.Value, fields []errorField) {
+func (r *RequestMetrics) countErrorCodesInFields(key int16, v reflect.Value, fields []errorCodeField) {
 	for _, f := range fields {
 		field := v.Field(f.index)
 		if f.inElements == nil {
@@ -202,7 +202,7 @@ func (r *Requests) countErrorFields(key int16, v reflect.Value, fields []errorFi
 			continue
 		}
 		for i := range field.Len() {
-			r.countErrorFields(key, field.Index(i), f.inElements)
+			r.countErrorCodesInFields(key, field.Index(i), f.inElements)
 		}
 	}
 }

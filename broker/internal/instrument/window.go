@@ -35,8 +35,8 @@ func (w *rollingWindow[T]) advance(now time.Time) {
 	w.period = period
 }
 
-// Rate measures how often something has happened recently. It is safe for concurrent use.
-type Rate struct {
+// RateMeter measures how often something has happened recently. It is safe for concurrent use.
+type RateMeter struct {
 	mu struct {
 		sync.Mutex
 		rollingWindow[int64]
@@ -44,7 +44,7 @@ type Rate struct {
 }
 
 // Add counts n events.
-func (r *Rate) Add(now time.Time, n int64) {
+func (r *RateMeter) Add(now time.Time, n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.advance(now)
@@ -52,7 +52,7 @@ func (r *Rate) Add(now time.Time, n int64) {
 }
 
 // PerSecond returns the recent number of events per second.
-func (r *Rate) PerSecond(now time.Time) float64 {
+func (r *RateMeter) PerSecond(now time.Time) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.advance(now)
@@ -60,24 +60,24 @@ func (r *Rate) PerSecond(now time.Time) float64 {
 	return float64(r.mu.current+r.mu.previous) / max(elapsed.Seconds(), periodSeconds)
 }
 
-// RecentDurations measures the distribution of recent durations. It is safe for concurrent use.
-type RecentDurations struct {
+// RollingHistogram measures the distribution of recent durations. It is safe for concurrent use.
+type RollingHistogram struct {
 	mu struct {
 		sync.Mutex
-		rollingWindow[Histogram]
+		rollingWindow[DurationHistogram]
 	}
 }
 
 // Observe records one duration.
-func (d *RecentDurations) Observe(now time.Time, took time.Duration) {
+func (d *RollingHistogram) Observe(now time.Time, took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.advance(now)
-	d.mu.current.add(took)
+	d.mu.current.observe(took)
 }
 
-// Recent returns the distribution of the recent durations.
-func (d *RecentDurations) Recent(now time.Time) *Histogram {
+// Snapshot returns the distribution of the recent durations.
+func (d *RollingHistogram) Snapshot(now time.Time) *DurationHistogram {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.advance(now)
@@ -91,14 +91,14 @@ const (
 	bucketCount   = 28 << subBucketBits
 )
 
-// Histogram is a distribution of durations. Its methods return NaN if it is empty.
-type Histogram struct {
+// DurationHistogram is a distribution of durations. Its methods return NaN if it is empty.
+type DurationHistogram struct {
 	count        int64
 	sum, longest time.Duration
 	buckets      [bucketCount]uint32
 }
 
-func (h *Histogram) add(d time.Duration) {
+func (h *DurationHistogram) observe(d time.Duration) {
 	d = max(d, 0)
 	micros := uint64(d.Microseconds())
 	shift := max(bits.Len64(micros)-subBucketBits-1, 0)
@@ -106,8 +106,8 @@ func (h *Histogram) add(d time.Duration) {
 	h.count, h.sum, h.longest = h.count+1, h.sum+d, max(h.longest, d)
 }
 
-func (h *Histogram) mergedWith(other *Histogram) *Histogram {
-	both := &Histogram{count: h.count + other.count, sum: h.sum + other.sum, longest: max(h.longest, other.longest)}
+func (h *DurationHistogram) mergedWith(other *DurationHistogram) *DurationHistogram {
+	both := &DurationHistogram{count: h.count + other.count, sum: h.sum + other.sum, longest: max(h.longest, other.longest)}
 	for i := range both.buckets {
 		both.buckets[i] = h.buckets[i] + other.buckets[i]
 	}
@@ -115,14 +115,14 @@ func (h *Histogram) mergedWith(other *Histogram) *Histogram {
 }
 
 // MeanSeconds returns the average duration.
-func (h *Histogram) MeanSeconds() float64 { return h.sum.Seconds() / float64(h.count) }
+func (h *DurationHistogram) MeanSeconds() float64 { return h.sum.Seconds() / float64(h.count) }
 
 // MaxSeconds returns the longest duration.
-func (h *Histogram) MaxSeconds() float64 { return h.QuantileSeconds(1) }
+func (h *DurationHistogram) MaxSeconds() float64 { return h.QuantileSeconds(1) }
 
 // QuantileSeconds returns the q-quantile of the durations, for q in (0, 1]. The result may be too
 // high by up to 12.5% or one microsecond, whichever is larger.
-func (h *Histogram) QuantileSeconds(q float64) float64 {
+func (h *DurationHistogram) QuantileSeconds(q float64) float64 {
 	if h.count == 0 {
 		return math.NaN()
 	}

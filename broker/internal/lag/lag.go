@@ -21,8 +21,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// Position is a group's place in one partition.
-type Position struct {
+// GroupPartitionLag is a group's place in one partition.
+type GroupPartitionLag struct {
 	Topic     *controller.Topic
 	Partition int32
 	// Completed counts the records after Offset that a share group has finished.
@@ -39,38 +39,38 @@ type Position struct {
 // unknown too.
 const UnknownOffset = -1
 
-// NewPosition returns a position that is not measured yet. The partition must exist in the topic.
-func NewPosition(topic *controller.Topic, partition int32, offset int64) Position {
-	return Position{Topic: topic, Partition: partition, Offset: offset, Records: math.NaN(), Seconds: math.NaN()}
+// NewGroupPartitionLag returns a position that is not measured yet. The partition must exist in the topic.
+func NewGroupPartitionLag(topic *controller.Topic, partition int32, offset int64) GroupPartitionLag {
+	return GroupPartitionLag{Topic: topic, Partition: partition, Offset: offset, Records: math.NaN(), Seconds: math.NaN()}
 }
 
-// Replicas finds the replicas of this broker.
-type Replicas interface {
+// ReplicaFinder finds the replicas of this broker.
+type ReplicaFinder interface {
 	Partition(topic string, n int32) (*replica.Partition, error)
 }
 
 // Meter measures the lag of groups on their partitions. It is safe for concurrent use.
 type Meter struct {
 	NodeID   int32
-	Replicas Replicas
+	Replicas ReplicaFinder
 	// Send sends a request to another broker.
 	Send func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error)
 }
 
-// NewPositions returns a Position for each offset of a group, sorted by topic and partition. Their
+// NewGroupPartitionLags returns a Position for each offset of a group, sorted by topic and partition. Their
 // lag is not measured yet. It skips negative offsets and offsets of deleted topics.
-func NewPositions(im *controller.Image, offsets []group.PartitionOffset) []Position {
-	positions := make([]Position, 0, len(offsets))
+func NewGroupPartitionLags(im *controller.Image, offsets []group.PartitionOffset) []GroupPartitionLag {
+	positions := make([]GroupPartitionLag, 0, len(offsets))
 	for _, o := range offsets {
 		t, ok := im.Topic(o.Topic)
 		if !ok || o.Offset < 0 || o.TopicID != [16]byte{} && o.TopicID != t.ID {
 			continue
 		}
 		if _, ok := t.Partition(o.Partition); ok {
-			positions = append(positions, NewPosition(t, o.Partition, o.Offset))
+			positions = append(positions, NewGroupPartitionLag(t, o.Partition, o.Offset))
 		}
 	}
-	slices.SortFunc(positions, func(a, b Position) int {
+	slices.SortFunc(positions, func(a, b GroupPartitionLag) int {
 		return cmp.Or(cmp.Compare(a.Topic.Name, b.Topic.Name), cmp.Compare(a.Partition, b.Partition))
 	})
 	return positions
@@ -79,8 +79,8 @@ func NewPositions(im *controller.Image, offsets []group.PartitionOffset) []Posit
 // Measure computes the lag (the fields Records and Seconds) of as many positions as it can before
 // ctx ends. It asks all leaders in parallel, so a leader that does not answer does not delay the
 // others.
-func (m Meter) Measure(ctx context.Context, positions []*Position) {
-	byLeader := map[int32][]*Position{}
+func (m Meter) Measure(ctx context.Context, positions []*GroupPartitionLag) {
+	byLeader := map[int32][]*GroupPartitionLag{}
 	for _, p := range positions {
 		if leader := p.Topic.Partitions[p.Partition].Leader; leader >= 0 && p.Offset != UnknownOffset {
 			byLeader[leader] = append(byLeader[leader], p)
@@ -90,7 +90,7 @@ func (m Meter) Measure(ctx context.Context, positions []*Position) {
 	defer measuring.Wait()
 	for leader, led := range byLeader {
 		if leader != m.NodeID {
-			measuring.Go(func() { m.measureAtLeader(ctx, leader, led) })
+			measuring.Go(func() { m.measureAtRemoteLeader(ctx, leader, led) })
 		}
 	}
 	local := byLeader[m.NodeID]
@@ -103,12 +103,12 @@ func (m Meter) Measure(ctx context.Context, positions []*Position) {
 // goroutine, these reads would take half of the time of a metrics scrape.
 const parallelDiskReads = 4
 
-func (m Meter) measureLocally(ctx context.Context, positions []*Position) {
+func (m Meter) measureLocally(ctx context.Context, positions []*GroupPartitionLag) {
 	now := time.Now()
 	for _, p := range positions {
 		r := FindReplica(m.Replicas, p.Topic, p.Partition)
 		if end, ok := ReadHighWatermark(r); ok {
-			p.setLag(now, end, readNextRecordTimeMs(ctx, r, p.nextOffset()))
+			p.setLag(now, end, readNextRecordTimestamp(ctx, r, p.firstUnconsumedOffset()))
 		}
 	}
 }
@@ -124,28 +124,28 @@ func ReadHighWatermark(r *replica.Partition) (offset int64, ok bool) {
 }
 
 // FindReplica returns this broker's replica of a partition, or nil.
-func FindReplica(replicas Replicas, t *controller.Topic, partition int32) *replica.Partition {
+func FindReplica(replicas ReplicaFinder, t *controller.Topic, partition int32) *replica.Partition {
 	if r, err := replicas.Partition(t.Name, partition); err == nil && r.TopicID() == t.ID {
 		return r
 	}
 	return nil
 }
 
-// readNextRecordTimeMs may read the disk, so it gives up when ctx has ended.
-func readNextRecordTimeMs(ctx context.Context, r *replica.Partition, offset int64) int64 {
+// readNextRecordTimestamp may read the disk, so it gives up when ctx has ended.
+func readNextRecordTimestamp(ctx context.Context, r *replica.Partition, offset int64) int64 {
 	if r == nil || ctx.Err() != nil {
 		return replica.UnknownRecordTime
 	}
-	return r.NextRecordTimeMs(offset)
+	return r.NextRecordTimestamp(offset)
 }
 
-// nextOffset returns the first offset that the group has not consumed, assuming that it finishes
+// firstUnconsumedOffset returns the first offset that the group has not consumed, assuming that it finishes
 // records in order. For a share group it adds the number of finished records, because the stored
 // start offset lags behind.
-func (p *Position) nextOffset() int64 { return p.Offset + int64(p.Completed) }
+func (p *GroupPartitionLag) firstUnconsumedOffset() int64 { return p.Offset + int64(p.Completed) }
 
-func (p *Position) setLag(now time.Time, highWatermark, nextRecordMs int64) {
-	p.Records = float64(max(highWatermark-p.nextOffset(), 0))
+func (p *GroupPartitionLag) setLag(now time.Time, highWatermark, nextRecordMs int64) {
+	p.Records = float64(max(highWatermark-p.firstUnconsumedOffset(), 0))
 	switch {
 	case p.Records == 0 || nextRecordMs == replica.NoNextRecord:
 		p.Seconds = 0

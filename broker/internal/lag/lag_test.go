@@ -15,12 +15,12 @@ import (
 func TestKafkaLeaderGivesLagOnlyInRecords(t *testing.T) {
 	const highWatermark = maxPositionsPerRequest + 1
 	topic := &controller.Topic{Name: "orders", Partitions: []*controller.Partition{{Leader: 2}}}
-	var positions []*Position
+	var positions []*GroupPartitionLag
 	for offset := range int64(highWatermark) {
-		positions = append(positions, new(NewPosition(topic, 0, offset)))
+		positions = append(positions, new(NewGroupPartitionLag(topic, 0, offset)))
 	}
 	send := func(_ context.Context, _ int32, r kmsg.Request) (kmsg.Response, error) {
-		if req := r.(*kmsg.ListOffsetsRequest); !AsksForRecordTimes(req) || len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 {
+		if req := r.(*kmsg.ListOffsetsRequest); !HasRecordTimestampsTag(req) || len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 {
 			t.Error("the request is too large or repeats the partition")
 		}
 		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{

@@ -17,7 +17,7 @@ import (
 // in its partitions is known only in records.
 //
 // In the request, the field is a list of topic id, partition (int32) and offset (int64). In the response,
-// it has the result of replica.Partition.NextRecordTimeMs (int64) for each of them.
+// it has the result of replica.Partition.NextRecordTimestamp (int64) for each of them.
 const (
 	recordTimesTag = 0x4d4c // Far from the tags of Kafka, which count from 0.
 	queryBytes     = 16 + 4 + 8
@@ -33,17 +33,17 @@ type topicPartition struct {
 	partition int32
 }
 
-func (m Meter) measureAtLeader(ctx context.Context, leader int32, positions []*Position) {
+func (m Meter) measureAtRemoteLeader(ctx context.Context, leader int32, positions []*GroupPartitionLag) {
 	for chunk := range slices.Chunk(positions, maxPositionsPerRequest) {
 		resp, err := m.Send(ctx, leader, newListOffsetsRequest(chunk))
 		if err != nil {
 			return
 		}
-		applyListOffsetsResponse(time.Now(), resp.(*kmsg.ListOffsetsResponse), chunk)
+		setLagFromListOffsets(time.Now(), resp.(*kmsg.ListOffsetsResponse), chunk)
 	}
 }
 
-func newListOffsetsRequest(positions []*Position) *kmsg.ListOffsetsRequest {
+func newListOffsetsRequest(positions []*GroupPartitionLag) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = 6, -1 // The first version with tagged fields.
 	queries := make([]byte, 0, queryBytes*len(positions))
@@ -52,7 +52,7 @@ func newListOffsetsRequest(positions []*Position) *kmsg.ListOffsetsRequest {
 	for _, p := range positions {
 		queries = append(queries, p.Topic.ID[:]...)
 		queries = binary.BigEndian.AppendUint32(queries, uint32(p.Partition))
-		queries = binary.BigEndian.AppendUint64(queries, uint64(p.nextOffset()))
+		queries = binary.BigEndian.AppendUint64(queries, uint64(p.firstUnconsumedOffset()))
 		key := topicPartition{p.Topic.Name, p.Partition}
 		if listed[key] {
 			continue // ListOffsets rejects a partition that is listed twice.
@@ -69,7 +69,7 @@ func newListOffsetsRequest(positions []*Position) *kmsg.ListOffsetsRequest {
 	return req
 }
 
-func applyListOffsetsResponse(now time.Time, resp *kmsg.ListOffsetsResponse, positions []*Position) {
+func setLagFromListOffsets(now time.Time, resp *kmsg.ListOffsetsResponse, positions []*GroupPartitionLag) {
 	highWatermarks := make(map[topicPartition]int64, len(positions))
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -78,7 +78,7 @@ func applyListOffsetsResponse(now time.Time, resp *kmsg.ListOffsetsResponse, pos
 			}
 		}
 	}
-	answers := findRecordTimesField(&resp.UnknownTags)
+	answers := findRecordTimestampsTag(&resp.UnknownTags)
 	for i, p := range positions {
 		nextRecordMs := replica.UnknownRecordTime
 		if len(answers) == answerBytes*len(positions) {
@@ -90,7 +90,7 @@ func applyListOffsetsResponse(now time.Time, resp *kmsg.ListOffsetsResponse, pos
 	}
 }
 
-func findRecordTimesField(tags *kmsg.Tags) (field []byte) {
+func findRecordTimestampsTag(tags *kmsg.Tags) (field []byte) {
 	tags.Each(func(tag uint32, value []byte) {
 		if tag == recordTimesTag {
 			field = value
@@ -99,10 +99,10 @@ func findRecordTimesField(tags *kmsg.Tags) (field []byte) {
 	return field
 }
 
-// AsksForRecordTimes reports whether a ListOffsets request asks for record timestamps in a
+// HasRecordTimestampsTag reports whether a ListOffsets request asks for record timestamps in a
 // well-formed tagged field. Moldau's brokers send this field to measure lag.
-func AsksForRecordTimes(req *kmsg.ListOffsetsRequest) bool {
-	size := len(findRecordTimesField(&req.UnknownTags))
+func HasRecordTimestampsTag(req *kmsg.ListOffsetsRequest) bool {
+	size := len(findRecordTimestampsTag(&req.UnknownTags))
 	return size > 0 && size%queryBytes == 0 && size <= maxPositionsPerRequest*queryBytes
 }
 
@@ -110,20 +110,20 @@ func AsksForRecordTimes(req *kmsg.ListOffsetsRequest) bool {
 // then still arrives, and only the time-based lag is missing.
 const maxReadTime = 500 * time.Millisecond
 
-// AddRecordTimes adds to a ListOffsets response the record timestamps that the request asks for in
-// a tagged field. The caller must have checked that AsksForRecordTimes is true and that the client
+// AddRecordTimestampsTag adds to a ListOffsets response the record timestamps that the request asks for in
+// a tagged field. The caller must have checked that HasRecordTimestampsTag is true and that the client
 // may read all topics.
-func AddRecordTimes(ctx context.Context, im *controller.Image, replicas Replicas, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
+func AddRecordTimestampsTag(ctx context.Context, im *controller.Image, replicas ReplicaFinder, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
 	ctx, cancel := context.WithTimeout(ctx, maxReadTime)
 	defer cancel()
 	var answers []byte
-	for query := range slices.Chunk(findRecordTimesField(&req.UnknownTags), queryBytes) {
+	for query := range slices.Chunk(findRecordTimestampsTag(&req.UnknownTags), queryBytes) {
 		var r *replica.Partition
 		if t, ok := im.TopicByID([16]byte(query)); ok {
 			r = FindReplica(replicas, t, int32(binary.BigEndian.Uint32(query[16:])))
 		}
 		offset := int64(binary.BigEndian.Uint64(query[20:]))
-		answers = binary.BigEndian.AppendUint64(answers, uint64(readNextRecordTimeMs(ctx, r, offset)))
+		answers = binary.BigEndian.AppendUint64(answers, uint64(readNextRecordTimestamp(ctx, r, offset)))
 	}
 	resp.UnknownTags.Set(recordTimesTag, answers)
 }

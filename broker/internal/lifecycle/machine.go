@@ -35,7 +35,7 @@ type StateMachine struct {
 	next     time.Time // When the next request is due.
 	urgent   bool      // Send the next request as soon as the one in flight completes.
 	deadline time.Time // Deadline for the first registration, later for the shutdown; zero if none.
-	accepted time.Time // See LastAcceptedHeartbeat.
+	accepted time.Time // See LastHeartbeatAckTime.
 	trouble  string    // The last warning, so that it is not repeated.
 }
 
@@ -51,8 +51,8 @@ func (m *StateMachine) State() BrokerState { return m.state }
 // BrokerEpoch is the broker epoch of the current registration, or -1.
 func (m *StateMachine) BrokerEpoch() int64 { return m.epoch }
 
-// LastAcceptedHeartbeat returns when the controller last answered a heartbeat without an error.
-func (m *StateMachine) LastAcceptedHeartbeat() time.Time { return m.accepted }
+// LastHeartbeatAckTime returns when the controller last answered a heartbeat without an error.
+func (m *StateMachine) LastHeartbeatAckTime() time.Time { return m.accepted }
 
 // Step processes one event and returns the actions that the caller must perform.
 func (m *StateMachine) Step(now time.Time, ev Event) Effects {
@@ -92,12 +92,12 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 			m.onHeartbeatResponse(now, resp, &out)
 		}
 	}
-	m.stopWaitingIfTimedOut(now, &out)
+	m.handleControllerTimeout(now, &out)
 	if m.state == Left || out.Failure != nil {
 		return out
 	}
 	if !m.inFlight && !now.Before(m.next) {
-		out.Request = m.buildRequest()
+		out.Request = m.buildControllerRequest()
 		m.inFlight, m.urgent = true, false
 		m.next = now.Add(m.cfg.HeartbeatInterval)
 	}
@@ -142,9 +142,9 @@ func (m *StateMachine) onMetadataApplied(now time.Time, offset int64) {
 	}
 }
 
-// buildRequest builds a registration request, or a heartbeat request if the broker is already
+// buildControllerRequest builds a registration request, or a heartbeat request if the broker is already
 // registered.
-func (m *StateMachine) buildRequest() kmsg.Request {
+func (m *StateMachine) buildControllerRequest() kmsg.Request {
 	if m.epoch < 0 {
 		req := *m.cfg.Registration
 		req.PreviousBrokerEpoch = m.previous
@@ -254,9 +254,9 @@ func (m *StateMachine) beginControlledShutdown(now time.Time, alone bool) {
 	}
 }
 
-// stopWaitingIfTimedOut stops waiting for the controller if the broker's registration or controlled
+// handleControllerTimeout stops waiting for the controller if the broker's registration or controlled
 // shutdown has timed out.
-func (m *StateMachine) stopWaitingIfTimedOut(now time.Time, out *Effects) {
+func (m *StateMachine) handleControllerTimeout(now time.Time, out *Effects) {
 	if m.deadline.IsZero() || now.Before(m.deadline) || out.Failure != nil {
 		return
 	}

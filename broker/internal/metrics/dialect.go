@@ -9,7 +9,7 @@ import (
 // metricFamily is a Prometheus metric family: a measurement with the name, labels and unit that one
 // metrics endpoint uses for it.
 type metricFamily struct {
-	*measurement
+	*metricDefinition
 	name       string
 	labelNames []string
 	scale      float64 // Converts the measured value to the unit of the name.
@@ -17,9 +17,9 @@ type metricFamily struct {
 	withClusterName bool
 }
 
-// dialect is a naming scheme for metrics and their labels, such as Strimzi's.
-type dialect struct {
-	column func(*measurement) string // Selects a name from the table; "" leaves the row out.
+// namingScheme is a naming scheme for metrics and their labels, such as Strimzi's.
+type namingScheme struct {
+	column func(*metricDefinition) string // Selects a name from the table; "" leaves the row out.
 	// Both lists hold replacements as pairs of old and new text. nameRules replaces substrings of
 	// metric names, and labelRules replaces whole label names.
 	nameRules, labelRules []string
@@ -27,42 +27,42 @@ type dialect struct {
 	withClusterName       bool
 }
 
-func jmxMetricName(m *measurement) string { return m.jmx }
+func jmxMetricName(m *metricDefinition) string { return m.jmx }
 
 // strimziLabelRules maps lower-case label names to the camel-case names that Strimzi uses.
 var strimziLabelRules = []string{
 	"clientid", "clientId", "client_software_name", "clientSoftwareName", "client_software_version", "clientSoftwareVersion",
 }
 
-var ownDialect = dialect{column: func(m *measurement) string { return m.own }, baseUnits: true}
+var ownDialect = namingScheme{column: func(m *metricDefinition) string { return m.own }, baseUnits: true}
 
-// findPageDialects returns the metric naming schemes that the page /metrics/NAME uses, or nil if
+// namingSchemesForEndpoint returns the metric naming schemes that the page /metrics/NAME uses, or nil if
 // there is no such page.
-func findPageDialects(name string) []dialect {
+func namingSchemesForEndpoint(name string) []namingScheme {
 	switch name {
 	case "jmx": // Prometheus's jmx_exporter with Strimzi's rules.
-		return []dialect{{column: jmxMetricName, labelRules: strimziLabelRules, nameRules: []string{
+		return []namingScheme{{column: jmxMetricName, labelRules: strimziLabelRules, nameRules: []string{
 			"persec", "_total", "raft_metrics", "raftmetrics", "raft_channel_metrics", "raftchannelmetrics",
 			"_connections", "_connections_software", "blockedpercent", "blockedpercent_count",
 		}}}
 	case "confluent": // jmx_exporter with Confluent's rules, which Grafana's mixin also uses.
-		return []dialect{{column: jmxMetricName, nameRules: []string{"socket_server_metrics", "socketservermetrics"}}}
+		return []namingScheme{{column: jmxMetricName, nameRules: []string{"socket_server_metrics", "socketservermetrics"}}}
 	case "strimzi": // Strimzi's metrics reporter.
-		return []dialect{{column: jmxMetricName, labelRules: strimziLabelRules, nameRules: []string{
+		return []namingScheme{{column: jmxMetricName, labelRules: strimziLabelRules, nameRules: []string{
 			"persec", "persec_total", "blockedpercent", "blockedpercent_total", "current_state", "current_state_info",
 			"_byte_total", "_byte", "_request_total", "_request", "_response_total", "_response",
 		}}}
 	case "kafka-exporter":
-		return []dialect{
-			{column: func(m *measurement) string { return m.exporter }, labelRules: []string{"group", "consumergroup"}},
-			{column: func(m *measurement) string { return m.lagExporter }, baseUnits: true, withClusterName: true},
+		return []namingScheme{
+			{column: func(m *metricDefinition) string { return m.exporter }, labelRules: []string{"group", "consumergroup"}},
+			{column: func(m *metricDefinition) string { return m.lagExporter }, baseUnits: true, withClusterName: true},
 		}
 	}
 	return nil
 }
 
-// listFamilies returns a metric family for each metric that has a name in this naming scheme.
-func (d dialect) listFamilies() (families []metricFamily) {
+// listMetricFamilies returns a metric family for each metric that has a name in this naming scheme.
+func (d namingScheme) listMetricFamilies() (families []metricFamily) {
 	renamer := strings.NewReplacer(d.nameRules...)
 	for _, m := range table() {
 		if d.column(m) == "" {

@@ -7,37 +7,37 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-func committedOffset(p *lag.Position) float64 {
+func committedOffset(p *lag.GroupPartitionLag) float64 {
 	if p.Offset == lag.UnknownOffset {
 		return math.NaN()
 	}
 	return float64(p.Offset)
 }
 
-func lagRecords(p *lag.Position) float64 { return p.Records }
-func lagSeconds(p *lag.Position) float64 { return p.Seconds }
+func lagInRecords(p *lag.GroupPartitionLag) float64 { return p.Records }
+func lagInSeconds(p *lag.GroupPartitionLag) float64 { return p.Seconds }
 
-func perGroupPartition(value func(*lag.Position) float64) seriesSource {
-	return brokerSeries(func(s *scrape, emit emitFunc) {
+func perGroupPartitionMetric(value func(*lag.GroupPartitionLag) float64) metricSource {
+	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		for _, g := range s.lags().groups {
 			for i := range g.positions {
 				p := &g.positions[i]
-				emit(value(p), labels{g.label, s.formatPartitionNumber(p.Partition), p.Topic.Name})
+				emit(value(p), labelValues{g.label, s.formatPartitionNumber(p.Partition), p.Topic.Name})
 			}
 		}
 	}, "group", "partition", "topic")
 }
 
-// sumPerGroupAndTopic sums a value over the partitions of each group and topic. If the value of any
+// perGroupTopicSumMetric sums a value over the partitions of each group and topic. If the value of any
 // partition is unknown, that sum is not reported, because a partial sum would look like progress.
-func sumPerGroupAndTopic(value func(*lag.Position) float64) seriesSource {
-	return brokerSeries(func(s *scrape, emit emitFunc) {
+func perGroupTopicSumMetric(value func(*lag.GroupPartitionLag) float64) metricSource {
+	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		for _, g := range s.lags().groups {
 			sum := 0.0
 			for i, p := range g.positions {
 				sum += value(&g.positions[i])
 				if i+1 == len(g.positions) || g.positions[i+1].Topic != p.Topic {
-					emit(sum, labels{g.label, p.Topic.Name})
+					emit(sum, labelValues{g.label, p.Topic.Name})
 					sum = 0
 				}
 			}
@@ -45,10 +45,10 @@ func sumPerGroupAndTopic(value func(*lag.Position) float64) seriesSource {
 	}, "group", "topic")
 }
 
-// combinePerGroup returns a metric with one series per group, which combines the values of the
+// perGroupAggregateMetric returns a metric with one series per group, which combines the values of the
 // group's partitions. Groups without partitions are omitted.
-func combinePerGroup(combine func(a, b float64) float64, value func(*lag.Position) float64) seriesSource {
-	return brokerSeries(func(s *scrape, emit emitFunc) {
+func perGroupAggregateMetric(combine func(a, b float64) float64, value func(*lag.GroupPartitionLag) float64) metricSource {
+	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		for _, g := range s.lags().groups {
 			if len(g.positions) == 0 {
 				continue
@@ -57,12 +57,12 @@ func combinePerGroup(combine func(a, b float64) float64, value func(*lag.Positio
 			for i := 1; i < len(g.positions); i++ {
 				result = combine(result, value(&g.positions[i]))
 			}
-			emit(result, labels{g.label})
+			emit(result, labelValues{g.label})
 		}
 	}, "group")
 }
 
-func addValues(a, b float64) float64 { return a + b }
+func addFloats(a, b float64) float64 { return a + b }
 
 // maxIgnoringNaN returns the larger value. It ignores NaN (unknown), so that one offline partition does
 // not hide the values of the other partitions from an alert.
@@ -73,46 +73,46 @@ func maxIgnoringNaN(a, b float64) float64 {
 	return a
 }
 
-func readGroupMembers(s *scrape, emit emitFunc) {
+func emitGroupMemberCounts(s *scrapeState, emit emitFunc) {
 	for _, g := range s.lags().groups {
-		emit(float64(g.members), labels{g.label})
+		emit(float64(g.members), labelValues{g.label})
 	}
 }
 
-func countUnmeasuredPositions(s *scrape) (n int) {
+func countOffsetsWithUnknownLag(s *scrapeState) (n int) {
 	for _, g := range s.lags().groups {
 		for _, p := range g.positions {
-			n += oneIf(math.IsNaN(p.Records))
+			n += boolToInt(math.IsNaN(p.Records))
 		}
 	}
 	return n
 }
 
 // countGroups counts the groups of a type in a state. An empty state selects all states.
-func (s *scrape) countGroups(groupType, state string) (n int) {
+func (s *scrapeState) countGroups(groupType, state string) (n int) {
 	for _, shard := range s.groups().replies {
 		for _, g := range shard {
-			n += oneIf(g.Type == groupType && (state == "" || g.State == state))
+			n += boolToInt(g.Type == groupType && (state == "" || g.State == state))
 		}
 	}
 	return n
 }
 
-func classicGroupCount(state string) seriesSource {
-	return brokerValue(func(s *scrape) int { return s.countGroups("classic", state) })
+func classicGroupCountMetric(state string) metricSource {
+	return unlabeledBrokerMetric(func(s *scrapeState) int { return s.countGroups("classic", state) })
 }
 
-func readGroupsByType(s *scrape, emit emitFunc) {
+func emitGroupCountsByType(s *scrapeState, emit emitFunc) {
 	for _, groupType := range []string{"classic", "consumer", shareGroupType, "streams"} {
-		emit(float64(s.countGroups(groupType, "")), labels{groupType})
+		emit(float64(s.countGroups(groupType, "")), labelValues{groupType})
 	}
 }
 
-func readGroupsByStateAndType(s *scrape, emit emitFunc) {
-	counts := map[labels]int{}
+func emitGroupCountsByStateAndType(s *scrapeState, emit emitFunc) {
+	counts := map[labelValues]int{}
 	for _, shard := range s.groups().replies {
 		for _, g := range shard {
-			counts[labels{g.State, g.Type}]++
+			counts[labelValues{g.State, g.Type}]++
 		}
 	}
 	for l, n := range counts {
@@ -120,14 +120,14 @@ func readGroupsByStateAndType(s *scrape, emit emitFunc) {
 	}
 }
 
-func readUnavailableShards(s *scrape, emit emitFunc) {
-	emit(float64(s.groups().unavailable), labels{"group"})
-	emit(float64(s.transactions().unavailable), labels{"transaction"})
-	emit(float64(s.shareShards().unavailable), labels{"share"})
+func emitUnavailableShardCounts(s *scrapeState, emit emitFunc) {
+	emit(float64(s.groups().unavailable), labelValues{"group"})
+	emit(float64(s.transactions().unavailable), labelValues{"transaction"})
+	emit(float64(s.shareShards().unavailable), labelValues{"share"})
 }
 
-func combineTransactionSummaries[N number](combine func(a, b float64) float64, value func(txn.Summary) N) seriesSource {
-	return brokerValue(func(s *scrape) (result float64) {
+func transactionStatsMetric[N number](combine func(a, b float64) float64, value func(txn.ShardStats) N) metricSource {
+	return unlabeledBrokerMetric(func(s *scrapeState) (result float64) {
 		for _, summary := range s.transactions().replies {
 			result = combine(result, float64(value(summary)))
 		}

@@ -196,7 +196,7 @@ func TestHostileGroupNamesKeepPagesValid(t *testing.T) {
 		c.createTopic("orders", 1, 1, nil)
 		c.produce(c.client, "orders", 1)
 		long := strings.Repeat("é", 5000)
-		for _, group := range []string{"\"} 1\nforged\\", "\xff", "\xfe", instrument.LabelValue("\xfe"), long + "a", long + "b"} {
+		for _, group := range []string{"\"} 1\nforged\\", "\xff", "\xfe", instrument.SanitizeLabelValue("\xfe"), long + "a", long + "b"} {
 			c.commit(group, "orders", 1, 0)
 		}
 		for page, name := range map[string]string{ownPage: "moldau_group_lag_records", exporterPage: "kafka_consumergroup_lag"} {

@@ -34,17 +34,17 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// Node gives access to the parts of a started node. All of them must be safe for concurrent use.
-type Node struct {
+// Exporter gives access to the parts of a started node. All of them must be safe for concurrent use.
+type Exporter struct {
 	ID       int32
 	Image    func() *controller.Image
 	IsReady  func() bool
 	Registry prometheus.Gatherer // Has the metrics that other packages register.
 	Server   *server.Metrics     // Its field Requests must be set.
 	Quorum   *quorum.Node
-	Metadata *MetadataActivity
+	Metadata *MetadataStats
 	Quotas   *quota.Manager
-	Broker   *Broker // Nil if the node is only a controller.
+	Broker   *BrokerComponents // Nil if the node is only a controller.
 
 	logReaders sync.WaitGroup
 	mu         struct {
@@ -57,7 +57,7 @@ type Node struct {
 
 // Close cancels the log reads of running scrapes and waits for them. Later scrapes read no log. Call it
 // before the logs are closed, because a read may open a segment file.
-func (n *Node) Close() {
+func (n *Exporter) Close() {
 	n.mu.Lock()
 	n.mu.closed = true
 	for _, cancel := range n.mu.cancelByReader {
@@ -68,7 +68,7 @@ func (n *Node) Close() {
 }
 
 // runUnlessClosed calls readLogs with a context that Close cancels. After Close, it does nothing.
-func (n *Node) runUnlessClosed(ctx context.Context, readLogs func(context.Context)) {
+func (n *Exporter) runUnlessClosed(ctx context.Context, readLogs func(context.Context)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	n.mu.Lock()
@@ -91,37 +91,37 @@ func (n *Node) runUnlessClosed(ctx context.Context, readLogs func(context.Contex
 	readLogs(ctx)
 }
 
-// Broker gives access to the parts that only a broker has.
-type Broker struct {
+// BrokerComponents gives access to the parts that only a broker has.
+type BrokerComponents struct {
 	State                func() int // The number of Kafka's BrokerState.
 	Replicas             *replica.Manager
-	Fetchers             *replication.Fetchers
+	Fetchers             *replication.FetcherManager
 	FetchSessions        func() session.CacheStats
 	Groups, Transactions *coordinator.Runtime
-	TransactionLoadTime  *instrument.RecentDurations
+	TransactionLoadTime  *instrument.RollingHistogram
 	ShareCoordinator     *coordinator.Runtime
 	ShareState           *sharestate.Client
 	Lag                  lag.Meter
 }
 
-// MetadataActivity measures the controller, and how the node follows the metadata log. It is safe for
+// MetadataStats measures the controller, and how the node follows the metadata log. It is safe for
 // concurrent use.
-type MetadataActivity struct {
-	QueueTime, ProcessingTime instrument.RecentDurations // Of the controller's inputs.
+type MetadataStats struct {
+	QueueTime, ProcessingTime instrument.RollingHistogram // Of the controller's inputs.
 
 	uncleanElections atomic.Int64
 	applyDelayMs     atomic.Int64
 }
 
 // ObserveAppliedBatch records how old a batch of the metadata log was when the node applied it.
-func (a *MetadataActivity) ObserveAppliedBatch(now time.Time, timestampMs int64) {
+func (a *MetadataStats) ObserveAppliedBatch(now time.Time, timestampMs int64) {
 	a.applyDelayMs.Store(max(now.UnixMilli()-timestampMs, 0))
 }
 
 // CountUncleanElections counts the unclean leader elections between two successive versions of the
 // cluster metadata. Only the active controller may call it.
-func (a *MetadataActivity) CountUncleanElections(before, after *controller.Image) {
-	for _, t := range after.Delta().Changed {
+func (a *MetadataStats) CountUncleanElections(before, after *controller.Image) {
+	for _, t := range after.DeltaFromPreviousImage().Changed {
 		for _, p := range t.Partitions {
 			if !p.Recovering || p.Leader < 0 {
 				continue

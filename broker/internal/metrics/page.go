@@ -15,12 +15,12 @@ import (
 // Gather returns the metrics of the Prometheus registry, plus
 // the metrics computed at scrape time that have a native Moldau name. When ctx ends, it leaves out
 // the values that it would have to wait for.
-func (n *Node) Gather(ctx context.Context) ([]*dto.MetricFamily, error) {
-	s := newScrape(ctx, n)
+func (n *Exporter) Gather(ctx context.Context) ([]*dto.MetricFamily, error) {
+	s := newScrapeState(ctx, n)
 	families, err := s.registered()
-	for _, f := range ownDialect.listFamilies() {
+	for _, f := range ownDialect.listMetricFamilies() {
 		gathered := &dto.MetricFamily{Name: &f.name, Help: &f.help, Type: f.metricType().Enum()}
-		f.forEachSeries(s, func(value float64, l labels) {
+		f.forEachSeries(s, func(value float64, l labelValues) {
 			m := new(dto.Metric)
 			if gathered.GetType() == dto.MetricType_COUNTER {
 				m.Counter = &dto.Counter{Value: &value}
@@ -41,11 +41,11 @@ func (n *Node) Gather(ctx context.Context) ([]*dto.MetricFamily, error) {
 
 // forEachSeries calls emit for each series of the metric. It skips values that could not be
 // measured.
-func (f *metricFamily) forEachSeries(s *scrape, emit emitFunc) {
+func (f *metricFamily) forEachSeries(s *scrapeState, emit emitFunc) {
 	if f.from.needsBroker && s.Broker == nil {
 		return
 	}
-	f.from.read(s, func(value float64, l labels) {
+	f.from.read(s, func(value float64, l labelValues) {
 		if !math.IsNaN(value) {
 			emit(value*f.scale, l)
 		}
@@ -55,27 +55,27 @@ func (f *metricFamily) forEachSeries(s *scrape, emit emitFunc) {
 // ServeHTTP serves metrics in Prometheus's text format. The last element of the URL path selects
 // the set of metrics. It avoids the Prometheus client library, which would allocate and sort
 // objects for every series, and there can be 150,000.
-func (n *Node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	dialects := findPageDialects(path.Base(r.URL.Path))
+func (n *Exporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	dialects := namingSchemesForEndpoint(path.Base(r.URL.Path))
 	if dialects == nil {
 		http.Error(w, "no such page; use /metrics, /metrics/kafka-exporter, /metrics/jmx, /metrics/confluent or /metrics/strimzi", http.StatusNotFound)
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	out := bufio.NewWriterSize(w, 64<<10)
-	s := newScrape(r.Context(), n)
+	s := newScrapeState(r.Context(), n)
 	for _, d := range dialects {
-		for _, f := range d.listFamilies() {
+		for _, f := range d.listMetricFamilies() {
 			f.writeText(out, s)
 		}
 	}
 	_ = out.Flush() // An error means that the client is gone.
 }
 
-func (f *metricFamily) writeText(out *bufio.Writer, s *scrape) {
+func (f *metricFamily) writeText(out *bufio.Writer, s *scrapeState) {
 	// The header goes out with the first series, so that a family without series is left out.
 	text := []byte("# HELP " + f.name + " " + f.help + "\n# TYPE " + f.name + " " + strings.ToLower(f.metricType().String()) + "\n")
-	f.forEachSeries(s, func(value float64, l labels) {
+	f.forEachSeries(s, func(value float64, l labelValues) {
 		text = append(text, f.name...)
 		separator := byte('{')
 		if f.withClusterName {
@@ -87,7 +87,7 @@ func (f *metricFamily) writeText(out *bufio.Writer, s *scrape) {
 		if separator == ',' {
 			text = append(text, '}')
 		}
-		text = append(appendValue(append(text, ' '), value), '\n')
+		text = append(appendSampleValue(append(text, ' '), value), '\n')
 		_, _ = out.Write(text) // Flush returns the error.
 		text = text[:0]
 	})
@@ -108,7 +108,7 @@ func appendLabel(text []byte, separator byte, name, value string) []byte {
 	return append(text, '"')
 }
 
-func appendValue(text []byte, value float64) []byte {
+func appendSampleValue(text []byte, value float64) []byte {
 	if math.Abs(value) < 1<<53 && value == math.Trunc(value) {
 		return strconv.AppendInt(text, int64(value), 10) // Faster, and offsets get no exponent.
 	}

@@ -9,22 +9,24 @@ import (
 )
 
 // These functions select the partitions for which this broker reports a metric.
-func isHostedHere(p partition) bool   { return p.replica != nil }
-func isReportedHere(p partition) bool { return p.reported }
-func isLedHere(p partition) bool      { return p.reported && p.Leader >= 0 && p.replica != nil }
+func hasLocalReplica(p scrapedPartition) bool        { return p.replica != nil }
+func isReportedByThisBroker(p scrapedPartition) bool { return p.reported }
+func isLedByThisBroker(p scrapedPartition) bool {
+	return p.reported && p.Leader >= 0 && p.replica != nil
+}
 
-func perPartition[N number](selected func(partition) bool, value func(partition) N) seriesSource {
-	return brokerSeries(func(s *scrape, emit emitFunc) {
+func perPartitionMetric[N number](selected func(scrapedPartition) bool, value func(scrapedPartition) N) metricSource {
+	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		for _, p := range s.partitions() {
 			if selected(p) {
-				emit(float64(value(p)), labels{s.formatPartitionNumber(p.ID), p.topic})
+				emit(float64(value(p)), labelValues{s.formatPartitionNumber(p.ID), p.topic})
 			}
 		}
 	}, "partition", "topic")
 }
 
-func sumOverPartitions[N number](selected func(partition) bool, value func(partition) N) seriesSource {
-	return brokerValue(func(s *scrape) (sum N) {
+func sumOverPartitionsMetric[N number](selected func(scrapedPartition) bool, value func(scrapedPartition) N) metricSource {
+	return unlabeledBrokerMetric(func(s *scrapeState) (sum N) {
 		for _, p := range s.partitions() {
 			if selected(p) {
 				sum += value(p)
@@ -34,28 +36,30 @@ func sumOverPartitions[N number](selected func(partition) bool, value func(parti
 	})
 }
 
-func countPartitions(selected func(partition) bool) seriesSource {
-	return sumOverPartitions(selected, func(partition) int { return 1 })
+func partitionCountMetric(selected func(scrapedPartition) bool) metricSource {
+	return sumOverPartitionsMetric(selected, func(scrapedPartition) int { return 1 })
 }
 
-// underReplicated ignores the replicas that a reassignment adds, as Kafka does.
-func underReplicated(p partition) int  { return oneIf(len(p.ISR) < len(p.Replicas)-len(p.Adding)) }
-func underMinISR(p partition) int      { return oneIf(len(p.ISR) < effectiveMinISR(p)) }
-func atMinISR(p partition) int         { return oneIf(len(p.ISR) == effectiveMinISR(p)) }
-func effectiveMinISR(p partition) int  { return min(p.replica.Config().MinISR, len(p.Replicas)) }
-func logSizeBytes(p partition) int64   { return p.replica.SizeBytes() }
-func logStartOffset(p partition) int64 { return p.replica.LogStartOffset() }
+// oneIfUnderReplicated ignores the replicas that a reassignment adds, as Kafka does.
+func oneIfUnderReplicated(p scrapedPartition) int {
+	return boolToInt(len(p.ISR) < len(p.Replicas)-len(p.Adding))
+}
+func oneIfUnderMinISR(p scrapedPartition) int { return boolToInt(len(p.ISR) < effectiveMinISR(p)) }
+func oneIfAtMinISR(p scrapedPartition) int    { return boolToInt(len(p.ISR) == effectiveMinISR(p)) }
+func effectiveMinISR(p scrapedPartition) int  { return min(p.replica.Config().MinISR, len(p.Replicas)) }
+func logSizeBytes(p scrapedPartition) int64   { return p.replica.SizeBytes() }
+func logStartOffset(p scrapedPartition) int64 { return p.replica.LogStartOffset() }
 
-func highWatermark(p partition) float64 {
+func highWatermark(p scrapedPartition) float64 {
 	if offset, ok := lag.ReadHighWatermark(p.replica); ok {
 		return float64(offset)
 	}
 	return math.NaN()
 }
 
-func maxFollowerLag(s *scrape) (records int64) {
+func maxFollowerLag(s *scrapeState) (records int64) {
 	for _, p := range s.partitions() {
-		if isHostedHere(p) {
+		if hasLocalReplica(p) {
 			records = max(records, p.replica.FollowerLag())
 		}
 	}
@@ -64,45 +68,45 @@ func maxFollowerLag(s *scrape) (records int64) {
 
 // replicaFetcherMetric returns a metric with the label clientid="Replica", which Kafka uses for replica
 // fetcher metrics.
-func replicaFetcherMetric[N number](value func(*scrape) N) seriesSource {
-	return brokerSeries(func(s *scrape, emit emitFunc) { emit(float64(value(s)), labels{"Replica"}) }, "clientid")
+func replicaFetcherMetric[N number](value func(*scrapeState) N) metricSource {
+	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) { emit(float64(value(s)), labelValues{"Replica"}) }, "clientid")
 }
 
-func countClusterPartitions(selected func(*controller.Partition) bool) seriesSource {
-	return clusterValue(func(s *scrape) (n int) {
+func clusterPartitionCountMetric(selected func(*controller.Partition) bool) metricSource {
+	return activeControllerMetric(func(s *scrapeState) (n int) {
 		for t := range s.image.Topics() {
 			for _, p := range t.Partitions {
-				n += oneIf(selected(p))
+				n += boolToInt(selected(p))
 			}
 		}
 		return n
 	})
 }
 
-func readPartitionCounts(s *scrape, emit emitFunc) {
+func emitPartitionCounts(s *scrapeState, emit emitFunc) {
 	for t := range s.image.Topics() {
-		emit(float64(len(t.Partitions)), labels{t.Name})
+		emit(float64(len(t.Partitions)), labelValues{t.Name})
 	}
 }
 
-// topicTraffic returns a metric with one series per topic. Unlike Kafka, it has no extra series for
+// topicTrafficMetric returns a metric with one series per topic. Unlike Kafka, it has no extra series for
 // the total, because dashboards that sum all series would count the traffic twice.
-func topicTraffic(counter replica.TrafficCounter) seriesSource {
-	return brokerSeries(func(s *scrape, emit emitFunc) {
-		for topic, traffic := range s.Broker.Replicas.TopicTraffic() {
-			emit(float64(traffic[counter].Load()), labels{topic})
+func topicTrafficMetric(counter replica.TrafficCounterKind) metricSource {
+	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
+		for topic, traffic := range s.Broker.Replicas.TrafficByTopic() {
+			emit(float64(traffic[counter].Load()), labelValues{topic})
 		}
 	}, "topic")
 }
 
-func brokerTraffic(counter replica.TrafficCounter) seriesSource {
-	return brokerValue(func(s *scrape) int64 { return s.Broker.Replicas.Traffic()[counter].Load() })
+func brokerTrafficMetric(counter replica.TrafficCounterKind) metricSource {
+	return unlabeledBrokerMetric(func(s *scrapeState) int64 { return s.Broker.Replicas.BrokerTraffic()[counter].Load() })
 }
 
-func diskBytes(value func(replica.LogDir) int64) seriesSource {
-	return brokerSeries(func(s *scrape, emit emitFunc) {
+func diskSpaceMetric(value func(replica.LogDir) int64) metricSource {
+	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		if bytes := value(s.Broker.Replicas.LogDir()); bytes >= 0 {
-			emit(float64(bytes), labels{})
+			emit(float64(bytes), labelValues{})
 		}
 	})
 }

@@ -36,10 +36,10 @@ const (
 	maxPositions = 100_000
 )
 
-// scrape holds the node's state for one metrics request. The fields that are functions load their
+// scrapeState holds the node's state for one metrics request. The fields that are functions load their
 // data when they are first called. It is not safe for concurrent use.
-type scrape struct {
-	*Node
+type scrapeState struct {
+	*Exporter
 	now    time.Time
 	image  *controller.Image
 	status quorum.Status
@@ -48,17 +48,17 @@ type scrape struct {
 	numbers        []string // See formatPartitionNumber.
 
 	registered   func() ([]*dto.MetricFamily, error)
-	partitions   func() []partition
-	groups       func() shardReplies[[]group.Summary]
-	lags         func() groupLags
-	transactions func() shardReplies[txn.Summary]
+	partitions   func() []scrapedPartition
+	groups       func() shardReplies[[]group.MetricsSnapshot]
+	lags         func() groupLagReport
+	transactions func() shardReplies[txn.ShardStats]
 	requests     func() []instrument.RequestStats
-	shareShards  func() shardReplies[share.Result]
-	quotaUsage   func() map[quota.Account]quota.Usage
+	shareShards  func() shardReplies[share.PartitionStateResult]
+	quotaUsage   func() map[quota.Entity]quota.Usage
 }
 
-func newScrape(ctx context.Context, n *Node) *scrape {
-	s := &scrape{Node: n, now: time.Now(), image: n.Image(), status: n.Quorum.Status()}
+func newScrapeState(ctx context.Context, n *Exporter) *scrapeState {
+	s := &scrapeState{Exporter: n, now: time.Now(), image: n.Image(), status: n.Quorum.Status()}
 	for b := range s.image.Brokers() {
 		if !b.Fenced {
 			s.reportsCluster = b.ID == n.ID
@@ -67,39 +67,39 @@ func newScrape(ctx context.Context, n *Node) *scrape {
 	}
 	s.registered = sync.OnceValues(s.gatherRegisteredMetrics)
 	s.partitions = sync.OnceValue(s.listPartitions)
-	s.groups = sync.OnceValue(func() shardReplies[[]group.Summary] {
-		return queryShards[[]group.Summary](ctx, n.Broker.Groups, group.SummaryRequest{})
+	s.groups = sync.OnceValue(func() shardReplies[[]group.MetricsSnapshot] {
+		return queryShards[[]group.MetricsSnapshot](ctx, n.Broker.Groups, group.MetricsSnapshotRequest{})
 	})
-	s.lags = sync.OnceValue(func() groupLags { return s.measureLags(ctx) })
-	s.transactions = sync.OnceValue(func() shardReplies[txn.Summary] {
-		return queryShards[txn.Summary](ctx, n.Broker.Transactions, txn.SummaryRequest{})
+	s.lags = sync.OnceValue(func() groupLagReport { return s.measureGroupLags(ctx) })
+	s.transactions = sync.OnceValue(func() shardReplies[txn.ShardStats] {
+		return queryShards[txn.ShardStats](ctx, n.Broker.Transactions, txn.ShardStatsRequest{})
 	})
-	s.shareShards = sync.OnceValue(func() shardReplies[share.Result] {
+	s.shareShards = sync.OnceValue(func() shardReplies[share.PartitionStateResult] {
 		// Send an empty request, only to check that each partition of the share coordinator answers.
-		return queryShards[share.Result](ctx, n.Broker.ShareCoordinator, share.Request{Operation: share.ReadSummary})
+		return queryShards[share.PartitionStateResult](ctx, n.Broker.ShareCoordinator, share.PartitionStateRequest{Operation: share.ReadSummary})
 	})
-	s.requests = sync.OnceValue(func() []instrument.RequestStats { return n.Server.Requests.Stats(time.Now()) })
-	s.quotaUsage = sync.OnceValue(func() map[quota.Account]quota.Usage { return n.Quotas.UsageByAccount(s.now) })
+	s.requests = sync.OnceValue(func() []instrument.RequestStats { return n.Server.Requests.StatsPerAPI(time.Now()) })
+	s.quotaUsage = sync.OnceValue(func() map[quota.Entity]quota.Usage { return n.Quotas.UsageByEntity(s.now) })
 	return s
 }
 
 // gatherRegisteredMetrics returns the metrics of the node's registry, and those of the process and the Go
 // runtime, which the client library keeps in its default registry.
-func (s *scrape) gatherRegisteredMetrics() (families []*dto.MetricFamily, err error) {
+func (s *scrapeState) gatherRegisteredMetrics() (families []*dto.MetricFamily, err error) {
 	if s.Registry != nil {
 		families, err = s.Registry.Gather()
 	}
 	defaults, _ := prometheus.DefaultGatherer.Gather() // Errors come from the program that embeds the broker.
 	for _, f := range defaults {
 		name := f.GetName()
-		if (strings.HasPrefix(name, "go_") || strings.HasPrefix(name, "process_")) && findFamily(families, name) == nil {
+		if (strings.HasPrefix(name, "go_") || strings.HasPrefix(name, "process_")) && findMetricFamily(families, name) == nil {
 			families = append(families, f)
 		}
 	}
 	return families, err
 }
 
-func findFamily(families []*dto.MetricFamily, name string) *dto.MetricFamily {
+func findMetricFamily(families []*dto.MetricFamily, name string) *dto.MetricFamily {
 	if i := slices.IndexFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == name }); i >= 0 {
 		return families[i]
 	}
@@ -107,31 +107,31 @@ func findFamily(families []*dto.MetricFamily, name string) *dto.MetricFamily {
 }
 
 // formatPartitionNumber is strconv.Itoa without an allocation for each series.
-func (s *scrape) formatPartitionNumber(n int32) string {
+func (s *scrapeState) formatPartitionNumber(n int32) string {
 	for len(s.numbers) <= int(n) {
 		s.numbers = append(s.numbers, strconv.Itoa(len(s.numbers)))
 	}
 	return s.numbers[n]
 }
 
-// partition is a partition seen during a scrape. This broker either has a replica of it, or is the
+// scrapedPartition is a partition seen during a scrape. This broker either has a replica of it, or is the
 // one node that exports its state as metrics.
-type partition struct {
+type scrapedPartition struct {
 	*controller.Partition
 	topic    string
 	replica  *replica.Partition // Nil if this broker has no open replica.
 	reported bool               // No other node reports the state of the partition.
 }
 
-func (s *scrape) listPartitions() []partition {
+func (s *scrapeState) listPartitions() []scrapedPartition {
 	count := 0
 	for t := range s.image.Topics() {
 		count += len(t.Partitions)
 	}
-	all := make([]partition, 0, count)
+	all := make([]scrapedPartition, 0, count)
 	for t := range s.image.Topics() {
 		for _, state := range t.Partitions {
-			p := partition{Partition: state, topic: t.Name, reported: state.Leader == s.ID || state.Leader < 0 && s.reportsCluster}
+			p := scrapedPartition{Partition: state, topic: t.Name, reported: state.Leader == s.ID || state.Leader < 0 && s.reportsCluster}
 			if slices.Contains(state.Replicas, s.ID) {
 				p.replica = lag.FindReplica(s.Broker.Replicas, t, state.ID)
 			}
@@ -162,30 +162,30 @@ func queryShards[T any](ctx context.Context, rt *coordinator.Runtime, request an
 type groupLag struct {
 	label     string
 	members   int
-	positions []lag.Position
+	positions []lag.GroupPartitionLag
 }
 
-type groupLags struct {
+type groupLagReport struct {
 	groups  []groupLag
 	omitted int // The number of groups beyond maxGroups or maxPositions.
 }
 
 const shareGroupType = "share"
 
-func (s *scrape) measureLags(ctx context.Context) groupLags {
-	summaries, omitted := selectGroups(slices.Concat(s.groups().replies...))
-	sharePositions := s.readSharePositions(ctx, summaries)
-	lags := groupLags{make([]groupLag, 0, len(summaries)), omitted}
-	var all []*lag.Position
+func (s *scrapeState) measureGroupLags(ctx context.Context) groupLagReport {
+	summaries, omitted := selectGroupsToReport(slices.Concat(s.groups().replies...))
+	sharePositions := s.readShareGroupPositions(ctx, summaries)
+	lags := groupLagReport{make([]groupLag, 0, len(summaries)), omitted}
+	var all []*lag.GroupPartitionLag
 	for _, g := range summaries {
 		positions, ok := sharePositions[g.ID]
 		if g.Type != shareGroupType {
-			positions = lag.NewPositions(s.image, g.Offsets)
+			positions = lag.NewGroupPartitionLags(s.image, g.Offsets)
 		} else if !ok {
 			lags.omitted++
 			continue
 		}
-		lags.groups = append(lags.groups, groupLag{instrument.LabelValue(g.ID), g.Members, positions})
+		lags.groups = append(lags.groups, groupLag{instrument.SanitizeLabelValue(g.ID), g.Members, positions})
 		for i := range positions {
 			all = append(all, &positions[i])
 		}
@@ -196,9 +196,9 @@ func (s *scrape) measureLags(ctx context.Context) groupLags {
 	return lags
 }
 
-// readSharePositions reads the offsets of share groups from the share coordinators. The group
+// readShareGroupPositions reads the offsets of share groups from the share coordinators. The group
 // coordinator does not store them.
-func (s *scrape) readSharePositions(ctx context.Context, groups []group.Summary) map[string][]lag.Position {
+func (s *scrapeState) readShareGroupPositions(ctx context.Context, groups []group.MetricsSnapshot) map[string][]lag.GroupPartitionLag {
 	var ids []string
 	positionsLeft := maxPositions
 	for _, g := range groups {
@@ -209,14 +209,14 @@ func (s *scrape) readSharePositions(ctx context.Context, groups []group.Summary)
 	}
 	ctx, cancel := context.WithTimeout(ctx, shardTimeout)
 	defer cancel()
-	return s.Broker.ShareState.ReadPositions(ctx, ids, positionsLeft)
+	return s.Broker.ShareState.ReadGroupStartOffsets(ctx, ids, positionsLeft)
 }
 
-// selectGroups chooses the groups that get metrics: at most maxGroups groups, with at most
+// selectGroupsToReport chooses the groups that get metrics: at most maxGroups groups, with at most
 // maxPositions offsets in total. It prefers groups with members, because empty groups are often
 // abandoned.
-func selectGroups(groups []group.Summary) (selected []group.Summary, omitted int) {
-	slices.SortFunc(groups, func(a, b group.Summary) int {
+func selectGroupsToReport(groups []group.MetricsSnapshot) (selected []group.MetricsSnapshot, omitted int) {
+	slices.SortFunc(groups, func(a, b group.MetricsSnapshot) int {
 		return cmp.Or(cmp.Compare(min(b.Members, 1), min(a.Members, 1)), cmp.Compare(a.ID, b.ID))
 	})
 	selected, positions := groups[:0], 0

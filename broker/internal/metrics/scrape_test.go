@@ -11,14 +11,14 @@ import (
 )
 
 func TestSelectGroupsKeepsLimitsAndPrefersActiveGroups(t *testing.T) {
-	groups := []group.Summary{
+	groups := []group.MetricsSnapshot{
 		{ID: "x", Members: 1, Offsets: make([]group.PartitionOffset, maxPositions)},
 		{ID: "y", Members: 1, Offsets: make([]group.PartitionOffset, 1)},
 	}
 	for i := range maxGroups {
-		groups = append(groups, group.Summary{ID: strconv.Itoa(i)})
+		groups = append(groups, group.MetricsSnapshot{ID: strconv.Itoa(i)})
 	}
-	selected, omitted := selectGroups(groups)
+	selected, omitted := selectGroupsToReport(groups)
 	if len(selected) != maxGroups || omitted != 2 || selected[0].ID != "x" || selected[1].ID != "0" {
 		t.Errorf("%d groups are selected and %d omitted; the first are %s and %s", len(selected), omitted, selected[0].ID, selected[1].ID)
 	}
@@ -26,7 +26,7 @@ func TestSelectGroupsKeepsLimitsAndPrefersActiveGroups(t *testing.T) {
 
 func TestNoLogIsReadAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var node Node
+		var node Exporter
 		finished := false
 		go node.runUnlessClosed(t.Context(), func(ctx context.Context) {
 			<-ctx.Done()

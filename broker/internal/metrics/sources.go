@@ -19,16 +19,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// labels holds the label values of a series. It is an array, so that passing it allocates nothing.
-type labels [3]string
+// labelValues holds the label values of a series. It is an array, so that passing it allocates nothing.
+type labelValues [3]string
 
 // emitFunc receives one series. The value NaN means that it could not be measured.
-type emitFunc func(value float64, l labels)
+type emitFunc func(value float64, l labelValues)
 
-// seriesSource produces the series of one measurement.
-type seriesSource struct {
+// metricSource produces the series of one measurement.
+type metricSource struct {
 	labelNames  []string
-	read        func(*scrape, emitFunc)
+	read        func(*scrapeState, emitFunc)
 	needsBroker bool
 }
 
@@ -36,34 +36,34 @@ type number interface {
 	~int | ~int32 | ~int64 | ~float64
 }
 
-func oneIf(condition bool) int {
+func boolToInt(condition bool) int {
 	if condition {
 		return 1
 	}
 	return 0
 }
 
-func nodeSeries(read func(*scrape, emitFunc), labelNames ...string) seriesSource {
-	return seriesSource{labelNames: labelNames, read: read}
+func labeledNodeMetric(read func(*scrapeState, emitFunc), labelNames ...string) metricSource {
+	return metricSource{labelNames: labelNames, read: read}
 }
 
-func brokerSeries(read func(*scrape, emitFunc), labelNames ...string) seriesSource {
-	return seriesSource{labelNames: labelNames, read: read, needsBroker: true}
+func labeledBrokerMetric(read func(*scrapeState, emitFunc), labelNames ...string) metricSource {
+	return metricSource{labelNames: labelNames, read: read, needsBroker: true}
 }
 
-func nodeValue[N number](value func(*scrape) N) seriesSource {
-	return nodeSeries(func(s *scrape, emit emitFunc) { emit(float64(value(s)), labels{}) })
+func unlabeledNodeMetric[N number](value func(*scrapeState) N) metricSource {
+	return labeledNodeMetric(func(s *scrapeState, emit emitFunc) { emit(float64(value(s)), labelValues{}) })
 }
 
-func brokerValue[N number](value func(*scrape) N) seriesSource {
-	return brokerSeries(nodeValue(value).read)
+func unlabeledBrokerMetric[N number](value func(*scrapeState) N) metricSource {
+	return labeledBrokerMetric(unlabeledNodeMetric(value).read)
 }
 
-// onlyOnNodesWhere wraps a metric source so that it reports values only if this node meets the
+// conditionalMetric wraps a metric source so that it reports values only if this node meets the
 // condition.
-func onlyOnNodesWhere(condition func(*scrape) bool, src seriesSource) seriesSource {
+func conditionalMetric(condition func(*scrapeState) bool, src metricSource) metricSource {
 	read := src.read
-	src.read = func(s *scrape, emit emitFunc) {
+	src.read = func(s *scrapeState, emit emitFunc) {
 		if condition(s) {
 			read(s, emit)
 		}
@@ -71,18 +71,18 @@ func onlyOnNodesWhere(condition func(*scrape) bool, src seriesSource) seriesSour
 	return src
 }
 
-func isActiveController(s *scrape) bool    { return s.status.Leadership != nil }
-func reportsClusterMetrics(s *scrape) bool { return s.reportsCluster }
+func isActiveController(s *scrapeState) bool       { return s.status.Leadership != nil }
+func isClusterMetricsReporter(s *scrapeState) bool { return s.reportsCluster }
 
-func clusterValue(value func(*scrape) int) seriesSource {
-	return onlyOnNodesWhere(isActiveController, nodeValue(value))
+func activeControllerMetric(value func(*scrapeState) int) metricSource {
+	return conditionalMetric(isActiveController, unlabeledNodeMetric(value))
 }
 
 // readRegisteredMetric returns the value of a Prometheus counter or gauge, or NaN if it is missing.
 // If labelValue is not empty, it reads the series that has a label with this value.
-func (s *scrape) readRegisteredMetric(name, labelValue string) float64 {
+func (s *scrapeState) readRegisteredMetric(name, labelValue string) float64 {
 	families, _ := s.registered() // Even after an error, the families that were returned are valid.
-	for _, m := range findFamily(families, name).GetMetric() {
+	for _, m := range findMetricFamily(families, name).GetMetric() {
 		matches := labelValue == ""
 		for _, label := range m.GetLabel() {
 			matches = matches || label.GetValue() == labelValue
@@ -94,13 +94,13 @@ func (s *scrape) readRegisteredMetric(name, labelValue string) float64 {
 	return math.NaN()
 }
 
-func registeredMetricSource(name string) seriesSource {
-	return nodeValue(func(s *scrape) float64 { return s.readRegisteredMetric(name, "") })
+func metricFromRegistry(name string) metricSource {
+	return unlabeledNodeMetric(func(s *scrapeState) float64 { return s.readRegisteredMetric(name, "") })
 }
 
-// procFileValue reads a line "key: number" of a file in Linux's /proc/self.
-func procFileValue(file, key string, unitBytes float64) seriesSource {
-	return nodeValue(func(*scrape) float64 {
+// metricFromProcFile reads a line "key: number" of a file in Linux's /proc/self.
+func metricFromProcFile(file, key string, unitBytes float64) metricSource {
+	return unlabeledNodeMetric(func(*scrapeState) float64 {
 		text, _ := os.ReadFile("/proc/self/" + file) // Other systems have no such file, and get no series.
 		fields := strings.Fields(string(text))
 		if i := slices.Index(fields, key+":"); i >= 0 && i+1 < len(fields) {
@@ -112,65 +112,65 @@ func procFileValue(file, key string, unitBytes float64) seriesSource {
 	})
 }
 
-func countBrokers(fenced bool) func(*scrape) int {
-	return func(s *scrape) (n int) {
+func countBrokers(fenced bool) func(*scrapeState) int {
+	return func(s *scrapeState) (n int) {
 		for b := range s.image.Brokers() {
-			n += oneIf(b.Fenced == fenced)
+			n += boolToInt(b.Fenced == fenced)
 		}
 		return n
 	}
 }
 
-func readBrokerAddresses(s *scrape, emit emitFunc) {
+func emitBrokerAddresses(s *scrapeState, emit emitFunc) {
 	for b := range s.image.Brokers() {
 		if !b.Fenced && len(b.Endpoints) > 0 {
 			at := b.Endpoints[0]
-			emit(1, labels{instrument.LabelValue(net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port)))), strconv.Itoa(int(b.ID))})
+			emit(1, labelValues{instrument.SanitizeLabelValue(net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port)))), strconv.Itoa(int(b.ID))})
 		}
 	}
 }
 
-func readQuorumRole(s *scrape, emit emitFunc) {
+func emitQuorumRole(s *scrapeState, emit emitFunc) {
 	role := s.status.Role.String()
 	if role == "follower" && !slices.ContainsFunc(s.status.Voters, func(v metadata.VoterNode) bool { return v.ID == s.ID }) {
 		role = "observer"
 	}
-	emit(1, labels{role})
+	emit(1, labelValues{role})
 }
 
 // emitQuantiles emits the percentiles that Kafka's histograms have, spelled as jmx_exporter does.
-func emitQuantiles(emit emitFunc, h *instrument.Histogram, secondLabel string) {
+func emitQuantiles(emit emitFunc, h *instrument.DurationHistogram, secondLabel string) {
 	for _, q := range []struct {
 		label string
 		share float64
 	}{{"0.50", .5}, {"0.75", .75}, {"0.95", .95}, {"0.98", .98}, {"0.99", .99}, {"0.999", .999}} {
-		emit(h.QuantileSeconds(q.share), labels{q.label, secondLabel})
+		emit(h.QuantileSeconds(q.share), labelValues{q.label, secondLabel})
 	}
 }
 
-func recentQuantiles(durations func(*scrape) *instrument.RecentDurations) seriesSource {
-	return nodeSeries(func(s *scrape, emit emitFunc) { emitQuantiles(emit, durations(s).Recent(s.now), "") }, "quantile")
+func durationQuantilesMetric(durations func(*scrapeState) *instrument.RollingHistogram) metricSource {
+	return labeledNodeMetric(func(s *scrapeState, emit emitFunc) { emitQuantiles(emit, durations(s).Snapshot(s.now), "") }, "quantile")
 }
 
 // kafkaSpelling turns kmsg's name of an API into Kafka's.
 var kafkaSpelling = strings.NewReplacer("ID", "Id", "SASL", "Sasl", "SCRAM", "Scram", "ACL", "Acl", "PartitionAssignments", "PartitionReassignments")
 
-func requestPhaseQuantiles(phase instrument.Phase) seriesSource {
-	return nodeSeries(func(s *scrape, emit emitFunc) {
+func requestPhaseLatencyMetric(phase instrument.RequestPhase) metricSource {
+	return labeledNodeMetric(func(s *scrapeState, emit emitFunc) {
 		for _, api := range s.requests() {
 			emitQuantiles(emit, api.Recent[phase], kafkaSpelling.Replace(api.Name))
 		}
 	}, "quantile", "request")
 }
 
-func readRequestCounts(s *scrape, emit emitFunc) {
+func emitRequestCounts(s *scrapeState, emit emitFunc) {
 	for _, api := range s.requests() {
-		emit(float64(api.Count), labels{kafkaSpelling.Replace(api.Name)})
+		emit(float64(api.Count), labelValues{kafkaSpelling.Replace(api.Name)})
 	}
 }
 
-func readResponseErrors(s *scrape, emit emitFunc) {
-	for e, count := range s.Server.Requests.Errors() {
+func emitResponseErrorCounts(s *scrapeState, emit emitFunc) {
+	for e, count := range s.Server.Requests.ErrorCounts() {
 		name := strconv.Itoa(int(e.Code))
 		switch known := kerr.TypedErrorForCode(e.Code); e.Code {
 		case kerr.NotLeaderForPartition.Code:
@@ -178,19 +178,19 @@ func readResponseErrors(s *scrape, emit emitFunc) {
 		case known.Code:
 			name = known.Message
 		}
-		emit(float64(count), labels{name, kafkaSpelling.Replace(kmsg.NameForKey(e.Key))})
+		emit(float64(count), labelValues{name, kafkaSpelling.Replace(kmsg.NameForKey(e.Key))})
 	}
 }
 
-func perListener[N number](value func(*scrape, *server.ListenerActivity) N) seriesSource {
-	return nodeSeries(func(s *scrape, emit emitFunc) {
-		for name, activity := range s.Server.Listeners() {
-			emit(float64(value(s, activity)), labels{name})
+func perListenerMetric[N number](value func(*scrapeState, *server.ListenerStats) N) metricSource {
+	return labeledNodeMetric(func(s *scrapeState, emit emitFunc) {
+		for name, activity := range s.Server.StatsByListener() {
+			emit(float64(value(s, activity)), labelValues{name})
 		}
 	}, "listener")
 }
 
-func countConnections(_ *scrape, a *server.ListenerActivity) (total int) {
+func countConnections(_ *scrapeState, a *server.ListenerStats) (total int) {
 	for _, n := range a.ConnectionsBySoftware() {
 		total += n
 	}
@@ -201,9 +201,9 @@ func countConnections(_ *scrape, a *server.ListenerActivity) (total int) {
 // Even unauthenticated clients can send any library name.
 const maxClientLibraries = 100
 
-func readClientSoftware(s *scrape, emit emitFunc) {
-	for listener, activity := range s.Server.Listeners() {
-		counts, series := activity.ConnectionsBySoftware(), map[labels]int{}
+func emitClientSoftwareCounts(s *scrapeState, emit emitFunc) {
+	for listener, activity := range s.Server.StatsByListener() {
+		counts, series := activity.ConnectionsBySoftware(), map[labelValues]int{}
 		mostUsedFirst := slices.SortedFunc(maps.Keys(counts), func(a, b server.ClientSoftware) int {
 			return cmp.Or(cmp.Compare(counts[b], counts[a]), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version))
 		})
@@ -212,7 +212,7 @@ func readClientSoftware(s *scrape, emit emitFunc) {
 			if rank >= maxClientLibraries {
 				name, version = "other", "other"
 			}
-			series[labels{instrument.LabelValue(name), instrument.LabelValue(version), listener}] += counts[software]
+			series[labelValues{instrument.SanitizeLabelValue(name), instrument.SanitizeLabelValue(version), listener}] += counts[software]
 		}
 		for l, n := range series {
 			emit(float64(n), l)
@@ -220,11 +220,11 @@ func readClientSoftware(s *scrape, emit emitFunc) {
 	}
 }
 
-func perQuotaAccount(quotaName string, value func(quota.Usage) float64) seriesSource {
-	return nodeSeries(func(s *scrape, emit emitFunc) {
+func perQuotaEntityMetric(quotaName string, value func(quota.Usage) float64) metricSource {
+	return labeledNodeMetric(func(s *scrapeState, emit emitFunc) {
 		for account, usage := range s.quotaUsage() {
 			if account.Quota == quotaName {
-				emit(value(usage), labels{account.ID, account.User})
+				emit(value(usage), labelValues{account.ID, account.User})
 			}
 		}
 	}, "client_id", "user")

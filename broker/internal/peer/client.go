@@ -54,17 +54,17 @@ type Options struct {
 	// response are then valid only until the next request.
 	ReuseMemory bool
 	// Traffic counts the requests and responses. It may be nil.
-	Traffic *Traffic
+	Traffic *TrafficCounters
 }
 
-// Traffic counts the frames of connections and their bytes. It is safe for concurrent use.
-type Traffic struct{ Requests, RequestBytes, Responses, ResponseBytes atomic.Int64 }
+// TrafficCounters counts the frames of connections and their bytes. It is safe for concurrent use.
+type TrafficCounters struct{ Requests, RequestBytes, Responses, ResponseBytes atomic.Int64 }
 
 func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	o.Traffic = cmp.Or(o.Traffic, new(Traffic))
+	o.Traffic = cmp.Or(o.Traffic, new(TrafficCounters))
 	o.RequestTimeout = cmp.Or(o.RequestTimeout, 30*time.Second)
 	o.SetupTimeout = cmp.Or(o.SetupTimeout, 10*time.Second)
 	o.BackoffMin = cmp.Or(o.BackoffMin, 50*time.Millisecond)
@@ -170,7 +170,7 @@ func (c *Client) DoWithMinVersion(ctx context.Context, req kmsg.Request, oldest 
 	version := req.GetVersion()
 	if !c.opts.FixedVersions {
 		var err error
-		if version, err = c.conn.versions.highestInRange(req.Key(), oldest, version); err != nil {
+		if version, err = c.conn.versions.highestCommonVersion(req.Key(), oldest, version); err != nil {
 			return nil, err
 		}
 	}
@@ -214,7 +214,7 @@ func (c *Client) dialAndFetchVersions(ctx context.Context) error {
 		return err
 	}
 	c.conn = &conn{stream: stream, clientID: []byte(c.opts.ClientID), maxResponse: c.opts.MaxResponseBytes, reuse: c.opts.ReuseMemory, traffic: c.opts.Traffic}
-	if err := c.encryptAndAuthenticate(ctx); err != nil || c.opts.FixedVersions {
+	if err := c.setUpTLSAndSASL(ctx); err != nil || c.opts.FixedVersions {
 		return err
 	}
 	c.conn.versions, err = c.conn.fetchAPIVersions(ctx)

@@ -23,7 +23,7 @@ type conn struct {
 	clientID    []byte
 	maxResponse int
 	correlation int32
-	traffic     *Traffic
+	traffic     *TrafficCounters
 	versions    supportedAPIVersions
 	reuse       bool   // Options.ReuseMemory.
 	kept        []byte // The last response's buffer, kept if reuse is true.

@@ -80,7 +80,7 @@ func (c *ControllerClient) DoWithoutRetry(ctx context.Context, req kmsg.Request)
 	if errors.Is(err, ErrClosed) && !c.isClosed() {
 		return nil, errMoved
 	}
-	if err == nil && isNotController(resp) {
+	if err == nil && hasNotControllerError(resp) {
 		return nil, fmt.Errorf("%s: %w", client.at, kerr.NotController)
 	}
 	return resp, err
@@ -137,8 +137,8 @@ func (c *ControllerClient) Close() {
 	}
 }
 
-// isNotController says whether the node that answered is not the active controller.
-func isNotController(resp kmsg.Response) bool {
+// hasNotControllerError says whether the node that answered is not the active controller.
+func hasNotControllerError(resp kmsg.Response) bool {
 	return hasErrorCode(reflect.ValueOf(resp), kerr.NotController.Code)
 }
 

@@ -82,7 +82,7 @@ func TestNotControllerIsFoundAnywhere(t *testing.T) {
 		"of all":       {alter, true},
 		"none":         {kmsg.NewPtrAlterPartitionResponse(), false},
 	} {
-		if got := isNotController(tc.resp); got != tc.want {
+		if got := hasNotControllerError(tc.resp); got != tc.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -21,8 +21,8 @@ type Credentials struct {
 	OnRejected func(error)
 }
 
-// encryptAndAuthenticate encrypts the new connection and logs in, as the listener requires.
-func (c *Client) encryptAndAuthenticate(ctx context.Context) error {
+// setUpTLSAndSASL encrypts the new connection and logs in, as the listener requires.
+func (c *Client) setUpTLSAndSASL(ctx context.Context) error {
 	if c.opts.Credentials == nil {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (c *Client) encryptAndAuthenticate(ctx context.Context) error {
 		c.conn.stream, err = encrypted, encrypted.HandshakeContext(ctx)
 	}
 	if err == nil && credentials.SASL != nil {
-		err = c.conn.logIn(ctx, credentials.SASL, c.at.Address())
+		err = c.conn.authenticateSASL(ctx, credentials.SASL, c.at.Address())
 	}
 	if err != nil && ctx.Err() == nil {
 		credentials.OnRejected(err)
@@ -45,8 +45,8 @@ func (c *Client) encryptAndAuthenticate(ctx context.Context) error {
 	return err
 }
 
-// logIn authenticates with SASL. Every release of Kafka with KRaft serves the request versions used here.
-func (c *conn) logIn(ctx context.Context, mechanism sasl.Mechanism, address string) error {
+// authenticateSASL authenticates with SASL. Every release of Kafka with KRaft serves the request versions used here.
+func (c *conn) authenticateSASL(ctx context.Context, mechanism sasl.Mechanism, address string) error {
 	began := time.Now()
 	resp, _, err := c.roundTrip(ctx, &kmsg.SASLHandshakeRequest{Mechanism: mechanism.Name()}, 1)
 	if err != nil {

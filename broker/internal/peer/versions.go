@@ -29,8 +29,8 @@ func (e *UnsupportedVersionError) Error() string {
 // supportedAPIVersions are the versions that a node serves, by API.
 type supportedAPIVersions map[int16]kmsg.ApiVersionsResponseApiKey
 
-// highestInRange returns the highest version in the range [oldest, newest] that the node supports.
-func (v supportedAPIVersions) highestInRange(key, oldest, newest int16) (int16, error) {
+// highestCommonVersion returns the highest version in the range [oldest, newest] that the node supports.
+func (v supportedAPIVersions) highestCommonVersion(key, oldest, newest int16) (int16, error) {
 	served, ok := v[key]
 	if !ok {
 		return 0, &UnsupportedVersionError{Key: key, Version: newest, Max: -1}

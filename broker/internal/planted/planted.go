@@ -17,29 +17,29 @@ import (
 
 const faultVariable = "PLANTED_FAULT"
 
-// Sources holds the source files of a Go module to which a test adds deliberate faults. Only the
+// FaultInjector holds the source files of a Go module to which a test adds deliberate faults. Only the
 // goroutine of the test may use it.
-type Sources struct {
+type FaultInjector struct {
 	t     *testing.T
 	root  string
 	files map[string]string // The content of changed and new files, by absolute path.
 }
 
-// NewSources returns the Sources of the Go module in the given directory, with no faults added yet.
+// NewFaultInjector returns the Sources of the Go module in the given directory, with no faults added yet.
 // Its methods take paths relative to that directory.
-func NewSources(t *testing.T, root string) *Sources {
+func NewFaultInjector(t *testing.T, root string) *FaultInjector {
 	t.Helper()
 	root, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Sources{t: t, root: root, files: map[string]string{}}
+	return &FaultInjector{t: t, root: root, files: map[string]string{}}
 }
 
-// Plant adds a deliberate fault to a file by replacing a piece of code, which must occur exactly
+// InjectFault adds a deliberate fault to a file by replacing a piece of code, which must occur exactly
 // once. The replacement may use two placeholders: CODE is the original code, and FAULT is a
 // condition that is true if this fault is switched on.
-func (s *Sources) Plant(fault, file, code, replacement string) {
+func (s *FaultInjector) InjectFault(fault, file, code, replacement string) {
 	s.t.Helper()
 	path := filepath.Join(s.root, file)
 	original, err := os.ReadFile(path)
@@ -56,8 +56,8 @@ func (s *Sources) Plant(fault, file, code, replacement string) {
 	s.files[filepath.Join(dir, "planted.go")] = fmt.Sprintf(`package %s; import "os"; var plantedFault = os.Getenv(%q)`, filepath.Base(dir), faultVariable)
 }
 
-// BuildTests builds the tests of the package in dir. A compile error fails the calling test.
-func (s *Sources) BuildTests(dir string) Program {
+// BuildTestBinary builds the tests of the package in dir. A compile error fails the calling test.
+func (s *FaultInjector) BuildTestBinary(dir string) TestBinary {
 	s.t.Helper()
 	temp := s.t.TempDir()
 	write := func(name string, content []byte) string {
@@ -75,7 +75,7 @@ func (s *Sources) BuildTests(dir string) Program {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	p := Program{path: filepath.Join(temp, "test.exe"), dir: filepath.Join(s.root, dir)}
+	p := TestBinary{path: filepath.Join(temp, "test.exe"), dir: filepath.Join(s.root, dir)}
 	build := exec.CommandContext(s.t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-w", "-overlay", write("overlay.json", overlay), "-o", p.path)
 	build.Dir = p.dir
 	if out, err := build.CombinedOutput(); err != nil {
@@ -84,11 +84,11 @@ func (s *Sources) BuildTests(dir string) Program {
 	return p
 }
 
-// Program is the test binary of one package. Any goroutine may use it.
-type Program struct{ path, dir string }
+// TestBinary is the test binary of one package. Any goroutine may use it.
+type TestBinary struct{ path, dir string }
 
 // Run runs the program with one fault switched on, or none if the name is empty. It returns the output.
-func (p Program) Run(ctx context.Context, fault string, args ...string) ([]byte, error) {
+func (p TestBinary) Run(ctx context.Context, fault string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, p.path, args...)
 	cmd.Dir, cmd.Env = p.dir, append(os.Environ(), faultVariable+"="+fault)
 	return cmd.CombinedOutput()

@@ -9,22 +9,22 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 )
 
-// Activity measures a node's part in the quorum, for Kafka's raft-metrics. Any goroutine may read the
+// RaftMetrics measures a node's part in the quorum, for Kafka's raft-metrics. Any goroutine may read the
 // exported fields.
-type Activity struct {
-	AppendedRecords, FetchedRecords instrument.Rate
+type RaftMetrics struct {
+	AppendedRecords, FetchedRecords instrument.RateMeter
 	// CommitLatency is the time from an append by this leader to its commit.
-	CommitLatency instrument.RecentDurations
+	CommitLatency instrument.RollingHistogram
 	// ElectionLatency is the time from asking for votes until this node leads or follows.
-	ElectionLatency instrument.RecentDurations
-	Traffic         peer.Traffic
+	ElectionLatency instrument.RollingHistogram
+	Traffic         peer.TrafficCounters
 
 	// Only the event loop uses these fields.
-	uncommitted   []timedAppend
+	uncommitted   []uncommittedAppend
 	electionBegan time.Time
 }
 
-type timedAppend struct {
+type uncommittedAppend struct {
 	end int64
 	at  time.Time
 }
@@ -33,11 +33,11 @@ type timedAppend struct {
 // Further appends are not measured.
 const maxTimedAppends = 256
 
-// Activity returns the measurements of this node.
-func (n *Node) Activity() *Activity { return &n.activity }
+// RaftMetrics returns the measurements of this node.
+func (n *Node) RaftMetrics() *RaftMetrics { return &n.activity }
 
 // observeStatusChange updates the quorum's metrics when the node's status changes from last to next.
-func (a *Activity) observeStatusChange(now time.Time, last, next Status) {
+func (a *RaftMetrics) observeStatusChange(now time.Time, last, next Status) {
 	switch next.Role {
 	case kraft.Prospective, kraft.Candidate:
 		if a.electionBegan.IsZero() {
@@ -57,7 +57,7 @@ func (a *Activity) observeStatusChange(now time.Time, last, next Status) {
 	}
 	a.AppendedRecords.Add(now, added)
 	if added > 0 && len(a.uncommitted) < maxTimedAppends {
-		a.uncommitted = append(a.uncommitted, timedAppend{next.End, now})
+		a.uncommitted = append(a.uncommitted, uncommittedAppend{next.End, now})
 	}
 	for len(a.uncommitted) > 0 && a.uncommitted[0].end <= next.Committed {
 		a.CommitLatency.Observe(now, now.Sub(a.uncommitted[0].at))

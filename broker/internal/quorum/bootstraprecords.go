@@ -40,11 +40,11 @@ func ReadBootstrapRecords(fsys vfs.FS, dir string) ([]metadata.Record, error) {
 type recordCollector []metadata.Record
 
 func (c *recordCollector) Replay(_ coordinator.RecordMetadata, r coordinator.Record) error {
-	record, err := metadata.Decode(r.Value)
+	record, err := metadata.DecodeRecord(r.Value)
 	if err == nil {
 		*c = append(*c, record)
 	}
 	return err
 }
 
-func (*recordCollector) ReplayMarker(int64, int16, bool) {}
+func (*recordCollector) ReplayTxnMarker(int64, int16, bool) {}

@@ -32,7 +32,7 @@ import (
 type cluster struct {
 	t       *testing.T
 	network *memnet.Network
-	disks   map[int32]*vfs.Mem
+	disks   map[int32]*vfs.MemFS
 	nodes   map[int32]*node
 	change  []func(*Options)
 	alone   atomic.Int32 // The node that nobody reaches, and that reaches nobody; 0 for none.
@@ -41,7 +41,7 @@ type cluster struct {
 const listenerName = "CONTROLLER"
 
 func newCluster(t *testing.T, change ...func(*Options)) *cluster {
-	return &cluster{t: t, network: memnet.New(), disks: map[int32]*vfs.Mem{}, nodes: map[int32]*node{}, change: change}
+	return &cluster{t: t, network: memnet.New(), disks: map[int32]*vfs.MemFS{}, nodes: map[int32]*node{}, change: change}
 }
 
 func host(id int32) string { return fmt.Sprintf("node-%d", id) }
@@ -172,14 +172,14 @@ func answer(ctx context.Context, conn net.Conn, n *Node) {
 func (c *cluster) leader() *controllerLog {
 	c.t.Helper()
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
-		var newest *Leadership
+		var newest *LeaderHandle
 		for _, n := range c.nodes {
 			if l := n.Status().Leadership; l != nil && (newest == nil || l.epoch > newest.epoch) {
 				newest = l
 			}
 		}
 		if newest != nil {
-			return newest.ControllerLogFrom(0).(*controllerLog)
+			return newest.NewControllerLog(0).(*controllerLog)
 		}
 	}
 	for id, n := range c.nodes {
@@ -249,7 +249,7 @@ func TestLeadersDie(t *testing.T) {
 			l.append(t, i)
 			want = append(want, i)
 			// This one may be lost, or not.
-			if _, err := l.Append(time.Now(), []coordinator.Record{{Value: metadata.Encode(&metadata.NoOpRecord{}, 0)}}); err != nil {
+			if _, err := l.Append(time.Now(), []coordinator.Record{{Value: metadata.EncodeRecord(&metadata.NoOpRecord{}, 0)}}); err != nil {
 				t.Fatal(err)
 			}
 			dead := l.node.opts.Quorum.Replica.ID
@@ -315,7 +315,7 @@ func TestSnapshotIsFetched(t *testing.T) {
 		l.append(t, 2)
 		large := make([][]byte, 0, 1000) // More than one FetchSnapshot brings.
 		for i := range 1000 {
-			large = append(large, metadata.Encode(&metadata.ConfigRecord{ResourceName: fmt.Sprint(i), Name: "k", Value: new(fmt.Sprintf("%010000d", i))}, 0))
+			large = append(large, metadata.EncodeRecord(&metadata.ConfigRecord{ResourceName: fmt.Sprint(i), Name: "k", Value: new(fmt.Sprintf("%010000d", i))}, 0))
 		}
 		large = append(large, feature(3).Value)
 		if err := l.node.TakeSnapshot(t.Context(), l.CommittedOffset(), time.Now(), slices.Values(large)); err != nil {

@@ -2,7 +2,7 @@
 // quorum or as an observer that copies the log.
 //
 // The subpackage kraft makes the decisions about leaders, votes and commits, and this package
-// does the I/O. Node.Run (node.go) is an event loop that passes events to kraft.State and
+// does the I/O. Node.Run (node.go) is an event loop that passes events to kraft.StateMachine and
 // performs the returned effects: it writes the log, the quorum-state file and snapshots, sends
 // requests to other nodes, and responds to their requests (requests.go). All files and
 // messages use Kafka's formats.

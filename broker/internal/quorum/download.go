@@ -24,7 +24,7 @@ func (n *Node) snapshotDownloadPath() string {
 	return filepath.Join(n.log.Dir(), "fetched"+snapshotSuffix+partSuffix)
 }
 
-// writeSnapshotChunk writes a chunk of the snapshot that is being fetched. kraft.State has already
+// writeSnapshotChunk writes a chunk of the snapshot that is being fetched. kraft.StateMachine has already
 // checked that the chunk either continues the file or starts a new snapshot.
 func (n *Node) writeSnapshotChunk(position int64, bytes []byte) error {
 	if position == 0 {

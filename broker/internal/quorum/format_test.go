@@ -44,7 +44,7 @@ func TestFormatPage(t *testing.T) {
 func formatID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
 func againRecord(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
-	r, version, err := metadata.DecodeWithVersion(in)
+	r, version, err := metadata.DecodeRecordAndVersion(in)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func againRecord(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 		n.Add("directories", dirs)
 	}
 	n.Add("tags", 0)
-	return metadata.Encode(r, version), nil
+	return metadata.EncodeRecord(r, version), nil
 }
 
 func againControl(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
@@ -81,7 +81,7 @@ func againControl(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 		return nil, fmt.Errorf("no key")
 	}
 	const keyLen = 4
-	r, err := metadata.DecodeControl(typ, in[keyLen:])
+	r, err := metadata.DecodeControlRecord(typ, in[keyLen:])
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func againControl(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 	n.Add("key.type", typ)
 	switch r := r.(type) {
 	case *metadata.LeaderChangeMessage:
-		voters := func(list []metadata.Voter) (out []string) {
+		voters := func(list []metadata.LeaderChangeVoter) (out []string) {
 			for _, v := range list {
 				out = append(out, fmt.Sprint(v.ID, " ", formatID(v.DirectoryID)))
 			}
@@ -105,7 +105,7 @@ func againControl(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
 		n.Add("lastContainedLogTimestamp", r.LastContainedLogTimestamp)
 		n.Add("tags", 0)
 	}
-	return slices.Concat(metadata.ControlKey(typ), metadata.EncodeControl(r)), nil
+	return slices.Concat(metadata.EncodeControlKey(typ), metadata.EncodeControlRecord(r)), nil
 }
 
 func againState(in []byte, n *formattest.FieldAnnotations) ([]byte, error) {
@@ -123,11 +123,11 @@ func TestFormatPageSnapshot(t *testing.T) {
 	voters := &metadata.VotersRecord{Voters: []metadata.VoterNode{{ID: 1}}}
 	c := snapshotContent{
 		id: kraft.SnapshotID{End: 93, Epoch: 1}, kraftVersion: 1, voters: voters, lastTimestampMs: 5,
-		records: slices.Values([][]byte{metadata.Encode(&metadata.NoOpRecord{}, 0)}),
+		records: slices.Values([][]byte{metadata.EncodeRecord(&metadata.NoOpRecord{}, 0)}),
 	}
 	var got []string
 	for rest := c.encode(7); len(rest) > 0; {
-		b, next, err := batch.ParseNext(rest)
+		b, next, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -48,10 +48,10 @@ type voterJSON struct {
 	ID int32 `json:"voterId"`
 }
 
-// checkStoredVoters returns an error if the static voters differ by more than one node from
+// checkStaticVoterChange returns an error if the static voters differ by more than one node from
 // the voters of the previous run. With a larger change, the new voters could elect a leader
 // without a majority of the old voters.
-func checkStoredVoters(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
+func checkStaticVoterChange(fsys vfs.FS, dir string, voters []metadata.VoterNode) error {
 	path := filepath.Join(dir, stateFile)
 	var stored electionStateJSON
 	if in, err := vfs.ReadFile(fsys, path); err != nil || json.Unmarshal(in, &stored) != nil || len(stored.CurrentVoters) < 2 {
@@ -81,16 +81,16 @@ func (n *Node) writeLogEndOffsetFile() error {
 	if n.failed != nil || !n.opts.Quorum.Controller || len(n.state.Voters().Voters) < 2 {
 		return nil
 	}
-	end := min(n.log.FlushedOffset(), n.log.End().Offset)
+	end := min(n.log.FlushedOffset(), n.log.EndPosition().Offset)
 	return vfs.WriteFileAtomic(n.opts.FS, filepath.Join(n.log.Dir(), logEndFile), strconv.AppendInt(nil, end, 10))
 }
 
-// suspendVotingIfLogShortened checks whether the log lost records while the node was stopped. If
+// suspendVotingIfRecordsLost checks whether the log lost records while the node was stopped. If
 // so, it persists election.CatchingUp, so that the node does not vote until it has caught up.
 //
 // The check uses the end offset that was saved in logEndFile at shutdown. The file is then deleted,
 // so that a later, normal truncation is not mistaken for data loss.
-func suspendVotingIfLogShortened(opts Options, log kraft.LogSummary, election *kraft.ElectionState) error {
+func suspendVotingIfRecordsLost(opts Options, log kraft.LogSummary, election *kraft.ElectionState) error {
 	dir := opts.Log.Dir()
 	path := filepath.Join(dir, logEndFile)
 	text, err := vfs.ReadFile(opts.FS, path)

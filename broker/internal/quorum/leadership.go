@@ -23,9 +23,9 @@ const (
 // errNotLeader means that this node is not the leader of the metadata quorum.
 var errNotLeader = fmt.Errorf("%w: this node does not lead the metadata quorum", coordinator.ErrNotCoordinator)
 
-// Leadership is the handle through which this node appends to the metadata log while it is the
+// LeaderHandle is the handle through which this node appends to the metadata log while it is the
 // leader. It is valid for one epoch.
-type Leadership struct {
+type LeaderHandle struct {
 	node  *Node
 	epoch int32
 	begin int64 // The offset of the epoch's first record.
@@ -38,19 +38,19 @@ type Leadership struct {
 }
 
 // Epoch returns the Raft epoch in which this node was elected leader.
-func (l *Leadership) Epoch() int32 { return l.epoch }
+func (l *LeaderHandle) Epoch() int32 { return l.epoch }
 
-// ControllerLogFrom returns the metadata log as a coordinator.Log for the controller. Its Replay
+// NewControllerLog returns the metadata log as a coordinator.Log for the controller. Its Replay
 // method starts at the given offset. All earlier records must be committed and already applied by
 // the controller.
-func (l *Leadership) ControllerLogFrom(offset int64) coordinator.Log {
-	return &controllerLog{Leadership: l, from: offset}
+func (l *LeaderHandle) NewControllerLog(offset int64) coordinator.Log {
+	return &controllerLog{LeaderHandle: l, from: offset}
 }
 
 // Resign ends the leadership. The voters elect the next leader, which may be this node
 // again.
-func (l *Leadership) Resign(ctx context.Context) error {
-	return l.node.runOnEventLoop(ctx, func() { l.node.step(kraft.ResignRequested{Epoch: l.epoch}, leaderResponsePayload{}) })
+func (l *LeaderHandle) Resign(ctx context.Context) error {
+	return l.node.runOnEventLoop(ctx, func() { l.node.stepStateMachine(kraft.ResignRequested{Epoch: l.epoch}, leaderResponsePayload{}) })
 }
 
 // write appends a batch to the metadata log and returns its base offset. The callback receives that
@@ -58,7 +58,7 @@ func (l *Leadership) Resign(ctx context.Context) error {
 func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, err error) {
 	n := l.node
 	derr := n.runOnEventLoop(context.Background(), func() {
-		if n.leadership != l.Leadership {
+		if n.leadership != l.LeaderHandle {
 			err = errNotLeader
 			return
 		}
@@ -66,7 +66,7 @@ func (l *controllerLog) write(build func(base int64) batch.Batch) (base int64, e
 			err = &coordinator.AppendRejectedError{Err: errors.New("the voters changed while the controller made these records")}
 			return
 		}
-		base = n.log.End().Offset
+		base = n.log.EndPosition().Offset
 		err = n.appendAsLeader(build(base), nil)
 	})
 	if derr != nil {
@@ -84,13 +84,13 @@ func (n *Node) appendAsLeader(b batch.Batch, voters *metadata.VotersRecord) erro
 		return &coordinator.AppendRejectedError{Err: err}
 	}
 	n.failed = n.log.AppendAsFollower(time.Now(), b)
-	n.step(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, leaderResponsePayload{})
+	n.stepStateMachine(kraft.BatchesAppended{Batches: []kraft.BatchSummary{{Base: b.BaseOffset(), Next: b.NextOffset(), Epoch: b.LeaderEpoch(), Voters: voters}}}, leaderResponsePayload{})
 	return n.failed
 }
 
 // controllerLog adapts the metadata log to the coordinator.Log interface that the controller uses.
 type controllerLog struct {
-	*Leadership
+	*LeaderHandle
 
 	from    int64        // Replay begins here.
 	seenEnd atomic.Int64 // The last result of End.
@@ -132,7 +132,7 @@ func (l *controllerLog) CommittedOffset() int64 { return l.committed.Load() }
 
 // Err implements coordinator.Log. It always returns nil, because a failure of the metadata log
 // stops the whole broker.
-func (l *Leadership) Err() error { return nil }
+func (l *LeaderHandle) Err() error { return nil }
 
 // OnCommit implements coordinator.Log.
 func (l *controllerLog) OnCommit(f func()) {
@@ -145,7 +145,7 @@ func (l *controllerLog) OnCommit(f func()) {
 // Replay implements coordinator.Log.
 func (l *controllerLog) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	log := l.node.log
-	for b, err := range log.Batches(l.from, log.End().Offset) {
+	for b, err := range log.Batches(l.from, log.EndPosition().Offset) {
 		if err == nil {
 			err = ctx.Err()
 		}

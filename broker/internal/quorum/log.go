@@ -33,7 +33,7 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 	switch {
 	case err != nil:
 		return out, err
-	case snap == nil && log.End().Offset == 0:
+	case snap == nil && log.EndPosition().Offset == 0:
 		return out, &UnrecoverableLogError{dir, "it has neither records nor a snapshot (*" + snapshotSuffix + ")"}
 	case snap == nil:
 		ids = []kraft.SnapshotID{bootstrapID} // Apache Kafka writes no bootstrap snapshot here for static voters.
@@ -44,7 +44,7 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 	if log.StartOffset() > newest.End {
 		return out, &UnrecoverableLogError{dir, fmt.Sprintf("the records from offset %d to %d are missing", newest.End, log.StartOffset())}
 	}
-	if log.End().Offset < newest.End {
+	if log.EndPosition().Offset < newest.End {
 		// Either the tail of the log was lost, or the node stopped after fetching the snapshot
 		// but before emptying the log. In both cases the snapshot covers the whole log.
 		if err := log.TruncateFully(newest.End); err != nil {
@@ -56,29 +56,29 @@ func recoverLogState(log *logstore.Log, fsys vfs.FS, logger *slog.Logger) (kraft
 	if err := log.AdvanceStartOffset(oldest.End); err != nil {
 		return out, err
 	}
-	out.Start, out.End, out.Flushed = log.StartOffset(), log.End().Offset, min(log.FlushedOffset(), log.End().Offset)
+	out.Start, out.End, out.Flushed = log.StartOffset(), log.EndPosition().Offset, min(log.FlushedOffset(), log.EndPosition().Offset)
 	out.Newest = newest
 	if out.Start > 0 {
 		out.Oldest = oldest
 	}
-	out.Epochs = leaderEpochsOf(log)
+	out.Epochs = listLeaderEpochs(log)
 	return out, loadVoterSetsFromLog(&out, log)
 }
 
-// newestVoters returns the latest voter set in the log, or the configured static voters if the
+// latestVoterSet returns the latest voter set in the log, or the configured static voters if the
 // log has none.
-func newestVoters(log kraft.LogSummary, cfg kraft.Config) []metadata.VoterNode {
+func latestVoterSet(log kraft.LogSummary, cfg kraft.Config) []metadata.VoterNode {
 	if n := len(log.VoterSets); n > 0 {
 		return log.VoterSets[n-1].Voters
 	}
 	return cfg.StaticVoters
 }
 
-// leaderEpochsOf lists the leader epochs of a log.
-func leaderEpochsOf(log *logstore.Log) (epochs []kraft.EpochStart) {
-	for at, end := log.StartOffset(), log.End().Offset; at < end; {
+// listLeaderEpochs lists the leader epochs of a log.
+func listLeaderEpochs(log *logstore.Log) (epochs []kraft.EpochStartOffset) {
+	for at, end := log.StartOffset(), log.EndPosition().Offset; at < end; {
 		epoch := log.EpochForOffset(at)
-		epochs = append(epochs, kraft.EpochStart{Epoch: epoch, Start: at})
+		epochs = append(epochs, kraft.EpochStartOffset{Epoch: epoch, Start: at})
 		if _, next := log.EndOffsetForEpoch(epoch); next > at {
 			at = next
 		} else {
@@ -120,7 +120,7 @@ func buildControlBatch(nowMs int64, base int64, epoch int32, records ...metadata
 		ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1,
 	})
 	for _, r := range records {
-		b.Append(nowMs, metadata.ControlKey(r.ControlType()), metadata.EncodeControl(r))
+		b.Append(nowMs, metadata.EncodeControlKey(r.ControlType()), metadata.EncodeControlRecord(r))
 	}
 	return b.Build()
 }

@@ -72,13 +72,13 @@ type Node struct {
 
 	work     chan func() // Functions for the event loop to run, one at a time.
 	stopped  chan struct{}
-	activity Activity
+	activity RaftMetrics
 
 	// Only the event loop (Run) accesses these fields.
-	state      *kraft.State
+	state      *kraft.StateMachine
 	begin      kraft.Effects // The initial effects returned by kraft.New.
 	rand       *rand.Rand
-	leadership *Leadership // Nil while this node does not lead.
+	leadership *LeaderHandle // Nil while this node does not lead.
 	links      map[int32]*peerConnection
 	tickets    map[kraft.RequestID]chan kraft.OutboundResponse
 	// foreign holds the controllers that reported a different cluster id. It is set to nil
@@ -119,20 +119,20 @@ type Status struct {
 	CatchingUp bool
 	// Leadership lets this node append to the metadata log. It is nil while this node
 	// does not lead, or has not committed a record of its epoch yet.
-	Leadership *Leadership
+	Leadership *LeaderHandle
 }
 
 // ErrStopped means that the node's event loop has exited. Run returns the reason.
 var ErrStopped = errors.New("the metadata quorum has stopped")
 
-// LogOfOtherNodeError means that the metadata log names another node as the only voter, and this
+// LogOwnerMismatchError means that the metadata log names another node as the only voter, and this
 // node knows no controller address to contact.
-type LogOfOtherNodeError struct {
+type LogOwnerMismatchError struct {
 	Dir    string
 	NodeID int32
 }
 
-func (e *LogOfOtherNodeError) Error() string {
+func (e *LogOwnerMismatchError) Error() string {
 	return fmt.Sprintf("node %d with the directory id of %s is not a voter of the metadata quorum, and no other controller is known: "+
 		"the data directory belongs to another node, directory.id in its meta.properties was changed, "+
 		"or controller.quorum.bootstrap.servers is missing", e.NodeID, e.Dir)
@@ -151,16 +151,16 @@ func Open(opts Options) (*Node, error) {
 		return nil, err
 	}
 	if opts.Quorum.Controller && log.End > 0 && len(log.VoterSets) == 0 {
-		if err := checkStoredVoters(opts.FS, opts.Log.Dir(), opts.Quorum.StaticVoters); err != nil {
+		if err := checkStaticVoterChange(opts.FS, opts.Log.Dir(), opts.Quorum.StaticVoters); err != nil {
 			return nil, err
 		}
 	}
-	if len(newestVoters(log, opts.Quorum)) == 0 && len(opts.Quorum.Bootstrap) == 0 {
+	if len(latestVoterSet(log, opts.Quorum)) == 0 && len(opts.Quorum.Bootstrap) == 0 {
 		return nil, &UnrecoverableLogError{opts.Log.Dir(), "neither its records nor a snapshot name the voters"}
 	}
 	stored, err := readElectionState(opts.FS, opts.Log.Dir())
 	if damaged, ok := errors.AsType[*corruptFileError](err); ok {
-		if opts.Quorum.Controller && len(newestVoters(log, opts.Quorum)) > 1 {
+		if opts.Quorum.Controller && len(latestVoterSet(log, opts.Quorum)) > 1 {
 			return nil, fmt.Errorf("%w; this controller may have voted in an election that still runs: "+
 				"delete the file once the other controllers have a leader, then start again", damaged)
 		}
@@ -171,12 +171,12 @@ func Open(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := suspendVotingIfLogShortened(opts, log, &stored); err != nil {
+	if err := suspendVotingIfRecordsLost(opts, log, &stored); err != nil {
 		return nil, err
 	}
 	// An empty log can mean a new node or a node that has lost its disk. The two cannot be
 	// told apart, so the node must catch up before it votes.
-	if opts.Quorum.Controller && log.End == 0 && len(newestVoters(log, opts.Quorum)) != 1 {
+	if opts.Quorum.Controller && log.End == 0 && len(latestVoterSet(log, opts.Quorum)) != 1 {
 		stored.CatchingUp = true
 		opts.Quorum.OthersHaveLog = opts.OthersHaveLog != nil && opts.OthersHaveLog()
 	}
@@ -192,17 +192,17 @@ func Open(opts Options) (*Node, error) {
 	n.begin.Persist = n.begin.Persist || stored.CatchingUp && stored.Epoch > 0 // In epoch 0, the flag is persisted with the next epoch change.
 	// If this node is the only voter, it is already the leader. Otherwise it needs the address
 	// of another node, or it would wait for a leader forever.
-	if n.state.Role() != kraft.Leader && n.countOtherNodes() == 0 {
-		return nil, &LogOfOtherNodeError{opts.Log.Dir(), opts.Quorum.Replica.ID}
+	if n.state.Role() != kraft.Leader && n.countKnownPeers() == 0 {
+		return nil, &LogOwnerMismatchError{opts.Log.Dir(), opts.Quorum.Replica.ID}
 	}
 	n.mu.changed = make(chan struct{})
 	n.mu.status = n.buildStatus()
 	return n, nil
 }
 
-// countOtherNodes returns how many nodes this node can contact to find the leader. It counts the
+// countKnownPeers returns how many nodes this node can contact to find the leader. It counts the
 // bootstrap servers or, if there are none, the other voters that have an address.
-func (n *Node) countOtherNodes() int {
+func (n *Node) countKnownPeers() int {
 	count := len(n.opts.Quorum.Bootstrap)
 	if count > 0 {
 		return count
@@ -254,13 +254,13 @@ func (n *Node) Run(ctx context.Context) error {
 				return nil
 			}
 			stop, giveUp = nil, time.After(stopTimeout)
-			n.step(kraft.StopRequested{}, leaderResponsePayload{})
+			n.stepStateMachine(kraft.StopRequested{}, leaderResponsePayload{})
 		case <-giveUp:
 			return nil
 		case f := <-n.work:
 			f()
 		case <-tick.C:
-			n.step(kraft.Tick{}, leaderResponsePayload{})
+			n.stepStateMachine(kraft.Tick{}, leaderResponsePayload{})
 		}
 		if stop == nil && n.state.CanFinishShutdown() && n.failed == nil {
 			return nil
@@ -303,9 +303,9 @@ type leaderResponsePayload struct {
 	position int64  // The byte position of the chunk within the snapshot.
 }
 
-// step passes an event to the KRaft state machine and applies the resulting effects. It runs
+// stepStateMachine passes an event to the KRaft state machine and applies the resulting effects. It runs
 // on the event loop.
-func (n *Node) step(ev kraft.Event, in leaderResponsePayload) {
+func (n *Node) stepStateMachine(ev kraft.Event, in leaderResponsePayload) {
 	if n.failed == nil {
 		n.failed = n.applyEffects(n.state.Step(time.Now(), n.rand, ev), in)
 	}
@@ -360,8 +360,8 @@ func (n *Node) applyEffects(eff kraft.Effects, in leaderResponsePayload) error {
 // records to the log, or a chunk to the snapshot that is being downloaded.
 func (n *Node) applyWriteEffects(eff kraft.Effects, in leaderResponsePayload) error {
 	if eff.AppendControl != nil {
-		base, epoch := n.log.End().Offset, n.state.Epoch()
-		n.leadership = &Leadership{node: n, epoch: epoch, begin: base}
+		base, epoch := n.log.EndPosition().Offset, n.state.Epoch()
+		n.leadership = &LeaderHandle{node: n, epoch: epoch, begin: base}
 		if err := n.log.AppendAsFollower(time.Now(), buildControlBatch(time.Now().UnixMilli(), base, epoch, eff.AppendControl...)); err != nil {
 			return err
 		}
@@ -386,7 +386,7 @@ func (n *Node) startLogSync() {
 			if err != nil && n.failed == nil {
 				n.failed = err
 			}
-			n.step(kraft.LogSynced{}, leaderResponsePayload{})
+			n.stepStateMachine(kraft.LogSynced{}, leaderResponsePayload{})
 		})
 	})
 }
@@ -453,9 +453,9 @@ func (n *Node) HasLiveLeader() bool {
 	return n.mu.status.Role == kraft.Leader || time.Since(n.mu.fetchedAt) < 2*n.opts.Quorum.FetchTimeout
 }
 
-// Describe returns the quorum status and the replication progress of voters and observers (see
-// kraft.State.Describe).
-func (n *Node) Describe(ctx context.Context) (st Status, voters, observers []kraft.ReplicaProgress, err error) {
+// DescribeQuorum returns the quorum status and the replication progress of voters and observers (see
+// kraft.StateMachine.Describe).
+func (n *Node) DescribeQuorum(ctx context.Context) (st Status, voters, observers []kraft.ReplicaProgress, err error) {
 	err = n.runOnEventLoop(ctx, func() {
 		st = n.buildStatus()
 		voters, observers = n.state.DescribeQuorum(time.Now())
@@ -484,7 +484,7 @@ func (n *Node) WaitForStatus(ctx context.Context, wanted func(Status) bool) (Sta
 }
 
 // WaitForLeadership waits until this node leads and has committed a record of its epoch.
-func (n *Node) WaitForLeadership(ctx context.Context) (*Leadership, error) {
+func (n *Node) WaitForLeadership(ctx context.Context) (*LeaderHandle, error) {
 	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Leadership != nil })
 	return st.Leadership, err
 }

@@ -37,7 +37,7 @@ func soleVoter() *metadata.VotersRecord {
 }
 
 // formatted is a file system with a new cluster's metadata directory.
-func formatted(t *testing.T) *vfs.Mem {
+func formatted(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	m := vfs.NewMemFS()
 	if err := errors.Join(m.MkdirAll(dataDir, 0o755), m.SyncDir("/"), WriteBootstrapSnapshot(m, metaDir, soleVoter(), nil, 1)); err != nil {
@@ -114,7 +114,7 @@ func (n *node) leader(t *testing.T) *controllerLog {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return l.ControllerLogFrom(0).(*controllerLog)
+	return l.NewControllerLog(0).(*controllerLog)
 }
 
 // append appends feature levels and waits until they are committed.
@@ -135,7 +135,7 @@ func (l *controllerLog) append(t *testing.T, levels ...int) (base int64) {
 }
 
 func feature(level int) coordinator.Record {
-	return coordinator.Record{Value: metadata.Encode(&metadata.FeatureLevelRecord{Name: "f", FeatureLevel: int16(level)}, 0)}
+	return coordinator.Record{Value: metadata.EncodeRecord(&metadata.FeatureLevelRecord{Name: "f", FeatureLevel: int16(level)}, 0)}
 }
 
 // seen is what a CommittedLogReader has read: feature levels, from the last reset on.
@@ -154,7 +154,7 @@ func (s *seen) next(t *testing.T) Status {
 		it := b.Records(1 << 20)
 		defer it.Close()
 		for it.Next() {
-			r, err := metadata.Decode(it.Record().Value)
+			r, err := metadata.DecodeRecord(it.Record().Value)
 			if err != nil {
 				return err
 			}
@@ -250,14 +250,14 @@ func TestElectionRecords(t *testing.T) {
 	second := start(t, mem)
 	second.leader(t)
 	var got []string
-	for b, err := range second.log.Batches(0, second.log.End().Offset) {
+	for b, err := range second.log.Batches(0, second.log.EndPosition().Offset) {
 		if err != nil {
 			t.Fatal(err)
 		}
 		it := b.Records(1 << 20)
 		for it.Next() {
 			typ, _ := batch.ParseControlType(it.Record().Key)
-			r, err := metadata.DecodeControl(typ, it.Record().Value)
+			r, err := metadata.DecodeControlRecord(typ, it.Record().Value)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -292,7 +292,7 @@ func TestFullDiskRefuses(t *testing.T) {
 	fs := vfs.NewFaultFS(formatted(t))
 	l := start(t, fs).leader(t)
 	l.append(t, 7)
-	fs.Inject(vfs.FaultRule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 2})
+	fs.AddRule(vfs.FaultRule{Op: vfs.OpAllocate, Path: "*.log", Err: syscall.ENOSPC, Times: 2})
 	before := l.LogEndOffset()
 	for range 2 {
 		_, err := l.Append(time.UnixMilli(2), []coordinator.Record{feature(8)})
@@ -329,8 +329,8 @@ func TestFailedLogEndsTheLoop(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			fs.Inject(vfs.FaultRule{Op: op, Path: "*.log", Err: syscall.EIO})
-			if _, err := l.ControllerLogFrom(0).Append(time.UnixMilli(1), []coordinator.Record{feature(7)}); (err == nil) != (name == "sync") {
+			fs.AddRule(vfs.FaultRule{Op: op, Path: "*.log", Err: syscall.EIO})
+			if _, err := l.NewControllerLog(0).Append(time.UnixMilli(1), []coordinator.Record{feature(7)}); (err == nil) != (name == "sync") {
 				t.Errorf("append: %v", err)
 			}
 			if err := <-done; !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), metaDir) {
@@ -456,7 +456,7 @@ func TestUnusableDirectories(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first, _, err := batch.ParseNext(whole)
+		first, _, err := batch.ParseFirstBatch(whole)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -475,7 +475,7 @@ func TestUnusableDirectories(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := tryStart(t, mem)
-		if _, ok := errors.AsType[*LogOfOtherNodeError](err); !ok {
+		if _, ok := errors.AsType[*LogOwnerMismatchError](err); !ok {
 			t.Errorf("%v, want a *ForeignLogError", err)
 		}
 	})

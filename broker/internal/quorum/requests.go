@@ -38,10 +38,10 @@ func (l *peerConnection) close() {
 	l.client.Close()
 }
 
-// connectionTo returns the connection to a node and a context for the next request. It cancels the
+// preparePeerConnection returns the connection to a node and a context for the next request. It cancels the
 // previous request to that node, and replaces the connection if the node's address has changed. It
 // runs on the event loop.
-func (n *Node) connectionTo(p kraft.Peer) (*peerConnection, context.Context) {
+func (n *Node) preparePeerConnection(p kraft.Peer) (*peerConnection, context.Context) {
 	l := n.links[p.ID]
 	if l != nil && l.to != p.Endpoint {
 		n.background.Go(l.close)
@@ -60,7 +60,7 @@ func (n *Node) connectionTo(p kraft.Peer) (*peerConnection, context.Context) {
 
 // sendRaftRequest sends a request in the background and passes the response to the KRaft state machine.
 func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
-	l, ctx := n.connectionTo(s.To)
+	l, ctx := n.preparePeerConnection(s.To)
 	n.background.Go(func() {
 		resp, in, err := n.roundTrip(ctx, l.client, s.Request)
 		if err != nil {
@@ -69,7 +69,7 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 		n.recordSuccessfulFetch(resp)
 		n.postToEventLoop(func() {
 			n.checkClusterID(s.To, resp)
-			n.step(kraft.RequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
+			n.stepStateMachine(kraft.RequestCompleted{ID: s.ID, Response: resp, Refused: errors.Is(err, syscall.ECONNREFUSED)}, in)
 		})
 	})
 }
@@ -116,7 +116,7 @@ func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
 		n.opts.Logger.Error("a controller was ignored", slog.Any("err", err))
 	}
 	n.foreign[from.Endpoint] = true
-	if len(n.foreign) >= n.countOtherNodes() && n.failed == nil {
+	if len(n.foreign) >= n.countKnownPeers() && n.failed == nil {
 		n.failed = err
 	}
 }
@@ -161,7 +161,7 @@ func parseCompleteBatches(records []byte) (whole []byte, summary []kraft.BatchSu
 	var all []batch.Batch
 	size := 0
 	for rest := records; len(rest) > 0; {
-		b, next, err := batch.ParseNext(rest)
+		b, next, err := batch.ParseFirstBatch(rest)
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			break
 		}
@@ -200,7 +200,7 @@ func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Respon
 		n.lastTicket++
 		ticket = n.lastTicket
 		n.tickets[ticket] = reply
-		n.step(kraft.RequestReceived{Ticket: ticket, Request: r}, leaderResponsePayload{})
+		n.stepStateMachine(kraft.RequestReceived{Ticket: ticket, Request: r}, leaderResponsePayload{})
 	}); err != nil {
 		return nil, err
 	}

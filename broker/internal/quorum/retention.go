@@ -27,7 +27,7 @@ func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, re
 			err = fmt.Errorf("a metadata snapshot at offset %d: the committed log goes from %d to %d", offset, n.log.StartOffset(), n.state.HighWatermark())
 			return
 		}
-		if set := n.state.VotersAt(offset); set.KRaftVersion > 0 {
+		if set := n.state.VotersAtOffset(offset); set.KRaftVersion > 0 {
 			c.kraftVersion, c.voters = set.KRaftVersion, &metadata.VotersRecord{Voters: set.Voters}
 		}
 	})
@@ -124,7 +124,7 @@ func (n *Node) enforceRetention(now time.Time) error {
 	if n.log.StartOffset() > 0 {
 		taken.Oldest = ids[0]
 	}
-	n.step(taken, leaderResponsePayload{})
+	n.stepStateMachine(taken, leaderResponsePayload{})
 	return nil
 }
 

@@ -115,7 +115,7 @@ func decodeSnapshot(id kraft.SnapshotID, in []byte) (*decodedSnapshot, error) {
 	s := &decodedSnapshot{id: id}
 	whole := false
 	for len(in) > 0 {
-		b, rest, err := batch.ParseNext(in)
+		b, rest, err := batch.ParseFirstBatch(in)
 		if err == nil {
 			err = b.CheckCRC()
 		}
@@ -160,7 +160,7 @@ func (s *decodedSnapshot) readControlBatch(b batch.Batch) (footer bool, err erro
 		default:
 			continue
 		}
-		r, err := metadata.DecodeControl(typ, it.Record().Value)
+		r, err := metadata.DecodeControlRecord(typ, it.Record().Value)
 		if err != nil {
 			return false, err
 		}

@@ -50,7 +50,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		in = slices.Clone(in)
 		var all []batch.Batch
 		for rest := in; len(rest) > 0; {
-			b, next, err := batch.ParseNext(rest)
+			b, next, err := batch.ParseFirstBatch(rest)
 			if err != nil {
 				break
 			}

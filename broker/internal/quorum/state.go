@@ -57,11 +57,11 @@ func encodeElectionState(e kraft.ElectionState, kraftVersion int16, static ...me
 	return out
 }
 
-// A stateVersionError means that a newer release wrote the quorum-state file. Its value is the
+// A stateFileVersionError means that a newer release wrote the quorum-state file. Its value is the
 // file's data_version.
-type stateVersionError int16
+type stateFileVersionError int16
 
-func (e stateVersionError) Error() string {
+func (e stateFileVersionError) Error() string {
 	return fmt.Sprintf("data_version is %d, this release reads up to %d: use the release that wrote it, or a newer one", int16(e), maxStateVersion)
 }
 
@@ -75,7 +75,7 @@ func decodeElectionState(in []byte) (kraft.ElectionState, error) {
 		return kraft.ElectionState{}, errors.New("data_version is missing")
 	}
 	if *j.DataVersion < 0 || *j.DataVersion > maxStateVersion {
-		return kraft.ElectionState{}, stateVersionError(*j.DataVersion)
+		return kraft.ElectionState{}, stateFileVersionError(*j.DataVersion)
 	}
 	if j.LeaderEpoch < 0 {
 		return kraft.ElectionState{}, fmt.Errorf("leaderEpoch %d is negative", j.LeaderEpoch)
@@ -103,7 +103,7 @@ func readElectionState(fsys vfs.FS, dir string) (kraft.ElectionState, error) {
 		return kraft.ElectionState{}, err
 	}
 	e, err := decodeElectionState(in)
-	if _, newer := errors.AsType[stateVersionError](err); newer {
+	if _, newer := errors.AsType[stateFileVersionError](err); newer {
 		return kraft.ElectionState{}, fmt.Errorf("%s cannot be read: %w", path, err)
 	}
 	if err != nil {

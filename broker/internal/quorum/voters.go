@@ -23,7 +23,7 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 	defer cancel()
 	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself cannot wait: it fetches only after the response.
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
+	resp.ErrorCode, resp.ErrorMessage = toVoterChangeResponseError(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildAddVoterRecord(time.Now(), v)
 	}))
 	return resp
@@ -32,7 +32,7 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 // removeVoter serves RemoveRaftVoter (KIP-853).
 func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
-	resp.ErrorCode, resp.ErrorMessage = voterChangeErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.VotersRecord, error) {
+	resp.ErrorCode, resp.ErrorMessage = toVoterChangeResponseError(n.changeVoters(ctx, req.ClusterID, true, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildRemoveVoterRecord(kraft.ReplicaKey{ID: req.VoterID, DirectoryID: req.VoterDirectoryID})
 	}))
 	return resp
@@ -49,7 +49,7 @@ func (n *Node) updateVoter(ctx context.Context, req *kmsg.UpdateRaftVoterRequest
 		v.Endpoints = append(v.Endpoints, metadata.VoterEndpoint{Name: l.Name, Host: l.Host, Port: l.Port})
 	}
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
-	resp.ErrorCode, _ = voterChangeErrorCodeAndMessage(n.changeVoters(ctx, req.ClusterID, false, func() (*metadata.VotersRecord, error) {
+	resp.ErrorCode, _ = toVoterChangeResponseError(n.changeVoters(ctx, req.ClusterID, false, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildUpdateVoterRecord(req.CurrentLeaderEpoch, v)
 	}))
 	st := n.Status()
@@ -85,9 +85,9 @@ func (n *Node) changeVoters(ctx context.Context, clusterID *string, wait bool, d
 	return err
 }
 
-// voterChangeErrorCodeAndMessage converts err to the error code and message of an AddRaftVoter or
+// toVoterChangeResponseError converts err to the error code and message of an AddRaftVoter or
 // RemoveRaftVoter response.
-func voterChangeErrorCodeAndMessage(err error) (int16, *string) {
+func toVoterChangeResponseError(err error) (int16, *string) {
 	if err == nil {
 		return 0, nil
 	}

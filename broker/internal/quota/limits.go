@@ -7,8 +7,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Client identifies a client for quotas.
-type Client struct {
+// ClientIdentity identifies a client for quotas.
+type ClientIdentity struct {
 	User string // The principal's name, without "User:".
 	ID   string // Kafka's client.id.
 }
@@ -62,7 +62,7 @@ func newLimits(records iter.Seq[*metadata.ClientQuotaRecord]) limits {
 // find returns the client's limit for the named quota, or 0 if no limit applies. It also returns an
 // account key. Clients with the same key share the limit. User quotas take precedence over client id
 // quotas, and quotas for a specific name take precedence over defaults (KIP-55).
-func (l limits) find(quota string, c Client) (limit float64, account limitKey) {
+func (l limits) find(quota string, c ClientIdentity) (limit float64, account limitKey) {
 	user, client := entitySelector{oneName, c.User}, entitySelector{oneName, c.ID}
 	for _, u := range [...]entitySelector{user, {kind: eachName}, {}} {
 		for _, id := range [...]entitySelector{client, {kind: eachName}, {}} {

@@ -32,18 +32,18 @@ type Manager struct {
 	mu struct {
 		sync.Mutex
 
-		accounts map[uint64]*quotaUsage // By hash, because a client id may have 32 KiB.
+		accounts map[uint64]*usageTracker // By hash, because a client id may have 32 KiB.
 		sweptAt  time.Time
 		reported int // The number of accounts with a report.
 	}
 }
 
-// quotaUsage is the usage of the clients that share a quota.
-type quotaUsage struct {
+// usageTracker is the usage of the clients that share a quota.
+type usageTracker struct {
 	rate    sampledRate
-	bucket  tokenBucket     // Only for mutations.
-	expires time.Time       // From then on the account equals a new one.
-	report  *accountMetrics // Nil if the metrics do not show the account.
+	bucket  tokenBucket    // Only for mutations.
+	expires time.Time      // From then on the account equals a new one.
+	report  *entityMetrics // Nil if the metrics do not show the account.
 }
 
 // NewManager returns a Manager with no quotas set. The arguments are the time windows over which
@@ -51,7 +51,7 @@ type quotaUsage struct {
 // controller.quota.window.*).
 func NewManager(window, mutationWindow SamplingWindow) *Manager {
 	m := &Manager{window: window, mutationWindow: mutationWindow, seed: maphash.MakeSeed()}
-	m.mu.accounts = map[uint64]*quotaUsage{}
+	m.mu.accounts = map[uint64]*usageTracker{}
 	return m
 }
 
@@ -67,9 +67,9 @@ func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
 // HasQuotas reports whether any quota is set. It costs one atomic load, and m may be nil.
 func (m *Manager) HasQuotas() bool { return m != nil && m.limits.Load() != nil }
 
-// accessClientUsage calls the callback with the client's recorded usage and its limit for the given
+// withUsageTracker calls the callback with the client's recorded usage and its limit for the given
 // quota. It holds m.mu during the call. It does nothing if the quota does not apply to the client.
-func (m *Manager) accessClientUsage(now time.Time, quota string, c Client, use func(a *quotaUsage, limit float64)) {
+func (m *Manager) withUsageTracker(now time.Time, quota string, c ClientIdentity, use func(a *usageTracker, limit float64)) {
 	l := m.limits.Load()
 	if l == nil {
 		return
@@ -83,7 +83,7 @@ func (m *Manager) accessClientUsage(now time.Time, quota string, c Client, use f
 	defer m.mu.Unlock()
 	if now.Sub(m.mu.sweptAt) >= m.window.length() {
 		m.mu.sweptAt = now
-		maps.DeleteFunc(m.mu.accounts, func(_ uint64, a *quotaUsage) bool {
+		maps.DeleteFunc(m.mu.accounts, func(_ uint64, a *usageTracker) bool {
 			expired := now.After(a.expires)
 			if expired && a.report != nil {
 				m.mu.reported--
@@ -97,42 +97,42 @@ func (m *Manager) accessClientUsage(now time.Time, quota string, c Client, use f
 	}
 	a := m.mu.accounts[hash]
 	if a == nil {
-		a = new(quotaUsage)
+		a = new(usageTracker)
 		m.mu.accounts[hash] = a
 	}
 	if a.report == nil {
-		m.startReportLocked(a, key)
+		m.enableUsageMetricsLocked(a, key)
 	}
 	use(a, limit)
 	a.expires = now.Add(m.window.length() + throttleTime(-a.bucket.used, limit))
 }
 
-// ChargeUsage adds to the usage of a quota such as producer_byte_rate, and returns the throttle time.
-func (m *Manager) ChargeUsage(now time.Time, quota string, c Client, amount float64) (throttle time.Duration) {
-	m.accessClientUsage(now, quota, c, func(a *quotaUsage, limit float64) {
+// RecordUsage adds to the usage of a quota such as producer_byte_rate, and returns the throttle time.
+func (m *Manager) RecordUsage(now time.Time, quota string, c ClientIdentity, amount float64) (throttle time.Duration) {
+	m.withUsageTracker(now, quota, c, func(a *usageTracker, limit float64) {
 		a.rate.add(m.window, now, amount)
 		throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit), limit)
 		if quota == metadata.QuotaRequestPercent {
-			throttle = min(throttle, m.window.Period) // See ChargeRequestTime.
+			throttle = min(throttle, m.window.Period) // See RecordRequestTime.
 		}
 		a.report.countRequest(m.window, now, throttle)
 	})
 	return throttle
 }
 
-// ChargeRequestTime charges a request's processing time to the client's request_percentage quota
+// RecordRequestTime charges a request's processing time to the client's request_percentage quota
 // and returns the throttle time. As in Kafka, that is at most quota.window.size.seconds, because a
 // pause of the broker can inflate the measured time.
-func (m *Manager) ChargeRequestTime(now time.Time, c Client, busy time.Duration) time.Duration {
-	return m.ChargeUsage(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds())
+func (m *Manager) RecordRequestTime(now time.Time, c ClientIdentity, busy time.Duration) time.Duration {
+	return m.RecordUsage(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds())
 }
 
 // RemainingFetchBytes returns how many bytes a consumer's quota allows it to fetch now, at most
 // math.MaxInt32. It returns 0 only for a throttled consumer, because an unthrottled consumer would
 // retry an empty fetch in a busy loop.
-func (m *Manager) RemainingFetchBytes(now time.Time, c Client) int {
+func (m *Manager) RemainingFetchBytes(now time.Time, c ClientIdentity) int {
 	bytes := float64(math.MaxInt32)
-	m.accessClientUsage(now, metadata.QuotaConsumerBytes, c, func(a *quotaUsage, limit float64) {
+	m.withUsageTracker(now, metadata.QuotaConsumerBytes, c, func(a *usageTracker, limit float64) {
 		if balance := a.rate.remainingQuota(m.window, now, limit); balance < 0 {
 			bytes = 0
 		} else {
@@ -142,11 +142,11 @@ func (m *Manager) RemainingFetchBytes(now time.Time, c Client) int {
 	return int(bytes)
 }
 
-// ChargePartitionMutations charges created or deleted partitions to the client's quota, and returns the throttle
+// RecordPartitionMutations charges created or deleted partitions to the client's quota, and returns the throttle
 // time. If strict is true and the throttle time is positive, nothing was charged, and
 // the caller must reject the change.
-func (m *Manager) ChargePartitionMutations(now time.Time, c Client, partitions int, strict bool) (throttle time.Duration) {
-	m.accessClientUsage(now, metadata.QuotaMutations, c, func(a *quotaUsage, limit float64) {
+func (m *Manager) RecordPartitionMutations(now time.Time, c ClientIdentity, partitions int, strict bool) (throttle time.Duration) {
+	m.withUsageTracker(now, metadata.QuotaMutations, c, func(a *usageTracker, limit float64) {
 		balance := a.bucket.availableTokens(m.mutationWindow, now, limit)
 		if !strict || balance >= 0 {
 			a.bucket.used += float64(partitions)
@@ -159,10 +159,10 @@ func (m *Manager) ChargePartitionMutations(now time.Time, c Client, partitions i
 	return throttle
 }
 
-// ChargeConnection counts a new connection, and returns the throttle time. If that time is positive,
+// RecordConnection counts a new connection, and returns the throttle time. If that time is positive,
 // the connection was not counted. The caller must then wait for that time and close the connection.
-func (m *Manager) ChargeConnection(now time.Time, ip netip.Addr) (throttle time.Duration) {
-	m.accessClientUsage(now, metadata.QuotaConnections, Client{User: ip.String()}, func(a *quotaUsage, limit float64) {
+func (m *Manager) RecordConnection(now time.Time, ip netip.Addr) (throttle time.Duration) {
+	m.withUsageTracker(now, metadata.QuotaConnections, ClientIdentity{User: ip.String()}, func(a *usageTracker, limit float64) {
 		if throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit)-1, limit); throttle == 0 {
 			a.rate.add(m.window, now, 1)
 		}

@@ -15,7 +15,7 @@ import (
 var (
 	testStart   = time.Unix(1_000_000, 0)
 	kafkaWindow = SamplingWindow{Samples: 11, Period: time.Second} // A new client may use the quota of 10 s at once.
-	alice       = Client{User: "alice", ID: "app"}
+	alice       = ClientIdentity{User: "alice", ID: "app"}
 )
 
 // quotaOf returns a quota for an entity like "user=a client-id", where a part without a name is the default.
@@ -39,26 +39,26 @@ func managerWith(w SamplingWindow, quotas ...*metadata.ClientQuotaRecord) *Manag
 
 // TestPrecedenceAndSharing adds the levels of KIP-55, from the weakest to the strongest.
 func TestPrecedenceAndSharing(t *testing.T) {
-	sameUser, sameID := Client{"alice", "other"}, Client{"bob", "app"}
+	sameUser, sameID := ClientIdentity{"alice", "other"}, ClientIdentity{"bob", "app"}
 	var quotas []*metadata.ClientQuotaRecord
 	for i, level := range []struct {
 		entity     string
-		sharedWith Client
+		sharedWith ClientIdentity
 	}{
 		{"client-id", sameID},
 		{"client-id=app", sameID},
 		{"user", sameUser},
-		{"user client-id", Client{}},
-		{"client-id=app user", Client{}},
+		{"user client-id", ClientIdentity{}},
+		{"client-id=app user", ClientIdentity{}},
 		{"user=alice", sameUser},
-		{"user=alice client-id", Client{}},
-		{"user=alice client-id=app", Client{}},
+		{"user=alice client-id", ClientIdentity{}},
+		{"user=alice client-id=app", ClientIdentity{}},
 	} {
 		quotas = append(quotas, quotaOf(level.entity, metadata.QuotaConsumerBytes, float64(i+1)))
-		for _, other := range []Client{sameUser, sameID} {
+		for _, other := range []ClientIdentity{sameUser, sameID} {
 			m, want := managerWith(kafkaWindow, quotas...), 10*(i+1)
-			m.ChargeUsage(testStart, metadata.QuotaProducerBytes, alice, 5)
-			m.ChargeUsage(testStart, metadata.QuotaConsumerBytes, other, 1)
+			m.RecordUsage(testStart, metadata.QuotaProducerBytes, alice, 5)
+			m.RecordUsage(testStart, metadata.QuotaConsumerBytes, other, 1)
 			if other == level.sharedWith {
 				want--
 			}
@@ -83,8 +83,8 @@ func TestThrottleTime(t *testing.T) {
 		"the time fits into a response":     {1e18, 0, math.MaxInt32 * time.Millisecond},
 	} {
 		m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaProducerBytes, 100))
-		m.ChargeUsage(testStart, metadata.QuotaProducerBytes, alice, tc.amount)
-		if got := m.ChargeUsage(testStart.Add(tc.later), metadata.QuotaProducerBytes, alice, 0); got != tc.want {
+		m.RecordUsage(testStart, metadata.QuotaProducerBytes, alice, tc.amount)
+		if got := m.RecordUsage(testStart.Add(tc.later), metadata.QuotaProducerBytes, alice, 0); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}
@@ -92,7 +92,7 @@ func TestThrottleTime(t *testing.T) {
 
 func TestUsageOutlivesChangesOfQuotas(t *testing.T) {
 	m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaConsumerBytes, 100))
-	m.ChargeUsage(testStart, metadata.QuotaConsumerBytes, alice, 1500)
+	m.RecordUsage(testStart, metadata.QuotaConsumerBytes, alice, 1500)
 	for limit, want := range map[float64]int{100: 0, 200: 500, math.MaxInt64: math.MaxInt32} {
 		m.SetQuotas(slices.Values([]*metadata.ClientQuotaRecord{quotaOf("user=alice", metadata.QuotaConsumerBytes, limit)}))
 		if got := m.RemainingFetchBytes(testStart, alice); got != want {
@@ -108,7 +108,7 @@ func TestUsageOutlivesChangesOfQuotas(t *testing.T) {
 func TestRequestTime(t *testing.T) {
 	for busy, want := range map[time.Duration]time.Duration{5 * time.Second: 0, 5250 * time.Millisecond: 500 * time.Millisecond, time.Hour: time.Second} {
 		m := managerWith(kafkaWindow, quotaOf("user", metadata.QuotaRequestPercent, 50))
-		if got := m.ChargeRequestTime(testStart, alice, busy); got != want {
+		if got := m.RecordRequestTime(testStart, alice, busy); got != want {
 			t.Errorf("busy for %v: throttled for %v, want %v", busy, got, want)
 		}
 	}
@@ -131,7 +131,7 @@ func TestMutations(t *testing.T) {
 		{"the debt is paid", 55 * time.Second, 1, true, 0},
 		{"an idle client saves only one window", time.Hour, 24, false, time.Second},
 	} {
-		if got := m.ChargePartitionMutations(testStart.Add(step.at), alice, step.partitions, step.strict); got != step.want {
+		if got := m.RecordPartitionMutations(testStart.Add(step.at), alice, step.partitions, step.strict); got != step.want {
 			t.Errorf("%s: got %v, want %v", step.name, got, step.want)
 		}
 	}
@@ -140,7 +140,7 @@ func TestMutations(t *testing.T) {
 func TestConnections(t *testing.T) {
 	countAccepted := func(m *Manager, ip string, interval time.Duration) (n int) {
 		for i := range 100 {
-			if m.ChargeConnection(testStart.Add(time.Duration(i)*interval), netip.MustParseAddr(ip)) == 0 {
+			if m.RecordConnection(testStart.Add(time.Duration(i)*interval), netip.MustParseAddr(ip)) == 0 {
 				n++
 			}
 		}
@@ -162,15 +162,15 @@ func TestAccountsAreBounded(t *testing.T) {
 	m := managerWith(kafkaWindow, quotaOf("user client-id", metadata.QuotaProducerBytes, 1))
 	var throttle time.Duration
 	for i := range maxAccounts + 20 {
-		throttle = m.ChargeUsage(testStart, metadata.QuotaProducerBytes, Client{"mallory", strconv.Itoa(i)}, 1)
+		throttle = m.RecordUsage(testStart, metadata.QuotaProducerBytes, ClientIdentity{"mallory", strconv.Itoa(i)}, 1)
 	}
 	if n := len(m.mu.accounts); n > maxAccounts+1 || throttle == 0 {
 		t.Errorf("%d accounts, and the last client id is throttled for %v", n, throttle)
 	}
-	if got := m.ChargeUsage(testStart, metadata.QuotaProducerBytes, alice, 1); got != 0 {
+	if got := m.RecordUsage(testStart, metadata.QuotaProducerBytes, alice, 1); got != 0 {
 		t.Errorf("another user is throttled for %v", got)
 	}
-	m.ChargeUsage(testStart.Add(time.Minute), metadata.QuotaProducerBytes, alice, 1)
+	m.RecordUsage(testStart.Add(time.Minute), metadata.QuotaProducerBytes, alice, 1)
 	if n := len(m.mu.accounts); n != 1 {
 		t.Errorf("%d accounts for one active client", n)
 	}

@@ -11,11 +11,11 @@ import (
 // number of client ids.
 const maxReportedAccounts = 1000
 
-// Account identifies the clients that share a quota. User or ID is empty if the quota does not
+// Entity identifies the clients that share a quota. User or ID is empty if the quota does not
 // depend on it.
-type Account struct {
+type Entity struct {
 	Quota string // Such as producer_byte_rate.
-	Client
+	ClientIdentity
 }
 
 // Usage holds a client's measured rate and mean throttle time in the current quota window.
@@ -24,35 +24,35 @@ type Usage struct {
 	MeanThrottleSeconds float64 // For each request.
 }
 
-// accountMetrics holds the request rate and throttle time of the clients that share a quota. Only
+// entityMetrics holds the request rate and throttle time of the clients that share a quota. Only
 // the metrics use it.
-type accountMetrics struct {
-	account                   Account
+type entityMetrics struct {
+	account                   Entity
 	requests, throttleSeconds sampledRate
 }
 
-// startReportLocked starts to report a quota's usage in the metrics, unless maxReportedAccounts is
+// enableUsageMetricsLocked starts to report a quota's usage in the metrics, unless maxReportedAccounts is
 // reached. It skips connection and mutation quotas, which Kafka's dashboards do not show.
-func (m *Manager) startReportLocked(a *quotaUsage, key limitKey) {
+func (m *Manager) enableUsageMetricsLocked(a *usageTracker, key limitKey) {
 	if m.mu.reported < maxReportedAccounts && key.quota != metadata.QuotaConnections && key.quota != metadata.QuotaMutations {
 		m.mu.reported++
-		a.report = &accountMetrics{account: Account{key.quota, Client{instrument.LabelValue(key.user.name), instrument.LabelValue(key.client.name)}}}
+		a.report = &entityMetrics{account: Entity{key.quota, ClientIdentity{instrument.SanitizeLabelValue(key.user.name), instrument.SanitizeLabelValue(key.client.name)}}}
 	}
 }
 
-func (r *accountMetrics) countRequest(w SamplingWindow, now time.Time, throttle time.Duration) {
+func (r *entityMetrics) countRequest(w SamplingWindow, now time.Time, throttle time.Duration) {
 	if r != nil {
 		r.requests.add(w, now, 1)
 		r.throttleSeconds.add(w, now, throttle.Seconds())
 	}
 }
 
-// UsageByAccount returns the quota usage of each account (a user, a client id or both) that sent a
+// UsageByEntity returns the quota usage of each account (a user, a client id or both) that sent a
 // request in the current quota window.
-func (m *Manager) UsageByAccount(now time.Time) map[Account]Usage {
+func (m *Manager) UsageByEntity(now time.Time) map[Entity]Usage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	usage := map[Account]Usage{}
+	usage := map[Entity]Usage{}
 	for _, a := range m.mu.accounts {
 		if a.report == nil {
 			continue

@@ -33,7 +33,7 @@ func New(log *slog.Logger) *Logger { return &Logger{log: log} }
 // Warn logs a warning, or drops it if the rate limit is exceeded. The next logged warning reports
 // how many were dropped.
 func (w *Logger) Warn(ctx context.Context, msg string, attrs ...slog.Attr) {
-	suppressed, ok := w.mayLog(time.Now())
+	suppressed, ok := w.checkRateLimit(time.Now())
 	if !ok {
 		return
 	}
@@ -43,9 +43,9 @@ func (w *Logger) Warn(ctx context.Context, msg string, attrs ...slog.Attr) {
 	w.log.LogAttrs(ctx, slog.LevelWarn, msg, attrs...) //nolint:sloglint // The callers' messages are literals.
 }
 
-// mayLog reports whether a line may be written now, and how many lines were suppressed
+// checkRateLimit reports whether a line may be written now, and how many lines were suppressed
 // since the last one.
-func (w *Logger) mayLog(now time.Time) (suppressed int, ok bool) {
+func (w *Logger) checkRateLimit(now time.Time) (suppressed int, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.spent.Before(now) {

@@ -56,19 +56,19 @@ type AppendResult struct {
 	// Duplicate is set if the log already contained the batch, at offset Base.
 	Duplicate bool
 	// Resignations is how many times the replica had lost leadership before the append.
-	// WaitCommitted uses it to detect a later leader change.
+	// WaitUntilCommitted uses it to detect a later leader change.
 	Resignations uint32
 }
 
 // Produce validates a client's batch and appends it if this broker leads the partition and
 // enough replicas are in sync. It returns when the batch is in the leader's log, and synced if
-// flush.messages requires it. With AcksAll the caller must then call WaitCommitted, even for a
+// flush.messages requires it. With AcksAll the caller must then call WaitUntilCommitted, even for a
 // duplicate. Produce modifies the input slice.
 //
 // It returns this package's errors, or an error from batch.ValidateForAppend or logstore.Log.Append.
 func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ AppendResult, err error) {
 	p.countTraffic(Produces, 1)
-	defer func() { p.countFailure(FailedProduces, err) }()
+	defer func() { p.countFailedRequest(FailedProduces, err) }()
 	// Like Kafka, check leadership and in-sync replicas before validating the batch. Append
 	// repeats both checks.
 	if err := p.checkAppendAllowed(o.Acks); err != nil {
@@ -107,7 +107,7 @@ func (p *Partition) checkAppendAllowedLocked(acks Acks) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
-	return p.owner.state.CheckAppend(acks == AcksAll)
+	return p.owner.state.CheckAppendAllowed(acks == AcksAll)
 }
 
 // Append appends a batch to the leader's log. Unlike Produce, it expects a batch that is already
@@ -135,7 +135,7 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 // not validated, but get the topic's timestamp type.
 func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch int32) (logstore.AppendResult, error) {
 	if o.Origin == producer.Coordinator && p.config.Load().Rules.LogAppendTime {
-		b.StampAppendTime(now.UnixMilli())
+		b.SetLogAppendTime(now.UnixMilli())
 	}
 	p.owner.Lock()
 	defer p.owner.Unlock()
@@ -156,7 +156,7 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	// Report the new end offset even on error, because the log may have failed after writing
 	// the batch.
 	if end := p.LogEndOffset(); end > p.owner.state.LogEndOffset() {
-		p.stepLocked(now, state.LeaderAppended{End: end})
+		p.stepStateMachineLocked(now, state.LeaderLogAppended{End: end})
 	}
 	if err != nil {
 		if isDiskFailure(err) {
@@ -171,11 +171,11 @@ func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch 
 	return a, nil
 }
 
-// WaitCommitted waits until a batch produced with AcksAll is committed. It returns
+// WaitUntilCommitted waits until a batch produced with AcksAll is committed. It returns
 // *NotLeaderError or *OfflineError if this replica can no longer learn the outcome. It returns
 // *NotEnoughReplicasError if the records are committed but too few replicas are in sync now.
 // If ctx ends first, it returns ctx.Err(), and the records may still be committed later.
-func (p *Partition) WaitCommitted(ctx context.Context, b AppendResult) error {
+func (p *Partition) WaitUntilCommitted(ctx context.Context, b AppendResult) error {
 	offset := b.Last + 1
 	p.owner.Lock()
 	if err := p.Err(); err != nil {
@@ -189,11 +189,11 @@ func (p *Partition) WaitCommitted(ctx context.Context, b AppendResult) error {
 		p.owner.Unlock()
 		return &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}
-	if done, err := p.owner.state.CommitResult(offset); done {
+	if done, err := p.owner.state.CheckRecordsCommitted(offset); done {
 		p.owner.Unlock()
 		return err
 	}
-	a, err := p.submitEventAndWait(ctx, func(t state.WaiterID) state.Event { return state.WaitForCommit{Ticket: t, Offset: offset} })
+	a, err := p.submitEventAndWait(ctx, func(t state.WaiterID) state.Event { return state.CommitWaitRequested{Ticket: t, Offset: offset} })
 	if err != nil {
 		return err
 	}
@@ -203,15 +203,15 @@ func (p *Partition) WaitCommitted(ctx context.Context, b AppendResult) error {
 // submitEventAndWait passes an event to the replication state machine and waits for the result. The
 // callback creates the event; it receives the id of this waiting call. The caller must hold the
 // p.owner lock, and this method releases it.
-func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.WaiterID) state.Event) (state.WaitResult, error) {
+func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.WaiterID) state.Event) (state.OffsetWaitResult, error) {
 	p.owner.tickets++
 	t := p.owner.tickets
-	ch := make(chan state.WaitResult, 1)
+	ch := make(chan state.OffsetWaitResult, 1)
 	if p.owner.waits == nil {
-		p.owner.waits = map[state.WaiterID]chan state.WaitResult{}
+		p.owner.waits = map[state.WaiterID]chan state.OffsetWaitResult{}
 	}
 	p.owner.waits[t] = ch
-	p.stepLocked(time.Now(), ev(t))
+	p.stepStateMachineLocked(time.Now(), ev(t))
 	p.owner.Unlock()
 
 	select {
@@ -226,7 +226,7 @@ func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.Waiter
 		return a, nil
 	default:
 	}
-	p.stepLocked(time.Now(), state.CancelWait{Ticket: t})
+	p.stepStateMachineLocked(time.Now(), state.WaitCanceled{Ticket: t})
 	delete(p.owner.waits, t)
-	return state.WaitResult{}, ctx.Err()
+	return state.OffsetWaitResult{}, ctx.Err()
 }

@@ -28,7 +28,7 @@ func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string
 	if im.Offset < m.apply.offset {
 		return &StaleMetadataImageError{Offset: im.Offset, Applied: m.apply.offset}
 	}
-	d := im.Delta()
+	d := im.DeltaFromPreviousImage()
 	if d == nil || d.Full || d.Since != m.apply.offset {
 		a.applyFullImage()
 	} else {
@@ -87,9 +87,9 @@ func (a *metadataImageApplier) flushLogsInBackground() {
 	})
 }
 
-// AwaitFlushes waits until the background log syncs started by earlier calls of ApplyMetadataImage have
+// WaitForBackgroundFlushes waits until the background log syncs started by earlier calls of ApplyMetadataImage have
 // finished, or until ctx ends.
-func (m *Manager) AwaitFlushes(ctx context.Context) error {
+func (m *Manager) WaitForBackgroundFlushes(ctx context.Context) error {
 	done := m.apply.flushed.Load()
 	if done == nil {
 		return nil
@@ -180,11 +180,11 @@ func (a *metadataImageApplier) updatePartitionConfig(p *Partition) {
 func (a *metadataImageApplier) applyBrokerLiveness() {
 	var all state.RegisteredBrokers
 	for b := range a.im.Brokers() {
-		all = append(all, state.Broker{ID: b.ID, Epoch: b.Epoch, Fenced: b.Fenced, ShuttingDown: b.ShuttingDown})
+		all = append(all, state.BrokerRegistration{ID: b.ID, Epoch: b.Epoch, Fenced: b.Fenced, ShuttingDown: b.ShuttingDown})
 	}
 	a.m.apply.brokers = all
 	for p := range a.m.Partitions() {
-		p.step(a.now, all)
+		p.stepStateMachine(a.now, all)
 	}
 }
 
@@ -200,7 +200,7 @@ func (a *metadataImageApplier) localPartitionsOfTopic(topic string) []*Partition
 // removeDeletedTopic removes the local replicas that have the given topic name but not the given
 // topic id. Such replicas belong to a deleted topic.
 func (a *metadataImageApplier) removeDeletedTopic(topic string, id [16]byte) {
-	if h, ok := a.m.table.Load(topic); !ok || !h.(*topicReplicas).hasOtherTopicID(id) {
+	if h, ok := a.m.table.Load(topic); !ok || !h.(*topicReplicas).hasTopicIDMismatch(id) {
 		return
 	}
 	next := a.m.cloneTopicReplicas(topic)
@@ -236,30 +236,30 @@ func (a *metadataImageApplier) reconcileTopicReplicas(t *controller.Topic) {
 	a.deleteLogs(gone)
 	for _, want := range t.Partitions {
 		if p := next.partitions[want.ID]; p != nil {
-			a.assignRole(p, want)
+			a.becomeLeaderOrFollower(p, want)
 		} else if offline := next.broken[want.ID]; offline != nil {
-			a.reportLeaderWithoutLog(want, offline)
+			a.reportLeaderLogFailure(want, offline)
 		}
 	}
 }
 
-// reportLeaderWithoutLog handles a partition whose log could not be opened. It calls Options.CannotLead
+// reportLeaderLogFailure handles a partition whose log could not be opened. It calls Options.CannotLead
 // if this broker is the partition's leader and another replica could take over.
-func (a *metadataImageApplier) reportLeaderWithoutLog(p *controller.Partition, offline *OfflineError) {
+func (a *metadataImageApplier) reportLeaderLogFailure(p *controller.Partition, offline *OfflineError) {
 	if p.Leader == a.m.opt.NodeID && len(p.ISR)+len(p.ELR) > 1 && a.m.opt.CannotLead != nil {
 		a.m.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot open its log: %w", offline.Topic, p.ID, offline.Err))
 	}
 }
 
-// assignRole makes the replica a leader or a follower, as the metadata requires. It calls
+// becomeLeaderOrFollower makes the replica a leader or a follower, as the metadata requires. It calls
 // Options.Leadership when this broker starts or stops leading in a leader epoch.
-func (a *metadataImageApplier) assignRole(p *Partition, want *controller.Partition) {
+func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *controller.Partition) {
 	if p.assigned == want {
 		return // This partition is unchanged.
 	}
 	p.assigned = want
 	before := p.LeaderAndISR()
-	if p.step(a.now, state.AssignmentReceived{
+	if p.stepStateMachine(a.now, state.PartitionMetadataReceived{
 		Leader: want.Leader, LeaderEpoch: want.LeaderEpoch, PartitionEpoch: want.PartitionEpoch,
 		Replicas: want.Replicas, ISR: want.ISR, Adding: want.Adding,
 	}) {
@@ -284,12 +284,12 @@ func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.To
 	log, err := a.getOrCreateLog(t, n, cfg.Log)
 	if err != nil {
 		off := &OfflineError{Topic: t.Name, Partition: n, Err: err, id: t.ID}
-		a.logFailure("partition could not be opened, it is offline until restart", off)
+		a.recordOfflineError("partition could not be opened, it is offline until restart", off)
 		into.broken[n] = off
 		return
 	}
 	p := newPartition(a.m.opt.NodeID, log, cfg, into.traffic, &a.m.opt)
-	p.step(a.now, a.m.apply.brokers)
+	p.stepStateMachine(a.now, a.m.apply.brokers)
 	into.partitions[n] = p
 }
 
@@ -329,12 +329,12 @@ func (a *metadataImageApplier) deleteLogs(gone []*Partition) {
 				slog.String("topic", p.topic), slog.Int("partition", int(p.number)), slog.String("dir", p.log.Dir()))
 		}
 		if err := remove(p.log); err != nil {
-			a.logFailure("log of a deleted partition could not be removed", &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id})
+			a.recordOfflineError("log of a deleted partition could not be removed", &OfflineError{Topic: p.topic, Partition: p.number, Err: err, id: p.id})
 		}
 	}
 }
 
-func (a *metadataImageApplier) logFailure(message string, off *OfflineError) {
+func (a *metadataImageApplier) recordOfflineError(message string, off *OfflineError) {
 	a.errs = append(a.errs, off)
 	a.m.logger.Error(message, slog.String("topic", off.Topic), slog.Int("partition", int(off.Partition)), //nolint:sloglint // The callers' messages are literals.
 		slog.String("dir", a.m.store.Dir()), slog.Any("err", off.Err))
@@ -345,7 +345,7 @@ func (a *metadataImageApplier) logFailure(message string, off *OfflineError) {
 func (m *Manager) cloneTopicReplicas(topic string) *topicReplicas {
 	h, ok := m.table.Load(topic)
 	if !ok {
-		return &topicReplicas{partitions: map[int32]*Partition{}, broken: map[int32]*OfflineError{}, traffic: new(Traffic)}
+		return &topicReplicas{partitions: map[int32]*Partition{}, broken: map[int32]*OfflineError{}, traffic: new(TrafficCounters)}
 	}
 	old := h.(*topicReplicas)
 	return &topicReplicas{partitions: maps.Clone(old.partitions), broken: maps.Clone(old.broken), traffic: old.traffic}

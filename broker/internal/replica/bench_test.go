@@ -52,7 +52,7 @@ func BenchmarkProduce(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				if err := p.WaitCommitted(b.Context(), a); err != nil {
+				if err := p.WaitUntilCommitted(b.Context(), a); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -115,15 +115,15 @@ func compressionCodecAndLevel(v config.ValueLookup) (recompress bool, c codec.Co
 	return true, c, level
 }
 
-// Timeouts holds the broker's replication timeouts.
-type Timeouts struct {
+// ReplicationTimeouts holds the broker's replication timeouts.
+type ReplicationTimeouts struct {
 	// LagTime is Kafka's replica.lag.time.max.ms; 0 means 30 s.
 	LagTime time.Duration
 	// Backoff is Kafka's replica.fetch.backoff.ms; 0 means 1 s.
 	Backoff time.Duration
 }
 
-func (t Timeouts) withDefaults() Timeouts {
+func (t ReplicationTimeouts) withDefaults() ReplicationTimeouts {
 	if t.LagTime == 0 {
 		t.LagTime = 30 * time.Second
 	}

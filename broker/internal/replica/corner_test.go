@@ -31,7 +31,7 @@ func TestRecordsOfALaterEpochAreCutOff(t *testing.T) {
 		"nothing to cut off": {nil, 1, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := len(batchesUpToEpoch(tc.in, tc.epoch)); got != tc.want {
+			if got := len(dropBatchesAfterEpoch(tc.in, tc.epoch)); got != tc.want {
 				t.Errorf("%d bytes, want %d", got, tc.want)
 			}
 		})
@@ -50,7 +50,7 @@ func TestFetchReadAgainDoesNotCount(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return p.Followers()[0].LastFetch
+			return p.FollowerProgress()[0].LastFetch
 		}
 		first := read(false)
 		time.Sleep(time.Second)
@@ -127,7 +127,7 @@ func TestAfterTheEnd(t *testing.T) {
 		before := f.LeaderAndISR()
 		cfg := defaults()
 		f.setConfig(time.Now(), &cfg)
-		f.detectLogChanges(time.Now())
+		f.pollLogErrorAndStartOffset(time.Now())
 		if f.OnFetchResponse(time.Now(), fetchedOK(ask, 0), values("x")) || f.LogEndOffset() != 0 {
 			t.Error("takes records")
 		}
@@ -171,7 +171,7 @@ func TestRun(t *testing.T) {
 		done := make(chan struct{})
 		go func() { h.m.Run(ctx); close(done) }()
 		mustProduce(t, h.partition(), "x")
-		h.fault.Inject(vfs.FaultRule{Op: vfs.OpRename, Err: errors.New("read-only"), Times: 30})
+		h.fault.AddRule(vfs.FaultRule{Op: vfs.OpRename, Err: errors.New("read-only"), Times: 30})
 		time.Sleep(50 * time.Second)
 		cancel()
 		<-done
@@ -196,7 +196,7 @@ func TestDamagedID(t *testing.T) {
 		id   [16]byte
 		want bool
 	}{"none": {[16]byte{}, true}, "one character": {flipped, true}, "another topic": {other, false}, "the same": {want, false}} {
-		if got := isDamagedTopicID(tc.id, want); got != tc.want {
+		if got := isCorruptedTopicID(tc.id, want); got != tc.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -17,7 +17,7 @@ func TestFollowerFetchesAgainAfterFullDisk(t *testing.T) {
 		c.create()
 		leader, follower := c.homes[0], c.homes[1]
 		mustProduce(t, leader.partition(), "x")
-		follower.fault.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 1})
+		follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: syscall.ENOSPC, Times: 1})
 		pump(t, leader, follower)
 		_, retry, ok := follower.partition().NextFetchRequest(time.Now())
 		if ok || retry.IsZero() {
@@ -48,7 +48,7 @@ func TestLeaderThatCannotWrite(t *testing.T) {
 			c.commit(topic("t", id1, []int32{1, 2}, tc.isr)...)
 			h := c.homes[0]
 			mustProduce(t, h.partition(), "x")
-			h.fault.Inject(vfs.FaultRule{Op: tc.op, Path: "*.log", Err: tc.err, Times: 1})
+			h.fault.AddRule(vfs.FaultRule{Op: tc.op, Path: "*.log", Err: tc.err, Times: 1})
 			p := h.partition()
 			_, err := p.Produce(time.Now(), values("y"), ProduceOptions{Acks: AcksLeader})
 			if err = errors.Join(err, p.flush(time.Now())); !errors.Is(err, tc.err) {
@@ -67,7 +67,7 @@ func TestOfflineReplicaIsElected(t *testing.T) {
 	leader, follower := c.homes[0], c.homes[1]
 	mustProduce(t, leader.partition(), "x")
 	pump(t, leader, follower)
-	follower.fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Times: 1})
+	follower.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: syscall.EIO, Times: 1})
 	if err := follower.partition().flush(time.Now()); err == nil || follower.cannotLead != nil {
 		t.Fatalf("the sync ended with %v and CannotLead got %v; want an error and no call", err, follower.cannotLead)
 	}

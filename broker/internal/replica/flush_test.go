@@ -52,13 +52,13 @@ func TestFlushBeforeCommit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = s.Load(t.Context(), func(string, int32, [16]byte) (logstore.Config, logstore.DirLoadAction) {
+	err = s.Load(t.Context(), func(string, int32, [16]byte) (logstore.Config, logstore.PartitionDirAction) {
 		return logstore.Config{}, logstore.KeepLog
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if l, ok := s.Log("t", 0); !ok || l.End().Offset != 3 {
+	if l, ok := s.Log("t", 0); !ok || l.EndPosition().Offset != 3 {
 		t.Error("records were lost")
 	}
 	if err := s.CloseWithoutFlush(); err != nil {
@@ -110,7 +110,7 @@ func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	mustProduce(t, p, "good")
 	w := NewFetchWaiter()
 	p.Watch(w, Uncommitted, nil)
-	h.fault.Inject(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: errors.New("bad block"), Times: 1})
+	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpSync, Path: "*.log", Err: errors.New("bad block"), Times: 1})
 	var off *OfflineError
 	if _, err := p.Produce(time.Now(), values("x"), ProduceOptions{Acks: AcksAll}); !errors.As(err, &off) {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestFailedSyncTakesThePartitionOffline(t *testing.T) {
 	if _, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
-	if err := p.WaitCommitted(t.Context(), AppendResult{Last: 1}); !errors.As(err, &off) {
+	if err := p.WaitUntilCommitted(t.Context(), AppendResult{Last: 1}); !errors.As(err, &off) {
 		t.Error(err)
 	}
 	select {
@@ -140,7 +140,7 @@ func TestFullDiskRefusesAndGoesOn(t *testing.T) {
 	h.c.create()
 	p := h.partition()
 	mustProduce(t, p, "a")
-	h.fault.Inject(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: errors.New("no space left"), Times: 1})
+	h.fault.AddRule(vfs.FaultRule{Op: vfs.OpWrite, Path: "*.log", Err: errors.New("no space left"), Times: 1})
 	var refused *logstore.StorageError
 	if _, err := p.Produce(time.Now(), values("x"), ProduceOptions{}); !errors.As(err, &refused) {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func TestApplyWaitsForNoSync(t *testing.T) {
 		t.Errorf("before the sync: role %v, high watermark %d", v.Role, p.HighWatermark())
 	}
 	close(release)
-	if err := h.m.AwaitFlushes(t.Context()); err != nil || p.HighWatermark() != 1 {
+	if err := h.m.WaitForBackgroundFlushes(t.Context()); err != nil || p.HighWatermark() != 1 {
 		t.Errorf("after the sync: high watermark %d, %v", p.HighWatermark(), err)
 	}
 }

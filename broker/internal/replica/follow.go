@@ -27,9 +27,9 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 
 // OnFetchResponse handles the leader's response to a fetch, with its records. If askBounds is true,
 // the caller asks the leader for its earliest and latest offset and passes them to
-// OnLeaderOffsetRange.
+// OnLeaderOffsetsReceived.
 func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
-	records = batchesUpToEpoch(records, f.Request.CurrentEpoch)
+	records = dropBatchesAfterEpoch(records, f.Request.CurrentEpoch)
 	f.Records = len(records) > 0
 	p.owner.Lock()
 	if p.owner.closed || p.Err() != nil {
@@ -39,7 +39,7 @@ func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived
 	if f.HighWatermark > 0 { // A failed fetch has none.
 		p.leaderHighWatermark.Store(f.HighWatermark)
 	}
-	eff := p.stepLocked(now, f)
+	eff := p.stepStateMachineLocked(now, f)
 	flush := eff.Flush
 	if eff.Append {
 		p.countTraffic(ReplicationBytesIn, len(records))
@@ -52,9 +52,9 @@ func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived
 	return eff.AskBounds
 }
 
-// OnLeaderOffsetRange handles the leader's earliest and latest offset.
-func (p *Partition) OnLeaderOffsetRange(now time.Time, b state.LeaderOffsetRange) {
-	if p.step(now, b) {
+// OnLeaderOffsetsReceived handles the leader's earliest and latest offset.
+func (p *Partition) OnLeaderOffsetsReceived(now time.Time, b state.LeaderOffsetsReceived) {
+	if p.stepStateMachine(now, b) {
 		_ = p.flush(now)
 	}
 }
@@ -64,22 +64,22 @@ func (p *Partition) appendAsFollowerLocked(now time.Time, records []byte) (flush
 	err := p.log.AppendAsFollower(now, records)
 	end := p.LogEndOffset()
 	if err == nil {
-		return p.stepLocked(now, state.FollowerAppended{End: end}).Flush
+		return p.stepStateMachineLocked(now, state.FollowerLogAppended{End: end}).Flush
 	}
 	_ = p.handleLogErrorLocked(err)
 	if !isErrorOfType[*logstore.StorageError](err) { // p.log logs storage errors itself, and only once.
 		p.logger.Error("records of the leader could not be appended; check the disk and its free space", slog.String("topic", p.topic),
 			slog.Int("partition", int(p.number)), slog.Int64("log_end", end), slog.Any("err", err))
 	}
-	return p.stepLocked(now, state.FollowerAppendFailed{End: end}).Flush
+	return p.stepStateMachineLocked(now, state.FollowerAppendFailed{End: end}).Flush
 }
 
-// batchesUpToEpoch drops the batches whose leader epoch is newer than the epoch of the fetch request.
+// dropBatchesAfterEpoch drops the batches whose leader epoch is newer than the epoch of the fetch request.
 // The leader has changed since the request was sent, so those batches may be inconsistent with
 // this log (KAFKA-18723).
-func batchesUpToEpoch(records []byte, epoch int32) []byte {
+func dropBatchesAfterEpoch(records []byte, epoch int32) []byte {
 	for rest := records; len(rest) > 0; {
-		b, after, err := batch.ParseNext(rest)
+		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			break // The later append reports the corrupt batch.
 		}
@@ -92,8 +92,8 @@ func batchesUpToEpoch(records []byte, epoch int32) []byte {
 }
 
 // OnAlterPartitionResponse handles the controller's response to a proposed ISR change.
-func (p *Partition) OnAlterPartitionResponse(now time.Time, a state.ISRResponseReceived) {
-	if p.step(now, a) {
+func (p *Partition) OnAlterPartitionResponse(now time.Time, a state.AlterPartitionResponseReceived) {
+	if p.stepStateMachine(now, a) {
 		p.flushInBackground()
 	}
 }

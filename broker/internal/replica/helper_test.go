@@ -41,7 +41,7 @@ type cluster struct {
 type home struct {
 	c          *cluster
 	node       int32
-	mem        *vfs.Mem
+	mem        *vfs.MemFS
 	fault      *vfs.FaultFS // Over mem.
 	store      *logstore.Store
 	m          *Manager
@@ -83,7 +83,7 @@ func one(t testing.TB) *home { return newCluster(t, 1).homes[0] }
 func (h *home) start() {
 	h.c.t.Helper()
 	h.open()
-	if err := h.m.AwaitFlushes(context.Background()); err != nil {
+	if err := h.m.WaitForBackgroundFlushes(context.Background()); err != nil {
 		h.c.t.Fatal(err)
 	}
 }
@@ -113,7 +113,7 @@ func (h *home) tryOpen() error {
 			if l.Gone {
 				gone = " gone"
 			}
-			h.led = append(h.led, fmt.Sprintf("%s-%d epoch %d leads %v%s", l.Partition.Topic(), l.Partition.Number(), l.Epoch, l.Leads, gone))
+			h.led = append(h.led, fmt.Sprintf("%s-%d epoch %d leads %v%s", l.Partition.Topic(), l.Partition.Index(), l.Epoch, l.Leads, gone))
 		},
 	})
 	h.images = controller.NewImageBuilder("cluster", nil)
@@ -144,7 +144,7 @@ func (c *cluster) commit(recs ...metadata.Record) { c.commitTo(c.homes, recs...)
 func (c *cluster) commitTo(homes []*home, recs ...metadata.Record) {
 	c.t.Helper()
 	for _, r := range recs {
-		rec := coordinator.Record{Value: metadata.Encode(r, metadata.Level42IV1.RecordVersion(r))}
+		rec := coordinator.Record{Value: metadata.EncodeRecord(r, metadata.Level42IV1.RecordVersion(r))}
 		for _, h := range c.homes {
 			if err := h.images.Replay(coordinator.RecordMetadata{Offset: int64(len(c.log))}, rec); err != nil {
 				c.t.Fatal(err)
@@ -251,7 +251,7 @@ func bytesOf(t testing.TB, r ReadResult) []byte {
 func batchesIn(t testing.TB, in []byte) (all []batch.Batch) {
 	t.Helper()
 	for len(in) > 0 {
-		b, rest, err := batch.ParseNext(in)
+		b, rest, err := batch.ParseFirstBatch(in)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -264,7 +264,7 @@ func valuesIn(t testing.TB, in []byte) string {
 	t.Helper()
 	var out []string
 	for len(in) > 0 {
-		b, rest, err := batch.ParseNext(in)
+		b, rest, err := batch.ParseFirstBatch(in)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -302,7 +302,7 @@ func pump(t testing.TB, l, f *home) {
 			got.Failure = state.OutOfRange
 		}
 		if follower.OnFetchResponse(now, got, nil) {
-			follower.OnLeaderOffsetRange(now, state.LeaderOffsetRange{
+			follower.OnLeaderOffsetsReceived(now, state.LeaderOffsetsReceived{
 				CurrentEpoch: ask.CurrentEpoch, Start: l.partition().LogStartOffset(), End: l.partition().LogEndOffset(),
 			})
 		}

@@ -22,7 +22,7 @@ type Options struct {
 	Store  *logstore.Store
 	NodeID int32
 	Logger *slog.Logger // Default: none.
-	Timing Timeouts
+	Timing ReplicationTimeouts
 	// Metrics are updated by the Manager. Default: unregistered metrics.
 	Metrics *Metrics
 
@@ -44,8 +44,8 @@ type Options struct {
 	// must not block.
 	CannotLead func(error)
 
-	background *sync.WaitGroup // Tracks the partitions' background goroutines.
-	traffic    *Traffic        // Of the whole broker.
+	background *sync.WaitGroup  // Tracks the partitions' background goroutines.
+	traffic    *TrafficCounters // Of the whole broker.
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -71,7 +71,7 @@ func (o Options) withDefaults() Options {
 		o.Leadership = func(LeadershipChange) {}
 	}
 	o.Timing = o.Timing.withDefaults()
-	o.background, o.traffic = &sync.WaitGroup{}, new(Traffic)
+	o.background, o.traffic = &sync.WaitGroup{}, new(TrafficCounters)
 	return o
 }
 
@@ -102,11 +102,11 @@ type Manager struct {
 type topicReplicas struct {
 	partitions map[int32]*Partition
 	broken     map[int32]*OfflineError // Partitions whose log could not be opened.
-	traffic    *Traffic
+	traffic    *TrafficCounters
 }
 
-// hasOtherTopicID reports whether a replica belongs to a topic with the same name but another id.
-func (h *topicReplicas) hasOtherTopicID(id [16]byte) bool {
+// hasTopicIDMismatch reports whether a replica belongs to a topic with the same name but another id.
+func (h *topicReplicas) hasTopicIDMismatch(id [16]byte) bool {
 	for _, p := range h.partitions {
 		if p.id != id {
 			return true
@@ -135,9 +135,9 @@ func New(o Options) *Manager {
 // If a log's topic id file is missing or damaged, LoadLogs assigns the log to the current topic of
 // the same name.
 func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(topic string) TopicConfig) error {
-	err := m.store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.DirLoadAction) {
+	err := m.store.Load(ctx, func(topic string, n int32, id [16]byte) (logstore.Config, logstore.PartitionDirAction) {
 		t, ok := im.TopicByID(id)
-		if named, exists := im.Topic(topic); exists && isDamagedTopicID(id, named.ID) {
+		if named, exists := im.Topic(topic); exists && isCorruptedTopicID(id, named.ID) {
 			t, ok = named, true
 		}
 		if !ok || t.Name != topic {
@@ -161,10 +161,10 @@ func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(t
 	return nil
 }
 
-// isDamagedTopicID reports whether id, the topic id read from a partition's directory, looks like a
+// isCorruptedTopicID reports whether id, the topic id read from a partition's directory, looks like a
 // corrupted copy of want: it is zero or differs in only a few bits. Topic ids are random, so
 // the ids of two different topics differ in many bits.
-func isDamagedTopicID(id, want [16]byte) bool {
+func isCorruptedTopicID(id, want [16]byte) bool {
 	const oneCharacter = 6 // Bits per character; the file stores the id in base64.
 	differ := 0
 	for i := range id {
@@ -242,7 +242,7 @@ func (m *Manager) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-every.C:
-			failing = m.maintainStore(now, failing)
+			failing = m.runLogStoreMaintenance(now, failing)
 			if now.Sub(refreshed) >= refreshEvery {
 				refreshed = now
 				m.refreshPartitionsAndMetrics(now)
@@ -256,9 +256,9 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// maintainStore runs the store's periodic maintenance. It logs a persistent failure only once, not
+// runLogStoreMaintenance runs the store's periodic maintenance. It logs a persistent failure only once, not
 // every second.
-func (m *Manager) maintainStore(now time.Time, failing bool) bool {
+func (m *Manager) runLogStoreMaintenance(now time.Time, failing bool) bool {
 	err := m.store.RunMaintenance(now)
 	switch {
 	case err != nil && !failing:
@@ -278,7 +278,7 @@ func firstLine(s string) string {
 func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
 	leaders, offline := 0, 0
 	for p := range m.Partitions() {
-		p.detectLogChanges(now)
+		p.pollLogErrorAndStartOffset(now)
 		if p.LeaderAndISR().Role == state.Leader {
 			leaders++
 		}
@@ -296,7 +296,7 @@ func (m *Manager) refreshPartitionsAndMetrics(now time.Time) {
 func (m *Manager) CheckLaggingFollowers(now time.Time) {
 	for p := range m.Partitions() {
 		if v := p.LeaderAndISR(); v.Role == state.Leader && len(v.Replicas) > 1 {
-			p.step(now, state.ISRCheckTick{})
+			p.stepStateMachine(now, state.ISRCheckTick{})
 		}
 	}
 }

@@ -112,7 +112,7 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (lowWaterma
 		p.owner.Unlock()
 		return -1, err
 	}
-	a, err := p.submitEventAndWait(ctx, func(t state.WaiterID) state.Event { return state.WaitForLowWatermark{Ticket: t, Offset: offset} })
+	a, err := p.submitEventAndWait(ctx, func(t state.WaiterID) state.Event { return state.LowWatermarkWaitRequested{Ticket: t, Offset: offset} })
 	if err != nil {
 		return -1, err
 	}
@@ -125,7 +125,7 @@ func (p *Partition) deleteRecordsLocked(offset *int64) error {
 	if err := p.Err(); err != nil {
 		return err
 	}
-	if err := p.view.Load().CheckLeader(); err != nil {
+	if err := p.view.Load().CheckIsLeader(); err != nil {
 		return err
 	}
 	if cfg := p.config.Load(); cfg.Log.Compact && !cfg.Log.Delete {
@@ -142,6 +142,6 @@ func (p *Partition) deleteRecordsLocked(offset *int64) error {
 		return p.handleLogErrorLocked(err)
 	}
 	p.started.Store(p.LogStartOffset())
-	p.stepLocked(time.Now(), state.LogStartAdvanced{Start: p.LogStartOffset()})
+	p.stepStateMachineLocked(time.Now(), state.LogStartAdvanced{Start: p.LogStartOffset()})
 	return nil
 }

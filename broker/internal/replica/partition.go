@@ -36,8 +36,8 @@ type Partition struct {
 	flushing atomic.Bool           // True while a background flush is in progress.
 	assigned *controller.Partition // Last applied metadata; used only by Manager.ApplyMetadataImage.
 
-	traffic             *Traffic     // Shared by the replicas of the topic.
-	leaderHighWatermark atomic.Int64 // From the last response that this replica got as a follower.
+	traffic             *TrafficCounters // Shared by the replicas of the topic.
+	leaderHighWatermark atomic.Int64     // From the last response that this replica got as a follower.
 
 	// resignations counts how many times the replica has lost leadership. It is changed only
 	// while the mutex p.owner is held.
@@ -48,8 +48,8 @@ type Partition struct {
 	owner struct {
 		sync.Mutex
 
-		state   *state.State
-		waits   map[state.WaiterID]chan state.WaitResult
+		state   *state.ReplicaStateMachine
+		waits   map[state.WaiterID]chan state.OffsetWaitResult
 		tickets state.WaiterID
 		marks   watchedOffsets // The offsets when watchers were last notified.
 		closed  bool
@@ -59,7 +59,7 @@ type Partition struct {
 // watchedOffsets are the partition offsets whose changes are reported to watchers.
 type watchedOffsets struct{ start, end, watermark, stable int64 }
 
-func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traffic, o *Options) *Partition {
+func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *TrafficCounters, o *Options) *Partition {
 	p := &Partition{
 		topic: log.Topic(), number: log.Partition(), id: log.TopicID(), log: log,
 		logger: o.Logger, opt: o, traffic: traffic,
@@ -67,7 +67,7 @@ func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *Traf
 	p.config.Store(cfg)
 	p.started.Store(log.StartOffset())
 	p.owner.state = state.New(node, p.replicationConfig(cfg), log, state.InitialLogOffsets{
-		Start: log.StartOffset(), End: log.End().Offset,
+		Start: log.StartOffset(), End: log.EndPosition().Offset,
 		Flushed: log.FlushedOffset(), HighWatermark: log.HighWatermark().Offset,
 	})
 	p.owner.marks = p.watchedOffsets()
@@ -88,8 +88,8 @@ func (p *Partition) replicationConfig(cfg *TopicConfig) state.Config {
 // Topic returns the topic's name.
 func (p *Partition) Topic() string { return p.topic }
 
-// Number returns the partition's number.
-func (p *Partition) Number() int32 { return p.number }
+// Index returns the partition's number.
+func (p *Partition) Index() int32 { return p.number }
 
 // TopicID returns the topic's id.
 func (p *Partition) TopicID() [16]byte { return p.id }
@@ -104,7 +104,7 @@ func (p *Partition) Config() TopicConfig { return *p.config.Load() }
 func (p *Partition) LogStartOffset() int64 { return p.log.StartOffset() }
 
 // LogEndOffset returns the offset of the next record.
-func (p *Partition) LogEndOffset() int64 { return p.log.End().Offset }
+func (p *Partition) LogEndOffset() int64 { return p.log.EndPosition().Offset }
 
 // HighWatermark returns the first offset that is not committed.
 func (p *Partition) HighWatermark() int64 { return p.log.HighWatermark().Offset }
@@ -115,15 +115,15 @@ func (p *Partition) LastStableOffset() int64 { return p.log.LastStablePosition()
 // SizeBytes returns the size of the log's batches.
 func (p *Partition) SizeBytes() int64 { return p.log.Size() }
 
-// Producers lists the known producers of the partition, ordered by producer id.
-func (p *Partition) Producers() []producer.StateEntry { return p.log.Producers() }
+// ProducerStates lists the known producers of the partition, ordered by producer id.
+func (p *Partition) ProducerStates() []producer.StateEntry { return p.log.ProducerStates() }
 
-// Followers returns the replication progress of each follower. The list is empty if this broker is
+// FollowerProgress returns the replication progress of each follower. The list is empty if this broker is
 // not the leader.
-func (p *Partition) Followers() []state.FollowerProgress {
+func (p *Partition) FollowerProgress() []state.FollowerProgress {
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	return p.owner.state.Followers()
+	return p.owner.state.FollowerProgress()
 }
 
 // Err returns why the replica is offline, or nil.
@@ -138,21 +138,21 @@ func (p *Partition) logAttrs(more ...slog.Attr) []slog.Attr {
 	return append([]slog.Attr{slog.String("topic", p.topic), slog.Int("partition", int(p.number))}, more...)
 }
 
-// step passes an event to the replication state machine and performs the actions that the state
+// stepStateMachine passes an event to the replication state machine and performs the actions that the state
 // machine returns. If the result is true, the caller must then sync the log to disk.
-func (p *Partition) step(now time.Time, ev state.Event) (flush bool) {
+func (p *Partition) stepStateMachine(now time.Time, ev state.Event) (flush bool) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
 	if p.owner.closed {
 		return false
 	}
-	return p.stepLocked(now, ev).Flush
+	return p.stepStateMachineLocked(now, ev).Flush
 }
 
-// stepLocked passes an event to the replication state machine and performs the resulting actions.
+// stepStateMachineLocked passes an event to the replication state machine and performs the resulting actions.
 // The caller must perform any log syncs and network requests that the result lists. The caller must
 // hold the p.owner lock.
-func (p *Partition) stepLocked(now time.Time, ev state.Event) state.Effects {
+func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.Effects {
 	eff := p.owner.state.Step(now, ev)
 	var what partitionChangeFlags
 	if eff.View {
@@ -226,10 +226,10 @@ func (p *Partition) notifyWatchersLocked(what partitionChangeFlags) {
 }
 
 func (p *Partition) watchedOffsets() watchedOffsets {
-	return watchedOffsets{p.log.StartOffset(), p.log.End().Offset, p.log.HighWatermark().Offset, p.log.LastStablePosition().Offset}
+	return watchedOffsets{p.log.StartOffset(), p.log.EndPosition().Offset, p.log.HighWatermark().Offset, p.log.LastStablePosition().Offset}
 }
 
-func (p *Partition) truncateLocked(now time.Time, t state.Truncation) {
+func (p *Partition) truncateLocked(now time.Time, t state.LogTruncationRequest) {
 	if t.BelowHW {
 		p.logger.LogAttrs(context.Background(), slog.LevelError,
 			"committed records were cut off, the leader was elected without having them",
@@ -245,7 +245,7 @@ func (p *Partition) truncateLocked(now time.Time, t state.Truncation) {
 		_ = p.handleLogErrorLocked(err)
 		return
 	}
-	p.stepLocked(now, state.LogTruncated{Start: p.log.StartOffset(), End: p.log.End().Offset})
+	p.stepStateMachineLocked(now, state.LogTruncated{Start: p.log.StartOffset(), End: p.log.EndPosition().Offset})
 }
 
 // flush syncs the log and reports the synced offset to the replication state. Concurrent
@@ -254,7 +254,7 @@ func (p *Partition) flush(now time.Time) error {
 	if err := p.log.Flush(); err != nil {
 		return p.handleLogError(err)
 	}
-	p.step(now, state.LogFlushed{To: p.log.FlushedOffset()})
+	p.stepStateMachine(now, state.LogFlushed{To: p.log.FlushedOffset()})
 	return nil
 }
 
@@ -290,7 +290,7 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 		p.logger.LogAttrs(context.Background(), slog.LevelError, "partition is offline because its log failed, restart the broker when its disk works again",
 			p.logAttrs(slog.String("dir", p.log.Dir()), slog.Int64("log_end", p.LogEndOffset()), slog.Any("err", err))...)
 		for t := range p.owner.waits {
-			p.completeWaiterLocked(state.WaitResult{Ticket: t, Err: off, LowWatermark: -1})
+			p.completeWaiterLocked(state.OffsetWaitResult{Ticket: t, Err: off, LowWatermark: -1})
 		}
 		p.watches.markChanged(changedRole)
 		if f := p.onCommit.Load(); f != nil {
@@ -317,7 +317,7 @@ func isDiskFailure(err error) bool {
 
 // completeWaiterLocked delivers a result to the waiting request whose id is a.Ticket. That request
 // may have ended already, because all waiting requests fail when the replica goes offline.
-func (p *Partition) completeWaiterLocked(a state.WaitResult) {
+func (p *Partition) completeWaiterLocked(a state.OffsetWaitResult) {
 	if ch, ok := p.owner.waits[a.Ticket]; ok {
 		ch <- a // Never blocks: ch is buffered and gets only one answer.
 		delete(p.owner.waits, a.Ticket)
@@ -329,7 +329,7 @@ func (p *Partition) completeWaiterLocked(a state.WaitResult) {
 func (p *Partition) close(now time.Time) {
 	p.owner.Lock()
 	v := p.view.Load()
-	p.stepLocked(now, state.AssignmentReceived{
+	p.stepStateMachineLocked(now, state.PartitionMetadataReceived{
 		Leader: -1, LeaderEpoch: v.LeaderEpoch + 1, PartitionEpoch: v.PartitionEpoch + 1, Replicas: v.Replicas,
 	})
 	p.owner.closed = true
@@ -342,21 +342,21 @@ func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
 	p.config.Store(cfg)
 	p.owner.Lock()
 	p.log.SetConfig(cfg.Log)
-	flush := !p.owner.closed && p.stepLocked(now, state.ConfigChanged{Config: p.replicationConfig(cfg)}).Flush
+	flush := !p.owner.closed && p.stepStateMachineLocked(now, state.ConfigChanged{Config: p.replicationConfig(cfg)}).Flush
 	p.owner.Unlock()
 	if flush {
 		p.flushInBackground()
 	}
 }
 
-// detectLogChanges detects log changes that the replication state does not know about yet: retention
+// pollLogErrorAndStartOffset detects log changes that the replication state does not know about yet: retention
 // advanced the log start offset, or a background sync failed.
-func (p *Partition) detectLogChanges(now time.Time) {
+func (p *Partition) pollLogErrorAndStartOffset(now time.Time) {
 	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
 		_ = p.handleLogError(err)
 	}
 	if start := p.log.StartOffset(); start != p.started.Load() {
 		p.started.Store(start)
-		p.step(now, state.LogStartAdvanced{Start: start})
+		p.stepStateMachine(now, state.LogStartAdvanced{Start: start})
 	}
 }

@@ -30,10 +30,10 @@ func TestProduceToASingleReplica(t *testing.T) {
 	// It is committed at once: nobody else is needed.
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if err := p.WaitCommitted(ctx, a); err != nil {
+	if err := p.WaitUntilCommitted(ctx, a); err != nil {
 		t.Error(err)
 	}
-	if err := p.WaitCommitted(ctx, AppendResult{Last: a.Last + 1}); !errors.Is(err, context.Canceled) {
+	if err := p.WaitUntilCommitted(ctx, AppendResult{Last: a.Last + 1}); !errors.Is(err, context.Canceled) {
 		t.Error("committed beyond the end:", err)
 	}
 }
@@ -62,7 +62,7 @@ func TestProduceDuplicate(t *testing.T) {
 	if got := contents(t, p, 0, Uncommitted); got != "before once" {
 		t.Errorf("log holds %q", got)
 	}
-	if entries := p.Producers(); len(entries) != 1 || entries[0].ProducerID != 7 {
+	if entries := p.ProducerStates(); len(entries) != 1 || entries[0].ProducerID != 7 {
 		t.Errorf("producers %+v", entries)
 	}
 }
@@ -112,11 +112,11 @@ func TestWaitCommitted(t *testing.T) {
 		p := c.homes[0].partition()
 		a := mustProduce(t, p, "a")
 		errs := make(chan error, 3)
-		go func() { errs <- p.WaitCommitted(t.Context(), a) }()
+		go func() { errs <- p.WaitUntilCommitted(t.Context(), a) }()
 		go func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			errs <- p.WaitCommitted(ctx, a)
+			errs <- p.WaitUntilCommitted(ctx, a)
 		}()
 		time.Sleep(1001 * time.Millisecond)
 		synctest.Wait()
@@ -143,7 +143,7 @@ func TestWaitersHearOfLostLeadership(t *testing.T) {
 		p := c.homes[0].partition()
 		a := mustProduce(t, p, "a")
 		errs := make(chan error, 1)
-		go func() { errs <- p.WaitCommitted(t.Context(), a) }()
+		go func() { errs <- p.WaitUntilCommitted(t.Context(), a) }()
 		synctest.Wait()
 		c.commit(&metadata.PartitionChangeRecord{TopicID: id1, Leader: 2})
 		var lost *NotLeaderError
@@ -172,7 +172,7 @@ func TestReplacedBatchIsNotAcknowledged(t *testing.T) {
 			t.Fatal("the replacement is not committed")
 		}
 		var lost *NotLeaderError
-		if err := p.WaitCommitted(t.Context(), a); !errors.As(err, &lost) {
+		if err := p.WaitUntilCommitted(t.Context(), a); !errors.As(err, &lost) {
 			t.Errorf("got %v, want a NotLeaderError", err)
 		}
 	})
@@ -193,7 +193,7 @@ func TestManyWaiters(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-				switch err := p.WaitCommitted(ctx, a); {
+				switch err := p.WaitUntilCommitted(ctx, a); {
 				case err == nil:
 					ok.Add(1)
 				case errors.Is(err, context.DeadlineExceeded):
@@ -299,7 +299,7 @@ func TestISRIsProposed(t *testing.T) {
 		if diff := cmp.Diff(want, a.asked); diff != "" {
 			t.Fatal(diff)
 		}
-		p.OnAlterPartitionResponse(time.Now(), state.ISRResponseReceived{Proposal: 1, PartitionEpoch: 1, ISR: []int32{1}})
+		p.OnAlterPartitionResponse(time.Now(), state.AlterPartitionResponseReceived{Proposal: 1, PartitionEpoch: 1, ISR: []int32{1}})
 		if got := p.HighWatermark(); got != 1 {
 			t.Error("high watermark after the shrinking:", got)
 		}
@@ -308,7 +308,7 @@ func TestISRIsProposed(t *testing.T) {
 		if len(a.asked) != 2 || len(a.asked[1].ISR) != 2 {
 			t.Errorf("the follower is back: %+v", a.asked)
 		}
-		if got := p.Followers(); len(got) != 1 || got[0].End != 1 {
+		if got := p.FollowerProgress(); len(got) != 1 || got[0].End != 1 {
 			t.Errorf("followers %+v", got)
 		}
 	})

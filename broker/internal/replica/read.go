@@ -41,7 +41,7 @@ type FollowerFetchInfo struct {
 // ReadResult is the result of reading a partition. Span refers to the records in the log file, and
 // the caller must release it.
 type ReadResult struct {
-	Span logstore.Span
+	Span logstore.BatchSpan
 	// The partition's offsets, captured just before the read.
 	HighWatermark, Stable, LogStart, End int64
 	// Aborted lists the aborted transactions that a read_committed consumer must skip. It is nil for
@@ -66,7 +66,7 @@ type ReadResult struct {
 func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
 		if r, err := p.readOnce(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) {
-			p.countFailure(FailedFetches, err)
+			p.countFailedRequest(FailedFetches, err)
 			return r, err
 		}
 	}
@@ -83,7 +83,7 @@ func (p *Partition) readOnce(now time.Time, q ReadRequest) (ReadResult, error) {
 	}
 	// Capture the offsets before the read, so that records appended during the read do not
 	// make a follower appear to lag.
-	end, hw, stable := p.log.End(), p.log.HighWatermark(), p.log.LastStablePosition()
+	end, hw, stable := p.log.EndPosition(), p.log.HighWatermark(), p.log.LastStablePosition()
 	r := ReadResult{HighWatermark: hw.Offset, Stable: stable.Offset, LogStart: p.log.StartOffset(), End: end.Offset}
 	if q.LastFetchedEpoch >= 0 {
 		d, ok := state.CheckLogDivergence(p.log, q.LastFetchedEpoch, q.Offset, r.LogStart)
@@ -126,18 +126,18 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 		return err
 	}
 	v := p.view.Load()
-	if err := v.CheckEpoch(epoch); err != nil {
+	if err := v.CheckLeaderEpoch(epoch); err != nil {
 		return err
 	}
 	if anyReplica && v.Role == state.Follower {
 		return nil
 	}
-	return v.CheckLeader()
+	return v.CheckIsLeader()
 }
 
 // abortedTxns returns the aborted transactions that a read_committed consumer must skip in the
 // fetched records. It also works if no records were fetched because of the fetch size limits.
-func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.LogPosition) (found []producer.AbortedTxn, err error) {
+func (p *Partition) abortedTxns(from int64, span logstore.BatchSpan, upTo logstore.LogPosition) (found []producer.AbortedTxn, err error) {
 	if span.Len() == 0 && from < upTo.Offset {
 		found, err = p.log.AbortedTxnsForEmptyFetch(from, upTo)
 	} else {
@@ -156,10 +156,10 @@ func (p *Partition) abortedTxns(from int64, span logstore.Span, upTo logstore.Lo
 func (p *Partition) recordFollowerFetch(now time.Time, q ReadRequest, leaderEnd int64) error {
 	p.owner.Lock()
 	defer p.owner.Unlock()
-	if err := p.view.Load().CheckEpoch(q.CurrentEpoch); err != nil {
+	if err := p.view.Load().CheckLeaderEpoch(q.CurrentEpoch); err != nil {
 		return err // The leader epoch changed during the read.
 	}
-	return p.stepLocked(now, state.FollowerFetched{
+	return p.stepStateMachineLocked(now, state.FollowerFetchServed{
 		Replica: q.Follower.ID, BrokerEpoch: q.Follower.BrokerEpoch,
 		Offset: q.Offset, LogStart: q.Follower.LogStart, LeaderEnd: leaderEnd,
 		HasEpoch: q.CurrentEpoch >= 0,

@@ -34,14 +34,14 @@ type BatchInfo struct {
 // ReadBatches returns a byte range of one segment (a Span) and a description of each batch in it.
 // It reads only the batch headers. The caller must release the Span. It returns the same errors as
 // Read.
-func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.Span, []BatchInfo, error) {
+func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []BatchInfo, error) {
 	if err := p.checkReadable(-1, false); err != nil {
-		return logstore.Span{}, nil, err
+		return logstore.BatchSpan{}, nil, err
 	}
-	upTo := p.readLimit(q.Isolation)
+	upTo := p.readableEndPosition(q.Isolation)
 	span, err := p.log.Read(q.Offset, math.MaxInt32, upTo, true)
 	if err != nil {
-		return logstore.Span{}, nil, p.handleLogError(err)
+		return logstore.BatchSpan{}, nil, p.handleLogError(err)
 	}
 	var batches []BatchInfo
 	size, end := 0, int64(0)
@@ -57,7 +57,7 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.Span, []BatchInfo,
 		return end-max(q.Offset, batches[0].Base) < q.OffsetCount
 	})
 	if len(batches) > 0 {
-		span.Narrow(0, size)
+		span.ShrinkToByteRange(0, size)
 	}
 	if err == nil && q.Isolation == Committed {
 		err = p.markAbortedBatches(span, batches)
@@ -71,12 +71,12 @@ func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.Span, []BatchInfo,
 	}
 	if len(batches) == 0 {
 		span.Release()
-		return logstore.Span{}, nil, err
+		return logstore.BatchSpan{}, nil, err
 	}
 	return span, batches, nil
 }
 
-func (p *Partition) markAbortedBatches(span logstore.Span, batches []BatchInfo) error {
+func (p *Partition) markAbortedBatches(span logstore.BatchSpan, batches []BatchInfo) error {
 	if !slices.ContainsFunc(batches, func(b BatchInfo) bool { return b.txnProducerID != batch.NoProducerID }) {
 		return nil
 	}
@@ -93,7 +93,7 @@ func (p *Partition) markAbortedBatches(span logstore.Span, batches []BatchInfo) 
 // read fails or the offset is in an older segment, it returns math.MaxInt32, so that the caller
 // does not wait for more data.
 func (p *Partition) EstimateReadableBytes(offset int64, isolation IsolationLevel) int64 {
-	upTo := p.readLimit(isolation)
+	upTo := p.readableEndPosition(isolation)
 	span, err := p.log.Read(offset, math.MaxInt32, upTo, true)
 	defer span.Release()
 	if err != nil || span.Len() > 0 && span.StartPosition().Segment != upTo.Segment {
@@ -102,6 +102,6 @@ func (p *Partition) EstimateReadableBytes(offset int64, isolation IsolationLevel
 	return int64(span.Len())
 }
 
-func (p *Partition) readLimit(isolation IsolationLevel) logstore.LogPosition {
-	return [...]logstore.LogPosition{Uncommitted: p.log.HighWatermark(), Committed: p.log.LastStablePosition(), LogEnd: p.log.End()}[isolation]
+func (p *Partition) readableEndPosition(isolation IsolationLevel) logstore.LogPosition {
+	return [...]logstore.LogPosition{Uncommitted: p.log.HighWatermark(), Committed: p.log.LastStablePosition(), LogEnd: p.log.EndPosition()}[isolation]
 }

@@ -6,19 +6,19 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Special results of NextRecordTimeMs.
+// Special results of NextRecordTimestamp.
 const (
 	UnknownRecordTime int64 = -1 // Kafka's value for a record without a timestamp.
 	NoNextRecord      int64 = math.MaxInt64
 )
 
-// maxSkippedBatches bounds the work of NextRecordTimeMs in a log with many transaction markers.
+// maxSkippedBatches bounds the work of NextRecordTimestamp in a log with many transaction markers.
 const maxSkippedBatches = 32
 
-// NextRecordTimeMs returns the timestamp of the batch that a consumer at the given offset reads next.
+// NextRecordTimestamp returns the timestamp of the batch that a consumer at the given offset reads next.
 // That is the timestamp of the batch's first record, because only headers are read. Transaction markers
 // are skipped: a consumer that has read all records often commits the offset of a marker.
-func (p *Partition) NextRecordTimeMs(offset int64) int64 {
+func (p *Partition) NextRecordTimestamp(offset int64) int64 {
 	offset, end := max(offset, p.LogStartOffset()), p.log.HighWatermark()
 	if offset >= end.Offset {
 		return NoNextRecord

@@ -147,9 +147,9 @@ func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) 
 	return nil
 }
 
-// DeleteReplacedRecords is DeleteRecords for records that later records have replaced. It first syncs
+// FlushAndDeleteRecords is DeleteRecords for records that later records have replaced. It first syncs
 // the log, because a power failure could otherwise lose both the old and the new records.
-func (p *Partition) DeleteReplacedRecords(ctx context.Context, end int64) error {
+func (p *Partition) FlushAndDeleteRecords(ctx context.Context, end int64) error {
 	if err := p.flush(time.Now()); err != nil {
 		return err
 	}

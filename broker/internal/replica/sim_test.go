@@ -75,7 +75,7 @@ func (s *simulation) applied() int { return int(s.offset) }
 // change is a decision of the controller that nobody has heard of yet. It works on
 // the assumption that s.part was asked before.
 func (s *simulation) change(leader int32, isr []int32) {
-	r := metadata.NewPartitionChange(id1, 0)
+	r := metadata.NewPartitionChangeRecord(id1, 0)
 	r.Leader, r.ISR = leader, isr
 	s.commitTo(nil, r)
 }
@@ -133,7 +133,7 @@ func (s *simulation) settle(h *home) {
 	q := h.asked[len(h.asked)-1]
 	h.asked = nil
 	p := s.part()
-	ans := state.ISRResponseReceived{Proposal: q.ID, Verdict: state.Unsettled}
+	ans := state.AlterPartitionResponseReceived{Proposal: q.ID, Verdict: state.Unsettled}
 	var isr []int32
 	dead := false
 	for _, m := range q.ISR {
@@ -177,7 +177,7 @@ func (s *simulation) acknowledge() {
 		for offset, v := range s.waiting {
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()
-			if p := h.partition(); p.WaitCommitted(ctx, AppendResult{Last: offset, Resignations: p.resignations.Load()}) == nil {
+			if p := h.partition(); p.WaitUntilCommitted(ctx, AppendResult{Last: offset, Resignations: p.resignations.Load()}) == nil {
 				s.acked[offset] = v
 				delete(s.waiting, offset)
 			}
@@ -204,7 +204,7 @@ func (s *simulation) step() error {
 	case n < 92:
 		s.settle(h)
 	case n < 94:
-		h.partition().step(time.Now().Add(time.Minute), state.ISRCheckTick{})
+		h.partition().stepStateMachine(time.Now().Add(time.Minute), state.ISRCheckTick{})
 	case n < 96:
 		if p := s.part(); slices.Contains(p.ISR, other.node) && !s.down[other.node] {
 			s.change(other.node, p.ISR)

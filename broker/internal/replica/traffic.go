@@ -8,14 +8,14 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// TrafficCounter selects one counter of Traffic.
-type TrafficCounter int
+// TrafficCounterKind selects one counter of Traffic.
+type TrafficCounterKind int
 
 // The counters are those of Kafka's BrokerTopicMetrics. A request counts once for each partition.
 const (
-	BytesIn   TrafficCounter = iota // Appended as the leader, without duplicates.
-	RecordsIn                       // Like BytesIn.
-	BytesOut                        // Sent to consumers.
+	BytesIn   TrafficCounterKind = iota // Appended as the leader, without duplicates.
+	RecordsIn                           // Like BytesIn.
+	BytesOut                            // Sent to consumers.
 	ReplicationBytesIn
 	ReplicationBytesOut
 	Produces
@@ -25,31 +25,31 @@ const (
 	trafficCounterCount
 )
 
-// Traffic holds the counters of one topic on this broker, or of the whole broker. It is safe for
+// TrafficCounters holds the counters of one topic on this broker, or of the whole broker. It is safe for
 // concurrent use.
-type Traffic [trafficCounterCount]atomic.Int64
+type TrafficCounters [trafficCounterCount]atomic.Int64
 
 // countTraffic adds to the counters of the topic and of the broker. The broker has its own, because a
 // sum over topics would decrease when a topic is deleted.
-func (p *Partition) countTraffic(counter TrafficCounter, n int) {
+func (p *Partition) countTraffic(counter TrafficCounterKind, n int) {
 	if n > 0 {
 		p.traffic[counter].Add(int64(n))
 		p.opt.traffic[counter].Add(int64(n))
 	}
 }
 
-// countFailure increments the counter if err is not nil. Like Kafka, it ignores errors that only
+// countFailedRequest increments the counter if err is not nil. Like Kafka, it ignores errors that only
 // mean that the client's view of the partition is outdated.
-func (p *Partition) countFailure(counter TrafficCounter, err error) {
+func (p *Partition) countFailedRequest(counter TrafficCounterKind, err error) {
 	if err != nil && !isErrorOfType[*NotLeaderError](err) && !isErrorOfType[*LeaderEpochMismatchError](err) &&
 		!isErrorOfType[*UnknownReplicaError](err) && !isErrorOfType[*OffsetError](err) {
 		p.countTraffic(counter, 1)
 	}
 }
 
-// CountFetch counts the records of this partition in a response. Read cannot count them, because a
+// CountFetchTraffic counts the records of this partition in a response. Read cannot count them, because a
 // waiting fetch reads the same records several times.
-func (p *Partition) CountFetch(bytes int, byFollower bool) {
+func (p *Partition) CountFetchTraffic(bytes int, byFollower bool) {
 	p.countTraffic(Fetches, 1)
 	if byFollower {
 		p.countTraffic(ReplicationBytesOut, bytes)
@@ -67,12 +67,12 @@ func (p *Partition) FollowerLag() int64 {
 	return max(p.leaderHighWatermark.Load()-p.LogEndOffset(), 0)
 }
 
-// Traffic returns the counters of the whole broker.
-func (m *Manager) Traffic() *Traffic { return m.opt.traffic }
+// BrokerTraffic returns the counters of the whole broker.
+func (m *Manager) BrokerTraffic() *TrafficCounters { return m.opt.traffic }
 
-// TopicTraffic lists the counters of the topics that have a replica here, in any order.
-func (m *Manager) TopicTraffic() iter.Seq2[string, *Traffic] {
-	return func(yield func(string, *Traffic) bool) {
+// TrafficByTopic lists the counters of the topics that have a replica here, in any order.
+func (m *Manager) TrafficByTopic() iter.Seq2[string, *TrafficCounters] {
+	return func(yield func(string, *TrafficCounters) bool) {
 		m.table.Range(func(topic, h any) bool { return yield(topic.(string), h.(*topicReplicas).traffic) })
 	}
 }

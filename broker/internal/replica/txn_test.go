@@ -48,8 +48,8 @@ func TestShardLogInTransactions(t *testing.T) {
 	if len(got) != 3 || !got[0].IsTransactional() || got[0].ProducerID() != 7 || got[0].IsControl() || !got[2].IsControl() || got[2].ProducerEpoch() != 2 {
 		t.Errorf("the log holds %d batches: %v", len(got), got)
 	}
-	if p.Producers()[0].CoordinatorEpoch != 3 {
-		t.Errorf("producers: %+v", p.Producers())
+	if p.ProducerStates()[0].CoordinatorEpoch != 3 {
+		t.Errorf("producers: %+v", p.ProducerStates())
 	}
 }
 

@@ -14,22 +14,22 @@ import (
 // fetchLeaderOffsetRanges asks the leader for the earliest and latest offsets of the partitions whose fetch
 // failed with OFFSET_OUT_OF_RANGE.
 func (f *fetcher) fetchLeaderOffsetRanges(ctx context.Context, parts []*replica.Partition) {
-	bounds := map[*replica.Partition]*state.LeaderOffsetRange{}
+	bounds := map[*replica.Partition]*state.LeaderOffsetsReceived{}
 	for _, p := range parts {
-		bounds[p] = &state.LeaderOffsetRange{CurrentEpoch: p.LeaderAndISR().LeaderEpoch}
+		bounds[p] = &state.LeaderOffsetsReceived{CurrentEpoch: p.LeaderAndISR().LeaderEpoch}
 	}
-	f.listOffsets(ctx, parts, replica.Latest, bounds, func(b *state.LeaderOffsetRange, offset int64) { b.End = offset })
-	f.listOffsets(ctx, parts, replica.Earliest, bounds, func(b *state.LeaderOffsetRange, offset int64) { b.Start = offset })
+	f.listOffsets(ctx, parts, replica.Latest, bounds, func(b *state.LeaderOffsetsReceived, offset int64) { b.End = offset })
+	f.listOffsets(ctx, parts, replica.Earliest, bounds, func(b *state.LeaderOffsetsReceived, offset int64) { b.Start = offset })
 	now := time.Now()
 	for _, p := range parts {
-		p.OnLeaderOffsetRange(now, *bounds[p])
-		f.updatePartition(now, p)
+		p.OnLeaderOffsetsReceived(now, *bounds[p])
+		f.updateSessionPartition(now, p)
 	}
 }
 
 // listOffsets asks the leader for either the earliest or the latest offset of each partition.
 // A partition that gets no offset is marked as failed and retries after a backoff.
-func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, which int64, bounds map[*replica.Partition]*state.LeaderOffsetRange, set func(*state.LeaderOffsetRange, int64)) {
+func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, which int64, bounds map[*replica.Partition]*state.LeaderOffsetsReceived, set func(*state.LeaderOffsetsReceived, int64)) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version, req.ReplicaID = peer.FollowerAPIVersion(f.opt.Level(), kmsg.ListOffsets), f.opt.NodeID
 	topics := map[string]int{}
@@ -43,7 +43,7 @@ func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, w
 			req.Topics = append(req.Topics, t)
 		}
 		rp := kmsg.NewListOffsetsRequestTopicPartition()
-		rp.Partition, rp.CurrentLeaderEpoch, rp.Timestamp = p.Number(), bounds[p].CurrentEpoch, which
+		rp.Partition, rp.CurrentLeaderEpoch, rp.Timestamp = p.Index(), bounds[p].CurrentEpoch, which
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, rp)
 	}
 	type partition struct {
@@ -62,7 +62,7 @@ func (f *fetcher) listOffsets(ctx context.Context, parts []*replica.Partition, w
 	}
 	for _, p := range parts {
 		b := bounds[p]
-		rp, ok := answers[partition{p.Topic(), p.Number()}]
+		rp, ok := answers[partition{p.Topic(), p.Index()}]
 		switch {
 		case b.Failure != state.OK:
 		case !ok:

@@ -35,7 +35,7 @@ type fetcher struct {
 	opt      *FetcherOptions
 	leader   int32
 	stop     context.CancelFunc
-	answered instrument.Rate // Fetches that got a response.
+	answered instrument.RateMeter // Fetches that got a response.
 	wake     chan struct{}
 
 	mu struct {
@@ -162,13 +162,13 @@ func (f *fetcher) updateFetchSession(now time.Time) (next time.Time) {
 	f.mu.Unlock()
 	for p := range news {
 		delete(f.paused, p)
-		f.updatePartition(now, p)
+		f.updateSessionPartition(now, p)
 	}
 	for p, until := range f.paused {
 		switch {
 		case !now.Before(until):
 			delete(f.paused, p)
-			f.updatePartition(now, p)
+			f.updateSessionPartition(now, p)
 		case next.IsZero() || until.Before(next):
 			next = until
 		}
@@ -176,10 +176,10 @@ func (f *fetcher) updateFetchSession(now time.Time) (next time.Time) {
 	return next
 }
 
-// updatePartition adds the partition to the fetch session or updates its fetch parameters. If the
+// updateSessionPartition adds the partition to the fetch session or updates its fetch parameters. If the
 // partition should not be fetched from this leader now, it removes the partition from the session.
-func (f *fetcher) updatePartition(now time.Time, p *replica.Partition) {
-	key := session.PartitionKey{TopicID: p.TopicID(), Partition: p.Number()}
+func (f *fetcher) updateSessionPartition(now time.Time, p *replica.Partition) {
+	key := session.PartitionKey{TopicID: p.TopicID(), Partition: p.Index()}
 	want, retry, ok := p.NextFetchRequest(now)
 	if !ok || want.Leader != f.leader {
 		if f.parts[key] == p {
@@ -193,7 +193,7 @@ func (f *fetcher) updatePartition(now time.Time, p *replica.Partition) {
 		return
 	}
 	f.parts[key], f.asked[key] = p, want
-	f.session.SetPartition(key, session.FetchParams{
+	f.session.SetPartition(key, session.PartitionFetchParams{
 		Offset: want.Offset, LogStart: want.LogStart, MaxBytes: f.opt.PartitionMaxBytes,
 		CurrentEpoch: want.CurrentEpoch, LastEpoch: want.LastEpoch,
 	})
@@ -334,7 +334,7 @@ func (f *fetcher) deliverResponseToPartitions(ctx context.Context, resp *kmsg.Fe
 			if p.OnFetchResponse(now, toFetchResponseEvent(f.asked[key], rp), rp.RecordBatches) {
 				outside = append(outside, p)
 			}
-			f.updatePartition(now, p)
+			f.updateSessionPartition(now, p)
 		}
 	}
 	if len(outside) > 0 {

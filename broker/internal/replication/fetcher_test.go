@@ -31,7 +31,7 @@ func silentFetcher(at peer.Endpoint, stop context.CancelFunc) (*fetcher, <-chan 
 		return ours, nil
 	}
 	f := newFetcher(opt, 2, at, stop)
-	f.session.SetPartition(session.PartitionKey{TopicID: [16]byte{1}}, session.FetchParams{})
+	f.session.SetPartition(session.PartitionKey{TopicID: [16]byte{1}}, session.PartitionFetchParams{})
 	return f, dialed
 }
 

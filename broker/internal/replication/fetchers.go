@@ -39,9 +39,9 @@ type FetcherOptions struct {
 	Backoff time.Duration
 }
 
-// Fetchers copy partitions from their leaders, with one goroutine for each leader broker.
+// FetcherManager copy partitions from their leaders, with one goroutine for each leader broker.
 // Any goroutine may call its methods.
-type Fetchers struct {
+type FetcherManager struct {
 	opt FetcherOptions
 	run sync.WaitGroup
 
@@ -56,10 +56,10 @@ type Fetchers struct {
 	}
 }
 
-// NewFetchers returns a Fetchers that has no broker addresses yet.
-func NewFetchers(o FetcherOptions) *Fetchers {
+// NewFetcherManager returns a Fetchers that has no broker addresses yet.
+func NewFetcherManager(o FetcherOptions) *FetcherManager {
 	o.Peers.FixedVersions, o.Peers.ReuseMemory = true, true
-	f := &Fetchers{opt: o}
+	f := &FetcherManager{opt: o}
 	f.mu.endpoints = map[int32]peer.Endpoint{}
 	f.mu.leaders = map[int32]*fetcher{}
 	f.mu.at = map[*replica.Partition]*fetcher{}
@@ -68,7 +68,7 @@ func NewFetchers(o FetcherOptions) *Fetchers {
 
 // OnPartitionChanged tells the fetchers that the leader or the next fetch request of p has changed. It
 // does not block, so the caller may hold the partition's lock.
-func (f *Fetchers) OnPartitionChanged(p *replica.Partition) {
+func (f *FetcherManager) OnPartitionChanged(p *replica.Partition) {
 	leader := p.LeaderAndISR().Leader
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -88,7 +88,7 @@ func (f *Fetchers) OnPartitionChanged(p *replica.Partition) {
 }
 
 // getOrStartFetcherLocked finds or starts the fetcher of a leader.
-func (f *Fetchers) getOrStartFetcherLocked(leader int32) *fetcher {
+func (f *FetcherManager) getOrStartFetcherLocked(leader int32) *fetcher {
 	if leader < 0 || leader == f.opt.NodeID || f.mu.closed {
 		return nil
 	}
@@ -103,7 +103,7 @@ func (f *Fetchers) getOrStartFetcherLocked(leader int32) *fetcher {
 }
 
 // SetBrokerAddresses sets the inter-broker addresses of the cluster's brokers.
-func (f *Fetchers) SetBrokerAddresses(endpoints map[int32]peer.Endpoint) {
+func (f *FetcherManager) SetBrokerAddresses(endpoints map[int32]peer.Endpoint) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.endpoints = maps.Clone(endpoints)
@@ -114,7 +114,7 @@ func (f *Fetchers) SetBrokerAddresses(endpoints map[int32]peer.Endpoint) {
 
 // MinFetchRate returns the recent fetches per second of the slowest fetcher that has partitions, or 0
 // if there is none.
-func (f *Fetchers) MinFetchRate(now time.Time) float64 {
+func (f *FetcherManager) MinFetchRate(now time.Time) float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	rates := map[*fetcher]float64{}
@@ -130,7 +130,7 @@ func (f *Fetchers) MinFetchRate(now time.Time) float64 {
 }
 
 // Close ends all fetchers.
-func (f *Fetchers) Close() {
+func (f *FetcherManager) Close() {
 	f.mu.Lock()
 	f.mu.closed = true
 	for _, leader := range f.mu.leaders {

@@ -16,8 +16,8 @@ import (
 // LeaderReplica is the leader replica of a partition. *replica.Partition implements it.
 type LeaderReplica interface {
 	TopicID() [16]byte
-	Number() int32
-	OnAlterPartitionResponse(now time.Time, a state.ISRResponseReceived)
+	Index() int32
+	OnAlterPartitionResponse(now time.Time, a state.AlterPartitionResponseReceived)
 }
 
 // ISRChangeSender sends ISR changes to the controller (AlterPartition). Changes that are proposed
@@ -111,7 +111,7 @@ func (p *ISRChangeSender) sendBatch(ctx context.Context, batch []partitionISRCha
 	}
 	now := time.Now()
 	for _, b := range batch {
-		rp, ok := answers[partition{b.TopicID(), b.Number()}]
+		rp, ok := answers[partition{b.TopicID(), b.Index()}]
 		if !ok {
 			open = append(open, b)
 			continue
@@ -177,7 +177,7 @@ func (p *ISRChangeSender) buildRequest(batch []partitionISRChange) *kmsg.AlterPa
 			req.Topics = append(req.Topics, t)
 		}
 		rp := kmsg.NewAlterPartitionRequestTopicPartition()
-		rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = b.Number(), b.LeaderEpoch, b.PartitionEpoch
+		rp.Partition, rp.LeaderEpoch, rp.PartitionEpoch = b.Index(), b.LeaderEpoch, b.PartitionEpoch
 		for _, m := range b.ISR {
 			member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
 			member.BrokerID, member.BrokerEpoch = m.ID, m.BrokerEpoch
@@ -188,10 +188,10 @@ func (p *ISRChangeSender) buildRequest(batch []partitionISRChange) *kmsg.AlterPa
 	return req
 }
 
-// toISRChangeResultEvent converts one partition of an AlterPartition response to a state.ISRResponseReceived
+// toISRChangeResultEvent converts one partition of an AlterPartition response to a state.AlterPartitionResponseReceived
 // event.
-func toISRChangeResultEvent(id uint64, rp *kmsg.AlterPartitionResponseTopicPartition) state.ISRResponseReceived {
-	a := state.ISRResponseReceived{Proposal: id}
+func toISRChangeResultEvent(id uint64, rp *kmsg.AlterPartitionResponseTopicPartition) state.AlterPartitionResponseReceived {
+	a := state.AlterPartitionResponseReceived{Proposal: id}
 	switch rp.ErrorCode {
 	case 0:
 		a.LeaderEpoch, a.PartitionEpoch, a.ISR = rp.LeaderEpoch, rp.PartitionEpoch, rp.ISR

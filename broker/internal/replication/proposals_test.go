@@ -20,12 +20,12 @@ import (
 type copyOf struct {
 	number int32
 	mu     sync.Mutex
-	got    []state.ISRResponseReceived
+	got    []state.AlterPartitionResponseReceived
 }
 
 func (*copyOf) TopicID() [16]byte { return [16]byte{1} }
-func (c *copyOf) Number() int32   { return c.number }
-func (c *copyOf) OnAlterPartitionResponse(_ time.Time, a state.ISRResponseReceived) {
+func (c *copyOf) Index() int32    { return c.number }
+func (c *copyOf) OnAlterPartitionResponse(_ time.Time, a state.AlterPartitionResponseReceived) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.got = append(c.got, a)
@@ -60,20 +60,20 @@ func (c *asked) ask(_ context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.A
 }
 
 func TestProposals(t *testing.T) {
-	accepted := state.ISRResponseReceived{Proposal: 5, LeaderEpoch: 3, PartitionEpoch: 8, ISR: []int32{1, 2}}
+	accepted := state.AlterPartitionResponseReceived{Proposal: 5, LeaderEpoch: 3, PartitionEpoch: 8, ISR: []int32{1, 2}}
 	tests := map[string]struct {
 		answer   func(attempt int, partition int32) (int16, error)
 		requests int
-		want     state.ISRResponseReceived
+		want     state.AlterPartitionResponseReceived
 	}{
 		"accepted": {func(int, int32) (int16, error) { return 0, nil }, 1, accepted},
 		"refused": {
 			func(int, int32) (int16, error) { return kerr.IneligibleReplica.Code, nil }, 1,
-			state.ISRResponseReceived{Proposal: 5, Verdict: state.Reverted},
+			state.AlterPartitionResponseReceived{Proposal: 5, Verdict: state.Reverted},
 		},
 		"out of date": {
 			func(int, int32) (int16, error) { return kerr.FencedLeaderEpoch.Code, nil }, 1,
-			state.ISRResponseReceived{Proposal: 5, Verdict: state.Unsettled},
+			state.AlterPartitionResponseReceived{Proposal: 5, Verdict: state.Unsettled},
 		},
 		"no controller at first": {func(attempt int, _ int32) (int16, error) {
 			if attempt < 4 {
@@ -101,7 +101,7 @@ func TestProposals(t *testing.T) {
 				time.Sleep(time.Minute)
 				stop()
 				<-done
-				if diff := cmp.Diff([]state.ISRResponseReceived{tt.want}, r.got); diff != "" || len(c.requests) != tt.requests {
+				if diff := cmp.Diff([]state.AlterPartitionResponseReceived{tt.want}, r.got); diff != "" || len(c.requests) != tt.requests {
 					t.Errorf("%d requests, want %d; answers %s", len(c.requests), tt.requests, diff)
 				}
 				if req := c.requests[0]; req.BrokerID != 1 || req.BrokerEpoch != 77 || req.Topics[0].Partitions[0].NewEpochISR[1].BrokerEpoch != 80 {

@@ -52,7 +52,7 @@ func newAuthorizer(cfg Config) (*Authorizer, error) {
 }
 
 // Allows reports whether an action on the named resource is allowed. It does not allocate.
-func (a *Authorizer) Allows(action acl.Action, name string) bool {
+func (a *Authorizer) Allows(action acl.AccessRequest, name string) bool {
 	if a.superUsers[action.Principal] {
 		return true
 	}
@@ -64,15 +64,15 @@ func (a *Authorizer) Allows(action acl.Action, name string) bool {
 	return decision == acl.Allowed || decision == acl.NoACLs && a.allowIfNoACL
 }
 
-// AllowsAny reports whether an action is allowed on at least one resource of its type.
-func (a *Authorizer) AllowsAny(action acl.Action) bool {
+// AllowsAnyResource reports whether an action is allowed on at least one resource of its type.
+func (a *Authorizer) AllowsAnyResource(action acl.AccessRequest) bool {
 	im := a.image()
 	return a.Allows(action, acl.UnusedName) || im != nil && im.ACLIndex().AllowsAnyResource(&action)
 }
 
 // LogDenial writes a denied action to the audit log. The log is rate limited. After lines were
 // dropped, the next line reports their number.
-func (a *Authorizer) LogDenial(action acl.Action, name string) {
+func (a *Authorizer) LogDenial(action acl.AccessRequest, name string) {
 	reason := "no ACL allows it"
 	if im := a.image(); im == nil {
 		reason = "the ACLs are not loaded yet; controllers must be in super.users"

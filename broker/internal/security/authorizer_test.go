@@ -22,7 +22,7 @@ func imageWithACL(t *testing.T) *controller.Image {
 			Principal: "User:alice", Host: "*", Operation: int8(kmsg.ACLOperationWrite), PermissionType: int8(kmsg.ACLPermissionTypeAllow),
 		},
 	} {
-		value := metadata.Encode(r, metadata.Level42IV1.RecordVersion(r))
+		value := metadata.EncodeRecord(r, metadata.Level42IV1.RecordVersion(r))
 		if err := b.Replay(coordinator.RecordMetadata{Offset: int64(i)}, coordinator.Record{Value: value}); err != nil {
 			t.Fatal(err)
 		}
@@ -48,8 +48,8 @@ func TestAuthorizer(t *testing.T) {
 			"super.users=User:root; User:CN=a,O=b;", "allow.everyone.if.no.acl.found="+tc.allowIfNoACL)
 		cfg.Image = func() *controller.Image { return tc.image }
 		a := must(New(cfg)).Authorizer
-		action := acl.Action{Principal: tc.principal, Operation: kmsg.ACLOperationWrite, ResourceType: kmsg.ACLResourceTypeTopic}
-		if got := [3]bool{a.Allows(action, "t"), a.Allows(action, "u"), a.AllowsAny(action)}; got != tc.want {
+		action := acl.AccessRequest{Principal: tc.principal, Operation: kmsg.ACLOperationWrite, ResourceType: kmsg.ACLResourceTypeTopic}
+		if got := [3]bool{a.Allows(action, "t"), a.Allows(action, "u"), a.AllowsAnyResource(action)}; got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 		if n := testing.AllocsPerRun(100, func() { a.Allows(action, "t") }); n != 0 {

@@ -30,8 +30,8 @@ func ParseUsers(text string) ([]User, error) {
 	return users, nil
 }
 
-// NewCredentials returns the credentials of the users for all SCRAM mechanisms, with random salts.
-func NewCredentials(users ...User) ([]*metadata.UserScramCredentialRecord, error) {
+// NewSCRAMCredentials returns the credentials of the users for all SCRAM mechanisms, with random salts.
+func NewSCRAMCredentials(users ...User) ([]*metadata.UserScramCredentialRecord, error) {
 	var out []*metadata.UserScramCredentialRecord
 	for _, u := range users {
 		for _, m := range scram.Mechanisms {

@@ -24,13 +24,13 @@ type generatedCertificate struct {
 	current   atomic.Pointer[tls.Certificate]
 }
 
-// get returns the certificate. It renews the certificate when at most a third of the lifetime is
+// getOrRenew returns the certificate. It renews the certificate when at most a third of the lifetime is
 // left.
-func (g *generatedCertificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func (g *generatedCertificate) getOrRenew(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if cert := g.current.Load(); cert != nil && time.Until(cert.Leaf.NotAfter) > certs.Lifetime/3 {
 		return cert, nil
 	}
-	cert, err := g.authority.Issue(time.Now(), "moldau", g.hosts)
+	cert, err := g.authority.IssueCertificate(time.Now(), "moldau", g.hosts)
 	g.current.Store(cert)
 	return cert, err
 }
@@ -59,7 +59,7 @@ func createCertAuthorityFile(fsys vfs.FS, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := authority.EncodeWithKey()
+	text, err := authority.CertificateAndKeyPEM()
 	if err != nil {
 		return nil, err
 	}

@@ -20,16 +20,16 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// interNodeLogin holds the SASL credentials that this node uses when it connects to other nodes.
-type interNodeLogin struct {
+// interNodeCredentials holds the SASL credentials that this node uses when it connects to other nodes.
+type interNodeCredentials struct {
 	mechanism saslclient.Mechanism
 	// credentials lets this node verify other controllers that log in with the same user and
 	// password as this node. It is set only for the controller listener.
-	credentials startupCredentials
+	credentials startupCredentialStore
 	err         error // If not nil, this node cannot log in.
 }
 
-func newInterNodeLogin(s listenerSettings) (l interNodeLogin, err error) {
+func newInterNodeCredentials(s listenerSettings) (l interNodeCredentials, err error) {
 	setting := "sasl.mechanism.inter.broker.protocol"
 	if s.Controller {
 		setting = "sasl.mechanism.controller.protocol"
@@ -39,10 +39,10 @@ func newInterNodeLogin(s listenerSettings) (l interNodeLogin, err error) {
 	if !isSCRAM && s.mechanism != plainMechanism && s.mechanism != oauthMechanism {
 		return l, fmt.Errorf("%s is %s, which Moldau's nodes cannot use with each other; use %s or %s", setting, s.mechanism, defaultMechanisms, oauthMechanism)
 	}
-	if enabled := cmp.Or(s.getWithoutDefault("sasl.enabled.mechanisms"), defaultMechanisms); s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
+	if enabled := cmp.Or(s.getOrEmpty("sasl.enabled.mechanisms"), defaultMechanisms); s.Accepts && !slices.Contains(config.SplitList(enabled), s.mechanism) {
 		return l, fmt.Errorf("%s is %s; use one of sasl.enabled.mechanisms, which has %s", setting, s.mechanism, enabled)
 	}
-	if err := s.rejectCustomClasses("sasl.client.callback.handler.class", "sasl.login.class"); err != nil {
+	if err := s.rejectCustomJavaClasses("sasl.client.callback.handler.class", "sasl.login.class"); err != nil {
 		return l, err
 	}
 	options, err := s.jaasOptions()
@@ -50,10 +50,10 @@ func newInterNodeLogin(s listenerSettings) (l interNodeLogin, err error) {
 		return l, err
 	}
 	if s.mechanism == oauthMechanism {
-		l.mechanism, err = oauthlogin.NewMechanism(s.getWithoutDefault, options)
+		l.mechanism, err = oauthlogin.NewMechanism(s.getOrEmpty, options)
 		return l, err
 	}
-	user, err := interNodeCredentials(s, options)
+	user, err := interNodeUserAndPassword(s, options)
 	if err != nil {
 		return l, err
 	}
@@ -66,14 +66,14 @@ func newInterNodeLogin(s listenerSettings) (l interNodeLogin, err error) {
 		l.mechanism = plainclient.Auth{User: user.Name, Pass: user.Password}.AsMechanism()
 	}
 	if s.Controller && s.Accepts {
-		l.credentials, err = NewCredentials(user)
+		l.credentials, err = NewSCRAMCredentials(user)
 	}
 	return l, err
 }
 
-// interNodeCredentials returns the user name and password that this node sends to other nodes. They come from
+// interNodeUserAndPassword returns the user name and password that this node sends to other nodes. They come from
 // the JAAS login module. If the module names no user, the first entry of moldau.users is used.
-func interNodeCredentials(s listenerSettings, jaasOptions map[string]string) (User, error) {
+func interNodeUserAndPassword(s listenerSettings, jaasOptions map[string]string) (User, error) {
 	if jaasOptions["username"] != "" {
 		return User{jaasOptions["username"], jaasOptions["password"]}, nil
 	}
@@ -100,7 +100,7 @@ func (n *Manager) PeerCredentials(at peer.Endpoint) (c peer.Credentials, err err
 		return c, err
 	}
 	if l := n.tls[at.Listener]; l != nil {
-		c.TLS, err = l.current.Load().stores.ClientTLSConfig(l.settings.get, at.Host)
+		c.TLS, err = l.current.Load().stores.ClientTLSConfig(l.settings.getOrDefault, at.Host)
 	}
 	return c, err
 }
@@ -112,17 +112,17 @@ func (n *Manager) credentialStore() sasl.CredentialStore {
 	if im := n.cfg.Image(); im != nil {
 		return im
 	}
-	var own startupCredentials
+	var own startupCredentialStore
 	for _, l := range n.logins {
 		own = append(own, l.credentials...)
 	}
 	return own
 }
 
-// startupCredentials implements sasl.CredentialStore for a node that has no metadata yet.
-type startupCredentials []*metadata.UserScramCredentialRecord
+// startupCredentialStore implements sasl.CredentialStore for a node that has no metadata yet.
+type startupCredentialStore []*metadata.UserScramCredentialRecord
 
-func (s startupCredentials) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
+func (s startupCredentialStore) SCRAMCredential(mechanism int8, user string) (*metadata.UserScramCredentialRecord, bool) {
 	for _, c := range s {
 		if c.Mechanism == mechanism && c.Name == user {
 			return c, true
@@ -131,10 +131,10 @@ func (s startupCredentials) SCRAMCredential(mechanism int8, user string) (*metad
 	return nil, false
 }
 
-func (s startupCredentials) SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord] {
+func (s startupCredentialStore) SCRAMCredentials() iter.Seq[*metadata.UserScramCredentialRecord] {
 	return slices.Values(s)
 }
 
-func (startupCredentials) DelegationToken(string) (*metadata.DelegationTokenRecord, bool) {
+func (startupCredentialStore) DelegationToken(string) (*metadata.DelegationTokenRecord, bool) {
 	return nil, false
 }

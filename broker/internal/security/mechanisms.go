@@ -30,7 +30,7 @@ func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 	if !ok {
 		names = defaultMechanisms
 	}
-	c := &sasl.Config{FailureDelay: config.ValueLookup(s.get).DurationFromMillis("connection.failed.authentication.delay.ms")}
+	c := &sasl.Config{FailureDelay: config.ValueLookup(s.getOrDefault).DurationFromMillis("connection.failed.authentication.delay.ms")}
 	for _, name := range config.SplitList(names) {
 		ms := s.withMechanism(name)
 		newExchange, err := n.saslExchangeFactory(ms)
@@ -38,7 +38,7 @@ func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 			return nil, err
 		}
 		c.Mechanisms = append(c.Mechanisms, sasl.Mechanism{
-			Name: name, NewExchange: newExchange, MaxSession: config.ValueLookup(ms.get).DurationFromMillis("connections.max.reauth.ms"),
+			Name: name, NewExchange: newExchange, MaxSession: config.ValueLookup(ms.getOrDefault).DurationFromMillis("connections.max.reauth.ms"),
 		})
 	}
 	if len(c.Mechanisms) == 0 {
@@ -49,8 +49,8 @@ func (n *Manager) newSASLConfig(s listenerSettings) (*sasl.Config, error) {
 
 // saslExchangeFactory returns a function that starts a new SASL authentication with the mechanism
 // s.mechanism.
-func (n *Manager) saslExchangeFactory(s listenerSettings) (func() sasl.Exchange, error) {
-	if err := s.rejectCustomClasses("sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"); err != nil {
+func (n *Manager) saslExchangeFactory(s listenerSettings) (func() sasl.AuthExchange, error) {
+	if err := s.rejectCustomJavaClasses("sasl.server.callback.handler.class", "sasl.oauthbearer.jwt.validator.class"); err != nil {
 		return nil, err
 	}
 	options, err := s.jaasOptions()
@@ -59,21 +59,21 @@ func (n *Manager) saslExchangeFactory(s listenerSettings) (func() sasl.Exchange,
 	}
 	switch m, isSCRAM := scram.ParseMechanism(s.mechanism); {
 	case isSCRAM:
-		return func() sasl.Exchange { return sasl.NewSCRAMExchange(m, n.users) }, nil
+		return func() sasl.AuthExchange { return sasl.NewSCRAMExchange(m, n.users) }, nil
 	case s.mechanism == plainMechanism:
-		check := n.newPasswordCheck(options)
-		return func() sasl.Exchange { return sasl.NewPlainExchange(check) }, nil
+		check := n.newPasswordVerifier(options)
+		return func() sasl.AuthExchange { return sasl.NewPlainExchange(check) }, nil
 	case s.mechanism == oauthMechanism:
-		check, err := n.newOAuthTokenCheck(s, options)
-		return func() sasl.Exchange { return sasl.NewOAuthBearerExchange(check) }, err
+		check, err := n.newOAuthTokenVerifier(s, options)
+		return func() sasl.AuthExchange { return sasl.NewOAuthBearerExchange(check) }, err
 	}
 	return nil, fmt.Errorf("sasl.enabled.mechanisms has %s, which Moldau does not support; use %s or %s", s.mechanism, defaultMechanisms, oauthMechanism)
 }
 
-// newPasswordCheck returns the function that verifies PLAIN passwords. The passwords come from the
+// newPasswordVerifier returns the function that verifies PLAIN passwords. The passwords come from the
 // user_NAME options of the JAAS login module. If there is no module, the function uses the SCRAM
 // credentials in the metadata log.
-func (n *Manager) newPasswordCheck(jaasOptions map[string]string) sasl.PasswordCheck {
+func (n *Manager) newPasswordVerifier(jaasOptions map[string]string) sasl.PasswordVerifier {
 	if jaasOptions == nil {
 		return n.users.CheckPassword
 	}
@@ -83,11 +83,11 @@ func (n *Manager) newPasswordCheck(jaasOptions map[string]string) sasl.PasswordC
 			passwords[user] = password
 		}
 	}
-	return sasl.NewStaticPasswordCheck(passwords)
+	return sasl.NewStaticPasswordVerifier(passwords)
 }
 
-func (n *Manager) newOAuthTokenCheck(s listenerSettings, jaasOptions map[string]string) (sasl.TokenCheck, error) {
-	v, err := n.newTokenValidator(s, jaasOptions)
+func (n *Manager) newOAuthTokenVerifier(s listenerSettings, jaasOptions map[string]string) (sasl.TokenVerifier, error) {
+	v, err := n.newJWTValidator(s, jaasOptions)
 	if err != nil {
 		return nil, err
 	}
@@ -100,9 +100,9 @@ func (n *Manager) newOAuthTokenCheck(s listenerSettings, jaasOptions map[string]
 	}, nil
 }
 
-func (n *Manager) newTokenValidator(s listenerSettings, jaasOptions map[string]string) (*oauth.Validator, error) {
-	get := config.ValueLookup(s.get)
-	v := &oauth.Validator{
+func (n *Manager) newJWTValidator(s listenerSettings, jaasOptions map[string]string) (*oauth.TokenValidator, error) {
+	get := config.ValueLookup(s.getOrDefault)
+	v := &oauth.TokenValidator{
 		Issuer: get("sasl.oauthbearer.expected.issuer"), Audiences: config.SplitList(get("sasl.oauthbearer.expected.audience")),
 		UserClaim: get("sasl.oauthbearer.sub.claim.name"), ClockSkew: time.Duration(get.Int("sasl.oauthbearer.clock.skew.seconds")) * time.Second,
 	}

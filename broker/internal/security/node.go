@@ -21,8 +21,8 @@ import (
 // Protocol is one of Kafka's security protocols: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 type Protocol string
 
-// IsSecured reports whether the protocol has TLS, SASL or both.
-func (p Protocol) IsSecured() bool { return p != "PLAINTEXT" }
+// UsesTLSOrSASL reports whether the protocol has TLS, SASL or both.
+func (p Protocol) UsesTLSOrSASL() bool { return p != "PLAINTEXT" }
 
 // UsesTLS reports whether connections are encrypted.
 func (p Protocol) UsesTLS() bool { return p == "SSL" || p == "SASL_SSL" }
@@ -77,16 +77,16 @@ type Manager struct {
 	reloading chan struct{} // Holds a value while ReloadCertificates runs.
 
 	// The keys of these maps are listener names. The maps do not change after New returns.
-	tls    map[string]*tlsListener
+	tls    map[string]*listenerTLSConfig
 	sasl   map[string]*sasl.Config
-	logins map[string]interNodeLogin
+	logins map[string]interNodeCredentials
 }
 
 // New checks the settings, and reads the keystores and the JAAS file that they name.
 func New(cfg Config) (*Manager, error) {
 	n := &Manager{
 		cfg: cfg, warnings: ratelog.New(cfg.Logger), reloading: make(chan struct{}, 1),
-		tls: map[string]*tlsListener{}, sasl: map[string]*sasl.Config{}, logins: map[string]interNodeLogin{},
+		tls: map[string]*listenerTLSConfig{}, sasl: map[string]*sasl.Config{}, logins: map[string]interNodeCredentials{},
 	}
 	n.users = sasl.NewUserAuthenticator(n.credentialStore, cfg.Settings["delegation.token.secret.key"])
 	var err error
@@ -105,11 +105,11 @@ func (n *Manager) addListener(s listenerSettings) (err error) {
 	if s.Protocol == "PLAINTEXT" && n.Authorizer == nil {
 		return nil
 	}
-	if err := s.rejectCustomClasses("principal.builder.class"); err != nil {
+	if err := s.rejectCustomJavaClasses("principal.builder.class"); err != nil {
 		return err
 	}
 	if s.Protocol.UsesTLS() {
-		if n.tls[s.Name], err = n.newTLSListener(s); err != nil {
+		if n.tls[s.Name], err = n.newListenerTLSConfig(s); err != nil {
 			return err
 		}
 	}
@@ -119,8 +119,8 @@ func (n *Manager) addListener(s listenerSettings) (err error) {
 		}
 	}
 	if s.Protocol.UsesSASL() && s.Dials {
-		if n.logins[s.Name], err = newInterNodeLogin(s); err != nil && n.cfg.OnlyVoter {
-			n.logins[s.Name], err = interNodeLogin{err: err}, nil
+		if n.logins[s.Name], err = newInterNodeCredentials(s); err != nil && n.cfg.OnlyVoter {
+			n.logins[s.Name], err = interNodeCredentials{err: err}, nil
 		}
 	}
 	return err

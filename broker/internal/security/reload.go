@@ -62,18 +62,18 @@ func (n *Manager) ReloadCertificates() {
 
 func (n *Manager) dynamicSettings() map[string]string {
 	if im := n.cfg.Image(); im != nil {
-		return im.Config(controller.KindBroker, strconv.Itoa(int(n.cfg.NodeID)))
+		return im.ResourceConfig(controller.KindBroker, strconv.Itoa(int(n.cfg.NodeID)))
 	}
 	return nil
 }
 
-func (l *tlsListener) readKeyAndTrustStores(dynamic map[string]string) (keystore.UnparsedStores, error) {
+func (l *listenerTLSConfig) readKeyAndTrustStores(dynamic map[string]string) (keystore.UnparsedStores, error) {
 	s := l.settings
 	s.dynamic = dynamic
-	return keystore.ReadUnparsed(s.get)
+	return keystore.ReadUnparsedStores(s.getOrDefault)
 }
 
-func (l *tlsListener) reload(dynamic map[string]string) (changed bool, err error) {
+func (l *listenerTLSConfig) reload(dynamic map[string]string) (changed bool, err error) {
 	source, err := l.readKeyAndTrustStores(dynamic)
 	if err != nil || source == l.lastSource {
 		return false, err
@@ -117,7 +117,7 @@ func (n *Manager) CheckDynamicSettings(after map[string]string) error {
 	return nil
 }
 
-func (l *tlsListener) validateNewKeystores(dynamic map[string]string) error {
+func (l *listenerTLSConfig) validateNewKeystores(dynamic map[string]string) error {
 	source, err := l.readKeyAndTrustStores(dynamic)
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func (l *tlsListener) validateNewKeystores(dynamic map[string]string) error {
 	if err != nil {
 		return err
 	}
-	old, next, get := l.current.Load().stores.Certificate, loaded.stores.Certificate, config.ValueLookup(l.settings.get)
+	old, next, get := l.current.Load().stores.Certificate, loaded.stores.Certificate, config.ValueLookup(l.settings.getOrDefault)
 	if old == nil || next == nil {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 func generateKeystore(commonName string, hosts ...string) string {
-	return string(must(certs.EncodePEM(must(must(certs.NewAuthority(time.Now())).Issue(time.Now(), commonName, hosts)))))
+	return string(must(certs.EncodePEM(must(must(certs.NewAuthority(time.Now())).IssueCertificate(time.Now(), commonName, hosts)))))
 }
 
 func TestReloadKeepsLastValidCertificate(t *testing.T) {

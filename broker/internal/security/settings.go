@@ -48,16 +48,16 @@ func (s listenerSettings) lookup(name string) (value string, ok bool) {
 	return "", false
 }
 
-// get returns the value of a setting, or its default.
-func (s listenerSettings) get(name string) string {
+// getOrDefault returns the value of a setting, or its default.
+func (s listenerSettings) getOrDefault(name string) string {
 	if value, ok := s.lookup(name); ok {
 		return value
 	}
-	return config.LayeredSettings{}.BrokerValues()(name)
+	return config.LayeredSettings{}.BrokerValueLookup()(name)
 }
 
-// getWithoutDefault returns the value of a setting, or "" if the setting is not set.
-func (s listenerSettings) getWithoutDefault(name string) string {
+// getOrEmpty returns the value of a setting, or "" if the setting is not set.
+func (s listenerSettings) getOrEmpty(name string) string {
 	value, _ := s.lookup(name)
 	return value
 }
@@ -76,11 +76,11 @@ var builtInClasses = []string{
 	"oauthbearer.BrokerJwtValidator",
 }
 
-// rejectCustomClasses returns an error if one of the settings names a Java class for which Moldau
+// rejectCustomJavaClasses returns an error if one of the settings names a Java class for which Moldau
 // has no built-in implementation.
-func (s listenerSettings) rejectCustomClasses(names ...string) error {
+func (s listenerSettings) rejectCustomJavaClasses(names ...string) error {
 	for _, name := range names {
-		class := s.get(name)
+		class := s.getOrDefault(name)
 		if class != "" && !slices.Contains(builtInClasses, strings.TrimPrefix(class, "org.apache.kafka.common.security.")) {
 			return fmt.Errorf("%s names the Java class %s, which Moldau cannot run; remove the setting to use Kafka's default", name, class)
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/keystore"
 )
 
-// tlsListener has the TLS configuration of one listener.
-type tlsListener struct {
+// listenerTLSConfig has the TLS configuration of one listener.
+type listenerTLSConfig struct {
 	settings  listenerSettings // Without dynamic settings.
 	rules     certs.PrincipalMappingRules
 	generated *generatedCertificate
@@ -32,16 +32,16 @@ type loadedTLSStores struct {
 	server *tls.Config // Nil if this node only connects to the listener.
 }
 
-func (n *Manager) newTLSListener(s listenerSettings) (*tlsListener, error) {
-	if err := s.rejectCustomClasses("ssl.engine.factory.class"); err != nil {
+func (n *Manager) newListenerTLSConfig(s listenerSettings) (*listenerTLSConfig, error) {
+	if err := s.rejectCustomJavaClasses("ssl.engine.factory.class"); err != nil {
 		return nil, err
 	}
-	rules, err := certs.ParsePrincipalMappingRules(s.get("ssl.principal.mapping.rules"))
+	rules, err := certs.ParsePrincipalMappingRules(s.getOrDefault("ssl.principal.mapping.rules"))
 	if err != nil {
 		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
 	}
-	l := &tlsListener{settings: s, rules: rules, generated: &n.generated}
-	if l.lastSource, err = keystore.ReadUnparsed(s.get); err != nil {
+	l := &listenerTLSConfig{settings: s, rules: rules, generated: &n.generated}
+	if l.lastSource, err = keystore.ReadUnparsedStores(s.getOrDefault); err != nil {
 		return nil, err
 	}
 	loaded, err := l.parseKeyAndTrustStores(l.lastSource)
@@ -49,23 +49,23 @@ func (n *Manager) newTLSListener(s listenerSettings) (*tlsListener, error) {
 	return l, err
 }
 
-func (l *tlsListener) parseKeyAndTrustStores(source keystore.UnparsedStores) (*loadedTLSStores, error) {
+func (l *listenerTLSConfig) parseKeyAndTrustStores(source keystore.UnparsedStores) (*loadedTLSStores, error) {
 	stores, err := source.Parse()
 	if err != nil {
 		return nil, err
 	}
 	out, s := &loadedTLSStores{stores: stores}, l.settings
 	if !s.Accepts {
-		_, err := stores.ClientTLSConfig(s.get, "")
+		_, err := stores.ClientTLSConfig(s.getOrDefault, "")
 		return out, err
 	}
-	if out.server, err = stores.ServerTLSConfig(s.get); err != nil || stores.Certificate != nil {
+	if out.server, err = stores.ServerTLSConfig(s.getOrDefault); err != nil || stores.Certificate != nil {
 		return out, err
 	}
-	if !config.ValueLookup(s.get).Bool(config.GenerateTLS) {
+	if !config.ValueLookup(s.getOrDefault).Bool(config.GenerateTLS) {
 		return nil, errors.New("there is no certificate; set ssl.keystore.location or, on a single node, " + config.GenerateTLS + "=true")
 	}
-	out.server.GetCertificate = l.generated.get
+	out.server.GetCertificate = l.generated.getOrRenew
 	return out, nil
 }
 
@@ -77,7 +77,7 @@ func (n *Manager) TLSHandshake(listener string) func(context.Context, net.Conn) 
 	return nil
 }
 
-func (l *tlsListener) handshake(ctx context.Context, plain net.Conn) (net.Conn, string, error) {
+func (l *listenerTLSConfig) handshake(ctx context.Context, plain net.Conn) (net.Conn, string, error) {
 	conn := tls.Server(plain, l.current.Load().server)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
@@ -104,5 +104,5 @@ func (l *tlsListener) handshake(ctx context.Context, plain net.Conn) (net.Conn, 
 // It leaves out the node's certificate, so that the connection does not get the node's rights.
 func (n *Manager) AnonymousClientTLSConfig(listener, host string) (*tls.Config, error) {
 	l := n.tls[listener]
-	return keystore.KeyAndTrustStores{Trusted: l.current.Load().stores.Trusted}.ClientTLSConfig(l.settings.get, host)
+	return keystore.KeyAndTrustStores{Trusted: l.current.Load().stores.Trusted}.ClientTLSConfig(l.settings.getOrDefault, host)
 }

@@ -55,7 +55,7 @@ func TestClientCertificates(t *testing.T) {
 					issuer = newAuthority(t)
 				}
 				if tc.commonName != "" {
-					cert, err := issuer.Issue(time.Now().Add(-tc.age), tc.commonName, nil)
+					cert, err := issuer.IssueCertificate(time.Now().Add(-tc.age), tc.commonName, nil)
 					stopOnError(t, err)
 					config = bed.mutualTLS(cert)
 				}

@@ -81,7 +81,7 @@ func newAuthority(t testing.TB) *certs.Authority {
 }
 
 func (bed *testbed) issueCertificate(host string) *tls.Certificate {
-	cert, err := bed.ca.Issue(time.Now(), host, []string{host})
+	cert, err := bed.ca.IssueCertificate(time.Now(), host, []string{host})
 	stopOnError(bed.t, err)
 	return cert
 }

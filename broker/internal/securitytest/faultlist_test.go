@@ -3,7 +3,7 @@ package securitytest
 // fault is a deliberate vulnerability, and the test that must find it.
 type fault struct {
 	class, name             string
-	file, code, replacement string // See planted.Sources.Plant.
+	file, code, replacement string // See planted.FaultInjector.InjectFault.
 	testDir, test           string
 }
 
@@ -82,7 +82,7 @@ var faults = []fault{
 	},
 	{
 		"topic enumeration", "Metadata lists forbidden topics",
-		apiDir + "/metadata.go", "m.env.hasPermission(m.call.Conn, kmsg.ACLOperationDescribe,", "FAULT || CODE",
+		apiDir + "/metadata.go", "m.env.isAuthorizedNoAudit(m.call.Conn, kmsg.ACLOperationDescribe,", "FAULT || CODE",
 		thisDir, "TestResponsesDoNotNameForbiddenTopics",
 	},
 	{
@@ -192,7 +192,7 @@ var faults = []fault{
 	},
 	{
 		"expensive regular expression", "a compiled expression may have any size",
-		"protocol/pattern/pattern.go", "estimateInstructions(parsed) > maxSize", "!FAULT && CODE",
+		"protocol/pattern/pattern.go", "estimateCompiledSize(parsed) > maxSize", "!FAULT && CODE",
 		"protocol/pattern", "TestExpensiveExpressionsAreRejected",
 	},
 	{

@@ -14,17 +14,17 @@ var runFaults = flag.Bool("security.faults", false, "build tests with planted vu
 // with it. It logs the rows of docs/reports/0015-vulnerabilities.md. Without the flag, it checks
 // only that the faults still fit the sources.
 func TestPlantedFaults(t *testing.T) {
-	sources := planted.NewSources(t, "../../..")
+	sources := planted.NewFaultInjector(t, "../../..")
 	for _, f := range faults {
-		sources.Plant(f.name, f.file, f.code, f.replacement)
+		sources.InjectFault(f.name, f.file, f.code, f.replacement)
 	}
 	if !*runFaults || t.Failed() {
 		return
 	}
-	programs := map[string]planted.Program{}
+	programs := map[string]planted.TestBinary{}
 	for _, f := range faults {
 		if _, built := programs[f.testDir]; !built {
-			programs[f.testDir] = sources.BuildTests(f.testDir)
+			programs[f.testDir] = sources.BuildTestBinary(f.testDir)
 		}
 		t.Run(f.name, func(t *testing.T) {
 			program, args := programs[f.testDir], []string{"-test.run=^" + f.test + "$", "-test.timeout=5m"}

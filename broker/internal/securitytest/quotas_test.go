@@ -107,7 +107,7 @@ const slowCheckTime = 50 * time.Millisecond
 // slowAuthorizer makes each check of alice's permissions take time.
 type slowAuthorizer struct{ api.Authorizer }
 
-func (a slowAuthorizer) Allows(action acl.Action, name string) bool {
+func (a slowAuthorizer) Allows(action acl.AccessRequest, name string) bool {
 	if action.Principal == "User:alice" {
 		time.Sleep(slowCheckTime)
 	}
@@ -120,7 +120,7 @@ func TestRequestPercentage(t *testing.T) {
 		bed := newTestbed(t)
 		cfg := bed.singleNodeConfig(aclSettings)
 		cfg.Wrap = func(h server.Handler) server.Handler {
-			env := h.(*api.Env)
+			env := h.(*api.HandlerEnv)
 			env.Authorizer = slowAuthorizer{env.Authorizer}
 			return env
 		}

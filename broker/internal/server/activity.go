@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/instrument"
 )
 
-// ListenerActivity measures the connections of one listener. It is safe for concurrent use.
-type ListenerActivity struct {
-	Opened, Closed instrument.Rate
+// ListenerStats measures the connections of one listener. It is safe for concurrent use.
+type ListenerStats struct {
+	Opened, Closed instrument.RateMeter
 	// BlockedNanos is the time in which the listener accepted nothing because of connection limits.
 	BlockedNanos atomic.Int64
 
@@ -26,13 +26,13 @@ type ListenerActivity struct {
 type ClientSoftware struct{ Name, Version string }
 
 // ConnectionsBySoftware returns the number of open connections of each client library.
-func (a *ListenerActivity) ConnectionsBySoftware() map[ClientSoftware]int {
+func (a *ListenerStats) ConnectionsBySoftware() map[ClientSoftware]int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return maps.Clone(a.mu.software)
 }
 
-func (a *ListenerActivity) addConnections(software ClientSoftware, n int) {
+func (a *ListenerStats) adjustConnectionCount(software ClientSoftware, n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.software == nil {
@@ -43,18 +43,18 @@ func (a *ListenerActivity) addConnections(software ClientSoftware, n int) {
 	}
 }
 
-// Listeners returns the activity of the listeners that have been started, by name.
-func (m *Metrics) Listeners() map[string]*ListenerActivity {
+// StatsByListener returns the activity of the listeners that have been started, by name.
+func (m *Metrics) StatsByListener() map[string]*ListenerStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.mu.listeners)
 }
 
-func (m *Metrics) listenerActivity(name string) *ListenerActivity {
+func (m *Metrics) statsForListener(name string) *ListenerStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.listeners[name] == nil {
-		m.mu.listeners[name] = new(ListenerActivity)
+		m.mu.listeners[name] = new(ListenerStats)
 	}
 	return m.mu.listeners[name]
 }
@@ -63,12 +63,12 @@ func (c *conn) clientSoftware() ClientSoftware {
 	return ClientSoftware{c.info.SoftwareName, c.info.SoftwareVersion}
 }
 
-// recountClientSoftware updates the connection counts per client library if this client has just
+// updateClientSoftwareCounts updates the connection counts per client library if this client has just
 // reported a different library name or version.
-func (c *conn) recountClientSoftware(before ClientSoftware) {
+func (c *conn) updateClientSoftwareCounts(before ClientSoftware) {
 	if after := c.clientSoftware(); after != before {
-		activity := c.server.cfg.Metrics.listenerActivity(c.listener.Name)
-		activity.addConnections(before, -1)
-		activity.addConnections(after, 1)
+		activity := c.server.cfg.Metrics.statsForListener(c.listener.Name)
+		activity.adjustConnectionCount(before, -1)
+		activity.adjustConnectionCount(after, 1)
 	}
 }

@@ -36,8 +36,8 @@ type connCounter struct {
 
 func (u *connCounter) isAtLimit(limit int) bool { return u.open >= cmp.Or(limit, unlimited) }
 
-// chargeAcceptRate counts accepted connections, and returns how long the next connection must wait.
-func (u *connCounter) chargeAcceptRate(now time.Time, accepted, perSecond int) time.Duration {
+// throttleAccepts counts accepted connections, and returns how long the next connection must wait.
+func (u *connCounter) throttleAccepts(now time.Time, accepted, perSecond int) time.Duration {
 	rate := float64(cmp.Or(perSecond, unlimited))
 	if now.After(u.updatedAt) {
 		u.recent, u.updatedAt = max(0, u.recent-rate*now.Sub(u.updatedAt).Seconds()), now
@@ -77,7 +77,7 @@ func (a *connLimiter) wakeListenersLocked() {
 // the backlog of the socket, as with Kafka.
 func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 	for {
-		freed, pause := a.mayAccept(l, time.Now())
+		freed, pause := a.checkAcceptLimits(l, time.Now())
 		if freed == nil && pause == 0 {
 			return nil
 		}
@@ -94,28 +94,28 @@ func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 	}
 }
 
-// mayAccept reports whether a connection may be accepted now. If there are too many connections, it
+// checkAcceptLimits reports whether a connection may be accepted now. If there are too many connections, it
 // returns a channel that is closed when that may have changed. If the accept rate is exceeded, it
 // returns the time to wait.
-func (a *connLimiter) mayAccept(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
+func (a *connLimiter) checkAcceptLimits(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.mu.total.isAtLimit(a.mu.limits.MaxConnections) && !l.InterBroker ||
 		a.mu.listeners[l.Name].isAtLimit(a.mu.limits.PerListener[l.Name].MaxConnections) {
 		return a.mu.changed, 0
 	}
-	return nil, a.chargeAcceptRatesLocked(l, now, 0)
+	return nil, a.throttleAcceptsLocked(l, now, 0)
 }
 
-// chargeAcceptRatesLocked counts newly accepted connections against the listener's rate limit and, except
+// throttleAcceptsLocked counts newly accepted connections against the listener's rate limit and, except
 // on an inter-broker listener, against the server's. It returns how long the listener's next
 // connection must wait.
-func (a *connLimiter) chargeAcceptRatesLocked(l Listener, now time.Time, accepted int) time.Duration {
-	pause := a.mu.listeners[l.Name].chargeAcceptRate(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
+func (a *connLimiter) throttleAcceptsLocked(l Listener, now time.Time, accepted int) time.Duration {
+	pause := a.mu.listeners[l.Name].throttleAccepts(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
 	if l.InterBroker {
 		return pause
 	}
-	return max(pause, a.mu.total.chargeAcceptRate(now, accepted, a.mu.limits.AcceptRate))
+	return max(pause, a.mu.total.throttleAccepts(now, accepted, a.mu.limits.AcceptRate))
 }
 
 // tryAddConn counts an accepted connection. It returns false if the client address has too
@@ -123,7 +123,7 @@ func (a *connLimiter) chargeAcceptRatesLocked(l Listener, now time.Time, accepte
 func (a *connLimiter) tryAddConn(l Listener, ip string, now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.chargeAcceptRatesLocked(l, now, 1)
+	a.throttleAcceptsLocked(l, now, 1)
 	most, ok := a.mu.limits.PerIPOverrides[ip]
 	if !ok {
 		most = cmp.Or(a.mu.limits.MaxConnectionsPerIP, unlimited)

@@ -71,8 +71,8 @@ func (d *memoryWaiterCounter) add(n int) {
 	}
 }
 
-// hasWaitersChan returns a channel that is closed when a request is waiting for memory.
-func (d *memoryWaiterCounter) hasWaitersChan() <-chan struct{} {
+// memoryPressureSignal returns a channel that is closed when a request is waiting for memory.
+func (d *memoryWaiterCounter) memoryPressureSignal() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.some

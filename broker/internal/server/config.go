@@ -20,7 +20,7 @@ import (
 // its Body are valid until Serve returns. The data of an EncodedResponse must stay valid until the
 // server calls its Release function.
 type Handler interface {
-	Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error)
+	Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error)
 }
 
 // Config configures a server. Listeners and Handler are required. The zero value of any

@@ -35,7 +35,7 @@ type conn struct {
 	out      responseBuffer
 	iov      net.Buffers             // The buffers of the next writev, reused.
 	iovArray net.Buffers             // The array behind iov.
-	call     api.Call                // Reused: one request at a time.
+	call     api.RawRequest          // Reused: one request at a time.
 	clientID *string                 // From the last request; the next request usually has the same id.
 	reserved int                     // Bytes reserved in Server.frames for the read buffer.
 	made     reservedMemory          // Memory reserved for decoding the current request.
@@ -44,8 +44,8 @@ type conn struct {
 	pending  []chan struct{}         // One channel per pending response, oldest first; closed once written.
 	counted  bool                    // True if Server.unread tracks the response being written.
 
-	loginTimer *time.Timer // Runs while the client is not authenticated.
-	tlsSocket  *tlsSocket  // The layer between nc and raw; nil without TLS.
+	loginTimer *time.Timer           // Runs while the client is not authenticated.
+	tlsSocket  *bufferedTLSTransport // The layer between nc and raw; nil without TLS.
 }
 
 // errShutdown is the reason for closing idle connections at broker shutdown.
@@ -88,12 +88,12 @@ func (c *conn) serve(ctx context.Context) {
 	if cause := context.Cause(ctx); errors.Is(cause, errLoginTimeout) {
 		err = cause
 	}
-	c.logClose(err)
+	c.logCloseReason(err)
 }
 
 // serveNextRequest serves one request.
 func (c *conn) serveNextRequest() error {
-	c.startOrStopLoginTimer()
+	c.updateAuthTimer()
 	if c.info.SASL.ExpectsRawAuthMessage() {
 		return c.serveRawSASLMessage()
 	}
@@ -110,12 +110,12 @@ func (c *conn) serveNextRequest() error {
 	if answer.Later != nil {
 		err = c.respondAsync(answer.Later, answer.Timing.HandlerBegan)
 	} else {
-		answer.Timing.WriteBegan = c.server.cfg.Metrics.Requests.Elapsed(c.call.Received)
+		answer.Timing.WriteBegan = c.server.cfg.Metrics.Requests.TimeSince(c.call.Received)
 		err = c.finishRequest(answer, c.in.HasCompleteFrame())
 		c.server.cfg.Metrics.observeRequestDuration(c.call.Key, c.call.Received, answer.Timing)
 	}
 	c.in.ReleaseBuffer()
-	c.unreadPeekedByte()
+	c.pushBackPeekedByte()
 	if err == nil && throttle > 0 {
 		err = c.muteForThrottle(throttle)
 	}
@@ -162,13 +162,13 @@ func (c *conn) reserveMemoryAndCallHandler(size int) (api.EncodedResponse, error
 		}
 	}
 	if c.made.bytes > 0 || c.reserved > 0 {
-		c.call.Wanted = c.server.demand.hasWaitersChan()
+		c.call.Wanted = c.server.demand.memoryPressureSignal()
 	}
-	defer c.recountClientSoftware(c.clientSoftware())
+	defer c.updateClientSoftwareCounts(c.clientSoftware())
 	requests := c.server.cfg.Metrics.Requests
-	began := requests.Elapsed(c.call.Received)
+	began := requests.TimeSince(c.call.Received)
 	answer, err := c.server.cfg.Handler.Serve(c.ctx, &c.call)
-	answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = began, requests.Elapsed(c.call.Received)
+	answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = began, requests.TimeSince(c.call.Received)
 	if c.info.Controller && c.call.Key == int16(kmsg.Fetch) {
 		answer.Timing.FromFollower = true // Only nodes fetch the metadata log.
 	}
@@ -228,13 +228,13 @@ func (c *conn) muteForThrottle(d time.Duration) error {
 	case <-c.server.draining:
 	}
 	err := c.watch.disable()
-	c.unreadPeekedByte()
+	c.pushBackPeekedByte()
 	return err
 }
 
-// unreadPeekedByte returns one byte to the request reader, if needed. The goroutine that detects
+// pushBackPeekedByte returns one byte to the request reader, if needed. The goroutine that detects
 // disconnects reads from the socket, so it may have consumed the first byte of the next request.
-func (c *conn) unreadPeekedByte() {
+func (c *conn) pushBackPeekedByte() {
 	if c.watch.gotAhead {
 		c.in.PushBackByte(c.watch.ahead)
 		c.watch.gotAhead = false
@@ -256,7 +256,7 @@ func (c *conn) interruptRead() {
 // close closes the connection and releases everything that it held.
 func (c *conn) close() {
 	c.cancel(net.ErrClosed)
-	c.stopLoginTimer()
+	c.stopAuthTimer()
 	c.nc.Close()
 	for _, done := range c.pending {
 		<-done
@@ -265,7 +265,7 @@ func (c *conn) close() {
 		c.in.Close()
 	}
 	if c.tlsSocket != nil {
-		c.tlsSocket.releaseBuffers()
+		c.tlsSocket.releaseAllBuffers()
 	}
 	c.server.cfg.Buffers.Put(c.out.held)
 	c.server.unread.untrack(c) // Needed only if a panic skipped the normal cleanup.
@@ -296,9 +296,9 @@ func (c *conn) reportPanic(r any, attrs []slog.Attr) {
 		append(attrs, slog.Any("panic", r), slog.String("stack", string(debug.Stack())))...)
 }
 
-// logClose logs why the connection ended: a warning if the client was at fault, otherwise a
+// logCloseReason logs why the connection ended: a warning if the client was at fault, otherwise a
 // debug line.
-func (c *conn) logClose(err error) {
+func (c *conn) logCloseReason(err error) {
 	peer, broken := errors.AsType[*clientCausedError](err)
 	if broken {
 		c.server.cfg.Metrics.BrokenPeers.WithLabelValues(peer.reason).Inc()

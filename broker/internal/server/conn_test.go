@@ -24,7 +24,7 @@ import (
 func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, handled atomic.Int32
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if running.Add(1) != 1 {
 				t.Error("two requests of one connection at once")
 			}
@@ -54,7 +54,7 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 func TestSmallAnswersLeaveTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Correlation == 1 {
 				<-release
 			}
@@ -78,7 +78,7 @@ func TestSmallAnswersLeaveTogether(t *testing.T) {
 // the next request turns out to take its time.
 func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Correlation == 2 {
 				select {
 				case <-time.After(time.Minute):
@@ -101,7 +101,7 @@ func TestHeldAnswersDoNotWaitForASlowOne(t *testing.T) {
 func TestHangUpEndsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cause error
-		r := start(t, func(ctx context.Context, _ *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, _ *api.RawRequest) (api.EncodedResponse, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
 			<-ctx.Done()
@@ -127,7 +127,7 @@ func TestHangUpEndsTheWait(t *testing.T) {
 // byte that the watch takes from them must reach the parser.
 func TestReadAheadLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			select {
 			case <-time.After(time.Second):
 			case <-ctx.Done():
@@ -158,7 +158,7 @@ func (c *client) wantOpenAfter(d time.Duration) {
 // acks=0 answer the request behind it.
 func TestNoAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Key == kmsg.Produce.Int16() {
 				return api.EncodedResponse{None: true}, nil
 			}
@@ -190,7 +190,7 @@ func TestBrokenPeers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+				r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 					if call.Key == kmsg.StopReplica.Int16() {
 						return api.EncodedResponse{}, &api.UnsupportedAPIError{Key: call.Key, Min: -1, Max: -1}
 					}
@@ -223,7 +223,7 @@ func TestGoodRequestBeforeABadOneIsAnswered(t *testing.T) {
 
 func TestUnsupportedVersionIsLoggedWithItsClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, new(api.Env).Serve, nil)
+		r := start(t, new(api.HandlerEnv).Serve, nil)
 		c := r.dial()
 		frame := request(kmsg.Fetch, 1, "\x00")
 		binary.BigEndian.PutUint16(frame[6:], 77)
@@ -258,7 +258,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 	}
 	t.Run("but not while a handler works", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+			c := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 				select {
 				case <-time.After(25 * time.Minute):
 					return echo(ctx, call)
@@ -274,7 +274,7 @@ func TestIdleConnectionsAreClosed(t *testing.T) {
 
 func TestResponseThatDoesNotMove(t *testing.T) {
 	large := strings.Repeat("x", 1<<20)
-	handler := func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+	handler := func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		return answerOf(call, []byte(large)), nil
 	}
 	t.Run("closes", func(t *testing.T) {
@@ -315,7 +315,7 @@ func TestResponseThatDoesNotMove(t *testing.T) {
 
 func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			a, err := echo(ctx, call)
 			if call.Correlation == 1 {
 				a.Throttle = 5 * time.Second
@@ -347,7 +347,7 @@ func TestThrottle(t *testing.T) {
 
 func TestCloseAfterTheAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		c := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			a, err := echo(ctx, call)
 			a.Close = true
 			return a, err
@@ -362,7 +362,7 @@ func TestDefectCostsOneConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := prometheus.NewRegistry()
 		metrics := NewMetrics(registry)
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			switch call.Correlation {
 			case 1:
 				panic("BUG: test: 7 is not 8")
@@ -415,7 +415,7 @@ func TestHalfRequestsLeaveNothing(t *testing.T) {
 func TestAnswerIsReleasedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var made, released atomic.Int32
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			made.Add(1)
 			a := answerOf(call, make([]byte, 100_000))
 			a.Release = func() { released.Add(1) }

@@ -107,7 +107,7 @@ func (c *conn) upgradeToTLS(ctx context.Context) error {
 	slot := &tlsHandshakePermit{limiter: c.server.handshakes, ctx: ctx, timer: timer, timeLeft: timeout}
 	slot.entered = c.listener.InterBroker // Other brokers must not wait behind the handshakes of clients.
 	defer slot.release()
-	c.tlsSocket = &tlsSocket{Conn: c.raw, server: c.server, handshake: slot}
+	c.tlsSocket = &bufferedTLSTransport{Conn: c.raw, server: c.server, handshake: slot}
 	nc, principal, err := c.listener.Upgrade(ctx, c.tlsSocket)
 	c.tlsSocket.handshake = nil
 	switch {

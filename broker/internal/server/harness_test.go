@@ -20,20 +20,20 @@ import (
 )
 
 // handlerFunc is a Handler made of a func.
-type handlerFunc func(ctx context.Context, call *api.Call) (api.EncodedResponse, error)
+type handlerFunc func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error)
 
-func (f handlerFunc) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (f handlerFunc) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	return f(ctx, call)
 }
 
 // echo answers with the correlation number and the body of the request.
-func echo(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+func echo(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	body, err := bodyOf(call)
 	return answerOf(call, body), err
 }
 
 // bodyOf is the body of a request, all of it.
-func bodyOf(call *api.Call) ([]byte, error) {
+func bodyOf(call *api.RawRequest) ([]byte, error) {
 	if call.Stream == nil {
 		return call.Body, nil
 	}
@@ -44,7 +44,7 @@ func bodyOf(call *api.Call) ([]byte, error) {
 	return body, err
 }
 
-func answerOf(call *api.Call, body []byte) api.EncodedResponse {
+func answerOf(call *api.RawRequest, body []byte) api.EncodedResponse {
 	frame := binary.BigEndian.AppendUint32(nil, uint32(4+len(body)))
 	frame = binary.BigEndian.AppendUint32(frame, uint32(call.Correlation))
 	return api.EncodedResponse{Parts: []api.ResponsePart{{Bytes: append(frame, body...)}}}

@@ -130,7 +130,7 @@ func TestRequestLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				size := 0
-				r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+				r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 					body, err := bodyOf(call)
 					size = len(body)
 					return answerOf(call, nil), err
@@ -158,7 +158,7 @@ func TestRequestLimits(t *testing.T) {
 // may send what any other may.
 func TestLimitsFollowLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			call.Conn.Authenticated = true
 			return answerOf(call, nil), nil
 		}, func(c *Config) { c.Listeners[0].Protocol = "SASL_PLAINTEXT" })
@@ -302,7 +302,7 @@ func TestBufferLargerThanTheBudget(t *testing.T) {
 // many at once, and wants the decoders to take turns.
 func TestWorstArraysStayInTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		env := new(api.Env)
+		env := new(api.HandlerEnv)
 		var mu sync.Mutex
 		decoding, most := int64(0), int64(0)
 		add := func(n int64) {
@@ -312,7 +312,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 			most = max(most, decoding)
 		}
 		var b *memoryBudget
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			add(int64(len(call.Body)) * protocol.DecodeFactor)
 			time.Sleep(time.Second) // As if decoding took long.
 			add(-int64(len(call.Body)) * protocol.DecodeFactor)
@@ -345,7 +345,7 @@ func TestWorstArraysStayInTheBudget(t *testing.T) {
 func TestRetainGivesBackEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b *memoryBudget
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Correlation == 1 {
 				call.Retain(5000)
 				select {
@@ -374,7 +374,7 @@ func TestFatalAt(t *testing.T) {
 		module + "logstore/internal/segment.Open":       true,
 		module + "broker/internal/quorum.(*Node).ready": true,
 		module + "logstorex.Open":                       false,
-		module + "broker/internal/api.fetch":            false,
+		module + "broker/internal/api.serveFetch":       false,
 		"main.main":                                     false,
 	} {
 		if got := isInFatalPackage(function); got != want {
@@ -401,7 +401,7 @@ func TestIsFatalFindsThePanic(t *testing.T) {
 func TestRoomForTooMuch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var took time.Duration
-		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			began := time.Now()
 			err := call.Reserve(5 << 20)
 			if err == nil {
@@ -436,7 +436,7 @@ func TestRoomBesideTheDecodedRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var took time.Duration
-				r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+				r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 					if tc.retained >= 0 {
 						call.Retain(tc.retained)
 					}
@@ -470,7 +470,7 @@ func TestLargeRequestsDoNotDelayOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const budget = 8 << 20
 		greedy := strings.Repeat("x", budget/protocol.DecodeFactor-200)
-		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Correlation == 1 { // A client that reads, and waits for records.
 				select {
 				case <-time.After(10 * time.Second):

@@ -18,17 +18,17 @@ var (
 	errConnectionRate = errors.New("the address opens connections too fast (quota connection_creation_rate)")
 )
 
-// startOrStopLoginTimer starts or stops the timer that closes a connection which is not authenticated.
-func (c *conn) startOrStopLoginTimer() {
+// updateAuthTimer starts or stops the timer that closes a connection which is not authenticated.
+func (c *conn) updateAuthTimer() {
 	switch {
 	case c.info.Authenticated:
-		c.stopLoginTimer()
+		c.stopAuthTimer()
 	case c.loginTimer == nil:
 		c.loginTimer = time.AfterFunc(loginTimeout, func() { c.abort(&clientCausedError{"authentication", errLoginTimeout}) })
 	}
 }
 
-func (c *conn) stopLoginTimer() {
+func (c *conn) stopAuthTimer() {
 	if c.loginTimer != nil {
 		c.loginTimer.Stop()
 		c.loginTimer = nil
@@ -68,7 +68,7 @@ func (c *conn) checkConnectionRate(ctx context.Context) error {
 	if !quotas.HasQuotas() {
 		return nil
 	}
-	throttle := quotas.ChargeConnection(time.Now(), c.info.IP())
+	throttle := quotas.RecordConnection(time.Now(), c.info.IP())
 	if throttle == 0 {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 func TestOnlyLoginsWaitForTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var handled atomic.Int64
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			handled.Add(1)
 			call.Conn.Authenticated = true
 			return echo(ctx, call)

@@ -30,12 +30,12 @@ type Metrics struct {
 	seconds [kmsg.MaxKey + 1]atomic.Pointer[prometheus.Observer] // The observers of Seconds, by API key.
 
 	// Requests measures the phases of requests. Leave it nil if the node does not serve metrics.
-	Requests *instrument.Requests
+	Requests *instrument.RequestMetrics
 
 	mu struct {
 		sync.Mutex
 
-		listeners map[string]*ListenerActivity
+		listeners map[string]*ListenerStats
 	}
 }
 
@@ -67,7 +67,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		Throttled:   counter("throttled_seconds_total", "Time that connections were not read from because of quotas."),
 		QueuedBytes: prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("queued_bytes", "Memory set aside for requests (queued.max.request.bytes).")), []string{"use"}),
 	}
-	m.mu.listeners = map[string]*ListenerActivity{}
+	m.mu.listeners = map[string]*ListenerStats{}
 	if reg != nil {
 		reg.MustRegister(m.Connections, m.Accepted, m.Refused, m.BrokenPeers, m.Panics,
 			m.RequestBytes, m.ResponseBytes, m.Seconds, m.Throttled, m.QueuedBytes)

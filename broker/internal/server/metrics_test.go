@@ -68,7 +68,7 @@ func TestMetricsLint(t *testing.T) {
 
 // TestRequestDuration holds the histogram to its help text.
 func TestRequestDuration(t *testing.T) {
-	handler := func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+	handler := func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		if _, err := bodyOf(call); err != nil {
 			return api.EncodedResponse{}, err
 		}

@@ -41,12 +41,12 @@ func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse, 
 	go func() {
 		defer close(done)
 		defer awaitTurn() // After a panic, too, the next response must not run beside an earlier one.
-		defer c.recoverPendingResponsePanic()
+		defer c.recoverAsyncResponsePanic()
 		answer := complete(c.life)
 		requests := c.server.cfg.Metrics.Requests
-		answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = handlerBegan, requests.Elapsed(received)
+		answer.Timing.HandlerBegan, answer.Timing.HandlerEnded = handlerBegan, requests.TimeSince(received)
 		awaitTurn()
-		answer.Timing.WriteBegan = requests.Elapsed(received)
+		answer.Timing.WriteBegan = requests.TimeSince(received)
 		answer.None = answer.None || c.life.Err() != nil
 		if err := c.finishRequest(answer, false); err != nil {
 			c.abort(err)
@@ -100,9 +100,9 @@ func (c *conn) abort(err error) {
 	c.raw.Close()
 }
 
-// recoverPendingResponsePanic recovers from a panic in the goroutine of a pending response, logs the
+// recoverAsyncResponsePanic recovers from a panic in the goroutine of a pending response, logs the
 // panic and closes the connection.
-func (c *conn) recoverPendingResponsePanic() {
+func (c *conn) recoverAsyncResponsePanic() {
 	if r := recover(); r != nil {
 		c.reportPanic(r, c.peerLogAttrs())
 		c.abort(errDefect)

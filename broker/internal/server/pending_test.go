@@ -17,7 +17,7 @@ import (
 // its response is pending for that time.
 type replicating struct{ calls atomic.Int32 }
 
-func (h *replicating) serve(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (h *replicating) serve(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	h.calls.Add(1)
 	answer := answerOf(call, []byte("alive"))
 	if d, _ := time.ParseDuration(string(call.Body)); d != 0 {

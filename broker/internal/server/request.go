@@ -22,7 +22,7 @@ const headerBytes = 34 << 10
 // readRequest reads the next request into c.call and returns its size. For a large Produce request
 // it reads only the header, and the handler reads the rest.
 func (c *conn) readRequest() (size int, err error) {
-	c.call = api.Call{}
+	c.call = api.RawRequest{}
 	key, err := c.in.NextFrame(c.server.cfg.Limits, c.info.Authenticated)
 	if err != nil {
 		if _, ok := errors.AsType[*protocol.FrameSizeError](err); ok {
@@ -45,7 +45,7 @@ func (c *conn) readRequest() (size int, err error) {
 	if err != nil {
 		return 0, &clientCausedError{"header", err}
 	}
-	c.call = api.Call{
+	c.call = api.RawRequest{
 		Key: h.Key, Version: h.Version, Correlation: h.Correlation, ClientID: c.internClientID(h.ClientID),
 		Conn: &c.info, Received: time.Now(), Reserve: c.room, AllowLater: true,
 	}
@@ -59,7 +59,7 @@ func (c *conn) readRequest() (size int, err error) {
 	return size, nil
 }
 
-// requestStream lets a handler read a request that is still being received (api.Call.Stream). When
+// requestStream lets a handler read a request that is still being received (api.RawRequest.Stream). When
 // the whole request has been read, it notifies the disconnectWatcher, which may then read from the
 // connection.
 type requestStream struct{ c *conn }
@@ -68,7 +68,7 @@ func (a requestStream) Peek(n int) ([]byte, error) { return a.c.in.Peek(n) }
 func (a requestStream) RemainingFrameBytes() int   { return a.c.in.RemainingFrameBytes() }
 func (a requestStream) Skip(n int) {
 	if a.c.in.Skip(n); a.c.in.RemainingFrameBytes() == 0 {
-		a.c.watch.onRequestComplete()
+		a.c.watch.onRequestFullyRead()
 	}
 }
 
@@ -218,7 +218,7 @@ func (c *conn) reserveReadBuffer(n int) error {
 	return nil
 }
 
-// reserveResponseMemory implements api.Call.Reserve. It reserves memory for a large response.
+// reserveResponseMemory implements api.RawRequest.Reserve. It reserves memory for a large response.
 func (c *conn) reserveResponseMemory(bytes int64) error {
 	h := c.chooseMemoryBudget(bytes)
 	if h.bytes+bytes > h.of.total {

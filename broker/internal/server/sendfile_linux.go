@@ -46,10 +46,10 @@ func (c *conn) sendfile(fd uintptr, off int64, n int) error {
 // msgMore is MSG_MORE, which package syscall lacks.
 const msgMore = 0x8000
 
-// writevWithMsgMore writes all of c.iov and leaves it empty. It uses MSG_MORE to tell the kernel that
+// writevBeforeSendfile writes all of c.iov and leaves it empty. It uses MSG_MORE to tell the kernel that
 // file data follows. Otherwise these bytes would be sent in a separate packet and wake the
 // client too early.
-func (c *conn) writevWithMsgMore() error {
+func (c *conn) writevBeforeSendfile() error {
 	iov := c.iov
 	defer c.resetBuffers(iov)
 	return writeBuffersBeforeSendfile(iov, func(iov net.Buffers) error {

@@ -9,4 +9,4 @@ func (c *conn) sendfile(uintptr, int64, int) error {
 	panic("BUG: server: sendfile on a system without it")
 }
 
-func (c *conn) writevWithMsgMore() error { return c.writev() }
+func (c *conn) writevBeforeSendfile() error { return c.writev() }

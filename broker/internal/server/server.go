@@ -25,7 +25,7 @@ type Server struct {
 	decoding  *memoryBudget          // Memory for decoded requests.
 	small     *memoryBudget          // Memory for decoding small requests, so they do not wait behind large ones.
 	demand    *memoryWaiterCounter   // Counts requests waiting for the frames or decoding budget.
-	unread    *unreadResponseLimiter // Memory of unread responses.
+	unread    *responseMemoryLimiter // Memory of unread responses.
 	admission *connLimiter
 	warner    *ratelog.Logger
 	ids       atomic.Uint64
@@ -69,7 +69,7 @@ func New(cfg Config) (*Server, error) {
 	s.small = newMemoryBudget(max(s.cfg.QueuedBytes/16, smallDecodeBytes), s.cfg.QueuedWait, s.cfg.Metrics.QueuedBytes.WithLabelValues("small"))
 	s.demand = s.frames.demand
 	s.decoding.demand = s.demand
-	s.unread = newUnreadResponseLimiter(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
+	s.unread = newResponseMemoryLimiter(s.cfg.QueuedBytes/4, s.cfg.Metrics.QueuedBytes.WithLabelValues("answers"))
 	s.admission = newConnLimiter(s.cfg)
 	s.handshakes = newTLSHandshakeLimiter()
 	s.loginTurns = make(chan struct{}, maxLoginTurns)
@@ -223,7 +223,7 @@ func (s *Server) interruptReads() {
 // acceptLoop accepts connections from one listener until it is closed.
 func (s *Server) acceptLoop(l Listener, bound net.Listener) {
 	failures := 0
-	activity := s.cfg.Metrics.listenerActivity(l.Name)
+	activity := s.cfg.Metrics.statsForListener(l.Name)
 	for began := time.Now(); s.admission.waitForCapacity(s.accepting, l) == nil; began = time.Now() {
 		activity.BlockedNanos.Add(int64(time.Since(began)))
 		nc, err := bound.Accept()
@@ -286,9 +286,9 @@ func (s *Server) serveOrRejectConn(l Listener, nc net.Conn) {
 	s.mu.Unlock()
 	s.cfg.Metrics.Accepted.WithLabelValues(l.Name).Inc()
 	s.cfg.Metrics.Connections.WithLabelValues(l.Name).Inc()
-	activity := s.cfg.Metrics.listenerActivity(l.Name)
+	activity := s.cfg.Metrics.statsForListener(l.Name)
 	activity.Opened.Add(time.Now(), 1)
-	activity.addConnections(ClientSoftware{}, 1)
+	activity.adjustConnectionCount(ClientSoftware{}, 1)
 	go c.serve(s.ctx)
 }
 
@@ -299,8 +299,8 @@ func (s *Server) removeConn(c *conn) {
 	s.mu.Unlock()
 	s.admission.removeConn(c.listener, clientIP(c.raw))
 	s.cfg.Metrics.Connections.WithLabelValues(c.listener.Name).Dec()
-	activity := s.cfg.Metrics.listenerActivity(c.listener.Name)
+	activity := s.cfg.Metrics.statsForListener(c.listener.Name)
 	activity.Closed.Add(time.Now(), 1)
-	activity.addConnections(c.clientSoftware(), -1)
+	activity.adjustConnectionCount(c.clientSoftware(), -1)
 	s.running.Done()
 }

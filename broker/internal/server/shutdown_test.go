@@ -16,7 +16,7 @@ import (
 
 // waits answers after d, or fails when the connection ends first.
 func waits(d time.Duration) handlerFunc {
-	return func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+	return func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		select {
 		case <-time.After(d):
 			return echo(ctx, call)
@@ -75,7 +75,7 @@ func TestShutdownCutsInTheEnd(t *testing.T) {
 
 func TestDrainingWakesWhoWaitsForRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			select {
 			case <-call.Conn.Draining:
 				return echo(ctx, call)
@@ -117,7 +117,7 @@ func TestBindBeforeStart(t *testing.T) {
 func TestUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var principal string
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			principal = call.Conn.Principal
 			return echo(ctx, call)
 		}, func(c *Config) {

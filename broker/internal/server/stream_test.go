@@ -19,7 +19,7 @@ import (
 func TestLargeProduceIsHandledWhileItArrives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seen := 0
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Stream == nil {
 				return echo(ctx, call)
 			}
@@ -72,7 +72,7 @@ func TestHangUpInTheMiddle(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var saw error
-				r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+				r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 					ctx, cancel := context.WithTimeout(ctx, time.Hour) // Asks for Done before the request has arrived.
 					defer cancel()
 					if _, saw = bodyOf(call); saw == nil {
@@ -102,7 +102,7 @@ func TestHangUpInTheMiddle(t *testing.T) {
 // large request does not confuse the next one.
 func TestUnreadRequestIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			if call.Stream != nil {
 				return answerOf(call, []byte("refused")), nil
 			}

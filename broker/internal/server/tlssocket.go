@@ -17,13 +17,13 @@ const (
 	maxTLSBuffers = 64
 )
 
-// tlsSocket is the socket below a TLS connection. Package crypto/tls reads and writes about one
-// record at a time, and tlsSocket combines these calls into large system calls. It holds a buffer
+// bufferedTLSTransport is the socket below a TLS connection. Package crypto/tls reads and writes about one
+// record at a time, and bufferedTLSTransport combines these calls into large system calls. It holds a buffer
 // only during a large request or response.
 //
 // One goroutine may read while another one writes. The locks of tls.Conn ensure this, also when a
 // read causes a write, such as the reply to a key update.
-type tlsSocket struct {
+type bufferedTLSTransport struct {
 	net.Conn
 	server    *Server
 	handshake *tlsHandshakePermit // Nil after the handshake.
@@ -40,7 +40,7 @@ type tlsSocket struct {
 	unsent      int // The number of bytes in out.
 }
 
-func (s *tlsSocket) Read(p []byte) (int, error) {
+func (s *bufferedTLSTransport) Read(p []byte) (int, error) {
 	if s.handshake != nil {
 		return s.handshake.releaseDuringIO(s.Conn.Read, p)
 	}
@@ -63,7 +63,7 @@ func (s *tlsSocket) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (s *tlsSocket) Write(record []byte) (int, error) {
+func (s *bufferedTLSTransport) Write(record []byte) (int, error) {
 	if s.handshake != nil {
 		return s.handshake.releaseDuringIO(s.Conn.Write, record)
 	}
@@ -85,7 +85,7 @@ func (s *tlsSocket) Write(record []byte) (int, error) {
 }
 
 // flush writes the buffered records and releases their buffer.
-func (s *tlsSocket) flush() error {
+func (s *bufferedTLSTransport) flush() error {
 	_, err := s.writeAll(s.out.B[:s.unsent])
 	s.unsent = 0
 	s.releaseBuffer(&s.out)
@@ -94,19 +94,19 @@ func (s *tlsSocket) flush() error {
 
 // writeAll extends the deadline as long as the client reads. This must happen below TLS, because a
 // tls.Conn cannot write again after a timeout.
-func (s *tlsSocket) writeAll(p []byte) (int, error) {
+func (s *bufferedTLSTransport) writeAll(p []byte) (int, error) {
 	for written := 0; ; {
 		n, err := s.Conn.Write(p[written:])
 		written += n
 		if !isTimeoutAfterPartialWrite(int64(n), err) {
 			return written, err
 		}
-		s.server.setIdleWriteDeadline(s.Conn)
+		s.server.resetWriteDeadline(s.Conn)
 	}
 }
 
 // tryAcquireBuffer stores a buffer in *b. It returns false if maxTLSBuffers are in use.
-func (s *tlsSocket) tryAcquireBuffer(b **protocol.Buffer) bool {
+func (s *bufferedTLSTransport) tryAcquireBuffer(b **protocol.Buffer) bool {
 	select {
 	case s.server.tlsBuffers <- struct{}{}:
 		*b = s.server.cfg.Buffers.Get(tlsBufferBytes)
@@ -117,7 +117,7 @@ func (s *tlsSocket) tryAcquireBuffer(b **protocol.Buffer) bool {
 }
 
 // releaseBuffer releases the buffer in *b, if there is one.
-func (s *tlsSocket) releaseBuffer(b **protocol.Buffer) {
+func (s *bufferedTLSTransport) releaseBuffer(b **protocol.Buffer) {
 	if *b != nil {
 		s.server.cfg.Buffers.Put(*b)
 		*b = nil
@@ -125,8 +125,8 @@ func (s *tlsSocket) releaseBuffer(b **protocol.Buffer) {
 	}
 }
 
-// releaseBuffers discards all buffered bytes. No goroutine may use the socket any more.
-func (s *tlsSocket) releaseBuffers() {
+// releaseAllBuffers discards all buffered bytes. No goroutine may use the socket any more.
+func (s *bufferedTLSTransport) releaseAllBuffers() {
 	s.releaseBuffer(&s.in)
 	s.releaseBuffer(&s.out)
 }

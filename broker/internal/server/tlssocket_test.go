@@ -48,19 +48,19 @@ func startTLS(t *testing.T) tlsRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, err := authority.Issue(time.Now(), "broker", nil)
+	cert, err := authority.IssueCertificate(time.Now(), "broker", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The delay lets the client fill the network's buffer before each read of the server.
 	serverSocket := &observedConn{readDelay: time.Millisecond}
-	r := start(t, func(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+	r := start(t, func(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		answer, err := echo(ctx, call)
 		answer.Parts[0] = api.ResponsePart{Span: readerSpan{reader: strings.NewReader(string(answer.Parts[0].Bytes))}}
 		return answer, err
 	}, func(c *Config) {
 		c.Listeners[0].Upgrade = func(ctx context.Context, nc net.Conn) (net.Conn, string, error) {
-			socket := nc.(*tlsSocket)
+			socket := nc.(*bufferedTLSTransport)
 			serverSocket.Conn, socket.Conn = socket.Conn, serverSocket
 			encrypted := tls.Server(socket, &tls.Config{Certificates: []tls.Certificate{*cert}})
 			return encrypted, "", encrypted.HandshakeContext(ctx)
@@ -74,7 +74,7 @@ func startTLS(t *testing.T) tlsRig {
 
 // readerSpan is log data with only the methods that a TLS connection needs.
 type readerSpan struct {
-	api.Span
+	api.FileRange
 	reader *strings.Reader
 }
 

@@ -20,7 +20,7 @@ const unreadGrace = time.Second
 // errUnread ends a connection whose client does not read its response.
 var errUnread = errors.New("the client did not read its response for longer than all others, and unread responses took too much memory (a share of queued.max.request.bytes)")
 
-// unreadResponseLimiter limits the memory of responses that clients have not read yet. A connection has
+// responseMemoryLimiter limits the memory of responses that clients have not read yet. A connection has
 // one such response at a time, but there may be many connections, and a client that does
 // not read keeps its response until the connection is idle for too long.
 //
@@ -28,7 +28,7 @@ var errUnread = errors.New("the client did not read its response for longer than
 // the connection that has been stalled longest is closed. Up to twice the limit, only clients
 // that have read nothing for unreadGrace are disconnected, because many healthy clients may
 // send requests at the same time. The type is safe for concurrent use.
-type unreadResponseLimiter struct {
+type responseMemoryLimiter struct {
 	total int64
 	gauge prometheus.Gauge
 
@@ -36,24 +36,24 @@ type unreadResponseLimiter struct {
 		sync.Mutex
 
 		used    int64
-		answers map[*conn]*unreadResponse
+		answers map[*conn]*inFlightResponse
 	}
 }
 
-type unreadResponse struct {
+type inFlightResponse struct {
 	bytes int64
 	moved time.Time // When the client last read part of the response, or when writing began.
 }
 
-func newUnreadResponseLimiter(total int64, gauge prometheus.Gauge) *unreadResponseLimiter {
-	u := &unreadResponseLimiter{total: total, gauge: gauge}
-	u.mu.answers = make(map[*conn]*unreadResponse)
+func newResponseMemoryLimiter(total int64, gauge prometheus.Gauge) *responseMemoryLimiter {
+	u := &responseMemoryLimiter{total: total, gauge: gauge}
+	u.mu.answers = make(map[*conn]*inFlightResponse)
 	return u
 }
 
 // track counts the size of c's next response as unread memory. It returns false for a small
 // response, which is not counted.
-func (u *unreadResponseLimiter) track(c *conn, parts []api.ResponsePart) bool {
+func (u *responseMemoryLimiter) track(c *conn, parts []api.ResponsePart) bool {
 	n := int64(0)
 	for _, p := range parts {
 		n += int64(len(p.Bytes)) // Log data (p.Span) is not counted: it is in the page cache.
@@ -63,17 +63,17 @@ func (u *unreadResponseLimiter) track(c *conn, parts []api.ResponsePart) bool {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.mu.answers[c] = &unreadResponse{bytes: n, moved: time.Now()}
+	u.mu.answers[c] = &inFlightResponse{bytes: n, moved: time.Now()}
 	u.mu.used += n
-	for u.mu.used > u.total && u.closeLongestStalledLocked(c) {
+	for u.mu.used > u.total && u.closeStalledConnLocked(c) {
 	}
 	u.gauge.Set(float64(u.mu.used))
 	return true
 }
 
-// closeLongestStalledLocked closes the connection that has been stalled longest, excluding c. It returns false
+// closeStalledConnLocked closes the connection that has been stalled longest, excluding c. It returns false
 // if there is no such connection, or if that connection has not been stalled long enough.
-func (u *unreadResponseLimiter) closeLongestStalledLocked(c *conn) bool {
+func (u *responseMemoryLimiter) closeStalledConnLocked(c *conn) bool {
 	var stalled *conn
 	for other, a := range u.mu.answers {
 		if other != c && (stalled == nil || a.moved.Before(u.mu.answers[stalled].moved)) {
@@ -90,7 +90,7 @@ func (u *unreadResponseLimiter) closeLongestStalledLocked(c *conn) bool {
 }
 
 // recordReadProgress notes that the client of c has read some of its response.
-func (u *unreadResponseLimiter) recordReadProgress(c *conn) {
+func (u *responseMemoryLimiter) recordReadProgress(c *conn) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if a := u.mu.answers[c]; a != nil {
@@ -100,7 +100,7 @@ func (u *unreadResponseLimiter) recordReadProgress(c *conn) {
 
 // untrack stops tracking the response of c. It returns false if the connection was closed because
 // its client had stalled.
-func (u *unreadResponseLimiter) untrack(c *conn) bool {
+func (u *responseMemoryLimiter) untrack(c *conn) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	a := u.mu.answers[c]
@@ -113,7 +113,7 @@ func (u *unreadResponseLimiter) untrack(c *conn) bool {
 	return true
 }
 
-func (u *unreadResponseLimiter) usedBytes() int64 {
+func (u *responseMemoryLimiter) usedBytes() int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.mu.used

@@ -21,7 +21,7 @@ import (
 func TestUnreadAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
-		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			return answerOf(call, body), nil
 		}, func(c *Config) { c.QueuedBytes = 4 << 20 }) // A MiB of answers: two.
 		slow := r.dial()
@@ -81,7 +81,7 @@ func TestUnreadAnswers(t *testing.T) {
 func TestAnswersThatComeAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 400_000)
-		r := start(t, func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+		r := start(t, func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			return answerOf(call, body), nil
 		}, func(c *Config) { c.QueuedBytes = 4 << 20 })
 		var clients []*client
@@ -103,7 +103,7 @@ func TestLargeAnswerOverTCP(t *testing.T) {
 	_, b := content(t, 1<<20)
 	s, err := New(Config{
 		Listeners: []Listener{{Name: "A", Protocol: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-		Handler: handlerFunc(func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+		Handler: handlerFunc(func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 			return answerOf(call, b), nil
 		}),
 	})

@@ -65,8 +65,8 @@ func (w *disconnectWatcher) startAfterRequestIsRead() {
 	w.startLocked()
 }
 
-// onRequestComplete is called when the whole request has arrived.
-func (w *disconnectWatcher) onRequestComplete() {
+// onRequestFullyRead is called when the whole request has arrived.
+func (w *disconnectWatcher) onRequestFullyRead() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.arriving = false
@@ -89,7 +89,7 @@ func (w *disconnectWatcher) startLocked() {
 // reads from the socket to detect a disconnect, unless the client has already sent more data.
 func (w *disconnectWatcher) flushResponsesAndWatch() {
 	if err := w.c.flush(); err != nil {
-		w.cancelConn(err)
+		w.cancelConnContext(err)
 		return
 	}
 	if w.c.in.Buffered() > 0 || !w.clearDeadline() {
@@ -104,7 +104,7 @@ func (w *disconnectWatcher) flushResponsesAndWatch() {
 	// A deadline error does not mean that the client disconnected. Both w.disable and Server.Shutdown
 	// set a deadline to interrupt this read.
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		w.cancelConn(err)
+		w.cancelConnContext(err)
 	}
 }
 
@@ -119,8 +119,8 @@ func (w *disconnectWatcher) clearDeadline() bool {
 	return w.mu.serving
 }
 
-// cancelConn ends the connection's context.
-func (w *disconnectWatcher) cancelConn(err error) {
+// cancelConnContext ends the connection's context.
+func (w *disconnectWatcher) cancelConnContext(err error) {
 	w.err = err
 	w.c.cancel(err)
 }

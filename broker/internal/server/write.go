@@ -56,7 +56,7 @@ func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
 		if c.tlsSocket != nil && !c.counted {
 			c.tlsSocket.expectedOut.Store(int64(c.out.n + total))
 		}
-		return c.sendViaCopyBuffer(parts)
+		return c.sendPartsViaBuffer(parts)
 	}
 	return c.sendViaWritevAndSendfile(parts)
 }
@@ -108,7 +108,7 @@ func (c *conn) sendViaWritevAndSendfile(parts []api.ResponsePart) error {
 			continue
 		}
 		if fd, off, ok := p.Span.File(); ok && canSendfile && p.Span.Len() >= sendfileBytes {
-			if err := c.writevWithMsgMore(); err != nil {
+			if err := c.writevBeforeSendfile(); err != nil {
 				return err
 			}
 			if err := c.sendfile(fd, off, p.Span.Len()); err != nil {
@@ -121,7 +121,7 @@ func (c *conn) sendViaWritevAndSendfile(parts []api.ResponsePart) error {
 			if err := c.writev(); err != nil {
 				return err
 			}
-			if err := c.sendLogSpanViaBuffer(p.Span); err != nil {
+			if err := c.sendFileRangeViaBuffer(p.Span); err != nil {
 				return err
 			}
 		}
@@ -172,9 +172,9 @@ func (c *conn) resetBuffers(iov net.Buffers) {
 	c.iov = iov[:0]
 }
 
-// sendViaCopyBuffer writes the parts of a response to a connection that supports neither writev nor
+// sendPartsViaBuffer writes the parts of a response to a connection that supports neither writev nor
 // sendfile, such as TLS. It combines small parts into large writes.
-func (c *conn) sendViaCopyBuffer(parts []api.ResponsePart) error {
+func (c *conn) sendPartsViaBuffer(parts []api.ResponsePart) error {
 	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
@@ -186,7 +186,7 @@ func (c *conn) sendViaCopyBuffer(parts []api.ResponsePart) error {
 	for _, p := range parts {
 		var err error
 		if p.Span != nil {
-			err = w.writeLogSpan(p.Span)
+			err = w.writeFileRange(p.Span)
 		} else {
 			_, err = w.Write(p.Bytes)
 		}
@@ -197,13 +197,13 @@ func (c *conn) sendViaCopyBuffer(parts []api.ResponsePart) error {
 	return w.flush()
 }
 
-// sendLogSpanViaBuffer sends a span of log data by copying it through a buffer. It is used if the span is
+// sendFileRangeViaBuffer sends a span of log data by copying it through a buffer. It is used if the span is
 // neither memory-mapped nor contained in a single file.
-func (c *conn) sendLogSpanViaBuffer(s api.Span) error {
+func (c *conn) sendFileRangeViaBuffer(s api.FileRange) error {
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
 	defer c.server.cfg.Buffers.Put(staging)
 	w := &bufferedWriter{c: c, buf: staging.B}
-	if err := w.writeLogSpan(s); err != nil {
+	if err := w.writeFileRange(s); err != nil {
 		return err
 	}
 	return w.flush()
@@ -229,7 +229,7 @@ func (w *bufferedWriter) Write(p []byte) (int, error) {
 	}
 }
 
-func (w *bufferedWriter) writeLogSpan(s api.Span) error {
+func (w *bufferedWriter) writeFileRange(s api.FileRange) error {
 	for off := 0; off < s.Len(); {
 		if w.n == len(w.buf) {
 			if err := w.flush(); err != nil {
@@ -273,11 +273,11 @@ func (c *conn) extendWriteDeadline() {
 	if c.counted {
 		c.server.unread.recordReadProgress(c)
 	}
-	c.server.setIdleWriteDeadline(c.nc)
+	c.server.resetWriteDeadline(c.nc)
 }
 
-// setIdleWriteDeadline makes writes to nc fail after IdleTimeout from now.
-func (s *Server) setIdleWriteDeadline(nc net.Conn) {
+// resetWriteDeadline makes writes to nc fail after IdleTimeout from now.
+func (s *Server) resetWriteDeadline(nc net.Conn) {
 	if idle := s.cfg.IdleTimeout; idle > 0 {
 		nc.SetWriteDeadline(time.Now().Add(idle)) //nolint:errcheck // A closed connection fails in the write itself.
 	}

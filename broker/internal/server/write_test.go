@@ -89,7 +89,7 @@ func spliced(f *os.File, b []byte, mapped, fd bool, reads *int) (parts []api.Res
 }
 
 func spliceHandler(parts []api.ResponsePart, size int) handlerFunc {
-	return func(_ context.Context, call *api.Call) (api.EncodedResponse, error) {
+	return func(_ context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 		a := answerOf(call, make([]byte, size))
 		a.Parts = append([]api.ResponsePart{{Bytes: a.Parts[0].Bytes[:8]}}, parts...)
 		return a, nil

@@ -54,22 +54,22 @@ type Config struct {
 	EvictAfter time.Duration
 }
 
-// Cache holds the fetch sessions of one broker. It is not safe for concurrent use.
-type Cache struct {
+// FetchSessionCache holds the fetch sessions of one broker. It is not safe for concurrent use.
+type FetchSessionCache struct {
 	cfg       Config
-	sessions  map[int32]*Session
+	sessions  map[int32]*FetchSession
 	evictions int64
 }
 
-// NewCache returns an empty cache.
-func NewCache(cfg Config) *Cache {
+// NewFetchSessionCache returns an empty cache.
+func NewFetchSessionCache(cfg Config) *FetchSessionCache {
 	if cfg.Slots == 0 {
 		cfg.Slots = 1000
 	}
 	if cfg.EvictAfter == 0 {
 		cfg.EvictAfter = 2 * time.Minute
 	}
-	return &Cache{cfg: cfg, sessions: map[int32]*Session{}}
+	return &FetchSessionCache{cfg: cfg, sessions: map[int32]*FetchSession{}}
 }
 
 // CacheStats holds the values of Kafka's FetchSessionCache metrics.
@@ -80,7 +80,7 @@ type CacheStats struct {
 }
 
 // Stats returns the current counts of sessions, partitions and evictions.
-func (c *Cache) Stats() CacheStats {
+func (c *FetchSessionCache) Stats() CacheStats {
 	st := CacheStats{Sessions: len(c.sessions), Evictions: c.evictions}
 	for _, s := range c.sessions {
 		st.Partitions += s.size
@@ -91,7 +91,7 @@ func (c *Cache) Stats() CacheStats {
 // BeginFetch looks up the session of a fetch request, and adds, updates and removes partitions as
 // the request specifies. A returned error applies to the whole fetch, not to a single
 // partition.
-func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error) {
+func (c *FetchSessionCache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error) {
 	if f.Epoch == firstEpoch || f.Epoch == FinalEpoch {
 		return c.beginFullFetch(f), nil
 	}
@@ -109,7 +109,7 @@ func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error)
 	if len(s.entries) == 0 {
 		c.remove(s)
 		p.Closed = append(p.Closed, s)
-		p.Session, p.kind = newSession(f), sessionless
+		p.Session, p.kind = newFetchSession(f), sessionless
 		return p, nil
 	}
 	s.markUsed(now)
@@ -118,8 +118,8 @@ func (c *Cache) BeginFetch(now time.Time, f FetchRequest) (*FetchContext, error)
 }
 
 // beginFullFetch starts a full (not incremental) fetch and closes the client's previous session.
-func (c *Cache) beginFullFetch(f FetchRequest) *FetchContext {
-	p := &FetchContext{cache: c, Session: newSession(f), kind: full}
+func (c *FetchSessionCache) beginFullFetch(f FetchRequest) *FetchContext {
+	p := &FetchContext{cache: c, Session: newFetchSession(f), kind: full}
 	if s, ok := c.sessions[f.SessionID]; ok {
 		c.remove(s)
 		p.Closed = append(p.Closed, s)
@@ -130,11 +130,11 @@ func (c *Cache) beginFullFetch(f FetchRequest) *FetchContext {
 	return p
 }
 
-func (c *Cache) remove(s *Session) { delete(c.sessions, s.id) }
+func (c *FetchSessionCache) remove(s *FetchSession) { delete(c.sessions, s.id) }
 
 // tryAddSession stores a new session if there is a free slot, or if another session can be
 // evicted.
-func (c *Cache) tryAddSession(now time.Time, rng *rand.Rand, s *Session) (evicted *Session, ok bool) {
+func (c *FetchSessionCache) tryAddSession(now time.Time, rng *rand.Rand, s *FetchSession) (evicted *FetchSession, ok bool) {
 	if len(c.sessions) >= c.cfg.Slots {
 		evicted = c.evictionCandidate(now, s)
 		if evicted == nil {
@@ -158,28 +158,28 @@ func (c *Cache) tryAddSession(now time.Time, rng *rand.Rand, s *Session) (evicte
 // if the new session ranks higher: follower sessions rank above client sessions, and then
 // larger sessions above smaller ones. A client cannot replace a session that is younger than
 // EvictAfter, but a follower can replace a client's session of any age.
-func (c *Cache) evictionCandidate(now time.Time, fresh *Session) *Session {
-	all := make([]*Session, 0, len(c.sessions))
+func (c *FetchSessionCache) evictionCandidate(now time.Time, fresh *FetchSession) *FetchSession {
+	all := make([]*FetchSession, 0, len(c.sessions))
 	for _, s := range c.sessions {
 		all = append(all, s)
 	}
 	if len(all) == 0 {
 		return nil
 	}
-	oldest := slices.MinFunc(all, func(a, b *Session) int {
+	oldest := slices.MinFunc(all, func(a, b *FetchSession) int {
 		return cmp.Or(a.used.Compare(b.used), cmp.Compare(a.id, b.id))
 	})
 	if now.Sub(oldest.used) > c.cfg.EvictAfter {
 		return oldest
 	}
-	all = slices.DeleteFunc(all, func(s *Session) bool {
+	all = slices.DeleteFunc(all, func(s *FetchSession) bool {
 		recent := s.used.Sub(s.created) <= c.cfg.EvictAfter
 		return recent && (s.privileged || !fresh.privileged)
 	})
 	if len(all) == 0 {
 		return nil
 	}
-	least := slices.MinFunc(all, func(a, b *Session) int { return cmp.Or(compareSessionPriority(a, b), cmp.Compare(a.id, b.id)) })
+	least := slices.MinFunc(all, func(a, b *FetchSession) int { return cmp.Or(compareSessionPriority(a, b), cmp.Compare(a.id, b.id)) })
 	fresh.size = len(fresh.entries)
 	if compareSessionPriority(fresh, least) <= 0 {
 		return nil
@@ -187,7 +187,7 @@ func (c *Cache) evictionCandidate(now time.Time, fresh *Session) *Session {
 	return least
 }
 
-func compareSessionPriority(a, b *Session) int {
+func compareSessionPriority(a, b *FetchSession) int {
 	if a.privileged != b.privileged {
 		if a.privileged {
 			return 1

@@ -11,32 +11,32 @@ import (
 // concurrent use.
 type FollowerFetchSession struct {
 	id, epoch int32
-	parts     map[PartitionKey]*followedPartition
+	parts     map[PartitionKey]*followerPartitionState
 	changed   []PartitionKey // Partitions for the next request, in the order of the changes.
 	dropped   []PartitionKey
 }
 
-// followedPartition holds the fetch state of one partition that the follower fetches from the
+// followerPartitionState holds the fetch state of one partition that the follower fetches from the
 // leader.
-type followedPartition struct {
-	want    FetchParams
+type followerPartitionState struct {
+	want    PartitionFetchParams
 	told    bool // The partition is in the leader's copy of the session.
 	changed bool // The partition is in FollowerFetchSession.changed.
 }
 
 // NewFollowerFetchSession returns a follower that fetches nothing yet.
 func NewFollowerFetchSession() *FollowerFetchSession {
-	return &FollowerFetchSession{parts: map[PartitionKey]*followedPartition{}}
+	return &FollowerFetchSession{parts: map[PartitionKey]*followerPartitionState{}}
 }
 
 // Len returns the number of fetched partitions.
 func (f *FollowerFetchSession) Len() int { return len(f.parts) }
 
 // SetPartition starts to fetch a partition, or changes its fetch parameters.
-func (f *FollowerFetchSession) SetPartition(k PartitionKey, want FetchParams) {
+func (f *FollowerFetchSession) SetPartition(k PartitionKey, want PartitionFetchParams) {
 	p := f.parts[k]
 	if p == nil {
-		p = &followedPartition{}
+		p = &followerPartitionState{}
 		f.parts[k] = p
 		// The removal of this partition has not been sent to the leader yet, so cancel the
 		// removal and send an update instead.

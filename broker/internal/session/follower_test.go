@@ -13,7 +13,7 @@ import (
 func TestBothHalvesAgree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		slots := rapid.SampledFrom([]int{-1, 1, 1, 1}).Draw(t, "slots")
-		leader, f, want := NewCache(Config{Slots: slots}), NewFollowerFetchSession(), map[PartitionKey]FetchParams{}
+		leader, f, want := NewFetchSessionCache(Config{Slots: slots}), NewFollowerFetchSession(), map[PartitionKey]PartitionFetchParams{}
 		for range rapid.IntRange(1, 40).Draw(t, "requests") {
 			for range rapid.IntRange(0, 4).Draw(t, "changes") {
 				k := PartitionKey{TopicID: [16]byte{1}, Partition: rapid.Int32Range(0, 4).Draw(t, "partition")}
@@ -22,7 +22,7 @@ func TestBothHalvesAgree(t *testing.T) {
 					delete(want, k)
 					continue
 				}
-				want[k] = FetchParams{Offset: rapid.Int64Range(0, 3).Draw(t, "offset")}
+				want[k] = PartitionFetchParams{Offset: rapid.Int64Range(0, 3).Draw(t, "offset")}
 				f.SetPartition(k, want[k])
 			}
 			if f.Len() != len(want) {
@@ -34,7 +34,7 @@ func TestBothHalvesAgree(t *testing.T) {
 				f.OnFetchFailed()
 				continue
 			case 1: // The leader restarts.
-				leader = NewCache(Config{Slots: slots})
+				leader = NewFetchSessionCache(Config{Slots: slots})
 			}
 			req := f.NextRequest()
 			p, err := leader.BeginFetch(t0, req)
@@ -42,7 +42,7 @@ func TestBothHalvesAgree(t *testing.T) {
 				f.OnFetchFailed()
 				continue
 			}
-			got := map[PartitionKey]FetchParams{}
+			got := map[PartitionKey]PartitionFetchParams{}
 			for e := range p.Session.Partitions() {
 				got[e.PartitionKey] = e.want
 			}
@@ -66,14 +66,14 @@ func TestBothHalvesAgree(t *testing.T) {
 func TestQuietPartitionsAreNotNamed(t *testing.T) {
 	f := NewFollowerFetchSession()
 	for n := range int32(1000) {
-		f.SetPartition(key("t", n), FetchParams{Offset: 5})
+		f.SetPartition(key("t", n), PartitionFetchParams{Offset: 5})
 	}
 	if got := len(f.NextRequest().Parts); got != 1000 {
 		t.Fatalf("the first request names %d partitions", got)
 	}
 	f.OnFetchSucceeded(7)
-	f.SetPartition(key("t", 3), FetchParams{Offset: 6})
-	f.SetPartition(key("t", 4), FetchParams{Offset: 5})
+	f.SetPartition(key("t", 3), PartitionFetchParams{Offset: 6})
+	f.SetPartition(key("t", 4), PartitionFetchParams{Offset: 5})
 	f.RemovePartition(key("t", 9))
 	req := f.NextRequest()
 	if len(req.Parts) != 1 || req.Parts[0].Partition != 3 || len(req.Forgotten) != 1 || req.SessionID != 7 || req.Epoch != 1 {

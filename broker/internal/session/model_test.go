@@ -69,7 +69,7 @@ func (m *model) update(parts []RequestedPartition, forgotten []PartitionKey) {
 
 // change lets something happen to a partition, and reports it to the session if
 // that has the partition.
-func (w *world) change(t *rapid.T, s *Session) {
+func (w *world) change(t *rapid.T, s *FetchSession) {
 	n := rapid.Int32Range(0, 5).Draw(t, "partition")
 	switch rapid.IntRange(0, 3).Draw(t, "what") {
 	case 0, 1:
@@ -81,17 +81,17 @@ func (w *world) change(t *rapid.T, s *Session) {
 	}
 	for e := range s.Partitions() {
 		if e.Partition == n {
-			s.MarkPartitionReady(e)
+			s.MarkPartitionChanged(e)
 		}
 	}
 }
 
 func TestSessionIsKafkas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w, m, c := &world{}, &model{}, NewCache(Config{})
+		w, m, c := &world{}, &model{}, NewFetchSessionCache(Config{})
 		p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("t", 0, 0), part("t", 1, 0), part("t", 2, 0)}})
 		for _, a := range p.PartitionsToRead() {
-			p.RecordReadResult(a.CachedPartition, w.read(a.PartitionKey.Partition, a.FetchParams.Offset, 0))
+			p.RecordReadResult(a.CachedPartition, w.read(a.PartitionKey.Partition, a.PartitionFetchParams.Offset, 0))
 			m.list = append(m.list, &modelPart{n: a.PartitionKey.Partition})
 		}
 		id, _ := p.Finish(t0, rng)
@@ -118,7 +118,7 @@ func TestSessionIsKafkas(t *testing.T) {
 			want := m.poll(w, limit)
 			var got []int32
 			for _, a := range p.PartitionsToRead() {
-				r := w.read(a.PartitionKey.Partition, a.FetchParams.Offset, limit)
+				r := w.read(a.PartitionKey.Partition, a.PartitionFetchParams.Offset, limit)
 				limit -= r.Bytes
 				if p.RecordReadResult(a.CachedPartition, r) {
 					got = append(got, a.PartitionKey.Partition)

@@ -9,14 +9,14 @@ import (
 type FetchContext struct {
 	// Session holds the partitions to fetch. Its ID is NoSession if the client did not ask for a fetch
 	// session, or has not received one yet.
-	Session *Session
+	Session *FetchSession
 	// Removed lists partitions that the request removed from the session.
 	Removed []*CachedPartition
-	// Closed lists the sessions that this fetch has closed or evicted in Cache.BeginFetch or
+	// Closed lists the sessions that this fetch has closed or evicted in FetchSessionCache.BeginFetch or
 	// FetchContext.Finish. The caller must stop watching their partitions.
-	Closed []*Session
+	Closed []*FetchSession
 
-	cache *Cache
+	cache *FetchSessionCache
 	kind  fetchKind
 	epoch int32 // The session epoch that Finish expects to find unchanged.
 }
@@ -32,7 +32,7 @@ const (
 // PartitionToRead is one partition that the fetch must read, with its fetch parameters.
 type PartitionToRead struct {
 	*CachedPartition
-	FetchParams
+	PartitionFetchParams
 	// Name is the topic name that Session.ResolveTopicNames found for a topic id; empty if there
 	// was none.
 	Name string
@@ -41,7 +41,7 @@ type PartitionToRead struct {
 // PartitionsToRead returns the partitions that this fetch must read, in order. Call it again after
 // waiting for data, because more partitions may have become ready.
 func (p *FetchContext) PartitionsToRead() []PartitionToRead {
-	entries := p.Session.readyPartitionsInOrder()
+	entries := p.Session.orderedPartitionsToRead()
 	asks := make([]PartitionToRead, len(entries))
 	for i, e := range entries {
 		asks[i] = PartitionToRead{e, e.want, e.name}

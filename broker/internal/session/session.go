@@ -31,11 +31,11 @@ type PartitionKey struct {
 // RequestedPartition is a partition listed in a Fetch request, with its fetch parameters.
 type RequestedPartition struct {
 	PartitionKey
-	FetchParams
+	PartitionFetchParams
 }
 
-// FetchParams has the fetch parameters of a partition.
-type FetchParams struct {
+// PartitionFetchParams has the fetch parameters of a partition.
+type PartitionFetchParams struct {
 	Offset       int64
 	LogStart     int64 // The follower's log start offset; -1 for consumers.
 	MaxBytes     int32
@@ -51,7 +51,7 @@ type CachedPartition struct {
 	Tag any
 
 	name string // The topic name that ResolveTopicNames found.
-	want FetchParams
+	want PartitionFetchParams
 	// The offsets sent in the last response; -1 before the first response or after an error.
 	highWatermark, logStart int64
 	turn                    uint64 // Position in the serving order; lower values are read first.
@@ -59,8 +59,8 @@ type CachedPartition struct {
 	listed                  bool // True if the entry is in Session.listed.
 }
 
-// Session is the set of partitions that one client fetches.
-type Session struct {
+// FetchSession is the set of partitions that one client fetches.
+type FetchSession struct {
 	// Tag holds data for the Fetch handler, which stores here the object that notifies it of changes
 	// in the session's partitions.
 	Tag any
@@ -77,8 +77,8 @@ type Session struct {
 	listed     []*CachedPartition // All ready entries and some that are no longer ready, unordered.
 }
 
-func newSession(f FetchRequest) *Session {
-	s := &Session{
+func newFetchSession(f FetchRequest) *FetchSession {
+	s := &FetchSession{
 		privileged: f.Follower, usesIDs: f.UsesIDs,
 		entries: make(map[PartitionKey]*CachedPartition, len(f.Parts)),
 	}
@@ -87,13 +87,13 @@ func newSession(f FetchRequest) *Session {
 }
 
 // ID is the session's id; NoSession if it has no slot in the cache.
-func (s *Session) ID() int32 { return s.id }
+func (s *FetchSession) ID() int32 { return s.id }
 
 // Len returns the number of partitions.
-func (s *Session) Len() int { return len(s.entries) }
+func (s *FetchSession) Len() int { return len(s.entries) }
 
 // Partitions returns all partitions of the session, unordered.
-func (s *Session) Partitions() iter.Seq[*CachedPartition] {
+func (s *FetchSession) Partitions() iter.Seq[*CachedPartition] {
 	return func(yield func(*CachedPartition) bool) {
 		for _, e := range s.entries {
 			if !yield(e) {
@@ -103,9 +103,9 @@ func (s *Session) Partitions() iter.Seq[*CachedPartition] {
 	}
 }
 
-// normalizeKey normalizes k for map lookups: it clears the topic name if the session uses topic ids,
+// normalizePartitionKey normalizes k for map lookups: it clears the topic name if the session uses topic ids,
 // and otherwise clears the topic id.
-func (s *Session) normalizeKey(k PartitionKey) PartitionKey {
+func (s *FetchSession) normalizePartitionKey(k PartitionKey) PartitionKey {
 	if s.usesIDs {
 		k.Topic = ""
 	} else {
@@ -116,20 +116,20 @@ func (s *Session) normalizeKey(k PartitionKey) PartitionKey {
 
 // updatePartitions adds or updates the given partitions in the session. It also removes the
 // request's forgotten partitions (those that the client no longer fetches) and returns them.
-func (s *Session) updatePartitions(parts []RequestedPartition, forgotten []PartitionKey) (removed []*CachedPartition) {
+func (s *FetchSession) updatePartitions(parts []RequestedPartition, forgotten []PartitionKey) (removed []*CachedPartition) {
 	for _, p := range parts {
-		e := s.entries[s.normalizeKey(p.PartitionKey)]
+		e := s.entries[s.normalizePartitionKey(p.PartitionKey)]
 		if e == nil {
 			e = &CachedPartition{PartitionKey: p.PartitionKey, highWatermark: -1, logStart: -1}
 			s.movePartitionToEnd(e)
-			s.entries[s.normalizeKey(p.PartitionKey)] = e
+			s.entries[s.normalizePartitionKey(p.PartitionKey)] = e
 		}
-		e.want = p.FetchParams
-		s.MarkPartitionReady(e)
+		e.want = p.PartitionFetchParams
+		s.MarkPartitionChanged(e)
 	}
 	for _, k := range forgotten {
-		if e := s.entries[s.normalizeKey(k)]; e != nil {
-			delete(s.entries, s.normalizeKey(k))
+		if e := s.entries[s.normalizePartitionKey(k)]; e != nil {
+			delete(s.entries, s.normalizePartitionKey(k))
 			e.ready = false
 			removed = append(removed, e)
 		}
@@ -140,7 +140,7 @@ func (s *Session) updatePartitions(parts []RequestedPartition, forgotten []Parti
 // ResolveTopicNames looks up the names of the topics that the client identified by ID. The session
 // remembers each name, even after the topic is deleted. As in Kafka, the client then gets the error
 // for a missing topic instead of the error for an unknown topic ID.
-func (s *Session) ResolveTopicNames(name func(id [16]byte) string) {
+func (s *FetchSession) ResolveTopicNames(name func(id [16]byte) string) {
 	if !s.usesIDs {
 		return
 	}
@@ -151,10 +151,10 @@ func (s *Session) ResolveTopicNames(name func(id [16]byte) string) {
 	}
 }
 
-// MarkPartitionReady records that a partition may have changed, so that the next fetch reads it. It
+// MarkPartitionChanged records that a partition may have changed, so that the next fetch reads it. It
 // does nothing if the partition was removed from the session.
-func (s *Session) MarkPartitionReady(e *CachedPartition) {
-	if s.entries[s.normalizeKey(e.PartitionKey)] != e {
+func (s *FetchSession) MarkPartitionChanged(e *CachedPartition) {
+	if s.entries[s.normalizePartitionKey(e.PartitionKey)] != e {
 		return
 	}
 	e.ready = true
@@ -164,18 +164,18 @@ func (s *Session) MarkPartitionReady(e *CachedPartition) {
 	}
 }
 
-func (s *Session) movePartitionToEnd(e *CachedPartition) {
+func (s *FetchSession) movePartitionToEnd(e *CachedPartition) {
 	s.turns++
 	e.turn = s.turns
 }
 
-func (s *Session) markUsed(now time.Time) {
+func (s *FetchSession) markUsed(now time.Time) {
 	s.used = now
 	s.size = len(s.entries)
 }
 
-// readyPartitionsInOrder returns the partitions that need to be read, in the order in which they are served.
-func (s *Session) readyPartitionsInOrder() []*CachedPartition {
+// orderedPartitionsToRead returns the partitions that need to be read, in the order in which they are served.
+func (s *FetchSession) orderedPartitionsToRead() []*CachedPartition {
 	s.listed = slices.DeleteFunc(s.listed, func(e *CachedPartition) bool {
 		e.listed = e.ready
 		return !e.ready

@@ -18,11 +18,11 @@ var (
 func key(topic string, n int32) PartitionKey { return PartitionKey{Topic: topic, Partition: n} }
 
 func part(topic string, n int32, offset int64) RequestedPartition {
-	return RequestedPartition{key(topic, n), FetchParams{Offset: offset, LogStart: -1, MaxBytes: 100, CurrentEpoch: -1, LastEpoch: -1}}
+	return RequestedPartition{key(topic, n), PartitionFetchParams{Offset: offset, LogStart: -1, MaxBytes: 100, CurrentEpoch: -1, LastEpoch: -1}}
 }
 
 // begin opens a session with n partitions at now, and returns its poll.
-func begin(t *testing.T, c *Cache, now time.Time, n int, follower bool) *FetchContext {
+func begin(t *testing.T, c *FetchSessionCache, now time.Time, n int, follower bool) *FetchContext {
 	t.Helper()
 	f := FetchRequest{Follower: follower}
 	for i := range n {
@@ -40,7 +40,7 @@ func begin(t *testing.T, c *Cache, now time.Time, n int, follower bool) *FetchCo
 
 func names(asks []PartitionToRead) (s string) {
 	for _, a := range asks {
-		s += fmt.Sprintf("%s%d@%d ", a.Topic, a.PartitionKey.Partition, a.FetchParams.Offset)
+		s += fmt.Sprintf("%s%d@%d ", a.Topic, a.PartitionKey.Partition, a.PartitionFetchParams.Offset)
 	}
 	return s
 }
@@ -62,7 +62,7 @@ func answer(t *testing.T, p *FetchContext, result func(PartitionToRead) Partitio
 
 // TestResolve: a name is looked up until it is found, and then no more.
 func TestResolve(t *testing.T) {
-	c, id := NewCache(Config{}), [16]byte{7}
+	c, id := NewFetchSessionCache(Config{}), [16]byte{7}
 	p, err := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{{PartitionKey: PartitionKey{TopicID: id}}}})
 	if err != nil {
 		t.Fatal(err)
@@ -87,7 +87,7 @@ func TestResolve(t *testing.T) {
 func nothingNew(PartitionToRead) PartitionReadResult { return PartitionReadResult{} }
 
 func TestLifeOfASession(t *testing.T) {
-	c := NewCache(Config{})
+	c := NewFetchSessionCache(Config{})
 	p, err := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 5), part("b", 0, 6), part("a", 1, 7)}})
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +141,7 @@ func TestBeginErrors(t *testing.T) {
 		"the expected one": {FetchRequest{SessionID: 1, Epoch: 2}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := NewCache(Config{})
+			c := NewFetchSessionCache(Config{})
 			id := begin(t, c, t0, 1, false).Session.ID()
 			if _, err := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1}); err != nil {
 				t.Fatal(err)
@@ -164,10 +164,10 @@ func TestBeginErrors(t *testing.T) {
 
 func TestFullFetchClosesItsSession(t *testing.T) {
 	for _, epoch := range []int32{firstEpoch, FinalEpoch} {
-		c := NewCache(Config{})
+		c := NewFetchSessionCache(Config{})
 		old := begin(t, c, t0, 1, false).Session
 		p, err := c.BeginFetch(t0, FetchRequest{SessionID: old.ID(), Epoch: epoch, Parts: []RequestedPartition{part("a", 0, 0)}})
-		if err != nil || !slices.Equal(p.Closed, []*Session{old}) {
+		if err != nil || !slices.Equal(p.Closed, []*FetchSession{old}) {
 			t.Fatal(err, p)
 		}
 		if _, id := answer(t, p, nothingNew); (id != NoSession) != (epoch == firstEpoch) {
@@ -199,7 +199,7 @@ func TestWhatAnAnswerContains(t *testing.T) {
 		"records held back": {PartitionReadResult{HighWatermark: 10, LogStart: 2, ReadAgain: true}, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := NewCache(Config{})
+			c := NewFetchSessionCache(Config{})
 			p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 0)}})
 			_, id := answer(t, p, func(PartitionToRead) PartitionReadResult { return told })
 			p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{part("a", 0, 0)}})
@@ -217,7 +217,7 @@ func TestWhatAnAnswerContains(t *testing.T) {
 
 // When an error goes away, the partition is told even if nothing else changed.
 func TestErrorGoesAway(t *testing.T) {
-	c := NewCache(Config{})
+	c := NewFetchSessionCache(Config{})
 	p, _ := c.BeginFetch(t0, FetchRequest{Parts: []RequestedPartition{part("a", 0, 0)}})
 	_, id := answer(t, p, nothingNew)
 	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1, Parts: []RequestedPartition{part("a", 0, 0)}})
@@ -229,7 +229,7 @@ func TestErrorGoesAway(t *testing.T) {
 }
 
 func TestTopicIDsTellPartitionsApart(t *testing.T) {
-	c := NewCache(Config{})
+	c := NewFetchSessionCache(Config{})
 	id1, id2 := [16]byte{1}, [16]byte{2}
 	p, _ := c.BeginFetch(t0, FetchRequest{UsesIDs: true, Parts: []RequestedPartition{
 		{PartitionKey: PartitionKey{TopicID: id1}}, {PartitionKey: PartitionKey{Topic: "t", TopicID: id2}},
@@ -247,7 +247,7 @@ func TestTopicIDsTellPartitionsApart(t *testing.T) {
 // The same request over two connections: the first to answer has the session, the
 // other is told that its epoch is over.
 func TestOvertakenPoll(t *testing.T) {
-	c := NewCache(Config{})
+	c := NewFetchSessionCache(Config{})
 	id := begin(t, c, t0, 2, false).Session.ID()
 	slow, _ := c.BeginFetch(t0, FetchRequest{SessionID: id, Epoch: 1})
 	if slow.HasNewerRequest() {
@@ -271,11 +271,11 @@ func TestOvertakenPoll(t *testing.T) {
 }
 
 func TestReadyAfterForgotten(t *testing.T) {
-	c := NewCache(Config{})
+	c := NewFetchSessionCache(Config{})
 	p := begin(t, c, t0, 2, false)
 	e := p.PartitionsToRead()[0].CachedPartition
 	p, _ = c.BeginFetch(t0, FetchRequest{SessionID: p.Session.ID(), Epoch: 1, Forgotten: []PartitionKey{e.PartitionKey}})
-	p.Session.MarkPartitionReady(e)
+	p.Session.MarkPartitionChanged(e)
 	if got := names(p.PartitionsToRead()); got != "t1@0 " {
 		t.Errorf("asks %s", got)
 	}
@@ -304,8 +304,8 @@ func TestEviction(t *testing.T) {
 		"a client never evicts a live replica": {[]old{{1, true, 0, 125 * s}, {1, true, 0, 125 * s}}, 9, false, 130 * s, -1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := NewCache(Config{Slots: 2})
-			var all []*Session
+			c := NewFetchSessionCache(Config{Slots: 2})
+			var all []*FetchSession
 			for _, o := range tc.old {
 				sess := begin(t, c, t0.Add(o.made), o.size, o.follower).Session
 				if _, err := c.BeginFetch(t0.Add(o.used), FetchRequest{SessionID: sess.ID(), Epoch: 1}); err != nil {
@@ -320,7 +320,7 @@ func TestEviction(t *testing.T) {
 				}
 				return
 			}
-			if !p.IsSessionCached() || !slices.Equal(p.Closed, []*Session{all[tc.evicted]}) || c.Stats().Evictions != 1 {
+			if !p.IsSessionCached() || !slices.Equal(p.Closed, []*FetchSession{all[tc.evicted]}) || c.Stats().Evictions != 1 {
 				t.Errorf("kept %v, evicted %v", p.IsSessionCached(), p.Closed)
 			}
 		})
@@ -328,7 +328,7 @@ func TestEviction(t *testing.T) {
 }
 
 func TestNoSlots(t *testing.T) {
-	c := NewCache(Config{Slots: -1})
+	c := NewFetchSessionCache(Config{Slots: -1})
 	if p := begin(t, c, t0, 1, true); p.IsSessionCached() || p.Session.ID() != NoSession {
 		t.Error("a session without a slot")
 	}
@@ -336,7 +336,7 @@ func TestNoSlots(t *testing.T) {
 
 // A poll over ten thousand quiet partitions costs nothing but what is ready.
 func BenchmarkQuietPoll(b *testing.B) {
-	c := NewCache(Config{})
+	c := NewFetchSessionCache(Config{})
 	f := FetchRequest{}
 	for i := range 10_000 {
 		f.Parts = append(f.Parts, part("t", int32(i), 0))
@@ -355,7 +355,7 @@ func BenchmarkQuietPoll(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		p.Session.MarkPartitionReady(asks[epoch%10_000].CachedPartition)
+		p.Session.MarkPartitionChanged(asks[epoch%10_000].CachedPartition)
 		for _, a := range p.PartitionsToRead() {
 			p.RecordReadResult(a.CachedPartition, PartitionReadResult{HighWatermark: int64(epoch)})
 		}

@@ -27,22 +27,22 @@ const (
 	deadLetterOptInSetting = "errors.deadletterqueue.group.enable"
 )
 
-// drainDeadLetters writes records in the state Archiving to the dead-letter topic (KIP-1191), until
+// writePendingDeadLetters writes records in the state Archiving to the dead-letter topic (KIP-1191), until
 // none is left. It archives a record only after its dead letter is committed. So a crash can repeat a
 // dead letter, but cannot lose it.
-func (p *partition) drainDeadLetters() {
+func (p *sharePartition) writePendingDeadLetters() {
 	g, m := p.group, p.group.manager
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
-	for letters := p.nextDeadLetters(); len(letters) > 0; letters = p.nextDeadLetters() {
+	for letters := p.pendingDeadLetters(); len(letters) > 0; letters = p.pendingDeadLetters() {
 		end, err := p.writeDeadLetterBatch(letters)
-		if isPermanentRefusal(err) {
+		if isNonRetriableKafkaError(err) {
 			// As in Kafka, a misconfigured topic does not stop the group.
-			p.warn("records were archived without dead letters, check the dead-letter topic of the group", err)
+			p.logWarning("records were archived without dead letters, check the dead-letter topic of the group", err)
 			for _, l := range letters {
 				m.metrics().droppedDeadLetters.Add(float64(max(0, min(l.End, end)-l.First)))
 			}
 		} else if err != nil {
-			p.warn("dead letters were not written, they are sent again", err)
+			p.logWarning("dead letters were not written, they are sent again", err)
 			select {
 			case <-time.After(backoff.Next()):
 				continue
@@ -54,26 +54,26 @@ func (p *partition) drainDeadLetters() {
 		g.mu.Lock()
 		if p.window != nil {
 			p.window.ArchiveDeadLetters(letters, end)
-			p.queueWriteLocked()
-			g.startWritesLocked(p)
+			p.queueStateWriteLocked()
+			g.startStateWritesLocked(p)
 		}
 		g.mu.Unlock()
 	}
 }
 
-// isPermanentRefusal reports whether an error means that the dead-letter topic is misconfigured.
-func isPermanentRefusal(err error) bool {
+// isNonRetriableKafkaError reports whether an error means that the dead-letter topic is misconfigured.
+func isNonRetriableKafkaError(err error) bool {
 	refusal, ok := errors.AsType[*kerr.Error](err)
 	return ok && !refusal.Retriable && refusal.Code != kerr.UnknownServerError.Code
 }
 
-// nextDeadLetters returns the records that wait to be written to the dead-letter topic. If there
+// pendingDeadLetters returns the records that wait to be written to the dead-letter topic. If there
 // are none, it marks the writing as finished, and the caller must stop.
-func (p *partition) nextDeadLetters() (letters []inflight.DeadLetter) {
+func (p *sharePartition) pendingDeadLetters() (letters []inflight.DeadLetter) {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
 	if p.window != nil {
-		letters = p.window.DeadLetters()
+		letters = p.window.PendingDeadLetters()
 	}
 	p.writingDeadLetters = len(letters) > 0
 	return letters
@@ -82,7 +82,7 @@ func (p *partition) nextDeadLetters() (letters []inflight.DeadLetter) {
 // writeDeadLetterBatch writes one batch to the dead-letter topic, with as many of the records as
 // fit. It returns the offset after the last record that it handled. A permanent error applies only
 // to the records below that offset.
-func (p *partition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int64, err error) {
+func (p *sharePartition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int64, err error) {
 	m := p.group.manager
 	m.deadLetterSlots <- struct{}{}
 	defer func() { <-m.deadLetterSlots }()
@@ -106,11 +106,11 @@ func (p *partition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int
 func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *batch.ValidationRules, error) {
 	im := m.cfg.Image()
 	layers := m.cfg.Layers(im)
-	if prefix := layers.BrokerValues()("errors.deadletterqueue.topic.name.prefix"); name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix) {
+	if prefix := layers.BrokerValueLookup()("errors.deadletterqueue.topic.name.prefix"); name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, prefix) {
 		return nil, nil, fmt.Errorf("the name %q must begin with errors.deadletterqueue.topic.name.prefix, which is %q: %w", name, prefix, kerr.InvalidConfig)
 	}
 	if _, ok := im.Topic(name); !ok {
-		if !layers.BrokerValues().Bool("errors.deadletterqueue.auto.create.topics.enable") {
+		if !layers.BrokerValueLookup().Bool("errors.deadletterqueue.auto.create.topics.enable") {
 			return nil, nil, fmt.Errorf("the topic %s does not exist: %w", name, kerr.InvalidConfig)
 		}
 		err := m.cfg.CreateTopic(m.lifetime, kmsg.CreateTopicsRequestTopic{
@@ -126,17 +126,17 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *
 	if !ok || len(topic.Partitions) == 0 {
 		return nil, nil, fmt.Errorf("this broker does not know the new topic %s yet", name)
 	}
-	layers.Topic = im.Config(controller.KindTopic, name)
-	if !layers.TopicValues().Bool(deadLetterOptInSetting) {
+	layers.Topic = im.ResourceConfig(controller.KindTopic, name)
+	if !layers.TopicValueLookup().Bool(deadLetterOptInSetting) {
 		return nil, nil, fmt.Errorf("the topic %s needs %s=true: %w", name, deadLetterOptInSetting, kerr.InvalidConfig)
 	}
-	return topic, new(replica.NewTopicConfig(layers.TopicValues()).Rules), nil
+	return topic, new(replica.NewTopicConfig(layers.TopicValueLookup()).Rules), nil
 }
 
 // buildDeadLetterBatch puts as many dead letters as fit into one batch. It also returns the offset
 // after the last one included. A dead letter has no key and value if the original record is gone or
 // is too large for the dead-letter topic.
-func (p *partition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, rules *batch.ValidationRules) (records batch.Batch, end int64, err error) {
+func (p *sharePartition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, rules *batch.ValidationRules) (records batch.Batch, end int64, err error) {
 	builder, nowMs := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
 	originals := recordFinder{replica: p.replica, maxRecordBytes: int64(max(rules.MaxBytes, p.replica.Config().Rules.MaxBytes))}
 	defer originals.close()
@@ -168,7 +168,7 @@ func (p *partition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyReco
 
 // deadLetterHeaders returns the headers that Kafka gives a dead letter, and an upper bound for the
 // size of the record without its key and value.
-func (p *partition) deadLetterHeaders(l inflight.DeadLetter, offset int64) (headers []batch.RecordHeader, overheadBytes int) {
+func (p *sharePartition) deadLetterHeaders(l inflight.DeadLetter, offset int64) (headers []batch.RecordHeader, overheadBytes int) {
 	reason := "Offset delivery count exceeded the threshold."
 	if l.Rejected {
 		reason = "Offset rejected by client."

@@ -76,7 +76,7 @@ func TestChosenStartOffsetSurvivesKill(t *testing.T) {
 // findShareCoordinator returns the node that stores the group's state for a partition.
 func (q *queue) findShareCoordinator(partition int32) int {
 	const shareCoordinatorType = 2
-	key := share.Key{Group: group, TopicID: q.topicID, Partition: partition}
+	key := share.PartitionKey{Group: group, TopicID: q.topicID, Partition: partition}
 	req := &kmsg.FindCoordinatorRequest{CoordinatorType: shareCoordinatorType, CoordinatorKeys: []string{key.String()}}
 	resp, err := req.RequestWith(q.t.Context(), q.admin)
 	q.require(err)

@@ -19,26 +19,26 @@ import (
 // client may not read. Further ones get their error once and are then forgotten.
 const maxUnknownPartitions = 256
 
-// Client gives a fetch access to the permissions and the connection of the requesting client.
-type Client interface {
-	// CheckPartition returns an error unless the partition exists and the client may read it.
-	CheckPartition(PartitionID) error
+// FetchRequester gives a fetch access to the permissions and the connection of the requesting client.
+type FetchRequester interface {
+	// CheckPartitionAccess returns an error unless the partition exists and the client may read it.
+	CheckPartitionAccess(PartitionID) error
 	// FindReplica returns this broker's replica of a partition. Call it only after CheckPartition has
 	// succeeded.
 	FindReplica(PartitionID) (*replica.Partition, error)
-	// Wait blocks until wakeup is signaled. It returns true if the response must be sent now, and an
+	// WaitForRecords blocks until wakeup is signaled. It returns true if the response must be sent now, and an
 	// error if the client has disconnected.
-	Wait(wakeup <-chan struct{}) (mustRespond bool, err error)
+	WaitForRecords(wakeup <-chan struct{}) (mustRespond bool, err error)
 }
 
 // FetchRequest asks for records from the partitions of a session.
 type FetchRequest struct {
-	Client Client
+	Client FetchRequester
 	// Acks are the acknowledgements that came with the request. Fetch treats them as Acknowledge does.
 	Acks []PartitionAcks
 	// Added and Forgotten change the partitions of the session.
 	Added, Forgotten   []PartitionID
-	Demand             inflight.Demand
+	Demand             inflight.AcquireRequest
 	MinBytes, MaxBytes int
 	MaxWait            time.Duration
 }
@@ -47,20 +47,20 @@ type FetchRequest struct {
 type FetchResult struct {
 	PartitionID
 	Err        error
-	Records    logstore.Span
-	Deliveries []inflight.Delivery
+	Records    logstore.BatchSpan
+	Deliveries []inflight.AcquiredRange
 }
 
-// fetch holds the state of one ShareFetch request while it is served.
-type fetch struct {
+// activeFetch holds the state of one ShareFetch request while it is served.
+type activeFetch struct {
 	FetchRequest
-	session *Session
+	session *MemberSession
 	sources []partitionFetchState
 	wakeup  chan struct{}
 
 	// wokenBy is the partition that has woken this fetch since the fetch last tried to acquire
 	// records. The group's mutex guards this field and the following ones.
-	wokenBy *partition
+	wokenBy *sharePartition
 	// mayDecline is set if this fetch may keep waiting although records are available, because of
 	// MinBytes or an error. A partition with new records must then wake another fetch too.
 	mayDecline bool
@@ -70,7 +70,7 @@ type fetch struct {
 type partitionFetchState struct {
 	FetchResult
 	inSession           *sessionPartition
-	partition           *partition
+	partition           *sharePartition
 	hasRoom, hasRecords bool
 	hasWokenFetch       bool // The fetch must pass the wakeup on when it ends.
 	wasLoading          bool // The state of the partition was not loaded when the fetch began.
@@ -81,30 +81,30 @@ type partitionFetchState struct {
 //
 // As in Kafka, the fetch runs while its acknowledgements are being stored. If it waited for them, a
 // member would get its released records straight back, and use up their delivery attempts.
-func (s *Session) Fetch(ctx context.Context, req FetchRequest) ([]FetchResult, error) {
+func (s *MemberSession) Fetch(ctx context.Context, req FetchRequest) ([]FetchResult, error) {
 	waitUntilStored := s.startAcknowledgements(req.Acks)
-	f := &fetch{FetchRequest: req, session: s, wakeup: make(chan struct{}, 1), mayDecline: req.MinBytes > 1}
+	f := &activeFetch{FetchRequest: req, session: s, wakeup: make(chan struct{}, 1), mayDecline: req.MinBytes > 1}
 	f.Demand.Member = s.member
 	f.selectPartitionsToFetch()
 	var err error
-	if req.Demand.MaxRecords > 0 && req.MaxBytes > 0 && f.attachPartitions() {
-		for last := req.MaxWait <= 0; err == nil && !f.tryToAcquire(last) && !last; {
-			last, err = req.Client.Wait(f.wakeup)
+	if req.Demand.MaxRecords > 0 && req.MaxBytes > 0 && f.loadPartitionsAndJoinQueue() {
+		for last := req.MaxWait <= 0; err == nil && !f.tryAcquireRecords(last) && !last; {
+			last, err = req.Client.WaitForRecords(f.wakeup)
 		}
 	}
-	f.leaveQueue()
+	f.leaveWaitQueue()
 	waitUntilStored(ctx)
 	return f.collectResults(), err
 }
 
 // selectPartitionsToFetch fills f.sources with the partitions to read. It applies the request's added and
 // forgotten partitions to the session, and checks the client's access to each partition.
-func (f *fetch) selectPartitionsToFetch() {
+func (f *activeFetch) selectPartitionsToFetch() {
 	s, g := f.session, f.session.group
 	g.mu.Lock()
 	s.updatePartitionsLocked(f.Added, f.Forgotten)
 	if s.isOpenLocked() {
-		s.replaceFetchLocked(f)
+		s.replaceActiveFetchLocked(f)
 	}
 	f.sources = make([]partitionFetchState, len(s.order))
 	for i := range f.sources {
@@ -116,7 +116,7 @@ func (f *fetch) selectPartitionsToFetch() {
 	var unknown []PartitionID
 	for i := range f.sources {
 		src := &f.sources[i]
-		if src.Err = f.Client.CheckPartition(src.PartitionID); src.Err != nil {
+		if src.Err = f.Client.CheckPartitionAccess(src.PartitionID); src.Err != nil {
 			unknown = append(unknown, src.PartitionID)
 			if src.partition != nil && errors.Is(src.Err, kerr.UnknownTopicID) {
 				src.Err = kerr.UnknownTopicOrPartition // Kafka's answer for a topic that the session has known.
@@ -131,17 +131,17 @@ func (f *fetch) selectPartitionsToFetch() {
 	}
 }
 
-// attachPartitions looks up the share partitions of the fetch, and starts loading those that are
+// loadPartitionsAndJoinQueue looks up the share partitions of the fetch, and starts loading those that are
 // not in memory. It adds the fetch to the group's queue, and reports whether at least one partition
 // has no error.
-func (f *fetch) attachPartitions() (usable bool) {
+func (f *activeFetch) loadPartitionsAndJoinQueue() (usable bool) {
 	g := f.session.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if f.session.fetch != f {
 		return false
 	}
-	var added []*partition
+	var added []*sharePartition
 	for i := range f.sources {
 		src := &f.sources[i]
 		if src.Err == nil && (src.partition == nil || src.partition.evicted != nil) {
@@ -156,14 +156,14 @@ func (f *fetch) attachPartitions() (usable bool) {
 		src.wasLoading = src.Err == nil && src.partition.window == nil
 		usable, f.mayDecline = usable || src.Err == nil, f.mayDecline || src.Err != nil
 	}
-	g.startLoadingLocked(added)
+	g.startStateLoadLocked(added)
 	g.mu.fetches = append(g.mu.fetches, f)
 	return usable
 }
 
-// inspectPartitions notes which partitions have records. It reports whether the fetch must end even
+// refreshPartitionStates notes which partitions have records. It reports whether the fetch must end even
 // without records.
-func (f *fetch) inspectPartitions() (mustEnd bool) {
+func (f *activeFetch) refreshPartitionStates() (mustEnd bool) {
 	g, settings := f.session.group, f.session.group.settings()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -172,7 +172,7 @@ func (f *fetch) inspectPartitions() (mustEnd bool) {
 		if src.Err == nil {
 			src.Err = src.partition.evicted
 			src.hasWokenFetch = src.hasWokenFetch || src.partition == f.wokenBy
-			src.hasRoom, src.hasRecords = src.partition.checkAvailabilityLocked(settings)
+			src.hasRoom, src.hasRecords = src.partition.checkRecordsAvailableLocked(settings)
 			// Among errors, only a lost leadership ends the fetch at once. After other errors the fetch
 			// keeps waiting, so that the client does not retry at full speed.
 			mustEnd = mustEnd || errors.Is(src.Err, errNotLeader) || src.hasRoom && f.MinBytes <= 0
@@ -183,9 +183,9 @@ func (f *fetch) inspectPartitions() (mustEnd bool) {
 	return mustEnd || f.session.fetch != f
 }
 
-// tryToAcquire makes one attempt to acquire records, and reports whether the fetch is complete.
-func (f *fetch) tryToAcquire(ignoreMinBytes bool) (complete bool) {
-	complete = f.inspectPartitions()
+// tryAcquireRecords makes one attempt to acquire records, and reports whether the fetch is complete.
+func (f *activeFetch) tryAcquireRecords(ignoreMinBytes bool) (complete bool) {
+	complete = f.refreshPartitionStates()
 	if !complete && !ignoreMinBytes && f.MinBytes > 1 && !f.hasMinBytes() {
 		return false
 	}
@@ -196,7 +196,7 @@ func (f *fetch) tryToAcquire(ignoreMinBytes bool) (complete bool) {
 			continue
 		}
 		// The client may have lost its permission while it waited.
-		if src.Err = f.Client.CheckPartition(src.PartitionID); src.Err == nil {
+		if src.Err = f.Client.CheckPartitionAccess(src.PartitionID); src.Err == nil {
 			src.Deliveries, src.Records, src.Err = src.partition.acquireRecords(f, demand, read)
 		}
 		if _, deleted := errors.AsType[*replica.OffsetError](src.Err); deleted || errors.Is(src.Err, syscall.EMFILE) && !read.MinOne {
@@ -223,7 +223,7 @@ func (f *fetch) tryToAcquire(ignoreMinBytes bool) (complete bool) {
 
 // hasMinBytes estimates whether the fetched partitions together have at least MinBytes of records
 // to deliver.
-func (f *fetch) hasMinBytes() bool {
+func (f *activeFetch) hasMinBytes() bool {
 	settings, missing := f.session.group.settings(), int64(f.MinBytes)
 	for i := 0; i < len(f.sources) && missing > 0; i++ {
 		if src := &f.sources[i]; src.hasRecords {
@@ -235,9 +235,9 @@ func (f *fetch) hasMinBytes() bool {
 	return missing <= 0
 }
 
-// leaveQueue removes the fetch from the group's queue. Each partition that woke this fetch now wakes
+// leaveWaitQueue removes the fetch from the group's queue. Each partition that woke this fetch now wakes
 // the next waiting fetch.
-func (f *fetch) leaveQueue() {
+func (f *activeFetch) leaveWaitQueue() {
 	s, g := f.session, f.session.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -258,7 +258,7 @@ func (f *fetch) leaveQueue() {
 }
 
 // collectResults returns the partitions that the response must list.
-func (f *fetch) collectResults() (results []FetchResult) {
+func (f *activeFetch) collectResults() (results []FetchResult) {
 	s, g := f.session, f.session.group
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -2,8 +2,8 @@
 // hands out records, and stores acknowledgements at the share coordinator. Package inflight makes all
 // decisions about records; this package holds the locks, reads the log and waits.
 //
-// A request finds its Session (session.go). Session.Acknowledge changes the windows of its partitions
-// and waits for the write (store.go). Session.Fetch loads partitions on first use, and acquires
+// A request finds its Session (session.go). MemberSession.Acknowledge changes the windows of its partitions
+// and waits for the write (store.go). MemberSession.Fetch loads partitions on first use, and acquires
 // records or waits for them (fetch.go). A partition is dropped when this broker stops leading it, when
 // the coordinator fences it, or when its group has no session here (partition.go).
 //
@@ -35,8 +35,8 @@ import (
 // StateStore reaches the share coordinators. A response has a result for each partition, in the order
 // of the request.
 type StateStore interface {
-	Read(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse
-	Write(context.Context, *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse
+	ReadStates(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse
+	WriteStates(context.Context, *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse
 }
 
 // Config holds the dependencies of a Manager. All fields except Now are required.
@@ -75,7 +75,7 @@ type Manager struct {
 	mu struct {
 		sync.Mutex
 
-		groups map[string]*group
+		groups map[string]*shareGroup
 	}
 }
 
@@ -87,7 +87,7 @@ func NewManager(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, warnings: ratelog.New(cfg.Logger), started: cfg.Now(), deadLetterSlots: make(chan struct{}, maxDeadLetterWrites)}
 	m.metrics = sync.OnceValue(m.registerMetrics)
 	m.lifetime, m.cancel = context.WithCancel(context.Background())
-	m.mu.groups = map[string]*group{}
+	m.mu.groups = map[string]*shareGroup{}
 	return m
 }
 
@@ -123,8 +123,8 @@ type PartitionID struct {
 	Partition int32
 }
 
-// group is the state of one share group on this broker.
-type group struct {
+// shareGroup is the state of one share group on this broker.
+type shareGroup struct {
 	manager        *Manager
 	id             string
 	logChanges     *replica.FetchWaiter
@@ -134,23 +134,23 @@ type group struct {
 	mu struct {
 		sync.Mutex
 
-		sessions   map[string]*Session // By member id.
-		partitions map[PartitionID]*partition
-		fetches    []*fetch // The running fetches, oldest first.
+		sessions   map[string]*MemberSession // By member id.
+		partitions map[PartitionID]*sharePartition
+		fetches    []*activeFetch // The running fetches, oldest first.
 	}
 }
 
-func (m *Manager) addGroupLocked(id string) *group {
-	g := &group{manager: m, id: id, logChanges: replica.NewFetchWaiter(), unused: make(chan struct{}, 1)}
-	g.mu.sessions, g.mu.partitions = map[string]*Session{}, map[PartitionID]*partition{}
+func (m *Manager) addGroupLocked(id string) *shareGroup {
+	g := &shareGroup{manager: m, id: id, logChanges: replica.NewFetchWaiter(), unused: make(chan struct{}, 1)}
+	g.mu.sessions, g.mu.partitions = map[string]*MemberSession{}, map[PartitionID]*sharePartition{}
 	m.mu.groups[id] = g
-	m.goroutines.Go(g.watchLogs)
+	m.goroutines.Go(g.watchPartitionChanges)
 	return g
 }
 
-// watchLogs wakes waiting fetches when records arrive, and drops partitions that this broker no
+// watchPartitionChanges wakes waiting fetches when records arrive, and drops partitions that this broker no
 // longer leads. It runs as long as the group exists.
-func (g *group) watchLogs() {
+func (g *shareGroup) watchPartitionChanges() {
 	var changed []*replica.PartitionWatch
 	for {
 		select {
@@ -158,7 +158,7 @@ func (g *group) watchLogs() {
 			changed = g.logChanges.TakeChangedWatches(changed[:0])
 			g.mu.Lock()
 			for _, watch := range changed {
-				p := watch.Tag.(*partition)
+				p := watch.Tag.(*sharePartition)
 				p.evictUnlessLeaderLocked()
 				p.wakeNextFetchLocked()
 			}
@@ -174,15 +174,17 @@ func (g *group) watchLogs() {
 	}
 }
 
-func (g *group) isUnusedLocked() bool { return len(g.mu.sessions) == 0 && len(g.mu.partitions) == 0 }
+func (g *shareGroup) isUnusedLocked() bool {
+	return len(g.mu.sessions) == 0 && len(g.mu.partitions) == 0
+}
 
-func (g *group) signalIfUnusedLocked() {
+func (g *shareGroup) signalIfUnusedLocked() {
 	if g.isUnusedLocked() {
 		notifyWithoutBlocking(g.unused)
 	}
 }
 
-func (g *group) removeIfUnused() bool {
+func (g *shareGroup) removeIfUnused() bool {
 	g.manager.mu.Lock()
 	defer g.manager.mu.Unlock()
 	g.mu.Lock()
@@ -193,7 +195,7 @@ func (g *group) removeIfUnused() bool {
 	return g.isUnusedLocked()
 }
 
-func (g *group) dropAllState() {
+func (g *shareGroup) dropAllState() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, s := range g.mu.sessions {
@@ -217,7 +219,7 @@ const deadLetterShareVersion = 2
 
 // groupSettings are the settings of a share group, read from one version of the cluster metadata.
 type groupSettings struct {
-	inflight.Rules
+	inflight.DeliveryPolicy
 	imageOffset     int64
 	isolation       replica.IsolationLevel
 	offsetReset     string
@@ -226,16 +228,16 @@ type groupSettings struct {
 }
 
 // settings returns the group's current settings.
-func (g *group) settings() *groupSettings {
+func (g *shareGroup) settings() *groupSettings {
 	im := g.manager.cfg.Image()
 	if s := g.cachedSettings.Load(); s != nil && s.imageOffset == im.Offset {
 		return s
 	}
 	layers := g.manager.cfg.Layers(im)
-	layers.Group = im.Config(controller.KindGroup, g.id)
-	values := layers.GroupValues()
+	layers.Group = im.ResourceConfig(controller.KindGroup, g.id)
+	values := layers.GroupValueLookup()
 	s := &groupSettings{
-		Rules: inflight.Rules{
+		DeliveryPolicy: inflight.DeliveryPolicy{
 			LockDuration:  values.DurationFromMillis("share.record.lock.duration.ms"),
 			MaxDeliveries: int16(values.Int("share.delivery.count.limit")),
 			MaxInFlight:   values.Int("share.partition.max.record.locks"),

@@ -14,9 +14,9 @@ import (
 
 var errNotLeader error = kerr.NotLeaderForPartition
 
-// partition is the state of one group in one partition that this broker leads.
-type partition struct {
-	group   *group
+// sharePartition is the state of one group in one partition that this broker leads.
+type sharePartition struct {
+	group   *shareGroup
 	id      PartitionID
 	replica *replica.Partition
 	watches [2]*replica.PartitionWatch // For both isolation levels, because the setting may change.
@@ -30,19 +30,19 @@ type partition struct {
 	leaderEpoch, stateEpoch int32
 	// Only one write to the share coordinator runs at a time. Changes made during that write are
 	// collected in nextWrite.
-	runningWrite, nextWrite *stateWrite
+	runningWrite, nextWrite *pendingStateWrite
 	lockTimer               *time.Timer
 	lockTimerDue            time.Duration // Zero if the timer does not run.
 	writingDeadLetters      bool
 }
 
 // addPartitionLocked adds a partition that this broker leads. The caller must then load it.
-func (g *group) addPartitionLocked(id PartitionID, client Client) (*partition, error) {
+func (g *shareGroup) addPartitionLocked(id PartitionID, client FetchRequester) (*sharePartition, error) {
 	r, err := client.FindReplica(id)
 	if err != nil {
 		return nil, err
 	}
-	p := &partition{group: g, id: id, replica: r, leaderEpoch: r.LeaderAndISR().LeaderEpoch}
+	p := &sharePartition{group: g, id: id, replica: r, leaderEpoch: r.LeaderAndISR().LeaderEpoch}
 	p.watches = [...]*replica.PartitionWatch{r.Watch(g.logChanges, replica.Uncommitted, p), r.Watch(g.logChanges, replica.Committed, p)}
 	g.mu.partitions[id] = p
 	g.manager.metrics().partitions.Inc()
@@ -53,11 +53,11 @@ func (g *group) addPartitionLocked(id PartitionID, client Client) (*partition, e
 // evictUnlessLeaderLocked removes the partition from memory if this broker no longer leads it. It
 // also does so if a leader epoch was skipped, because another broker may have been the leader in
 // that epoch.
-func (p *partition) evictUnlessLeaderLocked() {
+func (p *sharePartition) evictUnlessLeaderLocked() {
 	switch view := p.replica.LeaderAndISR(); {
 	case p.replica.Err() != nil:
 		p.evictLocked(p.replica.Err())
-	case view.CheckLeader() != nil || view.LeaderEpoch > p.leaderEpoch+1:
+	case view.CheckIsLeader() != nil || view.LeaderEpoch > p.leaderEpoch+1:
 		p.evictLocked(errNotLeader)
 	default:
 		p.leaderEpoch = view.LeaderEpoch
@@ -67,7 +67,7 @@ func (p *partition) evictUnlessLeaderLocked() {
 // evictIfUnusedLocked removes an idle partition from memory if its group has no share sessions. The
 // next fetch reloads the state, and so sees any offset that an administrator has set in the
 // meantime.
-func (p *partition) evictIfUnusedLocked() {
+func (p *sharePartition) evictIfUnusedLocked() {
 	if len(p.group.mu.sessions) == 0 && p.window != nil && p.window.IsIdle() {
 		p.evictLocked(errNotLeader)
 	}
@@ -75,7 +75,7 @@ func (p *partition) evictIfUnusedLocked() {
 
 // evictLocked drops the partition, and fails the requests that wait for it. The next fetch loads the
 // partition again.
-func (p *partition) evictLocked(reason error) {
+func (p *sharePartition) evictLocked(reason error) {
 	if p.evicted != nil {
 		return
 	}
@@ -97,15 +97,15 @@ func (p *partition) evictLocked(reason error) {
 	g.signalIfUnusedLocked()
 }
 
-// onWindowChangedLocked runs after the partition's delivery state was loaded or written. It
+// onDeliveryStateChangedLocked runs after the partition's delivery state was loaded or written. It
 // schedules lock expiry, wakes a waiting fetch, starts writing dead letters, and drops the
 // partition if it is unused.
-func (p *partition) onWindowChangedLocked() {
+func (p *sharePartition) onDeliveryStateChangedLocked() {
 	p.scheduleLockExpiryLocked()
 	p.wakeNextFetchLocked()
-	if !p.writingDeadLetters && len(p.window.DeadLetters()) > 0 {
+	if !p.writingDeadLetters && len(p.window.PendingDeadLetters()) > 0 {
 		p.writingDeadLetters = true
-		p.group.manager.goroutines.Go(p.drainDeadLetters)
+		p.group.manager.goroutines.Go(p.writePendingDeadLetters)
 	}
 	p.evictIfUnusedLocked()
 }
@@ -113,7 +113,7 @@ func (p *partition) onWindowChangedLocked() {
 // scheduleLockExpiryLocked sets the timer for the record lock that expires first. It keeps a timer
 // that fires earlier, because one needless wakeup is cheaper than resetting the timer for each
 // acknowledgement.
-func (p *partition) scheduleLockExpiryLocked() {
+func (p *sharePartition) scheduleLockExpiryLocked() {
 	due, ok := p.window.NextLockExpiry()
 	if !ok || p.lockTimerDue != 0 && p.lockTimerDue <= due {
 		return
@@ -124,32 +124,32 @@ func (p *partition) scheduleLockExpiryLocked() {
 	p.lockTimer, p.lockTimerDue = time.AfterFunc(due-p.group.manager.now(), p.releaseExpiredLocks), due
 }
 
-func (p *partition) releaseExpiredLocks() {
+func (p *sharePartition) releaseExpiredLocks() {
 	g := p.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p.window == nil {
 		return
 	}
-	if p.window.ReleaseExpiredLocks(g.manager.now(), g.settings().Rules) {
+	if p.window.ReleaseExpiredLocks(g.manager.now(), g.settings().DeliveryPolicy) {
 		g.manager.metrics().lockTimeouts.Inc()
-		p.queueWriteLocked()
-		g.startWritesLocked(p)
+		p.queueStateWriteLocked()
+		g.startStateWritesLocked(p)
 	}
 	p.lockTimerDue = 0
 	p.scheduleLockExpiryLocked()
 	p.evictIfUnusedLocked() // Retention may have removed the last locked records.
 }
 
-// checkAvailabilityLocked reports whether the limit on in-flight records allows acquiring another
+// checkRecordsAvailableLocked reports whether the limit on in-flight records allows acquiring another
 // record, and whether the log also has such a record. It first skips the records that retention has
 // deleted.
-func (p *partition) checkAvailabilityLocked(s *groupSettings) (hasRoom, hasRecords bool) {
+func (p *sharePartition) checkRecordsAvailableLocked(s *groupSettings) (hasRoom, hasRecords bool) {
 	if p.window == nil {
 		return false, false
 	}
 	p.window.SkipDeletedOffsets(p.replica.LogStartOffset())
-	next, ok := p.window.NextOffset(s.Rules)
+	next, ok := p.window.NextAcquirableOffset(s.DeliveryPolicy)
 	if s.isolation == replica.Committed {
 		return ok, ok && next < p.replica.LastStableOffset()
 	}
@@ -159,8 +159,8 @@ func (p *partition) checkAvailabilityLocked(s *groupSettings) (hasRoom, hasRecor
 // wakeNextFetchLocked wakes the fetch that has waited longest, if the partition has records. That
 // fetch calls this method again when it ends, so that the next fetch can take any remaining
 // records.
-func (p *partition) wakeNextFetchLocked() {
-	if _, hasRecords := p.checkAvailabilityLocked(p.group.settings()); !hasRecords {
+func (p *sharePartition) wakeNextFetchLocked() {
+	if _, hasRecords := p.checkRecordsAvailableLocked(p.group.settings()); !hasRecords {
 		return
 	}
 	for _, f := range p.group.mu.fetches {
@@ -174,7 +174,7 @@ func (p *partition) wakeNextFetchLocked() {
 	}
 }
 
-func (p *partition) wakeAllFetchesLocked() {
+func (p *sharePartition) wakeAllFetchesLocked() {
 	for _, f := range p.group.mu.fetches {
 		if f.session.hasPartitionLocked(p.id) {
 			notifyWithoutBlocking(f.wakeup)
@@ -183,39 +183,39 @@ func (p *partition) wakeAllFetchesLocked() {
 }
 
 // offsetsToRead returns the offsets that are next to be delivered. The range may be empty.
-func (p *partition) offsetsToRead(s *groupSettings, maxRecords int64) inflight.Range {
+func (p *sharePartition) offsetsToRead(s *groupSettings, maxRecords int64) inflight.OffsetRange {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
-	if _, hasRecords := p.checkAvailabilityLocked(s); !hasRecords {
-		return inflight.Range{}
+	if _, hasRecords := p.checkRecordsAvailableLocked(s); !hasRecords {
+		return inflight.OffsetRange{}
 	}
-	return p.window.OffsetsToRead(s.Rules, maxRecords)
+	return p.window.OffsetsToRead(s.DeliveryPolicy, maxRecords)
 }
 
 // acquireRecords locks records for a fetch, and returns them with the batches that contain them.
-func (p *partition) acquireRecords(f *fetch, demand inflight.Demand, read replica.BatchReadRequest) ([]inflight.Delivery, logstore.Span, error) {
+func (p *sharePartition) acquireRecords(f *activeFetch, demand inflight.AcquireRequest, read replica.BatchReadRequest) ([]inflight.AcquiredRange, logstore.BatchSpan, error) {
 	p.reading.Lock()
 	defer p.reading.Unlock()
 	settings := p.group.settings()
 	wanted := p.offsetsToRead(settings, demand.MaxRecords)
 	if wanted.Len() == 0 {
-		return nil, logstore.Span{}, nil
+		return nil, logstore.BatchSpan{}, nil
 	}
 	read.Offset, read.OffsetCount, read.Isolation = wanted.First, wanted.Len(), settings.isolation
 	span, headers, err := p.replica.ReadBatches(read)
 	if len(headers) == 0 {
-		return nil, logstore.Span{}, err
+		return nil, logstore.BatchSpan{}, err
 	}
-	batches := make([]inflight.Batch, len(headers))
+	batches := make([]inflight.LogBatch, len(headers))
 	for i, h := range headers {
-		batches[i] = inflight.Batch{Range: inflight.Range{First: h.Base, End: h.End}, Aborted: h.Aborted}
+		batches[i] = inflight.LogBatch{OffsetRange: inflight.OffsetRange{First: h.Base, End: h.End}, Aborted: h.Aborted}
 	}
 
-	var deliveries []inflight.Delivery
+	var deliveries []inflight.AcquiredRange
 	p.group.mu.Lock()
 	if p.evictUnlessLeaderLocked(); p.window != nil && f.session.fetch == f {
-		p.window.SkipCompactedOffsets(inflight.Range{First: wanted.First, End: batches[0].First})
-		deliveries = p.window.Acquire(p.group.manager.now(), settings.Rules, demand, batches)
+		p.window.SkipCompactedOffsets(inflight.OffsetRange{First: wanted.First, End: batches[0].First})
+		deliveries = p.window.Acquire(p.group.manager.now(), settings.DeliveryPolicy, demand, batches)
 		p.scheduleLockExpiryLocked()
 	}
 	p.group.mu.Unlock()
@@ -223,17 +223,17 @@ func (p *partition) acquireRecords(f *fetch, demand inflight.Demand, read replic
 	if len(deliveries) == 0 {
 		span.Release()
 		notifyWithoutBlocking(f.wakeup) // The batches may have been aborted, and other records may follow them.
-		return nil, logstore.Span{}, nil
+		return nil, logstore.BatchSpan{}, nil
 	}
-	first := headers[inflight.BatchIndexOf(batches, deliveries[0].First)]
-	last := headers[inflight.BatchIndexOf(batches, deliveries[len(deliveries)-1].End-1)]
-	span.Narrow(first.Position, last.Position+last.SizeBytes)
-	p.replica.CountFetch(span.Len(), false)
+	first := headers[inflight.BatchIndexForOffset(batches, deliveries[0].First)]
+	last := headers[inflight.BatchIndexForOffset(batches, deliveries[len(deliveries)-1].End-1)]
+	span.ShrinkToByteRange(first.Position, last.Position+last.SizeBytes)
+	p.replica.CountFetchTraffic(span.Len(), false)
 	return deliveries, span, nil
 }
 
-// warn logs a problem of the partition, at a limited rate.
-func (p *partition) warn(message string, err error) {
+// logWarning logs a problem of the partition, at a limited rate.
+func (p *sharePartition) logWarning(message string, err error) {
 	if m := p.group.manager; m.lifetime.Err() == nil {
 		m.warnings.Warn(m.lifetime, message, slog.String("group", p.group.id),
 			slog.String("topic", p.replica.Topic()), slog.Int("partition", int(p.id.Partition)), slog.Any("err", err))

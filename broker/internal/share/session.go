@@ -17,9 +17,9 @@ const (
 	ClosingEpoch = -1
 )
 
-// Session is the share session of one member with this broker. Any goroutine may use it.
-type Session struct {
-	group  *group
+// MemberSession is the share session of one member with this broker. Any goroutine may use it.
+type MemberSession struct {
+	group  *shareGroup
 	member string
 
 	// The group's mutex guards the following fields.
@@ -30,7 +30,7 @@ type Session struct {
 	// the last partition that returned records, so that no partition starves.
 	order  []*sessionPartition
 	cursor int
-	fetch  *fetch // The running fetch, or nil.
+	fetch  *activeFetch // The running fetch, or nil.
 }
 
 // sessionPartition is a partition that a member fetches from. The group's mutex guards it.
@@ -39,7 +39,7 @@ type sessionPartition struct {
 	// mustList is set if the next response must list the partition even without records, because it is
 	// new or had an error.
 	mustList bool
-	lastUsed *partition // Saves a lookup in each fetch. It may be nil or evicted.
+	lastUsed *sharePartition // Saves a lookup in each fetch. It may be nil or evicted.
 }
 
 // OpenSession opens a share session, which ends at the latest with its connection. If the member
@@ -47,7 +47,7 @@ type sessionPartition struct {
 //
 // The optional draining channel signals that the broker is stopping and will soon close its
 // connections.
-func (m *Manager) OpenSession(connection context.Context, draining <-chan struct{}, groupID, member string) (*Session, error) {
+func (m *Manager) OpenSession(connection context.Context, draining <-chan struct{}, groupID, member string) (*MemberSession, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.lifetime.Err() != nil {
@@ -66,7 +66,7 @@ func (m *Manager) OpenSession(connection context.Context, draining <-chan struct
 		g.signalIfUnusedLocked()
 		return nil, kerr.ShareSessionLimitReached
 	}
-	s := &Session{group: g, member: member, nextEpoch: 1, partitions: map[PartitionID]*sessionPartition{}}
+	s := &MemberSession{group: g, member: member, nextEpoch: 1, partitions: map[PartitionID]*sessionPartition{}}
 	s.stopWatching = context.AfterFunc(connection, func() {
 		select {
 		case <-draining: // A release would use up a delivery attempt, although the member did not fail.
@@ -81,7 +81,7 @@ func (m *Manager) OpenSession(connection context.Context, draining <-chan struct
 
 // ContinueSession returns the existing share session of a member. The epoch must be the one that
 // the session expects next, or ClosingEpoch.
-func (m *Manager) ContinueSession(groupID, member string, epoch int32) (*Session, error) {
+func (m *Manager) ContinueSession(groupID, member string, epoch int32) (*MemberSession, error) {
 	if epoch == OpeningEpoch {
 		return nil, kerr.InvalidShareSessionEpoch
 	}
@@ -105,21 +105,21 @@ func (m *Manager) ContinueSession(groupID, member string, epoch int32) (*Session
 	return s, nil
 }
 
-// LockDuration returns how long the member may hold a record.
-func (s *Session) LockDuration() time.Duration { return s.group.settings().LockDuration }
+// RecordLockDuration returns how long the member may hold a record.
+func (s *MemberSession) RecordLockDuration() time.Duration { return s.group.settings().LockDuration }
 
-func (s *Session) isOpenLocked() bool { return s.group.mu.sessions[s.member] == s }
+func (s *MemberSession) isOpenLocked() bool { return s.group.mu.sessions[s.member] == s }
 
-func (s *Session) removeLocked() {
+func (s *MemberSession) removeLocked() {
 	delete(s.group.mu.sessions, s.member)
 	s.group.manager.sessionCount.Add(-1)
 	s.stopWatching()
-	s.replaceFetchLocked(nil)
+	s.replaceActiveFetchLocked(nil)
 }
 
-// replaceFetchLocked sets the session's current fetch. It ends the previous fetch, because the
+// replaceActiveFetchLocked sets the session's current fetch. It ends the previous fetch, because the
 // member no longer waits for that response.
-func (s *Session) replaceFetchLocked(next *fetch) {
+func (s *MemberSession) replaceActiveFetchLocked(next *activeFetch) {
 	if s.fetch != nil {
 		notifyWithoutBlocking(s.fetch.wakeup)
 	}
@@ -128,20 +128,20 @@ func (s *Session) replaceFetchLocked(next *fetch) {
 
 // Close ends the session and releases the member's records. It waits until other members can acquire
 // them, or ctx ends.
-func (s *Session) Close(ctx context.Context) {
+func (s *MemberSession) Close(ctx context.Context) {
 	g := s.group
-	var writes []*stateWrite
+	var writes []*pendingStateWrite
 	g.mu.Lock()
 	if s.isOpenLocked() {
 		s.removeLocked()
-		var changed []*partition
+		var changed []*sharePartition
 		for _, p := range g.mu.partitions {
-			if p.window != nil && p.window.ReleaseMemberLocks(g.settings().Rules, s.member) {
-				writes, changed = append(writes, p.queueWriteLocked()), append(changed, p)
+			if p.window != nil && p.window.ReleaseMemberLocks(g.settings().DeliveryPolicy, s.member) {
+				writes, changed = append(writes, p.queueStateWriteLocked()), append(changed, p)
 			}
 			p.evictIfUnusedLocked()
 		}
-		g.startWritesLocked(changed...)
+		g.startStateWritesLocked(changed...)
 		g.signalIfUnusedLocked()
 	}
 	g.mu.Unlock()
@@ -151,7 +151,7 @@ func (s *Session) Close(ctx context.Context) {
 }
 
 // updatePartitionsLocked changes the set of partitions that the member fetches from.
-func (s *Session) updatePartitionsLocked(added, forgotten []PartitionID) {
+func (s *MemberSession) updatePartitionsLocked(added, forgotten []PartitionID) {
 	for _, id := range added {
 		if !s.hasPartitionLocked(id) {
 			p := &sessionPartition{id: id, mustList: true}
@@ -166,7 +166,7 @@ func (s *Session) updatePartitionsLocked(added, forgotten []PartitionID) {
 	}
 }
 
-func (s *Session) hasPartitionLocked(id PartitionID) bool { return s.partitions[id] != nil }
+func (s *MemberSession) hasPartitionLocked(id PartitionID) bool { return s.partitions[id] != nil }
 
 // PartitionAcks holds the validated acknowledgements for one partition, and their result.
 type PartitionAcks struct {
@@ -177,16 +177,16 @@ type PartitionAcks struct {
 
 // Acknowledge applies acknowledgements, waits until they are stored, and sets Err for the partitions
 // that failed. It skips the partitions for which Err is already set.
-func (s *Session) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
+func (s *MemberSession) Acknowledge(ctx context.Context, partitions []PartitionAcks) {
 	s.startAcknowledgements(partitions)(ctx)
 }
 
 // startAcknowledgements does the first half of Acknowledge, up to the start of the writes. The
 // returned function does the second half.
-func (s *Session) startAcknowledgements(partitions []PartitionAcks) (waitUntilStored func(context.Context)) {
-	g, rules := s.group, s.group.settings().Rules
-	writes, startOffsets := make([]*stateWrite, len(partitions)), make([]int64, len(partitions))
-	var changed []*partition
+func (s *MemberSession) startAcknowledgements(partitions []PartitionAcks) (waitUntilStored func(context.Context)) {
+	g, rules := s.group, s.group.settings().DeliveryPolicy
+	writes, startOffsets := make([]*pendingStateWrite, len(partitions)), make([]int64, len(partitions))
+	var changed []*sharePartition
 	g.mu.Lock()
 	for i := range partitions {
 		a := &partitions[i]
@@ -201,11 +201,11 @@ func (s *Session) startAcknowledgements(partitions []PartitionAcks) (waitUntilSt
 		startOffsets[i] = p.window.StartOffset()
 		var queued bool
 		if queued, a.Err = p.window.Acknowledge(g.manager.now(), rules, s.member, a.Acks); queued {
-			writes[i], changed = p.queueWriteLocked(), append(changed, p)
+			writes[i], changed = p.queueStateWriteLocked(), append(changed, p)
 		}
 		p.scheduleLockExpiryLocked()
 	}
-	g.startWritesLocked(changed...)
+	g.startStateWritesLocked(changed...)
 	g.mu.Unlock()
 	return func(ctx context.Context) {
 		for i, w := range writes {

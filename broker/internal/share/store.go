@@ -16,18 +16,18 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// stateWrite is one update of a partition at the share coordinator. Many requests may wait for it.
-type stateWrite struct {
+// pendingStateWrite is one update of a partition at the share coordinator. Many requests may wait for it.
+type pendingStateWrite struct {
 	done chan struct{}
 	err  error
 }
 
-func (w *stateWrite) finish(err error) {
+func (w *pendingStateWrite) finish(err error) {
 	w.err = err
 	close(w.done)
 }
 
-func (w *stateWrite) wait(ctx context.Context) error {
+func (w *pendingStateWrite) wait(ctx context.Context) error {
 	select {
 	case <-w.done:
 		return w.err
@@ -36,42 +36,42 @@ func (w *stateWrite) wait(ctx context.Context) error {
 	}
 }
 
-// queueWriteLocked returns the partition's next write to the share coordinator, and creates it if
-// necessary. The caller must then call startWritesLocked to send it.
-func (p *partition) queueWriteLocked() *stateWrite {
+// queueStateWriteLocked returns the partition's next write to the share coordinator, and creates it if
+// necessary. The caller must then call startStateWritesLocked to send it.
+func (p *sharePartition) queueStateWriteLocked() *pendingStateWrite {
 	if p.nextWrite == nil {
-		p.nextWrite = &stateWrite{done: make(chan struct{})}
+		p.nextWrite = &pendingStateWrite{done: make(chan struct{})}
 	}
 	return p.nextWrite
 }
 
-// startWritesLocked sends the queued changes of the partitions to their share coordinators, in the
+// startStateWritesLocked sends the queued changes of the partitions to their share coordinators, in the
 // background. Each partition has its own call, so that an unavailable coordinator does not delay the
 // partitions of other coordinators. If a partition already has a write in progress, its changes are
 // sent after that write.
-func (g *group) startWritesLocked(partitions ...*partition) {
+func (g *shareGroup) startStateWritesLocked(partitions ...*sharePartition) {
 	for _, p := range partitions {
 		if p.nextWrite == nil || p.runningWrite != nil {
 			continue
 		}
 		p.runningWrite, p.nextWrite = p.nextWrite, nil
 		req := &kmsg.WriteShareGroupStateRequest{GroupID: g.id}
-		p.appendUpdateLocked(req, p.window.BeginWrite())
+		p.addToWriteRequestLocked(req, p.window.BeginStateWrite())
 		g.manager.goroutines.Go(func() {
-			errs := g.writeStates(req, []*partition{p})
+			errs := g.writePartitionStates(req, []*sharePartition{p})
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			p.finishWriteLocked(errs[0])
-			g.startWritesLocked(p)
+			p.finishStateWriteLocked(errs[0])
+			g.startStateWritesLocked(p)
 		})
 	}
 }
 
-func sortByTopic(partitions []*partition) {
-	slices.SortFunc(partitions, func(a, b *partition) int { return bytes.Compare(a.id.TopicID[:], b.id.TopicID[:]) })
+func sortByTopic(partitions []*sharePartition) {
+	slices.SortFunc(partitions, func(a, b *sharePartition) int { return bytes.Compare(a.id.TopicID[:], b.id.TopicID[:]) })
 }
 
-func (p *partition) appendUpdateLocked(req *kmsg.WriteShareGroupStateRequest, u inflight.Update) {
+func (p *sharePartition) addToWriteRequestLocked(req *kmsg.WriteShareGroupStateRequest, u inflight.StateUpdate) {
 	out := kmsg.WriteShareGroupStateRequestTopicPartition{
 		Partition: p.id.Partition, StateEpoch: p.stateEpoch, LeaderEpoch: p.leaderEpoch, StartOffset: u.Start, DeliveryCompleteCount: u.Finished,
 	}
@@ -87,15 +87,15 @@ func (p *partition) appendUpdateLocked(req *kmsg.WriteShareGroupStateRequest, u 
 	topic.Partitions = append(topic.Partitions, out)
 }
 
-// writeStates sends a request for the given partitions, and returns the result of each.
-func (g *group) writeStates(req *kmsg.WriteShareGroupStateRequest, partitions []*partition) (errs []error) {
+// writePartitionStates sends a request for the given partitions, and returns the result of each.
+func (g *shareGroup) writePartitionStates(req *kmsg.WriteShareGroupStateRequest, partitions []*sharePartition) (errs []error) {
 	m := g.manager
-	for _, topic := range m.cfg.Store.Write(m.lifetime, req).Topics {
+	for _, topic := range m.cfg.Store.WriteStates(m.lifetime, req).Topics {
 		for _, result := range topic.Partitions {
-			err := convertCoordinatorError(result.ErrorCode, result.ErrorMessage)
+			err := coordinatorErrorFromCode(result.ErrorCode, result.ErrorMessage)
 			if err != nil {
 				m.metrics().failedWrites.Inc()
-				partitions[len(errs)].warn("the state of a share partition was not stored, so records may be delivered again", err)
+				partitions[len(errs)].logWarning("the state of a share partition was not stored, so records may be delivered again", err)
 			}
 			errs = append(errs, err)
 		}
@@ -103,15 +103,15 @@ func (g *group) writeStates(req *kmsg.WriteShareGroupStateRequest, partitions []
 	return errs
 }
 
-func (p *partition) finishWriteLocked(err error) {
+func (p *sharePartition) finishStateWriteLocked(err error) {
 	p.runningWrite.finish(err)
 	p.runningWrite = nil
 	if e, ok := errors.AsType[*coordinatorError](err); ok && e.stale {
 		p.evictLocked(err)
 	}
 	if p.window != nil {
-		p.window.FinishWrite(err == nil)
-		p.onWindowChangedLocked()
+		p.window.FinishStateWrite(err == nil)
+		p.onDeliveryStateChangedLocked()
 	}
 }
 
@@ -125,7 +125,7 @@ type coordinatorError struct {
 func (e *coordinatorError) Error() string { return e.message }
 func (e *coordinatorError) Unwrap() error { return e.forClient }
 
-func convertCoordinatorError(code int16, message *string) error {
+func coordinatorErrorFromCode(code int16, message *string) error {
 	if code == 0 {
 		return nil
 	}
@@ -149,10 +149,10 @@ func convertCoordinatorError(code int16, message *string) error {
 	return e
 }
 
-// startLoadingLocked reads the state of new partitions from the share coordinator in the
+// startStateLoadLocked reads the state of new partitions from the share coordinator in the
 // background. The request carries the leader epoch, so the coordinator then rejects earlier
 // leaders.
-func (g *group) startLoadingLocked(partitions []*partition) {
+func (g *shareGroup) startStateLoadLocked(partitions []*sharePartition) {
 	if len(partitions) == 0 {
 		return
 	}
@@ -168,74 +168,74 @@ func (g *group) startLoadingLocked(partitions []*partition) {
 	g.manager.goroutines.Go(func() { g.loadPartitions(req, partitions) })
 }
 
-func (g *group) loadPartitions(req *kmsg.ReadShareGroupStateRequest, partitions []*partition) {
+func (g *shareGroup) loadPartitions(req *kmsg.ReadShareGroupStateRequest, partitions []*sharePartition) {
 	var states []kmsg.ReadShareGroupStateResponseTopicPartition
-	for _, topic := range g.manager.cfg.Store.Read(g.manager.lifetime, req).Topics {
+	for _, topic := range g.manager.cfg.Store.ReadStates(g.manager.lifetime, req).Topics {
 		states = append(states, topic.Partitions...)
 	}
 	// A start offset that depends on the current time is stored before the first delivery. Otherwise the
 	// next leader would choose a later offset, and skip records that no member has processed.
 	starts, settings := &kmsg.WriteShareGroupStateRequest{GroupID: g.id}, g.settings()
-	var unstored []*partition
+	var unstored []*sharePartition
 	var windows []*inflight.Window
 	for i, p := range partitions {
-		window, err := p.restoreWindow(states[i], settings)
+		window, err := p.restoreInFlightWindow(states[i], settings)
 		if err != nil {
-			p.warn("a share partition was not loaded, the next fetch tries again", err)
+			p.logWarning("a share partition was not loaded, the next fetch tries again", err)
 		}
 		g.mu.Lock()
 		p.stateEpoch = states[i].StateEpoch
 		if err == nil && states[i].StartOffset < 0 && settings.offsetReset != "earliest" {
-			p.appendUpdateLocked(starts, window.BeginWrite())
+			p.addToWriteRequestLocked(starts, window.BeginStateWrite())
 			unstored, windows = append(unstored, p), append(windows, window)
 		} else {
-			p.finishLoadingLocked(window, err)
+			p.finishStateLoadLocked(window, err)
 		}
 		g.mu.Unlock()
 	}
 	if len(unstored) == 0 {
 		return
 	}
-	errs := g.writeStates(starts, unstored)
+	errs := g.writePartitionStates(starts, unstored)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i, p := range unstored {
-		windows[i].FinishWrite(errs[i] == nil)
-		p.finishLoadingLocked(windows[i], errs[i])
+		windows[i].FinishStateWrite(errs[i] == nil)
+		p.finishStateLoadLocked(windows[i], errs[i])
 	}
 }
 
-func (p *partition) finishLoadingLocked(window *inflight.Window, err error) {
+func (p *sharePartition) finishStateLoadLocked(window *inflight.Window, err error) {
 	if err != nil {
 		p.evictLocked(err)
 	}
 	if p.evicted == nil {
 		p.window = window
 		p.wakeAllFetchesLocked()
-		p.onWindowChangedLocked()
+		p.onDeliveryStateChangedLocked()
 	}
 }
 
-func (p *partition) restoreWindow(state kmsg.ReadShareGroupStateResponseTopicPartition, settings *groupSettings) (*inflight.Window, error) {
-	err := convertCoordinatorError(state.ErrorCode, state.ErrorMessage)
+func (p *sharePartition) restoreInFlightWindow(state kmsg.ReadShareGroupStateResponseTopicPartition, settings *groupSettings) (*inflight.Window, error) {
+	err := coordinatorErrorFromCode(state.ErrorCode, state.ErrorMessage)
 	if err == nil && state.StartOffset < 0 {
 		state.StartOffset, err = p.chooseStartOffset(settings.offsetReset)
 	}
 	if err != nil {
 		return nil, err
 	}
-	stored := make([]inflight.StoredRange, len(state.StateBatches))
+	stored := make([]inflight.StateBatch, len(state.StateBatches))
 	for i, b := range state.StateBatches {
-		stored[i] = inflight.StoredRange{
-			Range: inflight.Range{First: b.FirstOffset, End: b.LastOffset + 1}, State: inflight.State(b.DeliveryState), Deliveries: b.DeliveryCount,
+		stored[i] = inflight.StateBatch{
+			OffsetRange: inflight.OffsetRange{First: b.FirstOffset, End: b.LastOffset + 1}, State: inflight.RecordState(b.DeliveryState), Deliveries: b.DeliveryCount,
 		}
 	}
-	return inflight.Restore(state.StartOffset, stored, settings.Rules)
+	return inflight.RestoreWindow(state.StartOffset, stored, settings.DeliveryPolicy)
 }
 
 // chooseStartOffset applies share.auto.offset.reset. If no record is young enough for by_duration,
 // the group starts at the end.
-func (p *partition) chooseStartOffset(reset string) (int64, error) {
+func (p *sharePartition) chooseStartOffset(reset string) (int64, error) {
 	if reset == "earliest" {
 		return p.replica.LogStartOffset(), nil
 	}

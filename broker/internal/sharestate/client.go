@@ -2,7 +2,7 @@
 //
 // Client (client.go) sends each request to the coordinator of its share partition, which may be on this
 // broker, and retries while coordinators move. Requests for the same remote shard queue up and travel
-// together (remote.go). wire.go converts between share.Request and Kafka's five state APIs.
+// together (remote.go). wire.go converts between share.PartitionStateRequest and Kafka's five state APIs.
 //
 // groups.go and offsets.go hold the operations that need both the group coordinator and the share
 // coordinator. The callers check authorization.
@@ -22,8 +22,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// Coordinator is the part of the group coordinator or the share coordinator that runs on this broker.
-type Coordinator interface {
+// LocalCoordinator is the part of the group coordinator or the share coordinator that runs on this broker.
+type LocalCoordinator interface {
 	// FindCoordinator returns the broker that coordinates a key. It creates the internal topic if necessary.
 	FindCoordinator(ctx context.Context, key string) (nodeID int32, err error)
 	// CallShard sends a request to the local coordinator partition that owns the key, and waits for
@@ -35,7 +35,7 @@ type Coordinator interface {
 type Options struct {
 	NodeID         int32
 	Logger         *slog.Logger
-	Shares, Groups Coordinator
+	Shares, Groups LocalCoordinator
 	// ErrorCode returns Kafka's code for an error of a Coordinator.
 	ErrorCode func(error) int16
 	// Image returns the newest metadata.
@@ -80,43 +80,43 @@ const (
 )
 
 // FindCoordinator returns the broker that stores the state of a share partition.
-func (c *Client) FindCoordinator(ctx context.Context, key share.Key) (nodeID int32, err error) {
+func (c *Client) FindCoordinator(ctx context.Context, key share.PartitionKey) (nodeID int32, err error) {
 	return c.opts.Shares.FindCoordinator(ctx, key.String())
 }
 
-// Read reads states from their coordinators. The response has the partitions in the request's order.
-func (c *Client) Read(ctx context.Context, req *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
-	requests := splitRequest(req)
-	return buildResponse(req, requests, c.executeAll(ctx, requests)).(*kmsg.ReadShareGroupStateResponse)
+// ReadStates reads states from their coordinators. The response has the partitions in the request's order.
+func (c *Client) ReadStates(ctx context.Context, req *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse {
+	requests := splitRequestByPartition(req)
+	return buildResponse(req, requests, c.sendAllWithRetries(ctx, requests)).(*kmsg.ReadShareGroupStateResponse)
 }
 
-// Write writes states and waits until they are committed. The response has the partitions in the
+// WriteStates writes states and waits until they are committed. The response has the partitions in the
 // request's order. After an error, a write may still have taken effect.
-func (c *Client) Write(ctx context.Context, req *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse {
-	requests := splitRequest(req)
-	return buildResponse(req, requests, c.executeAll(ctx, requests)).(*kmsg.WriteShareGroupStateResponse)
+func (c *Client) WriteStates(ctx context.Context, req *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse {
+	requests := splitRequestByPartition(req)
+	return buildResponse(req, requests, c.sendAllWithRetries(ctx, requests)).(*kmsg.WriteShareGroupStateResponse)
 }
 
-// Serve answers an Initialize-, Read-, Write- or DeleteShareGroupState request, or a
+// HandleStateRequest answers an Initialize-, Read-, Write- or DeleteShareGroupState request, or a
 // ReadShareGroupStateSummary request, using this broker's share coordinator.
-func (c *Client) Serve(ctx context.Context, req kmsg.Request) kmsg.Response {
-	requests := splitRequest(req)
+func (c *Client) HandleStateRequest(ctx context.Context, req kmsg.Request) kmsg.Response {
+	requests := splitRequestByPartition(req)
 	if len(requests) == 0 || requests[0].Group == "" {
 		return req.ResponseKind() // Kafka, too, answers with an empty response.
 	}
 	if requests[0].Operation == share.Read {
 		requests = removeRepeatedPartitions(requests) // Each repetition would add a whole state to the response.
 	}
-	return buildResponse(req, requests, runInParallel(requests, func(r share.Request) share.Result {
+	return buildResponse(req, requests, runInParallel(requests, func(r share.PartitionStateRequest) share.PartitionStateResult {
 		return c.callLocalShard(ctx, r.String(), r)
 	}))
 }
 
-func removeRepeatedPartitions(requests []share.Request) []share.Request {
-	seen := map[share.Key]bool{}
-	return slices.DeleteFunc(requests, func(r share.Request) bool {
-		repeated := seen[r.Key]
-		seen[r.Key] = true
+func removeRepeatedPartitions(requests []share.PartitionStateRequest) []share.PartitionStateRequest {
+	seen := map[share.PartitionKey]bool{}
+	return slices.DeleteFunc(requests, func(r share.PartitionStateRequest) bool {
+		repeated := seen[r.PartitionKey]
+		seen[r.PartitionKey] = true
 		return repeated
 	})
 }
@@ -124,18 +124,18 @@ func removeRepeatedPartitions(requests []share.Request) []share.Request {
 // NewErrorResponse builds the response to a share coordinator request, such as ReadShareGroupState, with the
 // same error for all partitions.
 func NewErrorResponse(req kmsg.Request, code int16, message string) kmsg.Response {
-	requests := splitRequest(req)
-	results := make([]share.Result, len(requests))
+	requests := splitRequestByPartition(req)
+	results := make([]share.PartitionStateResult, len(requests))
 	for i := range results {
-		results[i] = share.ErrorResult(code, message)
+		results[i] = share.NewErrorResult(code, message)
 	}
 	return buildResponse(req, requests, results)
 }
 
 // runInParallel executes the requests concurrently and returns their results in the same order. It
 // starts no goroutine for a single request.
-func runInParallel(requests []share.Request, execute func(share.Request) share.Result) []share.Result {
-	results := make([]share.Result, len(requests))
+func runInParallel(requests []share.PartitionStateRequest, execute func(share.PartitionStateRequest) share.PartitionStateResult) []share.PartitionStateResult {
+	results := make([]share.PartitionStateResult, len(requests))
 	work := func(first int) {
 		for i := first; i < len(requests); i += maxParallelRequests {
 			results[i] = execute(requests[i])
@@ -150,18 +150,18 @@ func runInParallel(requests []share.Request, execute func(share.Request) share.R
 	return results
 }
 
-// executeAll sends each request to its coordinator, and returns the results in the same order.
-func (c *Client) executeAll(ctx context.Context, requests []share.Request) []share.Result {
+// sendAllWithRetries sends each request to its coordinator, and returns the results in the same order.
+func (c *Client) sendAllWithRetries(ctx context.Context, requests []share.PartitionStateRequest) []share.PartitionStateResult {
 	deadline := time.Now().Add(retryTime)
 	if len(requests) > 1 {
 		// FindCoordinator creates the internal topic if it is missing. Call it first, so that the
 		// parallel requests do not all try to create it. Its error is ignored because each request
 		// reports its own.
-		_, _ = c.FindCoordinator(ctx, requests[0].Key)
+		_, _ = c.FindCoordinator(ctx, requests[0].PartitionKey)
 	}
-	return runInParallel(requests, func(req share.Request) share.Result {
+	return runInParallel(requests, func(req share.PartitionStateRequest) share.PartitionStateResult {
 		for pause := minRetryPause; ; pause = min(2*pause, maxRetryPause) {
-			result := c.executeOnce(ctx, req, deadline)
+			result := c.sendToCoordinator(ctx, req, deadline)
 			if !c.isRetriable(req, result.ErrorCode) || time.Until(deadline) < pause {
 				return result
 			}
@@ -174,11 +174,11 @@ func (c *Client) executeAll(ctx context.Context, requests []share.Request) []sha
 	})
 }
 
-func (c *Client) executeOnce(ctx context.Context, req share.Request, deadline time.Time) share.Result {
+func (c *Client) sendToCoordinator(ctx context.Context, req share.PartitionStateRequest, deadline time.Time) share.PartitionStateResult {
 	key := req.String()
 	switch nodeID, err := c.opts.Shares.FindCoordinator(ctx, key); {
 	case err != nil:
-		return c.resultForError(err)
+		return c.newErrorResult(err)
 	case nodeID == c.opts.NodeID:
 		return c.callLocalShard(ctx, key, req)
 	default:
@@ -188,7 +188,7 @@ func (c *Client) executeOnce(ctx context.Context, req share.Request, deadline ti
 	}
 }
 
-func (c *Client) isRetriable(req share.Request, code int16) bool {
+func (c *Client) isRetriable(req share.PartitionStateRequest, code int16) bool {
 	switch code {
 	case kerr.CoordinatorNotAvailable.Code, kerr.CoordinatorLoadInProgress.Code, kerr.NotCoordinator.Code:
 		return true
@@ -206,14 +206,14 @@ func CountPartitions(im *controller.Image, topicID [16]byte) int32 {
 	return 0
 }
 
-func (c *Client) callLocalShard(ctx context.Context, key string, req share.Request) share.Result {
+func (c *Client) callLocalShard(ctx context.Context, key string, req share.PartitionStateRequest) share.PartitionStateResult {
 	reply, err := c.opts.Shares.CallShard(ctx, key, req)
 	if err != nil {
-		return c.resultForError(err)
+		return c.newErrorResult(err)
 	}
-	return reply.(share.Result)
+	return reply.(share.PartitionStateResult)
 }
 
-func (c *Client) resultForError(err error) share.Result {
-	return share.ErrorResult(c.opts.ErrorCode(err), err.Error())
+func (c *Client) newErrorResult(err error) share.PartitionStateResult {
+	return share.NewErrorResult(c.opts.ErrorCode(err), err.Error())
 }

@@ -14,37 +14,37 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// executeAndCollectTopicErrors executes requests. It returns an error code for each topic in which a partition has failed.
-func (c *Client) executeAndCollectTopicErrors(ctx context.Context, requests []share.Request) map[[16]byte]int16 {
+// sendAndCollectTopicErrors executes requests. It returns an error code for each topic in which a partition has failed.
+func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest) map[[16]byte]int16 {
 	codes := map[[16]byte]int16{}
-	for i, result := range c.executeAll(ctx, requests) {
+	for i, result := range c.sendAllWithRetries(ctx, requests) {
 		if result.ErrorCode == 0 {
 			continue
 		}
 		if len(codes) == 0 && ctx.Err() == nil {
 			c.opts.Logger.Warn("share group state was not initialized or deleted", slog.String("share_partition", requests[i].String()),
-				slog.String("err", *cmp.Or(result.ErrorMessage, messageForCode(result.ErrorCode))))
+				slog.String("err", *cmp.Or(result.ErrorMessage, errorMessageForCode(result.ErrorCode))))
 		}
 		codes[requests[i].TopicID] = result.ErrorCode
 	}
 	return codes
 }
 
-// Initialize creates a group's partition states at the share coordinators, and then reports the
+// InitializeStates creates a group's partition states at the share coordinators, and then reports the
 // result to the group coordinator. It returns an error code for each topic that failed. The error
 // is non-nil if the group coordinator did not accept the report.
-func (c *Client) Initialize(ctx context.Context, in sharegroup.Initialization) (map[[16]byte]int16, error) {
-	var requests []share.Request
+func (c *Client) InitializeStates(ctx context.Context, in sharegroup.InitializeStateRequest) (map[[16]byte]int16, error) {
+	var requests []share.PartitionStateRequest
 	for topicID, offsets := range in.StartOffsets {
 		for partition, offset := range offsets {
-			requests = append(requests, share.Request{
-				Operation: share.Initialize, Key: share.Key{Group: in.Group, TopicID: topicID, Partition: partition},
-				State: share.State{StateEpoch: in.StateEpoch, StartOffset: offset},
+			requests = append(requests, share.PartitionStateRequest{
+				Operation: share.Initialize, PartitionKey: share.PartitionKey{Group: in.Group, TopicID: topicID, Partition: partition},
+				PartitionState: share.PartitionState{StateEpoch: in.StateEpoch, StartOffset: offset},
 			})
 		}
 	}
-	codes := c.executeAndCollectTopicErrors(ctx, requests)
-	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializationResult{Initialization: in, Errors: codes})
+	codes := c.sendAndCollectTopicErrors(ctx, requests)
+	current, err := c.opts.Groups.CallShard(ctx, in.Group, sharegroup.InitializeStateResult{InitializeStateRequest: in, Errors: codes})
 	if err == nil && !current.(bool) {
 		err = coordinator.ErrUnavailable
 	}
@@ -53,39 +53,39 @@ func (c *Client) Initialize(ctx context.Context, in sharegroup.Initialization) (
 
 // deleteStates deletes a share group's state for the given topics, and reports the outcome to the
 // group coordinator. It returns an error code for each topic that failed.
-func (c *Client) deleteStates(ctx context.Context, in sharegroup.Deletion) (codes map[[16]byte]int16, err error) {
+func (c *Client) deleteStates(ctx context.Context, in sharegroup.DeleteStateRequest) (codes map[[16]byte]int16, err error) {
 	if len(in.Topics) == 0 {
 		return codes, nil
 	}
-	var requests []share.Request
+	var requests []share.PartitionStateRequest
 	for _, topicID := range in.Topics {
 		for partition := range CountPartitions(c.opts.Image(), topicID) {
-			requests = append(requests, share.Request{Operation: share.Delete, Key: share.Key{Group: in.Group, TopicID: topicID, Partition: partition}})
+			requests = append(requests, share.PartitionStateRequest{Operation: share.Delete, PartitionKey: share.PartitionKey{Group: in.Group, TopicID: topicID, Partition: partition}})
 		}
 	}
-	codes = c.executeAndCollectTopicErrors(ctx, requests)
-	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeletionResult{Deletion: in, Errors: codes})
+	codes = c.sendAndCollectTopicErrors(ctx, requests)
+	_, err = c.opts.Groups.CallShard(ctx, in.Group, sharegroup.DeleteStateResult{DeleteStateRequest: in, Errors: codes})
 	return codes, err
 }
 
-func messageForCode(code int16) *string { return new(kerr.TypedErrorForCode(code).Description) }
+func errorMessageForCode(code int16) *string { return new(kerr.TypedErrorForCode(code).Description) }
 
 // AlterOffsets executes an AlterShareGroupOffsets request. It returns an error only if a call to
 // the group coordinator fails. Other failures are error codes in the response.
-func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Request) (*kmsg.AlterShareGroupOffsetsResponse, error) {
+func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.ClientRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
 	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
 	if err != nil {
 		return nil, err
 	}
-	alteration := reply.(sharegroup.OffsetsAlteration)
+	alteration := reply.(sharegroup.AlterOffsetsPlan)
 	if len(alteration.StartOffsets) == 0 {
 		return alteration.Response, nil
 	}
-	codes, err := c.Initialize(ctx, alteration.Initialization)
+	codes, err := c.InitializeStates(ctx, alteration.InitializeStateRequest)
 	for _, topic := range alteration.Response.Topics {
 		for i := range topic.Partitions {
 			if p, code := &topic.Partitions[i], codes[topic.TopicID]; code != 0 && p.ErrorCode == 0 {
-				p.ErrorCode, p.ErrorMessage = code, messageForCode(code)
+				p.ErrorCode, p.ErrorMessage = code, errorMessageForCode(code)
 			}
 		}
 	}
@@ -94,17 +94,17 @@ func (c *Client) AlterOffsets(ctx context.Context, groupID string, req group.Req
 
 // DeleteOffsets executes a DeleteShareGroupOffsets request. It returns an error only if a call to
 // the group coordinator fails. Errors of single topics are in the response.
-func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.Request) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
+func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.ClientRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
 	reply, err := c.opts.Groups.CallShard(ctx, groupID, req)
 	if err != nil {
 		return nil, err
 	}
-	deletion := reply.(sharegroup.OffsetsDeletion)
-	codes, err := c.deleteStates(ctx, deletion.Deletion)
+	deletion := reply.(sharegroup.DeleteOffsetsPlan)
+	codes, err := c.deleteStates(ctx, deletion.DeleteStateRequest)
 	for i := range deletion.Response.Topics {
 		topic := &deletion.Response.Topics[i]
 		if code := codes[topic.TopicID]; code != 0 {
-			topic.ErrorCode, topic.ErrorMessage = code, messageForCode(code)
+			topic.ErrorCode, topic.ErrorMessage = code, errorMessageForCode(code)
 		}
 	}
 	return deletion.Response, err
@@ -113,11 +113,11 @@ func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.Re
 // DeleteGroupStates deletes the stored state of every partition of an empty share group. It does
 // nothing for any other group. If it returns an error code, the group must not be deleted.
 func (c *Client) DeleteGroupStates(ctx context.Context, groupID string) int16 {
-	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.GroupDeletionRequest{Group: groupID})
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.StatesToDeleteRequest{Group: groupID})
 	if err != nil {
 		return c.opts.ErrorCode(err)
 	}
-	deletion := reply.(sharegroup.Deletion)
+	deletion := reply.(sharegroup.DeleteStateRequest)
 	codes, err := c.deleteStates(ctx, deletion)
 	for _, code := range codes {
 		return code

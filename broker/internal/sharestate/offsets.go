@@ -67,18 +67,18 @@ type topicPartition struct {
 func (c *Client) describeExistingPartitions(ctx context.Context, im *controller.Image, groupID string, topics []requestedTopic) map[topicPartition]describedPartition {
 	described := map[topicPartition]describedPartition{}
 	var partitions []topicPartition
-	var requests []share.Request
+	var requests []share.PartitionStateRequest
 	for _, rt := range topics {
 		topic, exists := im.Topic(rt.Topic)
 		for _, n := range rt.Partitions {
 			tp := topicPartition{rt.Topic, n}
 			if _, repeated := described[tp]; exists && !repeated && n >= 0 && int(n) < len(topic.Partitions) && groupID != "" {
 				described[tp], partitions = describedPartition{}, append(partitions, tp)
-				requests = append(requests, share.Request{Operation: share.ReadSummary, Key: share.Key{Group: groupID, TopicID: topic.ID, Partition: n}})
+				requests = append(requests, share.PartitionStateRequest{Operation: share.ReadSummary, PartitionKey: share.PartitionKey{Group: groupID, TopicID: topic.ID, Partition: n}})
 			}
 		}
 	}
-	states := c.executeAll(ctx, requests)
+	states := c.sendAllWithRetries(ctx, requests)
 	ends := c.listHighWatermarks(ctx, im, partitions) // They are read later, so they are not older than the states.
 	for i, state := range states {
 		tp := partitions[i]
@@ -88,7 +88,7 @@ func (c *Client) describeExistingPartitions(ctx context.Context, im *controller.
 			p.StartOffset, p.ErrorCode, p.ErrorMessage = share.Unknown, state.ErrorCode, state.ErrorMessage
 		case state.StartOffset == share.Unknown || state.DeliveryCompleteCount == share.Unknown:
 		case !hasEnd:
-			p.ErrorCode, p.ErrorMessage = kerr.LeaderNotAvailable.Code, messageForCode(kerr.LeaderNotAvailable.Code)
+			p.ErrorCode, p.ErrorMessage = kerr.LeaderNotAvailable.Code, errorMessageForCode(kerr.LeaderNotAvailable.Code)
 		default:
 			p.Lag = end - state.StartOffset - int64(state.DeliveryCompleteCount)
 		}

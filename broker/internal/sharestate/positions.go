@@ -7,12 +7,12 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// ReadPositions returns the start offsets of share groups that this broker coordinates, so that their lag
+// ReadGroupStartOffsets returns the start offsets of share groups that this broker coordinates, so that their lag
 // can be measured. It leaves out a group if its partitions are unknown or would exceed maxPositions.
-func (c *Client) ReadPositions(ctx context.Context, groupIDs []string, maxPositions int) map[string][]lag.Position {
+func (c *Client) ReadGroupStartOffsets(ctx context.Context, groupIDs []string, maxPositions int) map[string][]lag.GroupPartitionLag {
 	im := c.opts.Image()
-	positions := map[string][]lag.Position{}
-	var requests []share.Request
+	positions := map[string][]lag.GroupPartitionLag{}
+	var requests []share.PartitionStateRequest
 	for _, id := range groupIDs {
 		topics, err := c.ListGroupTopics(ctx, id)
 		extended := requests
@@ -20,7 +20,7 @@ func (c *Client) ReadPositions(ctx context.Context, groupIDs []string, maxPositi
 			topic, exists := im.Topic(t.Topic)
 			for _, n := range t.Partitions {
 				if exists && int(n) < len(topic.Partitions) {
-					extended = append(extended, share.Request{Operation: share.ReadSummary, Key: share.Key{Group: id, TopicID: topic.ID, Partition: n}})
+					extended = append(extended, share.PartitionStateRequest{Operation: share.ReadSummary, PartitionKey: share.PartitionKey{Group: id, TopicID: topic.ID, Partition: n}})
 				}
 			}
 		}
@@ -28,10 +28,10 @@ func (c *Client) ReadPositions(ctx context.Context, groupIDs []string, maxPositi
 			requests, positions[id] = extended, nil
 		}
 	}
-	for i, state := range c.executeAll(ctx, requests) {
-		key := requests[i].Key
+	for i, state := range c.sendAllWithRetries(ctx, requests) {
+		key := requests[i].PartitionKey
 		topic, _ := im.TopicByID(key.TopicID)
-		p := lag.NewPosition(topic, key.Partition, lag.UnknownOffset)
+		p := lag.NewGroupPartitionLag(topic, key.Partition, lag.UnknownOffset)
 		if state.ErrorCode == 0 {
 			if state.StartOffset == share.Unknown {
 				continue // The group has not fetched from the partition yet.

@@ -27,17 +27,17 @@ type remoteShard struct{ nodeID, partition int32 }
 // remoteCall is a request to the share coordinator on another broker, with a channel for the
 // result.
 type remoteCall struct {
-	request share.Request
-	result  chan share.Result // Has room for the result.
+	request share.PartitionStateRequest
+	result  chan share.PartitionStateResult // Has room for the result.
 }
 
 // callRemoteShard queues a request for another broker and waits for the result. The queue is bounded
 // because it holds only requests whose callers still wait.
-func (c *Client) callRemoteShard(ctx context.Context, shard remoteShard, req share.Request) share.Result {
+func (c *Client) callRemoteShard(ctx context.Context, shard remoteShard, req share.PartitionStateRequest) share.PartitionStateResult {
 	if err := ctx.Err(); err != nil {
-		return c.resultForError(err)
+		return c.newErrorResult(err)
 	}
-	call := &remoteCall{req, make(chan share.Result, 1)}
+	call := &remoteCall{req, make(chan share.PartitionStateResult, 1)}
 	c.mu.Lock()
 	queue, sending := c.mu.queues[shard]
 	c.mu.queues[shard] = append(queue, call)
@@ -55,36 +55,36 @@ func (c *Client) callRemoteShard(ctx context.Context, shard remoteShard, req sha
 	if i := slices.Index(c.mu.queues[shard], call); i >= 0 {
 		c.mu.queues[shard] = slices.Delete(c.mu.queues[shard], i, i+1)
 	}
-	return c.resultForError(ctx.Err())
+	return c.newErrorResult(ctx.Err())
 }
 
 // sendQueuedCalls sends one message after the other, until the queue of a shard is empty.
 func (c *Client) sendQueuedCalls(ctx context.Context, shard remoteShard) {
-	for calls := c.takeBatch(shard); len(calls) > 0; calls = c.takeBatch(shard) {
-		requests := make([]share.Request, len(calls))
+	for calls := c.takeCallBatch(shard); len(calls) > 0; calls = c.takeCallBatch(shard) {
+		requests := make([]share.PartitionStateRequest, len(calls))
 		for i, call := range calls {
 			requests[i] = call.request
 		}
 		sendCtx, cancel := context.WithTimeout(ctx, sendTimeout)
 		resp, err := c.opts.SendToShard(sendCtx, shard.nodeID, shard.partition, buildRequest(requests))
 		cancel()
-		var results map[share.Key]share.Result
+		var results map[share.PartitionKey]share.PartitionStateResult
 		if err == nil {
-			results, err = splitResponse(requests[0].Group, resp), errMissingResult
+			results, err = splitResponseByPartition(requests[0].Group, resp), errMissingResult
 		}
 		for _, call := range calls {
-			result, ok := results[call.request.Key]
+			result, ok := results[call.request.PartitionKey]
 			if !ok {
-				result = c.resultForError(err)
+				result = c.newErrorResult(err)
 			}
 			call.result <- result
 		}
 	}
 }
 
-// takeBatch takes the oldest call from a queue, and the calls that fit into the same message. A message
+// takeCallBatch takes the oldest call from a queue, and the calls that fit into the same message. A message
 // has one operation and one group, and names each partition once.
-func (c *Client) takeBatch(shard remoteShard) (batch []*remoteCall) {
+func (c *Client) takeCallBatch(shard remoteShard) (batch []*remoteCall) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	queue := c.mu.queues[shard]
@@ -93,15 +93,15 @@ func (c *Client) takeBatch(shard remoteShard) (batch []*remoteCall) {
 		return nil
 	}
 	var rest []*remoteCall
-	first, seen := queue[0].request, map[share.Key]bool{}
+	first, seen := queue[0].request, map[share.PartitionKey]bool{}
 	for _, call := range queue {
 		r := call.request
-		if r.Operation == first.Operation && r.Group == first.Group && !seen[r.Key] && len(batch) < maxBatchedRequests {
+		if r.Operation == first.Operation && r.Group == first.Group && !seen[r.PartitionKey] && len(batch) < maxBatchedRequests {
 			batch = append(batch, call)
 		} else {
 			rest = append(rest, call)
 		}
-		seen[r.Key] = true
+		seen[r.PartitionKey] = true
 	}
 	c.mu.queues[shard] = rest
 	return batch

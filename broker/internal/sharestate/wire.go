@@ -16,33 +16,33 @@ type (
 	writtenBatch = kmsg.WriteShareGroupStateRequestTopicPartitionStateBatch
 )
 
-func decodeBatches[B readBatch | writtenBatch](batches []B) []share.Batch {
-	out := make([]share.Batch, len(batches))
+func decodeStateBatches[B readBatch | writtenBatch](batches []B) []share.StateBatch {
+	out := make([]share.StateBatch, len(batches))
 	for i := range batches {
 		b := readBatch(batches[i])
-		out[i] = share.Batch{First: b.FirstOffset, Last: b.LastOffset, DeliveryState: b.DeliveryState, DeliveryCount: b.DeliveryCount}
+		out[i] = share.StateBatch{First: b.FirstOffset, Last: b.LastOffset, DeliveryState: b.DeliveryState, DeliveryCount: b.DeliveryCount}
 	}
 	return out
 }
 
-func encodeBatches[B readBatch | writtenBatch](batches []share.Batch) (out []B) {
+func encodeStateBatches[B readBatch | writtenBatch](batches []share.StateBatch) (out []B) {
 	for _, b := range batches {
 		out = append(out, B(readBatch{FirstOffset: b.First, LastOffset: b.Last, DeliveryState: b.DeliveryState, DeliveryCount: b.DeliveryCount}))
 	}
 	return out
 }
 
-// wireTopic is the underlying type of the topics in all requests and responses.
-type wireTopic[P any] = struct {
+// topicWithPartitions is the underlying type of the topics in all requests and responses.
+type topicWithPartitions[P any] = struct {
 	TopicID     [16]byte
 	Partitions  []P
 	UnknownTags kmsg.Tags
 }
 
 // forEachPartition visits the partitions of a request or response.
-func forEachPartition[T ~wireTopic[P], P any](topics []T, visit func(topicID [16]byte, partition P)) {
+func forEachPartition[T ~topicWithPartitions[P], P any](topics []T, visit func(topicID [16]byte, partition P)) {
 	for _, t := range topics {
-		topic := wireTopic[P](t)
+		topic := topicWithPartitions[P](t)
 		for _, p := range topic.Partitions {
 			visit(topic.TopicID, p)
 		}
@@ -51,43 +51,43 @@ func forEachPartition[T ~wireTopic[P], P any](topics []T, visit func(topicID [16
 
 // appendPartition adds a partition to the last topic in the list if that topic has the given id.
 // Otherwise it appends a new topic with the partition.
-func appendPartition[T ~wireTopic[P], P any](topics []T, topicID [16]byte, partition P) []T {
-	topic := wireTopic[P]{TopicID: topicID}
-	if last := len(topics) - 1; last >= 0 && wireTopic[P](topics[last]).TopicID == topicID {
-		topic, topics = wireTopic[P](topics[last]), topics[:last]
+func appendPartition[T ~topicWithPartitions[P], P any](topics []T, topicID [16]byte, partition P) []T {
+	topic := topicWithPartitions[P]{TopicID: topicID}
+	if last := len(topics) - 1; last >= 0 && topicWithPartitions[P](topics[last]).TopicID == topicID {
+		topic, topics = topicWithPartitions[P](topics[last]), topics[:last]
 	}
 	topic.Partitions = append(topic.Partitions, partition)
 	return append(topics, T(topic))
 }
 
-// splitRequest splits a Kafka request into one share.Request per partition.
-func splitRequest(message kmsg.Request) (requests []share.Request) {
-	add := func(op share.Operation, group string, topicID [16]byte, partition int32, state share.State) {
-		requests = append(requests, share.Request{Operation: op, Key: share.Key{Group: group, TopicID: topicID, Partition: partition}, State: state})
+// splitRequestByPartition splits a Kafka request into one share.PartitionStateRequest per partition.
+func splitRequestByPartition(message kmsg.Request) (requests []share.PartitionStateRequest) {
+	add := func(op share.PartitionStateOperation, group string, topicID [16]byte, partition int32, state share.PartitionState) {
+		requests = append(requests, share.PartitionStateRequest{Operation: op, PartitionKey: share.PartitionKey{Group: group, TopicID: topicID, Partition: partition}, PartitionState: state})
 	}
 	switch m := message.(type) {
 	case *kmsg.InitializeShareGroupStateRequest:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.InitializeShareGroupStateRequestTopicPartition) {
-			add(share.Initialize, m.GroupID, id, p.Partition, share.State{StateEpoch: p.StateEpoch, StartOffset: p.StartOffset})
+			add(share.Initialize, m.GroupID, id, p.Partition, share.PartitionState{StateEpoch: p.StateEpoch, StartOffset: p.StartOffset})
 		})
 	case *kmsg.ReadShareGroupStateRequest:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateRequestTopicPartition) {
-			add(share.Read, m.GroupID, id, p.Partition, share.State{LeaderEpoch: p.LeaderEpoch})
+			add(share.Read, m.GroupID, id, p.Partition, share.PartitionState{LeaderEpoch: p.LeaderEpoch})
 		})
 	case *kmsg.WriteShareGroupStateRequest:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.WriteShareGroupStateRequestTopicPartition) {
-			add(share.Write, m.GroupID, id, p.Partition, share.State{
+			add(share.Write, m.GroupID, id, p.Partition, share.PartitionState{
 				StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
-				DeliveryCompleteCount: p.DeliveryCompleteCount, Batches: decodeBatches(p.StateBatches),
+				DeliveryCompleteCount: p.DeliveryCompleteCount, Batches: decodeStateBatches(p.StateBatches),
 			})
 		})
 	case *kmsg.DeleteShareGroupStateRequest:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.DeleteShareGroupStateRequestTopicPartition) {
-			add(share.Delete, m.GroupID, id, p.Partition, share.State{})
+			add(share.Delete, m.GroupID, id, p.Partition, share.PartitionState{})
 		})
 	case *kmsg.ReadShareGroupStateSummaryRequest:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateSummaryRequestTopicPartition) {
-			add(share.ReadSummary, m.GroupID, id, p.Partition, share.State{})
+			add(share.ReadSummary, m.GroupID, id, p.Partition, share.PartitionState{})
 		})
 	}
 	return requests
@@ -95,7 +95,7 @@ func splitRequest(message kmsg.Request) (requests []share.Request) {
 
 // buildRequest combines requests for single partitions into one Kafka request. They must all have
 // the same operation and group.
-func buildRequest(requests []share.Request) kmsg.Request {
+func buildRequest(requests []share.PartitionStateRequest) kmsg.Request {
 	switch group := requests[0].Group; requests[0].Operation {
 	case share.Initialize:
 		m := &kmsg.InitializeShareGroupStateRequest{GroupID: group}
@@ -116,7 +116,7 @@ func buildRequest(requests []share.Request) kmsg.Request {
 		for _, r := range requests {
 			m.Topics = appendPartition(m.Topics, r.TopicID, kmsg.WriteShareGroupStateRequestTopicPartition{
 				Partition: r.Partition, StateEpoch: r.StateEpoch, LeaderEpoch: r.LeaderEpoch,
-				StartOffset: r.StartOffset, DeliveryCompleteCount: r.DeliveryCompleteCount, StateBatches: encodeBatches[writtenBatch](r.Batches),
+				StartOffset: r.StartOffset, DeliveryCompleteCount: r.DeliveryCompleteCount, StateBatches: encodeStateBatches[writtenBatch](r.Batches),
 			})
 		}
 		return m
@@ -138,10 +138,10 @@ func buildRequest(requests []share.Request) kmsg.Request {
 
 // buildResponse combines the results for single partitions into the response to one Kafka request.
 // results[i] belongs to requests[i].
-func buildResponse(message kmsg.Request, requests []share.Request, results []share.Result) kmsg.Response {
+func buildResponse(message kmsg.Request, requests []share.PartitionStateRequest, results []share.PartitionStateResult) kmsg.Response {
 	resp := message.ResponseKind()
 	for i, r := range results {
-		k := requests[i].Key
+		k := requests[i].PartitionKey
 		switch m := resp.(type) {
 		case *kmsg.InitializeShareGroupStateResponse:
 			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.InitializeShareGroupStateResponseTopicPartition{
@@ -150,7 +150,7 @@ func buildResponse(message kmsg.Request, requests []share.Request, results []sha
 		case *kmsg.ReadShareGroupStateResponse:
 			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.ReadShareGroupStateResponseTopicPartition{
 				Partition: k.Partition, ErrorCode: r.ErrorCode, ErrorMessage: r.ErrorMessage,
-				StateEpoch: r.StateEpoch, StartOffset: r.StartOffset, StateBatches: encodeBatches[readBatch](r.Batches),
+				StateEpoch: r.StateEpoch, StartOffset: r.StartOffset, StateBatches: encodeStateBatches[readBatch](r.Batches),
 			})
 		case *kmsg.WriteShareGroupStateResponse:
 			m.Topics = appendPartition(m.Topics, k.TopicID, kmsg.WriteShareGroupStateResponseTopicPartition{
@@ -171,34 +171,34 @@ func buildResponse(message kmsg.Request, requests []share.Request, results []sha
 	return resp
 }
 
-// splitResponse returns the result for each partition of a response. Kafka answers in any order.
-func splitResponse(group string, resp kmsg.Response) map[share.Key]share.Result {
-	results := map[share.Key]share.Result{}
-	add := func(topicID [16]byte, partition int32, code int16, message *string, state share.State) {
-		results[share.Key{Group: group, TopicID: topicID, Partition: partition}] = share.Result{ErrorCode: code, ErrorMessage: message, State: state}
+// splitResponseByPartition returns the result for each partition of a response. Kafka answers in any order.
+func splitResponseByPartition(group string, resp kmsg.Response) map[share.PartitionKey]share.PartitionStateResult {
+	results := map[share.PartitionKey]share.PartitionStateResult{}
+	add := func(topicID [16]byte, partition int32, code int16, message *string, state share.PartitionState) {
+		results[share.PartitionKey{Group: group, TopicID: topicID, Partition: partition}] = share.PartitionStateResult{ErrorCode: code, ErrorMessage: message, PartitionState: state}
 	}
 	switch m := resp.(type) {
 	case *kmsg.InitializeShareGroupStateResponse:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.InitializeShareGroupStateResponseTopicPartition) {
-			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{})
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{})
 		})
 	case *kmsg.ReadShareGroupStateResponse:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateResponseTopicPartition) {
-			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{
-				StateEpoch: p.StateEpoch, StartOffset: p.StartOffset, Batches: decodeBatches(p.StateBatches),
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{
+				StateEpoch: p.StateEpoch, StartOffset: p.StartOffset, Batches: decodeStateBatches(p.StateBatches),
 			})
 		})
 	case *kmsg.WriteShareGroupStateResponse:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.WriteShareGroupStateResponseTopicPartition) {
-			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{})
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{})
 		})
 	case *kmsg.DeleteShareGroupStateResponse:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.DeleteShareGroupStateResponseTopicPartition) {
-			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{})
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{})
 		})
 	case *kmsg.ReadShareGroupStateSummaryResponse:
 		forEachPartition(m.Topics, func(id [16]byte, p kmsg.ReadShareGroupStateSummaryResponseTopicPartition) {
-			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.State{
+			add(id, p.Partition, p.ErrorCode, p.ErrorMessage, share.PartitionState{
 				StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
 				DeliveryCompleteCount: p.DeliveryCompleteCount,
 			})

@@ -47,10 +47,10 @@ type cursor struct {
 // compare reports whether a log equals the ledger below an offset. It adds the batches that the
 // ledger lacks, and passes them to added.
 func (l *ledger) compare(c *cursor, log *logstore.Log, to int64, added func(batch.Batch)) bool {
-	if c.log != log || log.End().Offset < c.end {
+	if c.log != log || log.EndPosition().Offset < c.end {
 		*c = cursor{log: log}
 	}
-	if c.end >= to || log.End().Offset < to {
+	if c.end >= to || log.EndPosition().Offset < to {
 		return c.end >= to
 	}
 	if l.batches == nil {
@@ -112,7 +112,7 @@ func (w *world) checkQuorum(p *process) {
 	if q.state.ElectionState() != p.election {
 		violated("durable votes", "node %d acts on %+v, but has stored %+v", p.id, q.state.ElectionState(), p.election)
 	}
-	p.syncedMetadata = min(max(p.syncedMetadata, q.log.FlushedOffset()), q.log.End().Offset)
+	p.syncedMetadata = min(max(p.syncedMetadata, q.log.FlushedOffset()), q.log.EndPosition().Offset)
 	end := h.metadata.end
 	if !h.metadata.compare(&p.checkedMetadata, q.log, q.state.HighWatermark(), w.metadataCommitted) {
 		violated("stable commits", "node %d has other metadata at offset %d than was committed", p.id, p.checkedMetadata.end)
@@ -211,8 +211,8 @@ func (w *world) checkReplica(p *process, k part) {
 	}
 	must(log.Err())
 	l, c, a := &w.history.parts[k], &p.checked[k], w.history.assigned[k]
-	if log.FlushedOffset() > log.End().Offset {
-		violated("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.End().Offset)
+	if log.FlushedOffset() > log.EndPosition().Offset {
+		violated("sound files", "node %d takes %s for synced up to %d, but it ends at %d", p.id, parts[k], log.FlushedOffset(), log.EndPosition().Offset)
 	}
 	if !l.compare(c, log, log.HighWatermark().Offset, func(b batch.Batch) { w.batchCommitted(k, b) }) {
 		violated("stable commits", "node %d has another batch in %s at offset %d than was committed", p.id, parts[k], c.end)
@@ -295,7 +295,7 @@ func (w *world) checkDisks() {
 		p.checked, p.checkedMetadata = [partCount]cursor{}, cursor{}
 		w.check(p)
 		logs := append(p.store.Logs(), p.quorum.log)
-		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.End().Offset == 0 }) // They may have no files.
+		logs = slices.DeleteFunc(logs, func(l *logstore.Log) bool { return l.EndPosition().Offset == 0 }) // They may have no files.
 		p.end(true)
 		for _, log := range logs {
 			if err := logstore.VerifyPartitionDir(n.disk, log.Dir(), true); err != nil {

@@ -113,7 +113,7 @@ func (p *process) produce(r *replica.Partition, b batch.Batch, guard producer.Ve
 		behind = p.w.upTo(20 * time.Second)
 	}
 	p.after(behind, func() {
-		p.await(func() { err = r.WaitCommitted(p.ctx, a) }, func() {
+		p.await(func() { err = r.WaitUntilCommitted(p.ctx, a) }, func() {
 			if err == nil {
 				p.w.checkAcknowledged(partOf(r), a.Base, b, epoch)
 			}
@@ -126,7 +126,7 @@ func outcomeOf(err error) outcome {
 	switch {
 	case err == nil:
 		return success
-	case is[*producer.SequenceError](err):
+	case is[*producer.OutOfOrderSequenceError](err):
 		return outOfOrder
 	case is[*producer.StaleEpochError](err), errors.Is(err, kerr.ProducerFenced), errors.Is(err, kerr.InvalidProducerEpoch),
 		errors.Is(err, kerr.InvalidTxnState):
@@ -225,7 +225,7 @@ func (c *committer) commit(done func()) {
 		req := &kmsg.OffsetCommitRequest{Version: 8, Group: "plain", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{
 			Topic: parts[0], Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, Metadata: &label}},
 		}}}
-		ask(at, at.shards.groups, group.Request{Body: req}, func(resp *kmsg.OffsetCommitResponse) {
+		ask(at, at.shards.groups, group.ClientRequest{Body: req}, func(resp *kmsg.OffsetCommitResponse) {
 			if resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 				reply(retry)
 				return
@@ -254,7 +254,7 @@ func (w *world) expectOffset(id string, want int64, epoch int32, done func()) {
 		req := &kmsg.OffsetFetchRequest{
 			Version: 7, Group: id, RequireStable: true, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: parts[0], Partitions: []int32{0}}},
 		}
-		ask(at, at.shards.groups, group.Request{Body: req}, func(resp *kmsg.OffsetFetchResponse) {
+		ask(at, at.shards.groups, group.ClientRequest{Body: req}, func(resp *kmsg.OffsetFetchResponse) {
 			if over || resp == nil || resp.Topics[0].Partitions[0].ErrorCode != 0 {
 				reply(retry)
 				return

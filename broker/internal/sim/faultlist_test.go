@@ -6,7 +6,7 @@ type fault struct {
 	edits []edit
 }
 
-// edit holds arguments of planted.Sources.Plant, which explains the words CODE and FAULT.
+// edit holds arguments of planted.FaultInjector.InjectFault, which explains the words CODE and FAULT.
 type edit struct{ file, code, replacement string }
 
 const (
@@ -58,7 +58,7 @@ var faults = []fault{
 		{stateDir + "follower.go", "ask.CurrentEpoch != ev.Request.CurrentEpoch", "!FAULT && CODE"},
 	}},
 	{"an unclean stop counts as clean", []edit{
-		{controllerDir + "leaders.go", "s.elrEnabled() && !clean", "!FAULT && CODE"},
+		{controllerDir + "leaders.go", "s.isELREnabled() && !clean", "!FAULT && CODE"},
 	}},
 	{"a reassignment completes before the new replicas are in sync", []edit{
 		{controllerDir + "change.go", "!containsAll(isr, replicas)", "(len(isr) == 0 || !FAULT && CODE)"},
@@ -90,7 +90,7 @@ var faults = []fault{
 	{"markers leave before the decision is committed", []edit{
 		{
 			"coordinator/serve.go",
-			"a.parked = append(a.parked, outputAwaitingCommit{end: end, send: message})",
+			"a.parked = append(a.parked, pendingReplyOrMessage{end: end, send: message})",
 			"if FAULT { a.rt.opts.Deliver(a.partition, a.epoch, message); continue }; CODE",
 		},
 	}},
@@ -118,8 +118,8 @@ var faults = []fault{
 	{"a deposed leader acknowledges the produces that wait", []edit{
 		{
 			stateDir + "follower.go",
-			"range s.waits.takeAll() {",
-			"CODE if FAULT { eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket}); continue }",
+			"range s.waits.popAll() {",
+			"CODE if FAULT { eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket}); continue }",
 		},
 	}},
 	{"the controller accepts a proposal with an old partition epoch", []edit{

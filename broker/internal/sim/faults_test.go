@@ -18,16 +18,16 @@ const faultSeeds = 200
 // copies of the sources that have all faults, and switches on one at a time. Without the flag, it
 // checks only that the faults still fit the sources.
 func TestPlantedFaults(t *testing.T) {
-	sources := planted.NewSources(t, "../../..")
+	sources := planted.NewFaultInjector(t, "../../..")
 	for _, f := range faults {
 		for _, e := range f.edits {
-			sources.Plant(f.name, e.file, e.code, e.replacement)
+			sources.InjectFault(f.name, e.file, e.code, e.replacement)
 		}
 	}
 	if !*plant || t.Failed() {
 		return
 	}
-	program := sources.BuildTests("broker/internal/sim")
+	program := sources.BuildTestBinary("broker/internal/sim")
 	violates := regexp.MustCompile(`seed (\d+) violates ([^:]+): .*`)
 	run := func(name string, first, seeds string) ([]byte, error) {
 		return program.Run(t.Context(), name, "-test.run=^TestSeeds$", "-test.cpu=1",

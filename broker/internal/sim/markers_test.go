@@ -64,7 +64,7 @@ func (p *process) writeMarkers(req *kmsg.WriteTxnMarkersRequest, reply func(*kms
 			one.Markers[0].Topics = topics
 			open++
 			var resp *kmsg.WriteTxnMarkersResponse
-			p.await(func() { resp = api.WriteMarkers(p.ctx, p.replicas, groupMarkers{runtime: p.shards.groups}, one) }, func() {
+			p.await(func() { resp = api.WriteTxnMarkers(p.ctx, p.replicas, groupMarkers{runtime: p.shards.groups}, one) }, func() {
 				all.Markers = append(all.Markers, resp.Markers...)
 				if open--; open == 0 {
 					reply(all)
@@ -74,7 +74,7 @@ func (p *process) writeMarkers(req *kmsg.WriteTxnMarkersRequest, reply func(*kms
 	}
 }
 
-// groupMarkers is the part of api.GroupCoordinator that api.WriteMarkers uses.
+// groupMarkers is the part of api.GroupCoordinator that api.WriteTxnMarkers uses.
 type groupMarkers struct {
 	api.GroupCoordinator
 

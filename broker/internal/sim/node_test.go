@@ -70,7 +70,7 @@ func topicConfig(topic string) replica.TopicConfig {
 // node is a machine: everything that outlasts a process.
 type node struct {
 	id       int32
-	disk     *vfs.Mem
+	disk     *vfs.MemFS
 	election kraft.ElectionState // The file quorum-state.
 	running  *process            // Nil while the node is down.
 
@@ -188,7 +188,7 @@ func (p *process) publish(im *controller.Image) {
 func (p *process) loadReplicas() {
 	p.w.note("node %d loads its logs in broker epoch %d", p.id, p.life.BrokerEpoch())
 	p.replicas = replica.New(replica.Options{
-		Store: p.store, NodeID: p.id, Timing: replica.Timeouts{LagTime: lagTime, Backoff: retryPause},
+		Store: p.store, NodeID: p.id, Timing: replica.ReplicationTimeouts{LagTime: lagTime, Backoff: retryPause},
 		Fetch: func(r *replica.Partition) { p.post(int(partOf(r)), func() { p.fetch(partOf(r)) }) },
 		Propose: func(r *replica.Partition, change state.ISRProposal) {
 			p.post(int(partOf(r)), func() { p.propose(r, change) })

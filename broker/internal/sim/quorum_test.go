@@ -16,7 +16,7 @@ import (
 
 // quorumNode models quorum.Node, without snapshots, around the real state machine and log.
 type quorumNode struct {
-	state     *kraft.State
+	state     *kraft.StateMachine
 	log       *logstore.Log
 	alarm     *event
 	replies   map[kraft.RequestID]func(quorumResponse)
@@ -47,10 +47,10 @@ func (p *process) startQuorum() {
 			cfg.Endpoints = at
 		}
 	}
-	stored := kraft.LogSummary{End: log.End().Offset, Flushed: min(log.FlushedOffset(), log.End().Offset)}
+	stored := kraft.LogSummary{End: log.EndPosition().Offset, Flushed: min(log.FlushedOffset(), log.EndPosition().Offset)}
 	for at := range stored.End {
 		if epoch := log.EpochForOffset(at); at == 0 || epoch != log.EpochForOffset(at-1) {
-			stored.Epochs = append(stored.Epochs, kraft.EpochStart{Epoch: epoch, Start: at})
+			stored.Epochs = append(stored.Epochs, kraft.EpochStartOffset{Epoch: epoch, Start: at})
 		}
 	}
 	s, eff := kraft.New(time.Now(), p.w.rand, cfg, kraft.PersistedState{Election: p.election, Log: stored})
@@ -74,11 +74,11 @@ func (p *process) carryOut(eff kraft.Effects, fetched []byte) {
 	}
 	if eff.AppendControl != nil {
 		p.w.checkElected(p)
-		meta := batch.DefaultHeaderFields(q.log.End().Offset, q.state.Epoch())
+		meta := batch.DefaultHeaderFields(q.log.EndPosition().Offset, q.state.Epoch())
 		meta.Control = true
 		b := batch.NewBuilder(meta)
 		for _, r := range eff.AppendControl {
-			b.Append(time.Now().UnixMilli(), metadata.ControlKey(r.ControlType()), metadata.EncodeControl(r))
+			b.Append(time.Now().UnixMilli(), metadata.EncodeControlKey(r.ControlType()), metadata.EncodeControlRecord(r))
 		}
 		must(q.log.AppendAsFollower(time.Now(), b.Build()))
 	}
@@ -167,7 +167,7 @@ func (p *process) followMetadata() {
 	}
 }
 
-// controllerLog models quorum.Leadership: the metadata log as the active controller sees it.
+// controllerLog models quorum.LeaderHandle: the metadata log as the active controller sees it.
 type controllerLog struct {
 	p               *process
 	epoch           int32

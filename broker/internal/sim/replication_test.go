@@ -140,7 +140,7 @@ func read(r *replica.Partition, req replica.ReadRequest) *readResult {
 // split returns the whole batches at the start of records.
 func split(records []byte) (all []batch.Batch) {
 	for len(records) > 0 {
-		b, rest, err := batch.ParseNext(records)
+		b, rest, err := batch.ParseFirstBatch(records)
 		if err != nil {
 			break
 		}
@@ -181,18 +181,18 @@ func (p *process) propose(r *replica.Partition, change state.ISRProposal) {
 	})
 }
 
-func verdictOf(resp kmsg.Response) state.ISRResponseReceived {
+func verdictOf(resp kmsg.Response) state.AlterPartitionResponseReceived {
 	r, ok := resp.(*kmsg.AlterPartitionResponse)
 	if !ok || r.ErrorCode != 0 {
-		return state.ISRResponseReceived{Verdict: state.Unanswered}
+		return state.AlterPartitionResponseReceived{Verdict: state.Unanswered}
 	}
 	switch rp := r.Topics[0].Partitions[0]; rp.ErrorCode {
 	case 0:
-		return state.ISRResponseReceived{Verdict: state.Accepted, LeaderEpoch: rp.LeaderEpoch, PartitionEpoch: rp.PartitionEpoch, ISR: rp.ISR}
+		return state.AlterPartitionResponseReceived{Verdict: state.Accepted, LeaderEpoch: rp.LeaderEpoch, PartitionEpoch: rp.PartitionEpoch, ISR: rp.ISR}
 	case kerr.IneligibleReplica.Code:
-		return state.ISRResponseReceived{Verdict: state.Reverted}
+		return state.AlterPartitionResponseReceived{Verdict: state.Reverted}
 	case kerr.NotController.Code:
-		return state.ISRResponseReceived{Verdict: state.Unanswered}
+		return state.AlterPartitionResponseReceived{Verdict: state.Unanswered}
 	}
-	return state.ISRResponseReceived{Verdict: state.Unsettled}
+	return state.AlterPartitionResponseReceived{Verdict: state.Unsettled}
 }

@@ -93,7 +93,7 @@ func (c *txnProducer) end(t *transaction, done func()) {
 // changeEpoch sends InitProducerId or EndTxn until the producer has its next epoch or is fenced.
 func (c *txnProducer) changeEpoch(req kmsg.Request, done func()) {
 	call(c.w.clients, c.w.findLeader(txnPart), requestTraffic, func(at *process, reply func(kmsg.Response)) {
-		ask(at, at.shards.txns, txn.Request{Body: req}, reply)
+		ask(at, at.shards.txns, txn.ClientRequest{Body: req}, reply)
 	}, func(resp kmsg.Response) {
 		code := kerr.RequestTimedOut.Code
 		switch r := resp.(type) {
@@ -149,7 +149,7 @@ func (p *process) commitWithin(t *transaction, guard producer.VerificationGuard,
 		Version: 5, TransactionalID: t.id, Group: t.id, ProducerID: t.producerID, ProducerEpoch: t.epoch, Generation: -1,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: parts[0], Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: t.number}}}},
 	}
-	ask(p, p.shards.groups, group.Request{Body: req, Guard: uint64(guard)}, func(resp *kmsg.TxnOffsetCommitResponse) {
+	ask(p, p.shards.groups, group.ClientRequest{Body: req, Guard: uint64(guard)}, func(resp *kmsg.TxnOffsetCommitResponse) {
 		if resp == nil {
 			reply(retry)
 			return

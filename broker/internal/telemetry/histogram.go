@@ -24,9 +24,9 @@ const (
 	histogramBounds       protowire.Number = 7
 )
 
-// attributesTagOf returns the protobuf tag of the attributes field in an OpenTelemetry data point.
+// attributesFieldTag returns the protobuf tag of the attributes field in an OpenTelemetry data point.
 // The tag depends on the kind of metric.
-func attributesTagOf(kind protobufTag) protobufTag {
+func attributesFieldTag(kind protobufTag) protobufTag {
 	switch kind {
 	case metricHistogram:
 		return histogramAttributes
@@ -38,19 +38,19 @@ func attributesTagOf(kind protobufTag) protobufTag {
 
 // visitCountAndSum decodes the count and sum of an OpenTelemetry data point. It passes them to the
 // callback as the series NAME_count and NAME_sum.
-func (d *protobufDecoder) visitCountAndSum(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
+func (d *otlpDecoder) visitCountAndSum(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
 	p.suffix, p.value = "_count", float64(d.lastFieldWithTags(encoded, distributionCount).bits)
 	visit(p)
 	p.suffix, p.value = "_sum", math.Float64frombits(d.lastFieldWithTags(encoded, distributionSum).bits)
 	visit(p)
 }
 
-// visitBuckets converts the buckets of a histogram to the cumulative Prometheus series NAME_bucket.
+// visitHistogramBuckets converts the buckets of a histogram to the cumulative Prometheus series NAME_bucket.
 // It emits nothing if the bucket bounds are invalid. The +Inf bucket comes last, so a truncated
 // histogram lacks it, and Prometheus then computes no wrong quantiles.
-func (d *protobufDecoder) visitBuckets(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
-	counts := d.repeatedFixed64(encoded, histogramBucketCounts)
-	bounds := append(d.repeatedFixed64(encoded, histogramBounds), math.Float64bits(math.Inf(1)))
+func (d *otlpDecoder) visitHistogramBuckets(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
+	counts := d.decodeRepeatedFixed64(encoded, histogramBucketCounts)
+	bounds := append(d.decodeRepeatedFixed64(encoded, histogramBounds), math.Float64bits(math.Inf(1)))
 	valid := len(counts) == len(bounds)
 	for i := 1; valid && i < len(bounds); i++ {
 		valid = math.Float64frombits(bounds[i-1]) < math.Float64frombits(bounds[i])
@@ -67,8 +67,8 @@ func (d *protobufDecoder) visitBuckets(encoded []byte, p metricDataPoint, visit 
 	}
 }
 
-// repeatedFixed64 returns the values of a repeated field, which may be packed or not.
-func (d *protobufDecoder) repeatedFixed64(message []byte, number protowire.Number) (values []uint64) {
+// decodeRepeatedFixed64 returns the values of a repeated field, which may be packed or not.
+func (d *otlpDecoder) decodeRepeatedFixed64(message []byte, number protowire.Number) (values []uint64) {
 	for f := range d.fieldsWithTags(message, protobufTag{number, protowire.BytesType}, protobufTag{number, protowire.Fixed64Type}) {
 		if f.tag.kind == protowire.Fixed64Type {
 			values = append(values, f.bits)

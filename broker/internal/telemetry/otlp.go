@@ -54,7 +54,7 @@ type metricAttribute struct{ key, value string }
 // decodeOTLP calls visit for each point of the wanted metrics in a MetricsData message.
 // The attributes of a point are valid only during the call.
 func decodeOTLP(data []byte, wanted func(name string) bool, visit func(metricDataPoint)) error {
-	var d protobufDecoder
+	var d otlpDecoder
 	for resource := range d.fieldsWithTags(data, dataResourceMetrics) {
 		shared := d.appendAttributes(nil, d.lastFieldWithTags(resource.bytes, resourceDescription).bytes, resourceAttributes)
 		for scope := range d.fieldsWithTags(resource.bytes, resourceScopeMetrics) {
@@ -68,30 +68,30 @@ func decodeOTLP(data []byte, wanted func(name string) bool, visit func(metricDat
 	return d.err
 }
 
-// protobufDecoder reads Protocol Buffers messages. After the first error, every message appears empty.
-type protobufDecoder struct{ err error }
+// otlpDecoder reads Protocol Buffers messages. After the first error, every message appears empty.
+type otlpDecoder struct{ err error }
 
 // visitDataPoints calls visit for each data point of the metric. The argument p supplies the name and
 // the attributes that all these points share.
-func (d *protobufDecoder) visitDataPoints(metric []byte, p metricDataPoint, visit func(metricDataPoint)) {
+func (d *otlpDecoder) visitDataPoints(metric []byte, p metricDataPoint, visit func(metricDataPoint)) {
 	data, shared := d.lastFieldWithTags(metric, metricGauge, metricSum, metricHistogram, metricExponentialHistogram, metricSummary), len(p.attributes)
 	p.delta = data.tag != metricGauge && d.lastFieldWithTags(data.bytes, dataTemporality).bits == temporalityDelta
 	for encoded := range d.fieldsWithTags(data.bytes, dataPoints) {
-		p.attributes = d.appendAttributes(p.attributes[:shared], encoded.bytes, attributesTagOf(data.tag))
+		p.attributes = d.appendAttributes(p.attributes[:shared], encoded.bytes, attributesFieldTag(data.tag))
 		switch data.tag {
 		case metricGauge, metricSum:
-			d.visitNumber(encoded.bytes, p, visit)
+			d.visitNumberDataPoint(encoded.bytes, p, visit)
 		case metricHistogram:
 			d.visitCountAndSum(encoded.bytes, p, visit)
-			d.visitBuckets(encoded.bytes, p, visit)
+			d.visitHistogramBuckets(encoded.bytes, p, visit)
 		default:
 			d.visitCountAndSum(encoded.bytes, p, visit)
 		}
 	}
 }
 
-// visitNumber visits the point of a gauge or a sum, if it has a value.
-func (d *protobufDecoder) visitNumber(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
+// visitNumberDataPoint visits the point of a gauge or a sum, if it has a value.
+func (d *otlpDecoder) visitNumberDataPoint(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
 	switch value := d.lastFieldWithTags(encoded, pointDouble, pointInt); value.tag {
 	case pointDouble:
 		p.value = math.Float64frombits(value.bits)
@@ -105,7 +105,7 @@ func (d *protobufDecoder) visitNumber(encoded []byte, p metricDataPoint, visit f
 
 // appendAttributes appends the attributes that have scalar values. It stops as soon as the list is
 // longer than maxAttributes.
-func (d *protobufDecoder) appendAttributes(list []metricAttribute, message []byte, t protobufTag) []metricAttribute {
+func (d *otlpDecoder) appendAttributes(list []metricAttribute, message []byte, t protobufTag) []metricAttribute {
 	for pair := range d.fieldsWithTags(message, t) {
 		if len(list) > maxAttributes {
 			break
@@ -136,7 +136,7 @@ type protobufField struct {
 }
 
 // fieldsWithTags returns the fields of the message that have one of the tags.
-func (d *protobufDecoder) fieldsWithTags(message []byte, tags ...protobufTag) iter.Seq[protobufField] {
+func (d *otlpDecoder) fieldsWithTags(message []byte, tags ...protobufTag) iter.Seq[protobufField] {
 	return func(yield func(protobufField) bool) {
 		for rest := message; len(rest) > 0 && d.err == nil; {
 			f, n := consumeProtobufField(rest)
@@ -149,7 +149,7 @@ func (d *protobufDecoder) fieldsWithTags(message []byte, tags ...protobufTag) it
 }
 
 // lastFieldWithTags returns the last field that has one of the tags, or the zero field.
-func (d *protobufDecoder) lastFieldWithTags(message []byte, tags ...protobufTag) (last protobufField) {
+func (d *otlpDecoder) lastFieldWithTags(message []byte, tags ...protobufTag) (last protobufField) {
 	for f := range d.fieldsWithTags(message, tags...) {
 		last = f
 	}

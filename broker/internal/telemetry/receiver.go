@@ -71,7 +71,7 @@ func NewReceiver(cfg Config) *Receiver {
 }
 
 // HandleGetSubscriptions tells a client what to push. It gives the client an instance id if it has none.
-func (r *Receiver) HandleGetSubscriptions(c clients.Client) *kmsg.GetTelemetrySubscriptionsResponse {
+func (r *Receiver) HandleGetSubscriptions(c clients.ClientInfo) *kmsg.GetTelemetrySubscriptionsResponse {
 	if c.InstanceID == (clients.InstanceID{}) {
 		_, _ = rand.Read(c.InstanceID[:]) // It never fails.
 	}
@@ -90,13 +90,13 @@ func (r *Receiver) HandleGetSubscriptions(c clients.Client) *kmsg.GetTelemetrySu
 }
 
 // HandlePushTelemetry stores the metrics of a request. It stores nothing if the response has an error.
-func (r *Receiver) HandlePushTelemetry(c clients.Client, req *kmsg.PushTelemetryRequest) *kmsg.PushTelemetryResponse {
+func (r *Receiver) HandlePushTelemetry(c clients.ClientInfo, req *kmsg.PushTelemetryRequest) *kmsg.PushTelemetryResponse {
 	r.refreshSubscriptions()
 	r.mu.Lock()
 	assignment, rejection := r.mu.registry.AdmitTelemetryPush(time.Now(), c, req)
 	r.mu.Unlock()
 	if rejection == nil && len(req.Metrics) > 0 {
-		if err := r.decodeAndStore(newClientLabels(c), assignment, req); err != nil {
+		if err := r.decodeAndStoreMetrics(newClientLabels(c), assignment, req); err != nil {
 			r.cfg.Logger.Debug("a client pushed invalid metrics", slog.String("instance", c.InstanceID.String()), slog.Any("err", err))
 			rejection = kerr.InvalidRecord
 		}
@@ -109,7 +109,7 @@ func (r *Receiver) HandlePushTelemetry(c clients.Client, req *kmsg.PushTelemetry
 	return &kmsg.PushTelemetryResponse{}
 }
 
-func (r *Receiver) decodeAndStore(from clientLabels, assignment clients.MergedSubscription, req *kmsg.PushTelemetryRequest) error {
+func (r *Receiver) decodeAndStoreMetrics(from clientLabels, assignment clients.MergedSubscription, req *kmsg.PushTelemetryRequest) error {
 	r.decodeSlots <- struct{}{}
 	defer func() { <-r.decodeSlots }()
 	data, err := r.decompress(req)
@@ -135,7 +135,7 @@ func (r *Receiver) decodeAndStore(from clientLabels, assignment clients.MergedSu
 	}
 	r.series.Lock()
 	defer r.series.Unlock()
-	stored := len(samples) - r.series.store.replace(time.Now(), from, samples, lifetime)
+	stored := len(samples) - r.series.store.replaceClientSeries(time.Now(), from, samples, lifetime)
 	r.droppedPoints.Add(float64(points - stored))
 	return nil
 }
@@ -172,7 +172,7 @@ func (r *Receiver) refreshSubscriptionsLocked() (invalid map[string]error) {
 	r.mu.image, r.mu.settings = image, map[string]map[string]string{}
 	for resource := range image.ConfigResources() {
 		if resource.Kind == controller.KindClientMetrics {
-			r.mu.settings[resource.Name] = image.Config(resource.Kind, resource.Name)
+			r.mu.settings[resource.Name] = image.ResourceConfig(resource.Kind, resource.Name)
 		}
 	}
 	if maps.EqualFunc(previous, r.mu.settings, maps.Equal) {
@@ -191,10 +191,10 @@ func (r *Receiver) refreshSubscriptionsLocked() (invalid map[string]error) {
 	return invalid
 }
 
-// GathererWithClientMetrics returns a gatherer of the broker's metrics followed by those of the clients. The
+// WrapGatherer returns a gatherer of the broker's metrics followed by those of the clients. The
 // clients' series bypass the Prometheus registry, because it fails a whole scrape if two series
 // have the same xxHash, and a client could construct such a pair.
-func (r *Receiver) GathererWithClientMetrics(broker prometheus.Gatherer) prometheus.Gatherer {
+func (r *Receiver) WrapGatherer(broker prometheus.Gatherer) prometheus.Gatherer {
 	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		r.series.Lock()
 		values := r.series.store.snapshot(time.Now())

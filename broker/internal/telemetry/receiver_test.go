@@ -53,7 +53,7 @@ func newSubscribedReceiver(t *testing.T, metrics string) *Receiver {
 }
 
 func subscribeAndPush(r *Receiver, clientID string, c codec.Codec, data []byte) int16 {
-	client := clients.Client{InstanceID: clients.InstanceID{4}, ID: clientID, Principal: "User:a"}
+	client := clients.ClientInfo{InstanceID: clients.InstanceID{4}, ID: clientID, Principal: "User:a"}
 	return r.HandlePushTelemetry(client, &kmsg.PushTelemetryRequest{SubscriptionID: r.HandleGetSubscriptions(client).SubscriptionID, CompressionType: int8(c), Metrics: data}).ErrorCode
 }
 
@@ -61,7 +61,7 @@ func subscribeAndPush(r *Receiver, clientID string, c codec.Codec, data []byte) 
 func scrape(t *testing.T, r *Receiver) []string {
 	t.Helper()
 	w := httptest.NewRecorder()
-	handler := promhttp.HandlerFor(prometheus.Gatherers{r.GathererWithClientMetrics(prometheus.NewRegistry())}, promhttp.HandlerOpts{})
+	handler := promhttp.HandlerFor(prometheus.Gatherers{r.WrapGatherer(prometheus.NewRegistry())}, promhttp.HandlerOpts{})
 	if handler.ServeHTTP(w, &http.Request{}); w.Code != http.StatusOK {
 		t.Fatal(w.Body)
 	}
@@ -192,7 +192,7 @@ func TestFullStoreKeepsExistingClients(t *testing.T) {
 		samples[i].key = seriesKey(strconv.Itoa(i))
 	}
 	push := func(second int64, client string, count int) int {
-		return s.replace(time.Unix(second, 0), clientLabels{clientID: client}, samples[:count], time.Minute)
+		return s.replaceClientSeries(time.Unix(second, 0), clientLabels{clientID: client}, samples[:count], time.Minute)
 	}
 	got := []int{push(0, "a", maxSeries-1), push(1, "b", 3), push(2, "c", 3), push(59, "b", 1), push(60, "c", 3)}
 	if want := []int{0, 2, 3, 0, 0}; !slices.Equal(got, want) {

@@ -33,7 +33,7 @@ type seriesKey string
 // principal, so that a user cannot replace the series of another user.
 type clientLabels struct{ instanceID, clientID, principal string }
 
-func newClientLabels(c clients.Client) clientLabels {
+func newClientLabels(c clients.ClientInfo) clientLabels {
 	truncate := func(s string) string { return strings.Clone(toLabelValue(s[:min(len(s), maxIdentityBytes)])) }
 	return clientLabels{c.InstanceID.String(), truncate(c.ID), truncate(c.Principal)}
 }

@@ -27,9 +27,9 @@ type storedClientMetrics struct {
 	expires time.Time
 }
 
-// replace replaces the series of one client, and returns the number of samples that did not fit.
+// replaceClientSeries replaces the series of one client, and returns the number of samples that did not fit.
 // It never evicts the series of other clients.
-func (s *clientMetricsStore) replace(now time.Time, from clientLabels, samples []metricSample, lifetime time.Duration) (dropped int) {
+func (s *clientMetricsStore) replaceClientSeries(now time.Time, from clientLabels, samples []metricSample, lifetime time.Duration) (dropped int) {
 	if !now.Before(s.nextSweep) {
 		s.removeExpired(now)
 	}

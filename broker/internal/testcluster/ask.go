@@ -19,14 +19,14 @@ import (
 // errDown is the error for a request that is made while the broker is down.
 var errDown = errors.New("the broker is down: call Restart first")
 
-// Do sends a request to any running node; see DoAt.
-func (c *Cluster) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return c.DoAt(ctx, c.chooseNode(), req)
+// SendToAnyNode sends a request to any running node; see SendToNode.
+func (c *Cluster) SendToAnyNode(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return c.SendToNode(ctx, c.chooseNodeForRequest(), req)
 }
 
-// DoAt sends a request to a node, in the newest version that clients may use. It needs no connection,
+// SendToNode sends a request to a node, in the newest version that clients may use. It needs no connection,
 // and hooks do not see it.
-func (c *Cluster) DoAt(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
+func (c *Cluster) SendToNode(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
 	return c.sendRequest(ctx, node, req, true)
 }
 
@@ -38,9 +38,9 @@ func sendTypedRequest[R kmsg.Response](ctx context.Context, c *Cluster, node int
 	return typed, err
 }
 
-// chooseNode returns the node that is most likely able to answer a request.
-func (c *Cluster) chooseNode() int {
-	ids := c.servingNodesOrFirst()
+// chooseNodeForRequest returns the node that is most likely able to answer a request.
+func (c *Cluster) chooseNodeForRequest() int {
+	ids := c.availableNodeIDsOrDefault()
 	return ids[max(0, slices.IndexFunc(ids, c.links.canReachController))]
 }
 
@@ -63,7 +63,7 @@ func (c *Cluster) sendRequest(ctx context.Context, node int, req kmsg.Request, l
 
 	handler := p.handler
 	if limitVersions {
-		handler = versionLimitSwitch{handler, c}
+		handler = dynamicVersionLimiter{handler, c}
 	}
 	resp, err := c.callRequestHandler(ctx, handler, kmsg.NewPtrApiVersionsRequest())
 	if err != nil {
@@ -81,7 +81,7 @@ func (c *Cluster) sendRequest(ctx context.Context, node int, req kmsg.Request, l
 // callRequestHandler passes a request to the broker's handler.
 func (c *Cluster) callRequestHandler(ctx context.Context, handler server.Handler, req kmsg.Request) (kmsg.Response, error) {
 	id := "brokertest"
-	call := &api.Call{
+	call := &api.RawRequest{
 		Key: req.Key(), Version: req.GetVersion(), ClientID: &id, Body: req.AppendTo(nil),
 		Conn: &api.Conn{
 			Listener: c.cfg.Listeners[0].Name, Protocol: "PLAINTEXT", Authenticated: true, Principal: c.cfg.Principal,
@@ -96,8 +96,8 @@ func (c *Cluster) callRequestHandler(ctx context.Context, handler server.Handler
 	return resp, err
 }
 
-// errorWithMessage returns the error of a Kafka error code, with the broker's message if there is one.
-func errorWithMessage(code int16, message *string) error {
+// kafkaErrorFromCode returns the error of a Kafka error code, with the broker's message if there is one.
+func kafkaErrorFromCode(code int16, message *string) error {
 	err := kerr.ErrorForCode(code)
 	if err != nil && message != nil {
 		return fmt.Errorf("%w (%s)", err, *message)
@@ -105,8 +105,8 @@ func errorWithMessage(code int16, message *string) error {
 	return err
 }
 
-// createInitialData creates Config.Topics and Config.Records.
-func (c *Cluster) createInitialData(ctx context.Context) error {
+// createInitialTopicsAndRecords creates Config.Topics and Config.Records.
+func (c *Cluster) createInitialTopicsAndRecords(ctx context.Context) error {
 	topics := slices.Clone(c.cfg.Topics)
 	for _, r := range c.cfg.Records {
 		if !slices.ContainsFunc(topics, func(t broker.Topic) bool { return t.Name == r.Topic }) {
@@ -135,9 +135,9 @@ func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, 
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, entry)
-	resp, err := sendTypedRequest[*kmsg.CreateTopicsResponse](ctx, c, c.chooseNode(), req)
+	resp, err := sendTypedRequest[*kmsg.CreateTopicsResponse](ctx, c, c.chooseNodeForRequest(), req)
 	if err == nil {
-		err = errorWithMessage(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+		err = kafkaErrorFromCode(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
 	}
 	if err != nil {
 		return TopicState{}, fmt.Errorf("topic %s was not made: %w", t.Name, err)
@@ -149,7 +149,7 @@ func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, 
 func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}
-	resp, err := sendTypedRequest[*kmsg.DeleteTopicsResponse](ctx, c, c.chooseNode(), req)
+	resp, err := sendTypedRequest[*kmsg.DeleteTopicsResponse](ctx, c, c.chooseNodeForRequest(), req)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 	}
@@ -157,7 +157,7 @@ func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
 		return fmt.Errorf("topic %s was not deleted: %w", topic, err)
 	}
 	return retryUntilSuccess(ctx, DefaultWaitTimeout, func(ctx context.Context) error {
-		for _, node := range c.servingNodes() {
+		for _, node := range c.availableNodeIDs() {
 			// Compare the ids, because a client may already have created the topic again.
 			if t, err := c.readTopicMetadataOnNode(ctx, node, topic); err == nil && t.TopicID == resp.Topics[0].TopicID && c.links.canReachController(node) {
 				return fmt.Errorf("node %d still has the deleted topic %s", node, topic)

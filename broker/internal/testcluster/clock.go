@@ -17,28 +17,28 @@ const (
 	maxTimeSkips   = 10_000
 )
 
-// timeSkip records one call of Advance.
-type timeSkip struct {
+// clockJump records one call of Advance.
+type clockJump struct {
 	at    time.Time     // The real time of the call.
 	total time.Duration // The sum of this skip and all earlier ones.
 }
 
-// skippedTime records each jump of the test clock and when it happened. The total alone is not
+// clockJumpHistory records each jump of the test clock and when it happened. The total alone is not
 // enough. Clients give records real timestamps, so only the jumps after a record was written may
 // add to its age.
-type skippedTime struct {
-	skips atomic.Pointer[[]timeSkip] // Oldest first. Copied on every change.
+type clockJumpHistory struct {
+	skips atomic.Pointer[[]clockJump] // Oldest first. Copied on every change.
 }
 
-func (s *skippedTime) list() []timeSkip {
+func (s *clockJumpHistory) list() []clockJump {
 	if skips := s.skips.Load(); skips != nil {
 		return *skips
 	}
 	return nil
 }
 
-// skippedSince implements broker.Harness.SkippedSince.
-func (s *skippedTime) skippedSince(t time.Time) (skipped time.Duration) {
+// timeSkippedSince implements broker.Harness.SkippedSince.
+func (s *clockJumpHistory) timeSkippedSince(t time.Time) (skipped time.Duration) {
 	skips := s.list()
 	if len(skips) > 0 {
 		skipped = skips[len(skips)-1].total
@@ -49,11 +49,11 @@ func (s *skippedTime) skippedSince(t time.Time) (skipped time.Duration) {
 	return skipped
 }
 
-// Advance moves the clock of groups, transactions and retention forward immediately. The cluster
+// AdvanceClock moves the clock of groups, transactions and retention forward immediately. The cluster
 // behaves as if all clients were idle during the skipped time.
-func (c *Cluster) Advance(ctx context.Context, d time.Duration) error {
+func (c *Cluster) AdvanceClock(ctx context.Context, d time.Duration) error {
 	return c.withNodesLocked(nil, func(nodes []*node) (err error) {
-		at, earlier, total := time.Now(), slices.Clip(c.clock.list()), c.clock.skippedSince(time.Time{})
+		at, earlier, total := time.Now(), slices.Clip(c.clock.list()), c.clock.timeSkippedSince(time.Time{})
 		if d < 0 || d > maxSkippedTime-total || len(earlier) >= maxTimeSkips {
 			return fmt.Errorf("cannot skip %v: between two resets, time can only go forward, at most %d times and by 100 years", d, maxTimeSkips)
 		}
@@ -64,9 +64,9 @@ func (c *Cluster) Advance(ctx context.Context, d time.Duration) error {
 			if d-passed < passed/2 {
 				passed = d // A short last step could end between two periodic checks.
 			}
-			c.clock.skips.Store(new(append(earlier, timeSkip{at, total + passed})))
+			c.clock.skips.Store(new(append(earlier, clockJump{at, total + passed})))
 			for _, n := range nodes {
-				if p := c.runningBrokerOfNode(n.id); p != nil && p.isReady() {
+				if p := c.findRunningBroker(n.id); p != nil && p.isReady() {
 					err = errors.Join(err, p.broker.ApplySkippedTime(ctx))
 				}
 			}

@@ -25,7 +25,7 @@ type Cluster struct {
 	nodes []*node
 	links *interNodeNetwork
 	hooks *hookRegistry
-	clock skippedTime
+	clock clockJumpHistory
 
 	// nodesLock is a channel used as a lock. Hold it to start or stop nodes, and to use the fields
 	// below. Cluster.Close closes the channel.
@@ -62,7 +62,7 @@ func startCluster(cfg Config, from *Snapshot) (*Cluster, error) {
 		err = c.createNodes()
 	}
 	if err == nil {
-		err = c.startWithData(from)
+		err = c.restartFromSnapshot(from)
 	}
 	c.nodesLock <- struct{}{}
 	if err != nil {
@@ -125,7 +125,7 @@ func (c *Cluster) ClusterID() string {
 
 // CACertificate returns the generated PEM certificate that clients must trust, or nil.
 func (c *Cluster) CACertificate() []byte {
-	if p := c.runningBrokerOfNode(1); p != nil && !c.cfg.TLS {
+	if p := c.findRunningBroker(1); p != nil && !c.cfg.TLS {
 		return p.broker.CACertificate()
 	}
 	return slices.Clone(c.cfg.caCertificate)
@@ -135,7 +135,7 @@ func (c *Cluster) CACertificate() []byte {
 // does, it returns node 1's most recent handler, which reports "not ready". Config.ShareAdmin must
 // be set.
 func (c *Cluster) AdminHandler() http.Handler {
-	id := c.servingNodesOrFirst()[0]
+	id := c.availableNodeIDsOrDefault()[0]
 	return *c.nodes[id-1].admin.Load()
 }
 
@@ -152,7 +152,7 @@ func (c *Cluster) Close() error {
 	if len(c.nodes) > 1 && c.cfg.Dir == "" {
 		cause = broker.ErrAbort // The last node would wait for a controller that has already stopped.
 	}
-	err := c.stop(c.nodes, cause)
+	err := c.stopNodes(c.nodes, cause)
 	for _, n := range c.nodes {
 		n.forEachPort(clientNetwork.close)
 	}

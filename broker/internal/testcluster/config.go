@@ -27,7 +27,7 @@ type Config struct {
 	Nodes        int
 	Settings     map[string]string
 	NodeSettings map[int]map[string]string // They override Settings.
-	// Listeners are the client listeners of node 1. The other nodes get higher ports; see portDistanceBetweenNodes.
+	// Listeners are the client listeners of node 1. The other nodes get higher ports; see nodePortStride.
 	// Default: one listener on a free port of 127.0.0.1.
 	Listeners []broker.ClientListener
 	// Advertise holds one HOST:PORT for each node: the advertised address of its first listener. It
@@ -99,7 +99,7 @@ func (cfg Config) withDefaults() (Config, error) {
 		// The id must survive a reset, because clients compare it after they reconnect.
 		cfg.ClusterID = base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint64([]byte("moldau.."), cmp.Or(cfg.Seed, rand.Uint64())))
 	}
-	err := errors.Join(cfg.checkNodeIDs(slices.Collect(maps.Keys(cfg.NodeSettings))...), cfg.addUserSettings(), cfg.addTLSSettings())
+	err := errors.Join(cfg.checkNodeIDs(slices.Collect(maps.Keys(cfg.NodeSettings))...), cfg.addUserAndACLSettings(), cfg.addTLSSettings())
 	return cfg, err
 }
 
@@ -112,9 +112,9 @@ func (cfg *Config) checkNodeIDs(ids ...int) error {
 	return nil
 }
 
-// portDistanceBetweenNodes returns the distance between the ports of two consecutive nodes. It is the smallest distance
+// nodePortStride returns the distance between the ports of two consecutive nodes. It is the smallest distance
 // at which no two listeners get the same port.
-func (cfg *Config) portDistanceBetweenNodes() int {
+func (cfg *Config) nodePortStride() int {
 	for step := 1; ; step++ {
 		collides := false
 		for _, a := range cfg.Listeners {
@@ -129,14 +129,14 @@ func (cfg *Config) portDistanceBetweenNodes() int {
 	}
 }
 
-func (cfg *Config) upgradeClientProtocols(upgrade func(security.Protocol) security.Protocol) {
+func (cfg *Config) upgradeListenerSecurity(upgrade func(security.Protocol) security.Protocol) {
 	for i, l := range cfg.Listeners {
 		cfg.Listeners[i].Protocol = string(upgrade(security.Protocol(cmp.Or(l.Protocol, "PLAINTEXT"))))
 	}
 }
 
-// addUserSettings converts Users and ACLs to broker settings.
-func (cfg *Config) addUserSettings() error {
+// addUserAndACLSettings converts Users and ACLs to broker settings.
+func (cfg *Config) addUserAndACLSettings() error {
 	switch {
 	case cfg.Users == nil && cfg.ACLs:
 		return errors.New("the option ACLs needs the option Users, because ACLs apply only to clients that log in")
@@ -154,9 +154,9 @@ func (cfg *Config) addUserSettings() error {
 		users = append(users, entry)
 	}
 	cfg.Settings[config.FirstUsers] = strings.Join(users, ",")
-	cfg.upgradeClientProtocols(security.Protocol.WithSASL)
+	cfg.upgradeListenerSecurity(security.Protocol.WithSASL)
 	if cfg.ACLs {
-		// Make the anonymous principal a super user, because the brokers and Cluster.Do use it. This is
+		// Make the anonymous principal a super user, because the brokers and Cluster.SendToAnyNode use it. This is
 		// safe, because all other clients must log in.
 		superUsers := []string{protocol.AnonymousPrincipal}
 		for _, name := range cfg.SuperUsers {
@@ -173,12 +173,12 @@ func (cfg *Config) addTLSSettings() error {
 	if !cfg.TLS {
 		return nil
 	}
-	cfg.upgradeClientProtocols(security.Protocol.WithTLS)
+	cfg.upgradeListenerSecurity(security.Protocol.WithTLS)
 	authority, err := certs.NewAuthority(time.Now())
 	if err != nil {
 		return err
 	}
-	cert, err := authority.Issue(time.Now(), "brokertest", []string{"localhost", "127.0.0.1", cmp.Or(cfg.Listeners[0].AdvertisedHost, "::1")})
+	cert, err := authority.IssueCertificate(time.Now(), "brokertest", []string{"localhost", "127.0.0.1", cmp.Or(cfg.Listeners[0].AdvertisedHost, "::1")})
 	if err != nil {
 		return err
 	}

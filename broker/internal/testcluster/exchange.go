@@ -24,7 +24,7 @@ type requestInterceptor struct {
 
 // Serve implements server.Handler. It fails the test on a panic, because the server recovers
 // from panics and the test might otherwise pass.
-func (h *requestInterceptor) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (h *requestInterceptor) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	defer func() {
 		if r := recover(); r != nil {
 			h.hooks.defect("panic under a %s request: %v\n%s", kmsg.NameForKey(call.Key), r, debug.Stack())
@@ -71,7 +71,7 @@ func cancelOnShutdown(ctx context.Context, draining <-chan struct{}) (context.Co
 // uses it.
 type interceptedCall struct {
 	next server.Handler
-	call *api.Call
+	call *api.RawRequest
 	list []*Hook
 	req  Request
 	// passed is the result of Request.Serve, if the Handler has called it.
@@ -125,13 +125,13 @@ func (x *interceptedCall) callHookHandler(ctx context.Context, h Handler, rest i
 	case passed != nil:
 		return passed.answer, passed.err
 	}
-	x.applyRequestChanges()
+	x.reencodeRequest()
 	return x.runNextHookOrBroker(ctx, rest)
 }
 
-// applyRequestChanges encodes the request again, so that the broker sees the changes that a hook
+// reencodeRequest encodes the request again, so that the broker sees the changes that a hook
 // made.
-func (x *interceptedCall) applyRequestChanges() {
+func (x *interceptedCall) reencodeRequest() {
 	if x.req.Body.GetVersion() != x.call.Version {
 		panic(fmt.Sprintf("a hook changed the version of a %s request from %d to %d: a client cannot read the answer",
 			kmsg.NameForKey(x.call.Key), x.call.Version, x.req.Body.GetVersion()))
@@ -153,7 +153,7 @@ func (x *interceptedCall) forwardAndDecodeResponse(ctx context.Context, r *Reque
 		panic("Request.Serve was called twice for one request")
 	}
 	x.req.Body = r.Body
-	x.applyRequestChanges()
+	x.reencodeRequest()
 	a, err := x.runNextHookOrBroker(ctx, r.rest)
 	x.passed = &responseOrError{err: err}
 	if err != nil {
@@ -179,7 +179,7 @@ func (x *interceptedCall) buildEncodedResponse(resp kmsg.Response) api.EncodedRe
 
 // readRequestBody reads the whole body of a streamed request into memory, because hooks need the
 // complete request.
-func readRequestBody(call *api.Call) (*api.Call, error) {
+func readRequestBody(call *api.RawRequest) (*api.RawRequest, error) {
 	if call.Stream == nil {
 		return call, nil
 	}
@@ -200,7 +200,7 @@ func readRequestBody(call *api.Call) (*api.Call, error) {
 const pieceBytes = 64 << 10
 
 // decodeRequest decodes the body of a call.
-func decodeRequest(call *api.Call) (req kmsg.Request, err error) {
+func decodeRequest(call *api.RawRequest) (req kmsg.Request, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("%s request: %v", kmsg.NameForKey(call.Key), r)
@@ -215,7 +215,7 @@ func decodeRequest(call *api.Call) (req kmsg.Request, err error) {
 
 // decodeResponse decodes an encoded response and then releases it. It returns the decoded response
 // and the encoded bytes. The response is nil if the request gets no response.
-func decodeResponse(call *api.Call, a api.EncodedResponse) (kmsg.Response, []byte, error) {
+func decodeResponse(call *api.RawRequest, a api.EncodedResponse) (kmsg.Response, []byte, error) {
 	if a.Release != nil {
 		defer a.Release()
 	}
@@ -253,7 +253,7 @@ func isUnsupportedVersion(body []byte) bool {
 }
 
 // encodeResponse encodes a response to a call.
-func encodeResponse(call *api.Call, resp kmsg.Response) api.EncodedResponse {
+func encodeResponse(call *api.RawRequest, resp kmsg.Response) api.EncodedResponse {
 	version := call.Version
 	if v, ok := resp.(*kmsg.ApiVersionsResponse); ok && v.ErrorCode == 35 {
 		version = 0

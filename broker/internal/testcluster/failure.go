@@ -6,13 +6,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// errorResponse builds the response to a request that fails as a whole: each element of the request,
+// buildErrorResponse builds the response to a request that fails as a whole: each element of the request,
 // such as a topic or partition, is returned with the error code. A response without an error
 // code field, such as Metadata for all topics, carries no error.
 //
-// errorResponse works for all APIs, because kmsg uses the same field names in requests and
+// buildErrorResponse works for all APIs, because kmsg uses the same field names in requests and
 // responses. requestFieldsByResponseField lists the exceptions.
-func errorResponse(req kmsg.Request, code int16) kmsg.Response {
+func buildErrorResponse(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
 	fillErrorResponseEntry(reflect.ValueOf(req).Elem(), reflect.ValueOf(resp).Elem(), code)
 	return resp

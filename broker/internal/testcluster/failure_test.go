@@ -34,7 +34,7 @@ func TestEveryRequestCanFail(t *testing.T) {
 			if err := in.ReadFrom(q.AppendTo(nil)); err != nil {
 				t.Fatalf("%s version %d: %v", key.Name(), v, err)
 			}
-			resp := errorResponse(in, code)
+			resp := buildErrorResponse(in, code)
 			resp.SetVersion(v)
 			out := in.ResponseKind()
 			out.SetVersion(v)
@@ -109,7 +109,7 @@ func TestFailureNamesTheSame(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(tc.want, errorResponse(tc.req, code), cmp.AllowUnexported(kmsg.Tags{})); diff != "" {
+			if diff := cmp.Diff(tc.want, buildErrorResponse(tc.req, code), cmp.AllowUnexported(kmsg.Tags{})); diff != "" {
 				t.Error(diff)
 			}
 		})

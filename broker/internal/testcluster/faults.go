@@ -17,18 +17,18 @@ func (c *Cluster) Crash(ids ...int) error {
 	if !c.isInMemory() {
 		return errors.New("a power cut can be simulated only with data in memory; use Kill for data on a disk")
 	}
-	return c.crash(ids, vfs.CrashLoseAll)
+	return c.crashNodes(ids, vfs.CrashLoseAll)
 }
 
 // Kill simulates kill -9: everything that the nodes have written remains.
-func (c *Cluster) Kill(ids ...int) error { return c.crash(ids, vfs.CrashKeepAll) }
+func (c *Cluster) Kill(ids ...int) error { return c.crashNodes(ids, vfs.CrashKeepAll) }
 
 func (c *Cluster) isInMemory() bool { return !c.cfg.Disk && c.cfg.Dir == "" }
 
-// crash stops nodes and replaces each node's disk with a copy of the data that survives the
+// crashNodes stops nodes and replaces each node's disk with a copy of the data that survives the
 // crash. It breaks the connections first, so that a node cannot acknowledge data that is
 // missing from the copy.
-func (c *Cluster) crash(ids []int, mode vfs.CrashMode) error {
+func (c *Cluster) crashNodes(ids []int, mode vfs.CrashMode) error {
 	return c.withNodesLocked(ids, func(nodes []*node) error {
 		for _, n := range nodes {
 			c.isolateNode(n)
@@ -36,29 +36,29 @@ func (c *Cluster) crash(ids []int, mode vfs.CrashMode) error {
 		for _, n := range nodes {
 			n.storage = n.storage.simulateCrash(mode)
 		}
-		_ = c.stop(nodes, broker.ErrAbort) // The brokers may fail, because their disks are gone.
+		_ = c.stopNodes(nodes, broker.ErrAbort) // The brokers may fail, because their disks are gone.
 		return nil
 	})
 }
 
 // Stop shuts nodes down as SIGTERM would.
 func (c *Cluster) Stop(ids ...int) error {
-	return c.withNodesLocked(ids, func(nodes []*node) error { return c.stop(nodes, nil) })
+	return c.withNodesLocked(ids, func(nodes []*node) error { return c.stopNodes(nodes, nil) })
 }
 
 // Restart starts nodes with their data. It first shuts down those that are running.
 func (c *Cluster) Restart(ids ...int) error {
 	return c.withNodesLocked(ids, func(nodes []*node) error {
-		if err := c.stop(nodes, nil); err != nil {
+		if err := c.stopNodes(nodes, nil); err != nil {
 			return err
 		}
-		return c.start(nodes)
+		return c.startNodes(nodes)
 	})
 }
 
-// Cut separates the first given node from the other given nodes, or from all nodes if only one is given.
+// PartitionNetwork separates the first given node from the other given nodes, or from all nodes if only one is given.
 // Without ids, it separates the clients from all nodes.
-func (c *Cluster) Cut(ids ...int) error {
+func (c *Cluster) PartitionNetwork(ids ...int) error {
 	if len(ids) > 0 {
 		// Wait for a running restart or reset. It would otherwise wait for a node that can no longer
 		// start, and hold the lock meanwhile.
@@ -80,8 +80,8 @@ func (c *Cluster) Cut(ids ...int) error {
 	return nil
 }
 
-// Heal undoes all earlier calls of Cut.
-func (c *Cluster) Heal() {
+// HealNetwork undoes all earlier calls of Cut.
+func (c *Cluster) HealNetwork() {
 	c.links.restoreAllLinks()
 	c.mu.Lock()
 	defer c.mu.Unlock()

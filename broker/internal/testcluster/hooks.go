@@ -114,11 +114,11 @@ func (r Rule) If(accept func(*Request) bool) Rule {
 func (r Rule) Fail(code int16) *Hook {
 	if r.topic != "" {
 		return r.Handle(func(ctx context.Context, req *Request) (kmsg.Response, error) {
-			return r.lookUpTopic(ctx).failInRequest(ctx, req, code)
+			return r.lookUpTopic(ctx).respondWithTopicError(ctx, req, code)
 		})
 	}
 	return r.registerHook(func(_ context.Context, x *interceptedCall, _ int) (api.EncodedResponse, error) {
-		return x.buildEncodedResponse(errorResponse(x.req.Body, code)), nil
+		return x.buildEncodedResponse(buildErrorResponse(x.req.Body, code)), nil
 	})
 }
 
@@ -264,7 +264,7 @@ func (h *Hook) appliesToSender(r *Request) bool {
 // matches reports whether the hook matches a request. A match increments the hook's request
 // count.
 func (h *Hook) matches(ctx context.Context, r *Request) bool {
-	if !h.appliesToSender(r) || h.rule.topic != "" && !h.rule.lookUpTopic(ctx).isNamedIn(reflect.ValueOf(r.Body).Elem()) {
+	if !h.appliesToSender(r) || h.rule.topic != "" && !h.rule.lookUpTopic(ctx).matchesMessage(reflect.ValueOf(r.Body).Elem()) {
 		return false
 	}
 	h.mu.Lock()

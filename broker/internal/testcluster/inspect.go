@@ -78,10 +78,10 @@ func (c *Cluster) DescribeNodes() []NodeState {
 		if strings.HasPrefix(s.Address, ":") {
 			s.Address = "localhost" + s.Address
 		}
-		switch p := c.runningBrokerOfNode(n.id); {
-		case p == nil || isClosed(p.done):
+		switch p := c.findRunningBroker(n.id); {
+		case p == nil || isChannelClosed(p.done):
 			s.State = "down"
-		case n.pause.isShut():
+		case n.pause.isClosed():
 			s.State = "paused"
 		case !p.isReady():
 			s.State = "starting"
@@ -93,7 +93,7 @@ func (c *Cluster) DescribeNodes() []NodeState {
 
 // ListTopics returns the sorted names of all topics except the internal ones.
 func (c *Cluster) ListTopics(ctx context.Context) ([]string, error) {
-	resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, c.chooseNode(), kmsg.NewPtrMetadataRequest())
+	resp, err := sendTypedRequest[*kmsg.MetadataResponse](ctx, c, c.chooseNodeForRequest(), kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -115,9 +115,9 @@ func (c *Cluster) DescribeTopic(ctx context.Context, topic string) (TopicState, 
 	}
 	state := TopicState{Name: topic, Partitions: make([]PartitionState, len(t.Partitions))}
 	for _, p := range t.Partitions {
-		leader := c.nodeOfBroker(p.Leader)
+		leader := c.nodeNumberForBrokerID(p.Leader)
 		start, end, err := c.listOffsetRange(ctx, leader, topic, p.Partition)
-		if err != nil || !slices.Contains(c.servingNodes(), leader) {
+		if err != nil || !slices.Contains(c.availableNodeIDs(), leader) {
 			start, end = -1, -1
 		}
 		state.Partitions[p.Partition] = PartitionState{p.Partition, leader, p.Replicas, append([]int32{}, p.ISR...), start, end}
@@ -129,7 +129,7 @@ func (c *Cluster) DescribeTopic(ctx context.Context, topic string) (TopicState, 
 // request would create the topic __consumer_offsets.
 func (c *Cluster) DescribeGroup(ctx context.Context, group string) (GroupState, error) {
 	var failure error
-	for _, node := range c.servingNodesOrFirst() {
+	for _, node := range c.availableNodeIDsOrDefault() {
 		resp, err := sendTypedRequest[*kmsg.ListGroupsResponse](ctx, c, node, kmsg.NewPtrListGroupsRequest())
 		if err != nil || resp.ErrorCode != 0 {
 			if failure = err; err == nil {
@@ -220,7 +220,7 @@ func (c *Cluster) readShareGroupOffsets(ctx context.Context, node int, g *GroupS
 // DescribeTransaction describes the newest transaction of a transactional id.
 func (c *Cluster) DescribeTransaction(ctx context.Context, id string) (TransactionState, error) {
 	var failure error = NotFoundError("no node knows the transactional id " + id)
-	for _, node := range c.servingNodesOrFirst() {
+	for _, node := range c.availableNodeIDsOrDefault() {
 		resp, err := sendTypedRequest[*kmsg.DescribeTransactionsResponse](ctx, c, node, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}})
 		if err != nil {
 			failure = err

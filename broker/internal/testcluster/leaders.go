@@ -12,12 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// servingNodes returns the nodes that serve clients. If some of these nodes can reach a majority of
+// availableNodeIDs returns the nodes that serve clients. If some of these nodes can reach a majority of
 // the cluster, it returns only those, because the others may have stale metadata.
-func (c *Cluster) servingNodes() []int {
+func (c *Cluster) availableNodeIDs() []int {
 	var all, current []int
 	for _, n := range c.nodes {
-		if p := c.runningBrokerOfNode(n.id); p != nil && p.isReady() {
+		if p := c.findRunningBroker(n.id); p != nil && p.isReady() {
 			all = append(all, n.id)
 			if c.links.canReachMajority(n.id) {
 				current = append(current, n.id)
@@ -30,30 +30,30 @@ func (c *Cluster) servingNodes() []int {
 	return all
 }
 
-// servingNodesOrFirst is like servingNodes, but returns node 1 if all nodes are down. A request to that node
+// availableNodeIDsOrDefault is like availableNodeIDs, but returns node 1 if all nodes are down. A request to that node
 // then fails with errDown.
-func (c *Cluster) servingNodesOrFirst() []int {
-	if ids := c.servingNodes(); len(ids) > 0 {
+func (c *Cluster) availableNodeIDsOrDefault() []int {
+	if ids := c.availableNodeIDs(); len(ids) > 0 {
 		return ids
 	}
 	return []int{1}
 }
 
-// Leader returns the node that leads a partition. If the leader is down or cut off from the
+// WaitForLeader returns the node that leads a partition. If the leader is down or cut off from the
 // majority, it waits for the next one.
-func (c *Cluster) Leader(ctx context.Context, timeout time.Duration, topic string, partition int32) (id int, err error) {
+func (c *Cluster) WaitForLeader(ctx context.Context, timeout time.Duration, topic string, partition int32) (id int, err error) {
 	if len(c.nodes) == 1 {
 		_, err = c.listOffset(ctx, 1, topic, partition, earliest)
 		return 1, err
 	}
-	if _, err := c.leaderWithHighestEpoch(ctx, topic, partition); err != nil {
+	if _, err := c.findLatestLeader(ctx, topic, partition); err != nil {
 		return 0, err // The partition does not exist, so do not wait.
 	}
 	err = retryUntilSuccess(ctx, timeout, func(ctx context.Context) (err error) {
-		if id, err = c.leaderWithHighestEpoch(ctx, topic, partition); err != nil {
+		if id, err = c.findLatestLeader(ctx, topic, partition); err != nil {
 			return err
 		}
-		if !slices.Contains(c.servingNodes(), id) {
+		if !slices.Contains(c.availableNodeIDs(), id) {
 			return kerr.LeaderNotAvailable
 		}
 		_, err = c.listOffset(ctx, id, topic, partition, earliest) // Fails until the node acts as leader.
@@ -62,11 +62,11 @@ func (c *Cluster) Leader(ctx context.Context, timeout time.Duration, topic strin
 	return id, err
 }
 
-// leaderWithHighestEpoch asks the nodes for the leader of a partition and returns the answer with
+// findLatestLeader asks the nodes for the leader of a partition and returns the answer with
 // the highest leader epoch. It returns -1 if the partition has no leader in that epoch.
-func (c *Cluster) leaderWithHighestEpoch(ctx context.Context, topic string, partition int32) (int, error) {
+func (c *Cluster) findLatestLeader(ctx context.Context, topic string, partition int32) (int, error) {
 	var newest *kmsg.MetadataResponseTopicPartition
-	for _, id := range c.servingNodes() {
+	for _, id := range c.availableNodeIDs() {
 		t, err := c.readTopicMetadataOnNode(ctx, id, topic)
 		if err != nil {
 			continue // Another node may know the topic already.
@@ -83,29 +83,29 @@ func (c *Cluster) leaderWithHighestEpoch(ctx context.Context, topic string, part
 	return int(newest.Leader), nil
 }
 
-// nodeOfBroker returns the number of the node with the given node.id. They differ only if a single node has
+// nodeNumberForBrokerID returns the number of the node with the given node.id. They differ only if a single node has
 // a node.id from its settings.
-func (c *Cluster) nodeOfBroker(id int32) int {
+func (c *Cluster) nodeNumberForBrokerID(id int32) int {
 	if len(c.nodes) == 1 && id >= 0 {
 		return 1
 	}
 	return int(id)
 }
 
-// Controller returns the node of the active controller. During an election it waits.
-func (c *Cluster) Controller(ctx context.Context, timeout time.Duration) (id int, err error) {
+// WaitForController returns the node of the active controller. During an election it waits.
+func (c *Cluster) WaitForController(ctx context.Context, timeout time.Duration) (id int, err error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
 		Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}},
 	}}
 	err = retryUntilSuccess(ctx, timeout, func(ctx context.Context) error {
-		resp, err := sendTypedRequest[*kmsg.DescribeQuorumResponse](ctx, c, c.chooseNode(), req)
+		resp, err := sendTypedRequest[*kmsg.DescribeQuorumResponse](ctx, c, c.chooseNodeForRequest(), req)
 		if err != nil {
 			return err
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				id = c.nodeOfBroker(p.LeaderID)
+				id = c.nodeNumberForBrokerID(p.LeaderID)
 				return kerr.ErrorForCode(p.ErrorCode)
 			}
 		}
@@ -114,10 +114,10 @@ func (c *Cluster) Controller(ctx context.Context, timeout time.Duration) (id int
 	return id, err
 }
 
-// Settle waits until the cluster has reacted to all failures and restarts so far. Package brokertest
+// WaitUntilStable waits until the cluster has reacted to all failures and restarts so far. Package brokertest
 // documents the exact conditions.
-func (c *Cluster) Settle(ctx context.Context, timeout time.Duration) error {
-	if len(c.nodes) == 1 && len(c.servingNodes()) == 1 {
+func (c *Cluster) WaitUntilStable(ctx context.Context, timeout time.Duration) error {
+	if len(c.nodes) == 1 && len(c.availableNodeIDs()) == 1 {
 		return nil
 	}
 	return retryUntilSuccess(ctx, timeout, c.checkLeadersAndISRsStable)

@@ -27,9 +27,9 @@ type clientNetwork interface {
 	// blockConnections resets all connections and refuses new ones until allowConnections is called.
 	blockConnections()
 	allowConnections()
-	// holdNewConnections makes new TCP connections wait until releaseNewConnections is called.
-	holdNewConnections()
-	releaseNewConnections()
+	// pauseAccepting makes new TCP connections wait until resumeAccepting is called.
+	pauseAccepting()
+	resumeAccepting()
 	close()
 }
 
@@ -91,9 +91,9 @@ func (m *memoryNetwork) blockConnections() {
 
 func (m *memoryNetwork) allowConnections() { m.severed.Store(false) }
 
-func (m *memoryNetwork) holdNewConnections() {}
+func (m *memoryNetwork) pauseAccepting() {}
 
-func (m *memoryNetwork) releaseNewConnections() {}
+func (m *memoryNetwork) resumeAccepting() {}
 
 func (m *memoryNetwork) close() { m.blockConnections() }
 
@@ -201,9 +201,9 @@ func (s *tcpNetwork) allowConnections() {
 	s.mu.severed = false
 }
 
-func (s *tcpNetwork) holdNewConnections() { s.accepting.shut() }
+func (s *tcpNetwork) pauseAccepting() { s.accepting.close() }
 
-func (s *tcpNetwork) releaseNewConnections() { s.accepting.open() }
+func (s *tcpNetwork) resumeAccepting() { s.accepting.open() }
 
 func (s *tcpNetwork) close() {
 	s.listener.Close() //nolint:errcheck // The port is released in any case.

@@ -50,7 +50,7 @@ func (c *Cluster) createNodes() error {
 		n := &node{id: i + 1}
 		c.nodes = append(c.nodes, n)
 		for _, l := range c.cfg.Listeners {
-			port, err := openClientPort(l, i*c.cfg.portDistanceBetweenNodes(), c.cfg.MemoryNetwork || inSynctestBubble())
+			port, err := openClientPort(l, i*c.cfg.nodePortStride(), c.cfg.MemoryNetwork || inSynctestBubble())
 			if err != nil {
 				return fmt.Errorf("listener %s of node %d: %w", l.Name, n.id, err)
 			}
@@ -68,12 +68,14 @@ type runningBroker struct {
 	handler server.Handler // The broker's handler without hooks. Valid once ready.
 	done    chan struct{}
 	err     error          // Why the broker stopped. Valid after done is closed.
-	calls   sync.WaitGroup // Running calls of DoAt.
+	calls   sync.WaitGroup // Running calls of SendToNode.
 }
 
-func (p *runningBroker) isReady() bool { return isClosed(p.broker.Ready()) && !isClosed(p.done) }
+func (p *runningBroker) isReady() bool {
+	return isChannelClosed(p.broker.Ready()) && !isChannelClosed(p.done)
+}
 
-func isClosed(signal <-chan struct{}) bool {
+func isChannelClosed(signal <-chan struct{}) bool {
 	select {
 	case <-signal:
 		return true
@@ -138,7 +140,7 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	cfg := broker.Config{
 		Dir: n.storage.dir, FS: n.storage.fs, Settings: c.brokerSettings(n), Topics: c.cfg.StartupTopics,
 		ClusterID: c.cfg.ClusterID, KeepClusterID: c.cfg.KeepClusterID, Logger: c.cfg.Logger, Console: c.cfg.Console,
-		Harness: broker.Harness{SkippedSince: c.clock.skippedSince, FirstProducerID: c.firstProducerID},
+		Harness: broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID},
 	}
 	if c.brokerStarts++; c.cfg.Seed != 0 {
 		// Topic ids must not repeat after a reset, because clients recognize a new topic by its id.
@@ -162,25 +164,25 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 	return cfg
 }
 
-// requestRouterByListener routes requests by listener, so that requests from other brokers bypass hooks and
+// listenerRouter routes requests by listener, so that requests from other brokers bypass hooks and
 // MaxVersions.
-type requestRouterByListener struct {
+type listenerRouter struct {
 	clients, brokers server.Handler
 	brokerListener   string
 }
 
 // Serve implements server.Handler.
-func (h requestRouterByListener) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (h listenerRouter) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	if call.Conn.Listener == h.brokerListener {
 		return h.brokers.Serve(ctx, call)
 	}
 	return h.clients.Serve(ctx, call)
 }
 
-// start starts the given nodes with their stored data. It then waits until the running nodes are
+// startNodes starts the given nodes with their stored data. It then waits until the running nodes are
 // ready, but skips nodes that may be unable to reach the active controller. Every caller except
 // Start must hold the lock c.nodesLock.
-func (c *Cluster) start(nodes []*node) error {
+func (c *Cluster) startNodes(nodes []*node) error {
 	for _, n := range nodes {
 		if err := c.startNodeWithoutWaiting(n); err != nil {
 			return err
@@ -189,14 +191,14 @@ func (c *Cluster) start(nodes []*node) error {
 	limit := time.NewTimer(DefaultWaitTimeout)
 	defer limit.Stop()
 	for _, n := range c.nodes {
-		p := c.runningBrokerOfNode(n.id)
+		p := c.findRunningBroker(n.id)
 		if p == nil || !c.links.canReachController(n.id) {
 			continue
 		}
 		select {
 		case <-p.broker.Ready():
 		case <-p.done:
-			return fmt.Errorf("the broker did not start: %w", c.stop([]*node{n}, nil))
+			return fmt.Errorf("the broker did not start: %w", c.stopNodes([]*node{n}, nil))
 		case <-limit.C:
 			return fmt.Errorf("node %d did not start within %v: it waits for %s", n.id, DefaultWaitTimeout, p.broker.Waiting())
 		}
@@ -210,9 +212,9 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	cfg := c.brokerConfig(n)
 	cfg.Wrap = func(next server.Handler) server.Handler {
 		p.handler = next
-		return requestRouterByListener{
+		return listenerRouter{
 			brokerListener: c.interBrokerListener(),
-			clients:        pausableHandler{&requestInterceptor{next: versionLimitSwitch{next, c}, hooks: c.hooks, node: n.id}, &n.pause},
+			clients:        pausableHandler{&requestInterceptor{next: dynamicVersionLimiter{next, c}, hooks: c.hooks, node: n.id}, &n.pause},
 			brokers:        &requestInterceptor{next: next, hooks: &hookRegistry{defect: c.hooks.defect}}, // Only to report panics.
 		}
 	}
@@ -234,16 +236,16 @@ func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	return nil
 }
 
-// runningBrokerOfNode returns the broker that runs on a node, or nil while the node is down.
-func (c *Cluster) runningBrokerOfNode(id int) *runningBroker {
+// findRunningBroker returns the broker that runs on a node, or nil while the node is down.
+func (c *Cluster) findRunningBroker(id int) *runningBroker {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.running[id]
 }
 
-// stop stops nodes at the same time and returns their errors. The cause is nil for a clean
+// stopNodes stops nodes at the same time and returns their errors. The cause is nil for a clean
 // stop, or broker.ErrAbort.
-func (c *Cluster) stop(nodes []*node, cause error) error {
+func (c *Cluster) stopNodes(nodes []*node, cause error) error {
 	errs := make([]error, len(nodes))
 	var all sync.WaitGroup
 	for i, n := range nodes {

@@ -14,9 +14,9 @@ type pauseGate struct {
 	opened atomic.Pointer[chan struct{}] // Nil while the gate is open.
 }
 
-func (g *pauseGate) shut() { g.opened.CompareAndSwap(nil, new(make(chan struct{}))) }
+func (g *pauseGate) close() { g.opened.CompareAndSwap(nil, new(make(chan struct{}))) }
 
-func (g *pauseGate) isShut() bool { return g.opened.Load() != nil }
+func (g *pauseGate) isClosed() bool { return g.opened.Load() != nil }
 
 func (g *pauseGate) open() {
 	if opened := g.opened.Swap(nil); opened != nil {
@@ -46,8 +46,8 @@ type pausableHandler struct {
 }
 
 // Serve implements server.Handler.
-func (h pausableHandler) Serve(ctx context.Context, call *api.Call) (response api.EncodedResponse, err error) {
-	if h.pause.isShut() {
+func (h pausableHandler) Serve(ctx context.Context, call *api.RawRequest) (response api.EncodedResponse, err error) {
+	if h.pause.isClosed() {
 		// Read the whole request before waiting. Only then can the server notice that the client closes
 		// the connection.
 		if call, err = readRequestBody(call); err != nil {
@@ -66,24 +66,24 @@ func (h pausableHandler) Serve(ctx context.Context, call *api.Call) (response ap
 // Pause makes nodes unresponsive until Resume. Clients keep their connections but get no responses, and
 // the other nodes cannot reach a paused node. Its timers keep running.
 func (c *Cluster) Pause(ids ...int) error {
-	return c.changeRunningNodes(ids, func(n *node) {
-		n.pause.shut()
+	return c.forEachRunningNode(ids, func(n *node) {
+		n.pause.close()
 		c.links.disconnectNode(n.id)
 	})
 }
 
 // Resume ends Pause. The nodes answer the requests that have waited.
 func (c *Cluster) Resume(ids ...int) error {
-	return c.changeRunningNodes(ids, func(n *node) {
+	return c.forEachRunningNode(ids, func(n *node) {
 		c.links.connectNode(n.id)
 		n.pause.open()
 	})
 }
 
-func (c *Cluster) changeRunningNodes(ids []int, change func(*node)) error {
+func (c *Cluster) forEachRunningNode(ids []int, change func(*node)) error {
 	return c.withNodesLocked(ids, func(nodes []*node) error {
 		for _, n := range nodes {
-			if c.runningBrokerOfNode(n.id) != nil {
+			if c.findRunningBroker(n.id) != nil {
 				change(n)
 			}
 		}

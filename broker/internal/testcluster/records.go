@@ -58,17 +58,17 @@ func (c *Cluster) Produce(ctx context.Context, topic string, records []Record) e
 	}
 	var errs []error
 	for _, n := range slices.Sorted(maps.Keys(batches)) {
-		if err := c.writeBatch(ctx, topic, t.TopicID, n, batches[n].Build()); err != nil {
+		if err := c.produceBatch(ctx, topic, t.TopicID, n, batches[n].Build()); err != nil {
 			errs = append(errs, fmt.Errorf("records of topic %s partition %d were not written: %w", topic, n, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// writeBatch sends a batch to the leader of a partition. It does not try again, because that
+// produceBatch sends a batch to the leader of a partition. It does not try again, because that
 // could write the records twice.
-func (c *Cluster) writeBatch(ctx context.Context, topic string, id [16]byte, partition int32, records []byte) error {
-	leader, err := c.Leader(ctx, DefaultWaitTimeout, topic, partition)
+func (c *Cluster) produceBatch(ctx context.Context, topic string, id [16]byte, partition int32, records []byte) error {
+	leader, err := c.WaitForLeader(ctx, DefaultWaitTimeout, topic, partition)
 	if err != nil {
 		return err
 	}
@@ -82,13 +82,13 @@ func (c *Cluster) writeBatch(ctx context.Context, topic string, id [16]byte, par
 		return err
 	}
 	p := resp.Topics[0].Partitions[0]
-	return errorWithMessage(p.ErrorCode, p.ErrorMessage)
+	return kafkaErrorFromCode(p.ErrorCode, p.ErrorMessage)
 }
 
 // readTopicMetadata returns the metadata of a topic from the first node that knows it.
 func (c *Cluster) readTopicMetadata(ctx context.Context, topic string) (t kmsg.MetadataResponseTopic, err error) {
 	err = errDown
-	for _, id := range c.servingNodes() {
+	for _, id := range c.availableNodeIDs() {
 		if t, err = c.readTopicMetadataOnNode(ctx, id, topic); err == nil {
 			break
 		}
@@ -143,7 +143,7 @@ func (c *Cluster) ReadRecords(ctx context.Context, q RecordQuery) ([]Record, err
 
 func (c *Cluster) readPartition(ctx context.Context, into *recordCollector, topicID [16]byte, partition int32) error {
 	q := into.query
-	leader, err := c.Leader(ctx, DefaultWaitTimeout, q.Topic, partition)
+	leader, err := c.WaitForLeader(ctx, DefaultWaitTimeout, q.Topic, partition)
 	if err != nil {
 		return err
 	}
@@ -236,15 +236,15 @@ func (c *Cluster) fetch(ctx context.Context, node int, q RecordQuery, id [16]byt
 	return p, kerr.ErrorForCode(p.ErrorCode)
 }
 
-// BatchRecords decodes the records of batches in a request or response.
-func BatchRecords(batches []byte) ([]Record, error) {
+// DecodeRecordBatches decodes the records of batches in a request or response.
+func DecodeRecordBatches(batches []byte) ([]Record, error) {
 	var collector recordCollector
 	_, err := collector.addBatches(kmsg.FetchResponseTopicPartition{RecordBatches: batches}, 0)
 	return collector.records, err
 }
 
-// ProducedRecords decodes the records of a Produce request. It fails if they have more than maxBytes.
-func ProducedRecords(req *kmsg.ProduceRequest, maxBytes int) ([]Record, error) {
+// DecodeProducedRecords decodes the records of a Produce request. It fails if they have more than maxBytes.
+func DecodeProducedRecords(req *kmsg.ProduceRequest, maxBytes int) ([]Record, error) {
 	collector := recordCollector{query: RecordQuery{MaxBytes: maxBytes}}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -277,7 +277,7 @@ func (r *recordCollector) isFull() bool {
 // It returns the offset after the last batch that it has read.
 func (r *recordCollector) addBatches(p kmsg.FetchResponseTopicPartition, from int64) (int64, error) {
 	for in := p.RecordBatches; len(in) > 0 && !r.isFull(); {
-		b, rest, err := batch.ParseNext(in)
+		b, rest, err := batch.ParseFirstBatch(in)
 		if err != nil && len(in) < len(p.RecordBatches) && r.query.Topic != "" {
 			break // A Fetch response may end inside a batch. The next one begins with that batch.
 		}

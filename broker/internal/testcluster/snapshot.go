@@ -19,8 +19,8 @@ const producerIDsPerReset = 100_000_000
 // clusters can use it.
 type Snapshot struct {
 	cfg             Config
-	disks           []*vfs.Mem
-	skips           []timeSkip
+	disks           []*vfs.MemFS
+	skips           []clockJump
 	brokerStarts    uint64
 	firstProducerID int64
 }
@@ -31,26 +31,26 @@ func (c *Cluster) Snapshot() (s *Snapshot, err error) {
 		return nil, errors.New("snapshots need a cluster with data in memory")
 	}
 	err = c.withNodesLocked(nil, func(nodes []*node) error {
-		var disks []*vfs.Mem
+		var disks []*vfs.MemFS
 		for _, n := range nodes {
 			disks = append(disks, n.storage.mem)
 		}
-		s = &Snapshot{c.cfg, vfs.CloneAll(disks...), c.clock.list(), c.brokerStarts, c.firstProducerID}
+		s = &Snapshot{c.cfg, vfs.CloneMemFileSystems(disks...), c.clock.list(), c.brokerStarts, c.firstProducerID}
 		return nil
 	})
 	return s, err
 }
 
-// ForkConfig holds the parts of Config in which a fork differs from its original.
-type ForkConfig struct {
+// SnapshotStartConfig holds the parts of Config in which a fork differs from its original.
+type SnapshotStartConfig struct {
 	Port         int // For the first listener; 0 takes a free port. Other listeners always do.
 	Advertise    []string
 	Logger       *slog.Logger                     // Required.
 	ReportDefect func(format string, args ...any) // Default: that of the original.
 }
 
-// Fork starts another cluster with the data and the configuration of a snapshot.
-func Fork(s *Snapshot, fork ForkConfig) (*Cluster, error) {
+// StartFromSnapshot starts another cluster with the data and the configuration of a snapshot.
+func StartFromSnapshot(s *Snapshot, fork SnapshotStartConfig) (*Cluster, error) {
 	cfg := s.cfg
 	cfg.Listeners, cfg.Advertise, cfg.Logger = nil, fork.Advertise, fork.Logger
 	for _, l := range s.cfg.Listeners {
@@ -74,7 +74,7 @@ func (c *Cluster) Reset(advertise ...string) error {
 	if err := c.setAdvertisedAddresses(advertise); err != nil {
 		return err
 	}
-	return c.withNodesLocked(nil, func([]*node) error { return c.startWithData(nil) })
+	return c.withNodesLocked(nil, func([]*node) error { return c.restartFromSnapshot(nil) })
 }
 
 // Restore is like Reset, but the nodes get the data of a snapshot.
@@ -82,23 +82,23 @@ func (c *Cluster) Restore(s *Snapshot) error {
 	if !c.isInMemory() || s.cfg.ClusterID != c.cfg.ClusterID || s.cfg.Nodes != c.cfg.Nodes {
 		return errors.New("the snapshot is from another cluster; fork it instead")
 	}
-	return c.withNodesLocked(nil, func([]*node) error { return c.startWithData(s) })
+	return c.withNodesLocked(nil, func([]*node) error { return c.restartFromSnapshot(s) })
 }
 
-// startWithData replaces the running brokers with new ones. They start with the snapshot's data, or
+// restartFromSnapshot replaces the running brokers with new ones. They start with the snapshot's data, or
 // with the initial data if the snapshot is nil. New client connections wait until this is done, so
 // clients do not back off and do not see missing topics.
-func (c *Cluster) startWithData(from *Snapshot) error {
+func (c *Cluster) restartFromSnapshot(from *Snapshot) error {
 	for _, n := range c.nodes {
-		n.forEachPort(clientNetwork.holdNewConnections)
-		defer n.forEachPort(clientNetwork.releaseNewConnections)
+		n.forEachPort(clientNetwork.pauseAccepting)
+		defer n.forEachPort(clientNetwork.resumeAccepting)
 		n.forEachPort(clientNetwork.blockConnections)
 	}
-	if err := c.stop(c.nodes, broker.ErrAbort); err != nil {
+	if err := c.stopNodes(c.nodes, broker.ErrAbort); err != nil {
 		return err
 	}
 	c.hooks.clear()
-	c.Heal()
+	c.HealNetwork()
 	c.SetMaxVersions(c.cfg.MaxVersions)
 	c.clock.skips.Store(nil)
 	if from != nil {
@@ -108,14 +108,14 @@ func (c *Cluster) startWithData(from *Snapshot) error {
 	if c.brokerStarts > 0 {
 		c.firstProducerID += producerIDsPerReset
 	}
-	if err := c.replaceDisks(from); err != nil {
+	if err := c.restoreNodeStorage(from); err != nil {
 		return err
 	}
-	if err := c.start(c.nodes); err != nil {
+	if err := c.startNodes(c.nodes); err != nil {
 		return err
 	}
-	if err := c.Settle(context.Background(), DefaultWaitTimeout); err != nil || from != nil {
+	if err := c.WaitUntilStable(context.Background(), DefaultWaitTimeout); err != nil || from != nil {
 		return err
 	}
-	return c.createInitialData(context.Background())
+	return c.createInitialTopicsAndRecords(context.Background())
 }

@@ -15,15 +15,15 @@ import (
 type nodeStorage struct {
 	fs    vfs.FS
 	dir   string
-	mem   *vfs.Mem     // Nil unless the data is in memory.
+	mem   *vfs.MemFS   // Nil unless the data is in memory.
 	fault *vfs.FaultFS // Nil unless the data is on disk.
 }
 
-// replaceDisks gives each node its disk from the snapshot. If the snapshot is nil, each node gets
+// restoreNodeStorage gives each node its disk from the snapshot. If the snapshot is nil, each node gets
 // its initial disk.
-func (c *Cluster) replaceDisks(from *Snapshot) (err error) {
+func (c *Cluster) restoreNodeStorage(from *Snapshot) (err error) {
 	if from != nil {
-		for i, disk := range vfs.CloneAll(from.disks...) {
+		for i, disk := range vfs.CloneMemFileSystems(from.disks...) {
 			c.nodes[i].storage = newMemoryStorage(disk)
 		}
 		return nil
@@ -64,7 +64,7 @@ func (s nodeStorage) copyCertAuthorityFrom(old nodeStorage) error {
 	return vfs.WriteSecretFile(s.fs, filepath.Join(s.dir, security.AuthorityFile), authority)
 }
 
-func newMemoryStorage(m *vfs.Mem) nodeStorage { return nodeStorage{fs: m, dir: "/data", mem: m} }
+func newMemoryStorage(m *vfs.MemFS) nodeStorage { return nodeStorage{fs: m, dir: "/data", mem: m} }
 
 func newDiskStorage(dir string) nodeStorage {
 	f := vfs.NewFaultFS(vfs.OS)
@@ -82,7 +82,7 @@ func (s nodeStorage) simulateCrash(mode vfs.CrashMode) nodeStorage {
 		vfs.OpOpen, vfs.OpWrite, vfs.OpTruncate, vfs.OpSync, vfs.OpAllocate, vfs.OpRemove,
 		vfs.OpRemoveAll, vfs.OpRename, vfs.OpMkdir, vfs.OpSyncDir,
 	} {
-		s.fault.Inject(vfs.FaultRule{Op: op, Times: -1, Err: killed})
+		s.fault.AddRule(vfs.FaultRule{Op: op, Times: -1, Err: killed})
 	}
 	return newDiskStorage(s.dir)
 }

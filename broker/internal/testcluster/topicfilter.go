@@ -20,8 +20,8 @@ func (r Rule) lookUpTopic(ctx context.Context) topicFilter {
 	return topicFilter{r.topic, t.TopicID}
 }
 
-// isNamedIn reports whether a request or a part of it names the topic.
-func (f topicFilter) isNamedIn(message reflect.Value) bool {
+// matchesMessage reports whether a request or a part of it names the topic.
+func (f topicFilter) matchesMessage(message reflect.Value) bool {
 	for info, field := range message.Fields() {
 		found := false
 		switch value := field.Interface().(type) {
@@ -35,7 +35,7 @@ func (f topicFilter) isNamedIn(message reflect.Value) bool {
 			found = (info.Name == "TopicNames" || info.Name == "SubscribedTopicNames") && slices.Contains(value, f.name)
 		default:
 			for i := 0; isStructList(field) && i < field.Len() && !found; i++ {
-				found = f.isNamedIn(field.Index(i))
+				found = f.matchesMessage(field.Index(i))
 			}
 		}
 		if found {
@@ -49,24 +49,24 @@ func isStructList(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct
 }
 
-// failInRequest answers with an error code for the filter's topic, and lets the broker process the
+// respondWithTopicError answers with an error code for the filter's topic, and lets the broker process the
 // other topics. If the request has no top-level list of topics, the whole request fails.
-func (f topicFilter) failInRequest(ctx context.Context, r *Request, code int16) (kmsg.Response, error) {
+func (f topicFilter) respondWithTopicError(ctx context.Context, r *Request, code int16) (kmsg.Response, error) {
 	topicsOf := func(message any) reflect.Value { return reflect.ValueOf(message).Elem().FieldByName("Topics") }
 	topics := topicsOf(r.Body)
 	if !isStructList(topics) || topics.Len() == 0 || !isStructList(topicsOf(r.Body.ResponseKind())) {
-		return errorResponse(r.Body, code), nil
+		return buildErrorResponse(r.Body, code), nil
 	}
 	failing, others := reflect.MakeSlice(topics.Type(), 0, 0), reflect.MakeSlice(topics.Type(), 0, 0)
 	for _, t := range topics.Seq2() {
-		if f.isNamedIn(t) {
+		if f.matchesMessage(t) {
 			failing = reflect.Append(failing, t)
 		} else {
 			others = reflect.Append(others, t)
 		}
 	}
 	topics.Set(failing)
-	failure := errorResponse(r.Body, code)
+	failure := buildErrorResponse(r.Body, code)
 	topics.Set(others)
 	resp, err := r.Serve(ctx)
 	if err != nil || resp == nil {
@@ -88,6 +88,6 @@ func (x *interceptedCall) preventFetchSession() kmsg.Response {
 		return &kmsg.FetchResponse{ErrorCode: kerr.InvalidFetchSessionEpoch.Code}
 	}
 	fetch.SessionEpoch = -1
-	x.applyRequestChanges()
+	x.reencodeRequest()
 	return nil
 }

@@ -34,14 +34,14 @@ func (c *Cluster) SetMaxVersions(limits VersionLimits) {
 	}
 }
 
-// versionLimitSwitch is a handler that applies the cluster's current version limits, if it has any.
-type versionLimitSwitch struct {
+// dynamicVersionLimiter is a handler that applies the cluster's current version limits, if it has any.
+type dynamicVersionLimiter struct {
 	next server.Handler
 	c    *Cluster
 }
 
 // Serve implements server.Handler.
-func (s versionLimitSwitch) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (s dynamicVersionLimiter) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	s.c.mu.Lock()
 	limits := s.c.mu.maxVersions
 	s.c.mu.Unlock()
@@ -52,7 +52,7 @@ func (s versionLimitSwitch) Serve(ctx context.Context, call *api.Call) (api.Enco
 }
 
 // Serve implements server.Handler.
-func (l apiVersionLimiter) Serve(ctx context.Context, call *api.Call) (api.EncodedResponse, error) {
+func (l apiVersionLimiter) Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error) {
 	top, ok := l.highest(call.Key)
 	asksVersions := call.Key == int16(kmsg.ApiVersions)
 	switch {

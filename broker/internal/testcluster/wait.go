@@ -30,8 +30,8 @@ func (e *TimeoutError) Error() string {
 	return fmt.Sprintf("gave up waiting after %v: %v", e.Timeout, e.Reason)
 }
 
-// waitForState reads a state until check accepts it. It reads at least once.
-func waitForState[T any](ctx context.Context, timeout time.Duration, read func(context.Context) (T, error), check func(context.Context, T) error) (T, error) {
+// pollUntil reads a state until check accepts it. It reads at least once.
+func pollUntil[T any](ctx context.Context, timeout time.Duration, read func(context.Context) (T, error), check func(context.Context, T) error) (T, error) {
 	deadline := time.Now().Add(timeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline.Add(lastAttemptGrace))
 	defer cancel()
@@ -60,7 +60,7 @@ func waitForState[T any](ctx context.Context, timeout time.Duration, read func(c
 // retryUntilSuccess repeats try until it returns nil.
 func retryUntilSuccess(ctx context.Context, timeout time.Duration, try func(context.Context) error) error {
 	read := func(ctx context.Context) (struct{}, error) { return struct{}{}, try(ctx) }
-	_, err := waitForState(ctx, timeout, read, func(context.Context, struct{}) error { return nil })
+	_, err := pollUntil(ctx, timeout, read, func(context.Context, struct{}) error { return nil })
 	return err
 }
 
@@ -68,14 +68,14 @@ func retryUntilSuccess(ctx context.Context, timeout time.Duration, try func(cont
 // name these leaders.
 func (c *Cluster) WaitForTopic(ctx context.Context, timeout time.Duration, topic string) (TopicState, error) {
 	read := func(ctx context.Context) (TopicState, error) { return c.DescribeTopic(ctx, topic) }
-	return waitForState(ctx, timeout, read, func(ctx context.Context, t TopicState) error {
-		for _, node := range c.servingNodes() {
+	return pollUntil(ctx, timeout, read, func(ctx context.Context, t TopicState) error {
+		for _, node := range c.availableNodeIDs() {
 			known, err := c.readTopicMetadataOnNode(ctx, node, topic)
 			if err != nil || len(known.Partitions) != len(t.Partitions) {
 				return fmt.Errorf("node %d does not know all partitions of topic %s", node, topic)
 			}
 			for _, p := range known.Partitions {
-				if s := t.Partitions[p.Partition]; s.EndOffset < 0 || s.Leader != c.nodeOfBroker(p.Leader) {
+				if s := t.Partitions[p.Partition]; s.EndOffset < 0 || s.Leader != c.nodeNumberForBrokerID(p.Leader) {
 					return fmt.Errorf("node %d knows no working leader of %s-%d", node, topic, p.Partition)
 				}
 			}
@@ -87,7 +87,7 @@ func (c *Cluster) WaitForTopic(ctx context.Context, timeout time.Duration, topic
 // WaitForRecords waits until a query finds at least count records.
 func (c *Cluster) WaitForRecords(ctx context.Context, timeout time.Duration, q RecordQuery, count int) ([]Record, error) {
 	read := func(ctx context.Context) ([]Record, error) { return c.ReadRecords(ctx, q) }
-	return waitForState(ctx, timeout, read, func(_ context.Context, records []Record) error {
+	return pollUntil(ctx, timeout, read, func(_ context.Context, records []Record) error {
 		if len(records) < count {
 			return fmt.Errorf("topic %s has %d of %d records", q.Topic, len(records), count)
 		}
@@ -96,7 +96,7 @@ func (c *Cluster) WaitForRecords(ctx context.Context, timeout time.Duration, q R
 }
 
 func (c *Cluster) waitForGroup(ctx context.Context, timeout time.Duration, group string, check func(context.Context, GroupState) error) (GroupState, error) {
-	return waitForState(ctx, timeout, func(ctx context.Context) (GroupState, error) { return c.DescribeGroup(ctx, group) }, check)
+	return pollUntil(ctx, timeout, func(ctx context.Context) (GroupState, error) { return c.DescribeGroup(ctx, group) }, check)
 }
 
 // WaitForStableGroup waits until a group is stable and has the given number of members. With 0 members
@@ -120,9 +120,9 @@ func (c *Cluster) WaitForGroupOffset(ctx context.Context, timeout time.Duration,
 	})
 }
 
-// WaitForGroupAtEnd waits until a topic has no committed records after the offsets of a group. Comparing
+// WaitForGroupCaughtUp waits until a topic has no committed records after the offsets of a group. Comparing
 // offsets would not do, because many clients never commit past a transaction marker or an aborted record.
-func (c *Cluster) WaitForGroupAtEnd(ctx context.Context, timeout time.Duration, group, topic string) (GroupState, error) {
+func (c *Cluster) WaitForGroupCaughtUp(ctx context.Context, timeout time.Duration, group, topic string) (GroupState, error) {
 	return c.waitForGroup(ctx, timeout, group, func(ctx context.Context, g GroupState) error {
 		t, err := c.DescribeTopic(ctx, topic)
 		if err != nil {
@@ -149,7 +149,7 @@ func (c *Cluster) WaitForGroupAtEnd(ctx context.Context, timeout time.Duration, 
 // and all its markers are written.
 func (c *Cluster) WaitForTransactionEnd(ctx context.Context, timeout time.Duration, id string) (TransactionState, error) {
 	read := func(ctx context.Context) (TransactionState, error) { return c.DescribeTransaction(ctx, id) }
-	return waitForState(ctx, timeout, read, func(_ context.Context, t TransactionState) error {
+	return pollUntil(ctx, timeout, read, func(_ context.Context, t TransactionState) error {
 		if !strings.HasPrefix(t.State, "Complete") {
 			return fmt.Errorf("the transaction of %s is %s", id, t.State)
 		}
@@ -157,9 +157,9 @@ func (c *Cluster) WaitForTransactionEnd(ctx context.Context, timeout time.Durati
 	})
 }
 
-// WaitForCount waits until count() >= want. Tests use it to wait until a hook has handled a number
+// WaitForRequestCount waits until count() >= want. Tests use it to wait until a hook has handled a number
 // of requests.
-func WaitForCount(ctx context.Context, timeout time.Duration, count func() int, want int) error {
+func WaitForRequestCount(ctx context.Context, timeout time.Duration, count func() int, want int) error {
 	return retryUntilSuccess(ctx, timeout, func(context.Context) error {
 		if got := count(); got < want {
 			return fmt.Errorf("%d of %d requests have matched", got, want)

@@ -39,11 +39,11 @@ type Schema struct {
 // struct tag.
 type Enum interface{ EnumValues() []string }
 
-// For returns the schema of a type.
-func For(t reflect.Type) *Schema {
+// FromType returns the schema of a type.
+func FromType(t reflect.Type) *Schema {
 	switch t.Kind() {
 	case reflect.Pointer:
-		return For(t.Elem())
+		return FromType(t.Elem())
 	case reflect.Interface:
 		return &Schema{}
 	case reflect.Bool:
@@ -58,9 +58,9 @@ func For(t reflect.Type) *Schema {
 		}
 		return s
 	case reflect.Slice:
-		return &Schema{Types: []string{"array"}, Items: For(t.Elem())}
+		return &Schema{Types: []string{"array"}, Items: FromType(t.Elem())}
 	case reflect.Map:
-		return &Schema{Types: []string{"object"}, Additional: For(t.Elem())}
+		return &Schema{Types: []string{"object"}, Additional: FromType(t.Elem())}
 	case reflect.Struct:
 		s := &Schema{Types: []string{"object"}, Properties: map[string]*Schema{}, Additional: false}
 		for _, field := range reflect.VisibleFields(t) {
@@ -75,7 +75,7 @@ func For(t reflect.Type) *Schema {
 }
 
 func (s *Schema) addProperty(field reflect.StructField) {
-	p := For(field.Type)
+	p := FromType(field.Type)
 	p.Description = field.Tag.Get("doc")
 	if lowest, err := strconv.ParseInt(field.Tag.Get("min"), 10, 64); err == nil {
 		p.Minimum = &lowest
@@ -87,7 +87,7 @@ func (s *Schema) addProperty(field reflect.StructField) {
 		p.Enum = strings.Split(values, ",")
 	}
 	if text, ok := field.Tag.Lookup("default"); ok {
-		p.Default = p.ParseText(text)
+		p.Default = p.ParseParameter(text)
 	}
 	name, optional := strings.CutSuffix(field.Tag.Get("json"), ",omitzero")
 	switch {
@@ -100,13 +100,13 @@ func (s *Schema) addProperty(field reflect.StructField) {
 	s.Properties[name] = p
 }
 
-// Is reports whether the schema has the given JSON type.
-func (s *Schema) Is(jsonType string) bool { return slices.Contains(s.Types, jsonType) }
+// HasType reports whether the schema has the given JSON type.
+func (s *Schema) HasType(jsonType string) bool { return slices.Contains(s.Types, jsonType) }
 
-// ParseText converts text from a URL or a command line to a JSON value. If the text is not of the schema's
+// ParseParameter converts text from a URL or a command line to a JSON value. If the text is not of the schema's
 // type, Normalize rejects the result.
-func (s *Schema) ParseText(text string) any {
-	if value, err := ParseJSON([]byte(text)); err == nil && !s.Is("string") {
+func (s *Schema) ParseParameter(text string) any {
+	if value, err := ParseJSON([]byte(text)); err == nil && !s.HasType("string") {
 		return value
 	}
 	return text
@@ -123,48 +123,48 @@ func ParseJSON(text []byte) (value any, err error) {
 	return value, err
 }
 
-// Normalize checks a value from ParseJSON against the schema and fills in the defaults. It changes
+// ValidateAndFillDefaults checks a value from ParseJSON against the schema and fills in the defaults. It changes
 // the value in place and returns it. Error messages use the path argument as the name of the value.
-func (s *Schema) Normalize(path string, value any) (_ any, err error) {
+func (s *Schema) ValidateAndFillDefaults(path string, value any) (_ any, err error) {
 	if s.Types == nil {
 		return value, nil
 	}
 	switch v := value.(type) {
 	case nil:
-		if s.Is("null") {
+		if s.HasType("null") {
 			return value, nil
 		}
 	case bool:
-		if s.Is("boolean") {
+		if s.HasType("boolean") {
 			return v, nil
 		}
 	case string:
 		if s.Enum != nil && !slices.Contains(s.Enum, v) {
 			return nil, fmt.Errorf("%s must be one of %s", path, strings.Join(s.Enum, ", "))
 		}
-		if s.Is("string") {
+		if s.HasType("string") {
 			return v, nil
 		}
 	case json.Number:
-		if s.Is("integer") {
-			return s.normalizeInteger(path, v)
+		if s.HasType("integer") {
+			return s.validateInteger(path, v)
 		}
 	case []any:
-		if s.Is("array") {
+		if s.HasType("array") {
 			for i := 0; i < len(v) && err == nil; i++ {
-				v[i], err = s.Items.Normalize(fmt.Sprintf("%s[%d]", path, i), v[i])
+				v[i], err = s.Items.ValidateAndFillDefaults(fmt.Sprintf("%s[%d]", path, i), v[i])
 			}
 			return v, err
 		}
 	case map[string]any:
-		if s.Is("object") {
-			return v, s.normalizeObject(path, v)
+		if s.HasType("object") {
+			return v, s.validateAndFillObject(path, v)
 		}
 	}
 	return nil, fmt.Errorf("%s must have the type %s", path, s.Types[0])
 }
 
-func (s *Schema) normalizeInteger(path string, number json.Number) (int64, error) {
+func (s *Schema) validateInteger(path string, number json.Number) (int64, error) {
 	n, err := number.Int64()
 	if f, _ := number.Float64(); err != nil && f == math.Trunc(f) && math.Abs(f) <= 1<<53 {
 		n, err = int64(f), nil // JSON Schema counts 1.0 and 1e3 as integers.
@@ -175,14 +175,14 @@ func (s *Schema) normalizeInteger(path string, number json.Number) (int64, error
 	return n, nil
 }
 
-func (s *Schema) normalizeObject(path string, object map[string]any) (err error) {
+func (s *Schema) validateAndFillObject(path string, object map[string]any) (err error) {
 	ofMapValues, _ := s.Additional.(*Schema)
 	for _, name := range slices.Sorted(maps.Keys(object)) {
 		p := cmp.Or(s.Properties[name], ofMapValues)
 		if p == nil {
 			return fmt.Errorf("%s has no field %q; its fields are %v", path, name, slices.Sorted(maps.Keys(s.Properties)))
 		}
-		if object[name], err = p.Normalize(path+"."+name, object[name]); err != nil {
+		if object[name], err = p.ValidateAndFillDefaults(path+"."+name, object[name]); err != nil {
 			return err
 		}
 	}
@@ -199,8 +199,8 @@ func (s *Schema) normalizeObject(path string, object map[string]any) (err error)
 	return nil
 }
 
-// Select returns the schema of an object with only the properties for which keep returns true.
-func (s *Schema) Select(keep func(name string) bool) *Schema {
+// FilterProperties returns the schema of an object with only the properties for which keep returns true.
+func (s *Schema) FilterProperties(keep func(name string) bool) *Schema {
 	part := *s
 	part.Required = slices.DeleteFunc(slices.Clone(s.Required), func(name string) bool { return !keep(name) })
 	part.Properties = maps.Clone(s.Properties)

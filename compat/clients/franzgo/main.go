@@ -249,7 +249,7 @@ func (c *consumer) CommitOffset(topic string, partition int, offset int64) error
 	defer cancel()
 	var failed error
 	at := map[string]map[int32]kgo.EpochOffset{topic: {int32(partition): {Epoch: -1, Offset: offset}}}
-	c.cl.CommitOffsetsSync(ctx, at, commitCallback(&failed))
+	c.cl.CommitOffsetsSync(ctx, at, newCommitCallback(&failed))
 	return failed
 }
 

@@ -24,7 +24,7 @@ func sendRequest[Q, A any](do func(context.Context, Q) (A, error), request Q, of
 	return answer, err
 }
 
-func findNonNilError(errs map[string]error) error {
+func firstNonNilError(errs map[string]error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err
@@ -81,7 +81,7 @@ func (c *client) CreateTopic(topic string, partitions int, config map[string]str
 		request.ConfigEntries = append(request.ConfigEntries, kafka.ConfigEntry{ConfigName: k, ConfigValue: v})
 	}
 	_, err := sendRequest(c.kafka.CreateTopics, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{request}},
-		func(a *kafka.CreateTopicsResponse) error { return findNonNilError(a.Errors) })
+		func(a *kafka.CreateTopicsResponse) error { return firstNonNilError(a.Errors) })
 	return err
 }
 
@@ -139,7 +139,7 @@ func (c *client) AlterConfig(topic, name, value string) error {
 func (c *client) AddPartitions(topic string, total int) error {
 	_, err := sendRequest(c.kafka.CreatePartitions,
 		&kafka.CreatePartitionsRequest{Topics: []kafka.TopicPartitionsConfig{{Name: topic, Count: int32(total)}}},
-		func(a *kafka.CreatePartitionsResponse) error { return findNonNilError(a.Errors) })
+		func(a *kafka.CreatePartitionsResponse) error { return firstNonNilError(a.Errors) })
 	return err
 }
 
@@ -162,13 +162,13 @@ func (c *client) Groups() ([]string, error) {
 
 func (c *client) DeleteGroup(group string) error {
 	_, err := sendRequest(c.kafka.DeleteGroups, &kafka.DeleteGroupsRequest{GroupIDs: []string{group}},
-		func(a *kafka.DeleteGroupsResponse) error { return findNonNilError(a.Errors) })
+		func(a *kafka.DeleteGroupsResponse) error { return firstNonNilError(a.Errors) })
 	return err
 }
 
 func (c *client) DeleteTopic(topic string) error {
 	_, err := sendRequest(c.kafka.DeleteTopics, &kafka.DeleteTopicsRequest{Topics: []string{topic}},
-		func(a *kafka.DeleteTopicsResponse) error { return findNonNilError(a.Errors) })
+		func(a *kafka.DeleteTopicsResponse) error { return firstNonNilError(a.Errors) })
 	return err
 }
 

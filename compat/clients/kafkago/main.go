@@ -76,7 +76,7 @@ func (b balancer) Balance(m kafka.Message, partitions ...int) int {
 }
 
 type producer struct {
-	script.UnsupportedTransactions
+	script.NonTransactionalProducer
 
 	w *kafka.Writer
 }
@@ -181,15 +181,15 @@ func (c *client) NewGroupConsumer(group string, topics []string, _ string) (scri
 				out.SetError(err)
 				return
 			}
-			out.consumeGroupGeneration(generation)
+			out.consumeAssignedPartitions(generation)
 		}
 	})
 	return out, nil
 }
 
-// consumeGroupGeneration consumes the partitions assigned in a group generation until the generation
+// consumeAssignedPartitions consumes the partitions assigned in a group generation until the generation
 // ends.
-func (c *consumer) consumeGroupGeneration(g *kafka.Generation) {
+func (c *consumer) consumeAssignedPartitions(g *kafka.Generation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.generation = g

@@ -93,7 +93,7 @@ func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) 
 // producer sends records by running kcat. Consecutive records share one kcat process where
 // possible.
 type producer struct {
-	script.UnsupportedTransactions
+	script.NonTransactionalProducer
 
 	client *client
 	args   []string
@@ -105,10 +105,10 @@ func (p *producer) Send(topic string, records []script.Record) ([]script.Partiti
 	slices.SortStableFunc(records, func(a, b script.Record) int { return a.Partition - b.Partition })
 	for len(records) > 0 {
 		n := 1
-		for n < len(records) && canSendInOneKcatRun(records[0], records[n]) {
+		for n < len(records) && canBatchTogether(records[0], records[n]) {
 			n++
 		}
-		if err := p.sendInOneKcatRun(topic, records[:n]); err != nil {
+		if err := p.sendBatch(topic, records[:n]); err != nil {
 			return nil, err
 		}
 		records = records[n:]
@@ -121,10 +121,10 @@ func canSendRecordAsTextLine(r script.Record) bool {
 	return len(r.Headers) == 0 && len(r.Value) > 0 && len(r.Value) < 1000 && !bytes.ContainsAny(append(slices.Clone(r.Key), r.Value...), "\n\t\x00") && (r.Key == nil || len(r.Key) > 0)
 }
 
-// canSendInOneKcatRun reports whether one kcat invocation can send both records. kcat reads records
+// canBatchTogether reports whether one kcat invocation can send both records. kcat reads records
 // either from text lines or from files, so both records must use the same input form. Records read
 // from files must also have the same key and headers.
-func canSendInOneKcatRun(a, b script.Record) bool {
+func canBatchTogether(a, b script.Record) bool {
 	if a.Partition != b.Partition || (a.Key == nil) != (b.Key == nil) {
 		return false
 	}
@@ -135,7 +135,7 @@ func canSendInOneKcatRun(a, b script.Record) bool {
 	return same && a.Key == nil && a.Value != nil && b.Value != nil
 }
 
-func (p *producer) sendInOneKcatRun(topic string, records []script.Record) error {
+func (p *producer) sendBatch(topic string, records []script.Record) error {
 	args := append(slices.Clone(p.args), "-t", topic)
 	if records[0].Partition != script.Any {
 		args = append(args, "-p", strconv.Itoa(records[0].Partition))

@@ -98,7 +98,7 @@ func (p partitioner) Partition(m *sarama.ProducerMessage, n int32) (int32, error
 
 type producer struct{ sarama.SyncProducer }
 
-func nullableEncoder(b []byte) sarama.Encoder {
+func byteEncoderOrNil(b []byte) sarama.Encoder {
 	if b == nil {
 		return nil
 	}
@@ -108,7 +108,7 @@ func nullableEncoder(b []byte) sarama.Encoder {
 func (p *producer) Send(topic string, records []script.Record) ([]script.PartitionOffset, error) {
 	list := make([]*sarama.ProducerMessage, len(records))
 	for i, r := range records {
-		list[i] = &sarama.ProducerMessage{Topic: topic, Key: nullableEncoder(r.Key), Value: nullableEncoder(r.Value), Partition: int32(r.Partition)}
+		list[i] = &sarama.ProducerMessage{Topic: topic, Key: byteEncoderOrNil(r.Key), Value: byteEncoderOrNil(r.Value), Partition: int32(r.Partition)}
 		if r.Timestamp > 0 {
 			list[i].Timestamp = time.UnixMilli(r.Timestamp)
 		}

@@ -51,21 +51,21 @@ type Producer interface {
 	Close() error
 }
 
-// UnsupportedTransactions provides transaction methods that return ErrNotApplicable. A Producer
+// NonTransactionalProducer provides transaction methods that return ErrNotApplicable. A Producer
 // embeds it if its client library does not support transactions.
-type UnsupportedTransactions struct{}
+type NonTransactionalProducer struct{}
 
 // BeginTransaction returns ErrNotApplicable.
-func (UnsupportedTransactions) BeginTransaction() error { return ErrNotApplicable }
+func (NonTransactionalProducer) BeginTransaction() error { return ErrNotApplicable }
 
 // Commit returns ErrNotApplicable.
-func (UnsupportedTransactions) Commit() error { return ErrNotApplicable }
+func (NonTransactionalProducer) Commit() error { return ErrNotApplicable }
 
 // Abort returns ErrNotApplicable.
-func (UnsupportedTransactions) Abort() error { return ErrNotApplicable }
+func (NonTransactionalProducer) Abort() error { return ErrNotApplicable }
 
 // SendOffsetToTransaction returns ErrNotApplicable.
-func (UnsupportedTransactions) SendOffsetToTransaction(Consumer, string, string, int, int64) error {
+func (NonTransactionalProducer) SendOffsetToTransaction(Consumer, string, string, int, int64) error {
 	return ErrNotApplicable
 }
 
@@ -179,11 +179,11 @@ func (m *groupMember) leave(r *TestRun) {
 	case <-time.After(30 * time.Second):
 		r.Fail("a member did not leave within 30 s")
 	}
-	_ = m.recordsRead(r)
+	_ = m.consumedRecords(r)
 }
 
-// recordsRead returns the records read so far. It ends the script if the member has failed.
-func (m *groupMember) recordsRead(r *TestRun) []Record {
+// consumedRecords returns the records read so far. It ends the script if the member has failed.
+func (m *groupMember) consumedRecords(r *TestRun) []Record {
 	m.mu.Lock()
 	records, err := m.mu.records, m.mu.err
 	m.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 // RecordQueue adapts a client that delivers records through callbacks to the polling Consumer
 // interface.
 type RecordQueue struct {
-	records chan deliveredRecord
+	records chan queuedRecord
 	failed  chan struct{} // Closed after the first failure.
 	polled  map[string]map[int]int64
 
@@ -21,20 +21,20 @@ type RecordQueue struct {
 	}
 }
 
-type deliveredRecord struct {
+type queuedRecord struct {
 	topic  string
 	record Record
 }
 
 // NewRecordQueue returns an empty RecordQueue.
 func NewRecordQueue() *RecordQueue {
-	return &RecordQueue{records: make(chan deliveredRecord), failed: make(chan struct{}), polled: map[string]map[int]int64{}}
+	return &RecordQueue{records: make(chan queuedRecord), failed: make(chan struct{}), polled: map[string]map[int]int64{}}
 }
 
 // Put passes a record to Poll. It blocks until Poll takes the record or the done channel is closed.
 func (i *RecordQueue) Put(done <-chan struct{}, topic string, r Record) {
 	select {
-	case i.records <- deliveredRecord{topic, r}:
+	case i.records <- queuedRecord{topic, r}:
 	case <-done:
 	}
 }

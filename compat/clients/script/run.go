@@ -78,9 +78,9 @@ func (r *TestRun) RequireNoError(err error) {
 	}
 }
 
-// SupportsOptionalStep reports whether the client supports an optional part of the script. If err is
+// CheckOptionalStep reports whether the client supports an optional part of the script. If err is
 // ErrNotApplicable, the part is listed as unsupported in the result.
-func (r *TestRun) SupportsOptionalStep(what string, err error) bool {
+func (r *TestRun) CheckOptionalStep(what string, err error) bool {
 	if errors.Is(err, ErrNotApplicable) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -98,7 +98,7 @@ func (r *TestRun) RequireEqual(what string, got, want any) {
 		want = differentValueOfSameType(want)
 	}
 	if !reflect.DeepEqual(got, want) {
-		r.Fail("%s: got %s, want %s", what, formatTruncated(got), formatTruncated(want))
+		r.Fail("%s: got %s, want %s", what, formatTruncatedValue(got), formatTruncatedValue(want))
 	}
 }
 
@@ -135,7 +135,7 @@ func differentValueOfSameType(value any) any {
 	}
 }
 
-func formatTruncated(value any) string {
+func formatTruncatedValue(value any) string {
 	text := fmt.Sprintf("%v", value)
 	if b, ok := value.([]byte); ok {
 		text = fmt.Sprintf("%q", b)
@@ -157,13 +157,13 @@ func generatePayload(seed, size int) []byte {
 	return value
 }
 
-// namedScript is a client test function together with its name.
-type namedScript struct {
+// testScript is a client test function together with its name.
+type testScript struct {
 	name string
 	run  func(Client, *TestRun)
 }
 
-func (o namedScript) execute(dial func(string) (Client, error), bootstrap string, corrupt bool) Result {
+func (o testScript) execute(dial func(string) (Client, error), bootstrap string, corrupt bool) Result {
 	r := &TestRun{id: fmt.Sprintf("%010x", rand.Uint64()>>24), corrupt: corrupt}
 	r.mu.result.Script = o.name
 	r.SetWaitReason("a first answer of " + bootstrap)

@@ -9,7 +9,7 @@ import (
 )
 
 // all lists the test scripts. The results table shows them in this order. README.md describes them.
-var all = []namedScript{
+var all = []testScript{
 	{"codecs", testCompressionCodecs},
 	{"headers", testRecordHeaders},
 	{"order", testRecordOrder},
@@ -30,7 +30,7 @@ var all = []namedScript{
 // sizes lists the record sizes to test, and how many records of each size to send.
 var sizes = []struct{ bytes, records int }{{1, 20}, {100, 20}, {10_000, 6}, {300_000, 2}}
 
-func numberedRecords(n int, prefix string, partitions int) []Record {
+func makeNumberedRecords(n int, prefix string, partitions int) []Record {
 	records := make([]Record, n)
 	for i := range records {
 		records[i] = Record{Value: fmt.Appendf(nil, "%s-%d", prefix, i), Partition: i % partitions}
@@ -48,7 +48,7 @@ func recordValues(records []Record) []string {
 
 func sortedCopy[T cmp.Ordered](list []T) []T { return slices.Sorted(slices.Values(list)) }
 
-func offsetsOf(records []Record) []int64 {
+func recordOffsets(records []Record) []int64 {
 	list := make([]int64, len(records))
 	for i, r := range records {
 		list[i] = r.Offset
@@ -56,7 +56,7 @@ func offsetsOf(records []Record) []int64 {
 	return list
 }
 
-func offsetRange(from, end int64) []int64 {
+func consecutiveOffsets(from, end int64) []int64 {
 	list := make([]int64, 0, end-from)
 	for i := from; i < end; i++ {
 		list = append(list, i)
@@ -131,7 +131,7 @@ func testCompressionCodecs(c Client, r *TestRun) {
 	r.RequireNoError(c.CreateTopic(topic, 1, nil))
 	var sent []Record
 	for n, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
-		if !r.SupportsOptionalStep(codec, c.CheckFeatureSupport(codec)) {
+		if !r.CheckOptionalStep(codec, c.CheckFeatureSupport(codec)) {
 			continue
 		}
 		var records []Record
@@ -150,7 +150,7 @@ func testCompressionCodecs(c Client, r *TestRun) {
 		sent = append(sent, records...)
 	}
 	got := readTopic(r, c, topic, len(sent), 1, false)
-	r.RequireEqual("offsets", offsetsOf(got), offsetRange(0, int64(len(sent))))
+	r.RequireEqual("offsets", recordOffsets(got), consecutiveOffsets(0, int64(len(sent))))
 	for i, record := range got {
 		r.RequireEqual(fmt.Sprintf("value at offset %d", i), record.Value, sent[i].Value)
 	}
@@ -172,19 +172,19 @@ func testRecordHeaders(c Client, r *TestRun) {
 		{Value: every, Key: every, Headers: []Header{{"ключ", b("utf-8")}}},
 		{Value: b("v"), Key: b("k"), Headers: []Header{{"empty", b("")}}},
 	}
-	if r.SupportsOptionalStep("headers of any byte", c.CheckFeatureSupport("binary headers")) {
+	if r.CheckOptionalStep("headers of any byte", c.CheckFeatureSupport("binary headers")) {
 		records = append(records, Record{Value: b("v"), Headers: []Header{{"bytes", every}}})
 	}
-	if r.SupportsOptionalStep("headers whose value is null", c.CheckFeatureSupport("null headers")) {
+	if r.CheckOptionalStep("headers whose value is null", c.CheckFeatureSupport("null headers")) {
 		records = append(records, Record{Value: b("v"), Key: b("k"), Headers: []Header{{"null", nil}}})
 	}
-	stamps := r.SupportsOptionalStep("timestamps", c.CheckFeatureSupport("timestamps"))
+	stamps := r.CheckOptionalStep("timestamps", c.CheckFeatureSupport("timestamps"))
 	for i := range records {
 		if stamps {
 			records[i].Timestamp = 1_700_000_000_000 + int64(i)
 		}
 	}
-	nulls := r.SupportsOptionalStep("null apart from empty", c.CheckFeatureSupport("nulls"))
+	nulls := r.CheckOptionalStep("null apart from empty", c.CheckFeatureSupport("nulls"))
 	r.SetWaitReason("the acknowledgements")
 	produce(r, c, topic, records, ProducerOptions{})
 	got := readTopic(r, c, topic, len(records), 1, false)
@@ -241,7 +241,7 @@ func testRecordOrder(c Client, r *TestRun) {
 	for p := range 3 {
 		mine := recordsInPartition(p, got)
 		r.RequireEqual("a partition without a record", len(mine) == 0, false)
-		r.RequireEqual(fmt.Sprintf("offsets in partition %d", p), offsetsOf(mine), offsetRange(0, int64(len(mine))))
+		r.RequireEqual(fmt.Sprintf("offsets in partition %d", p), recordOffsets(mine), consecutiveOffsets(0, int64(len(mine))))
 		r.RequireEqual(fmt.Sprintf("order in partition %d", p), parseIntValues(r, mine), sortedCopy(parseIntValues(r, mine)))
 	}
 }
@@ -268,7 +268,7 @@ func testLargeRecord(c Client, r *TestRun) {
 
 func collectRecordsFromMembers(r *TestRun, members []*groupMember) (records []Record) {
 	for _, m := range members {
-		records = append(records, m.recordsRead(r)...)
+		records = append(records, m.consumedRecords(r)...)
 	}
 	return records
 }
@@ -301,14 +301,14 @@ func testConsumerGroup(c Client, r *TestRun) {
 	for _, t := range topics {
 		r.RequireNoError(c.CreateTopic(t, 2, nil))
 		every = append(every, t+"/0", t+"/1")
-		want = append(want, recordValues(numberedRecords(1000, t, 2))...)
+		want = append(want, recordValues(makeNumberedRecords(1000, t, 2))...)
 	}
 	pair := []*groupMember{joinGroup(r, c, r.UniqueName("pair"), topics, "classic"), joinGroup(r, c, r.UniqueName("pair"), topics, "classic")}
 	alone := []*groupMember{joinGroup(r, c, r.UniqueName("alone"), topics, "classic")}
 	awaitBalancedAssignment(r, pair, every)
 	awaitBalancedAssignment(r, alone, every)
 	for _, t := range topics {
-		produce(r, c, t, numberedRecords(1000, t, 2), ProducerOptions{})
+		produce(r, c, t, makeNumberedRecords(1000, t, 2), ProducerOptions{})
 	}
 	awaitRecords(r, pair, 2000)
 	awaitRecords(r, alone, 2000)
@@ -335,31 +335,31 @@ func testRebalance(c Client, r *TestRun, protocol string) {
 
 	first := joinGroup(r, c, name, []string{topic}, protocol)
 	awaitBalancedAssignment(r, []*groupMember{first}, every)
-	produce(r, c, topic, numberedRecords(200, "one", 4), ProducerOptions{})
+	produce(r, c, topic, makeNumberedRecords(200, "one", 4), ProducerOptions{})
 	awaitRecords(r, []*groupMember{first}, 200)
 
 	second := joinGroup(r, c, name, []string{topic}, protocol)
 	both := []*groupMember{first, second}
 	awaitBalancedAssignment(r, both, every)
 	r.RequireEqual("partitions of the first", len(first.ownedPartitions()), 2)
-	produce(r, c, topic, numberedRecords(200, "two", 4), ProducerOptions{})
+	produce(r, c, topic, makeNumberedRecords(200, "two", 4), ProducerOptions{})
 	awaitRecords(r, both, 400)
-	r.RequireEqual("records of the second", len(second.recordsRead(r)), 100)
+	r.RequireEqual("records of the second", len(second.consumedRecords(r)), 100)
 
 	first.leave(r)
 	awaitBalancedAssignment(r, []*groupMember{second}, every)
-	produce(r, c, topic, numberedRecords(200, "three", 4), ProducerOptions{})
+	produce(r, c, topic, makeNumberedRecords(200, "three", 4), ProducerOptions{})
 	awaitRecords(r, both, 600)
 	second.leave(r)
 
 	var want []string
 	for _, w := range []string{"one", "two", "three"} {
-		want = append(want, recordValues(numberedRecords(200, w, 4))...)
+		want = append(want, recordValues(makeNumberedRecords(200, w, 4))...)
 	}
 	r.RequireEqual("what was read", sortedCopy(recordValues(collectRecordsFromMembers(r, both))), sortedCopy(want))
 	for p := range 4 {
 		for _, m := range both {
-			mine := offsetsOf(recordsInPartition(p, m.recordsRead(r)))
+			mine := recordOffsets(recordsInPartition(p, m.consumedRecords(r)))
 			r.RequireEqual(fmt.Sprintf("order in partition %d", p), mine, sortedCopy(mine))
 		}
 		at, err := c.CommittedOffset(name, topic, p)
@@ -371,7 +371,7 @@ func testRebalance(c Client, r *TestRun, protocol string) {
 func testResumeFromCommit(c Client, r *TestRun) {
 	topic, name := r.UniqueName("resume"), r.UniqueName("resume")
 	r.RequireNoError(c.CreateTopic(topic, 1, nil))
-	produce(r, c, topic, numberedRecords(100, "r", 1), ProducerOptions{})
+	produce(r, c, topic, makeNumberedRecords(100, "r", 1), ProducerOptions{})
 	part := func(want int, commit int64) []Record {
 		m, err := c.NewGroupConsumer(name, []string{topic}, "classic")
 		r.RequireNoError(err)
@@ -384,15 +384,15 @@ func testResumeFromCommit(c Client, r *TestRun) {
 		return got
 	}
 	r.RequireEqual("first offset", part(37, 37)[0].Offset, int64(0))
-	r.RequireEqual("what came after", recordValues(part(63, 100)), recordValues(numberedRecords(100, "r", 1)[37:]))
+	r.RequireEqual("what came after", recordValues(part(63, 100)), recordValues(makeNumberedRecords(100, "r", 1)[37:]))
 }
 
 func testOffsetLookup(c Client, r *TestRun) {
 	topic := r.UniqueName("offsets")
 	r.RequireNoError(c.CreateTopic(topic, 1, nil))
 	const start = 1_700_000_000_000
-	records := numberedRecords(20, "o", 1)
-	times := r.SupportsOptionalStep("timestamps", c.CheckFeatureSupport("timestamps"))
+	records := makeNumberedRecords(20, "o", 1)
+	times := r.CheckOptionalStep("timestamps", c.CheckFeatureSupport("timestamps"))
 	for i := range records {
 		if times {
 			records[i].Timestamp = start + int64(i)*1000
@@ -468,9 +468,9 @@ func testAdminOperations(c Client, r *TestRun) {
 	r.RequireNoError(c.AddPartitions(topic, 4))
 	r.WaitUntil("four partitions", 10*time.Second, partitions(4))
 
-	produce(r, c, topic, numberedRecords(10, "a", 1), ProducerOptions{})
-	left := offsetRange(0, 10)
-	if r.SupportsOptionalStep("delete records", c.DeleteRecords(topic, 0, 4)) {
+	produce(r, c, topic, makeNumberedRecords(10, "a", 1), ProducerOptions{})
+	left := consecutiveOffsets(0, 10)
+	if r.CheckOptionalStep("delete records", c.DeleteRecords(topic, 0, 4)) {
 		left = left[4:]
 		begin, end, err := c.StartAndEndOffsets(topic, 0)
 		r.RequireNoError(err)
@@ -479,10 +479,10 @@ func testAdminOperations(c Client, r *TestRun) {
 	m := joinGroup(r, c, name, []string{topic}, "classic")
 	awaitRecords(r, []*groupMember{m}, len(left))
 	m.leave(r)
-	r.RequireEqual("records that are left", offsetsOf(m.recordsRead(r)), left)
+	r.RequireEqual("records that are left", recordOffsets(m.consumedRecords(r)), left)
 	listed := func() bool { list, err := c.Groups(); r.RequireNoError(err); return slices.Contains(list, name) }
 	r.RequireEqual("the group in the list", listed(), true)
-	if r.SupportsOptionalStep("delete groups", c.CheckFeatureSupport("delete groups")) {
+	if r.CheckOptionalStep("delete groups", c.CheckFeatureSupport("delete groups")) {
 		r.RequireNoError(c.DeleteGroup(name))
 		r.RequireEqual("the group in the list after its deletion", listed(), false)
 	}

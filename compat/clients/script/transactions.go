@@ -9,7 +9,7 @@ func testTransactions(c Client, r *TestRun) {
 	source, topic, name := r.UniqueName("txn-in"), r.UniqueName("txn-out"), r.UniqueName("txn")
 	r.RequireNoError(c.CreateTopic(source, 1, nil))
 	r.RequireNoError(c.CreateTopic(topic, 1, nil))
-	produce(r, c, source, numberedRecords(10, "in", 1), ProducerOptions{})
+	produce(r, c, source, makeNumberedRecords(10, "in", 1), ProducerOptions{})
 
 	p, err := c.NewProducer(ProducerOptions{TransactionalID: name})
 	r.RequireNoError(err)
@@ -19,14 +19,14 @@ func testTransactions(c Client, r *TestRun) {
 		r.RequireNoError(err)
 	}
 	r.SetWaitReason("a first transaction")
-	send(p, numberedRecords(10, "committed", 1))
+	send(p, makeNumberedRecords(10, "committed", 1))
 	r.RequireNoError(p.Commit())
 	r.SetWaitReason("an aborted transaction")
-	send(p, numberedRecords(10, "aborted", 1))
+	send(p, makeNumberedRecords(10, "aborted", 1))
 	r.RequireNoError(p.Abort())
 
-	committed := recordValues(numberedRecords(10, "committed", 1))
-	everything := append(slices.Clone(committed), recordValues(numberedRecords(10, "aborted", 1))...)
+	committed := recordValues(makeNumberedRecords(10, "committed", 1))
+	everything := append(slices.Clone(committed), recordValues(makeNumberedRecords(10, "aborted", 1))...)
 	out := checkTransactionalOffsets(c, r, p, send, source, name)
 	committed = append(committed, out...)
 	everything = append(append(everything, out...), "aborted-too-0")
@@ -40,7 +40,7 @@ func testTransactions(c Client, r *TestRun) {
 	outcome := "not fenced"
 	err = p.BeginTransaction()
 	if err == nil {
-		_, err = p.Send(topic, numberedRecords(1, "fenced", 1))
+		_, err = p.Send(topic, makeNumberedRecords(1, "fenced", 1))
 	}
 	if err == nil {
 		err = p.Commit()
@@ -52,7 +52,7 @@ func testTransactions(c Client, r *TestRun) {
 		}
 	}
 	r.RequireEqual("the first producer", outcome, "fenced")
-	send(second, numberedRecords(1, "second", 1))
+	send(second, makeNumberedRecords(1, "second", 1))
 	r.RequireNoError(second.Commit())
 	r.RequireNoError(second.Close())
 	_ = p.Close() // It may return the fencing error again.
@@ -85,8 +85,8 @@ func checkTransactionalOffsets(c Client, r *TestRun, p Producer, send func(Produ
 	r.SetWaitReason("an aborted transaction with offsets")
 	m, err = c.NewGroupConsumer(name, []string{source}, "classic")
 	r.RequireNoError(err)
-	r.RequireEqual("where the group went on", offsetsOf(pollRecords(r, m, 3, source)), offsetRange(7, 10))
-	send(p, numberedRecords(1, "aborted-too", 1))
+	r.RequireEqual("where the group went on", recordOffsets(pollRecords(r, m, 3, source)), consecutiveOffsets(7, 10))
+	send(p, makeNumberedRecords(1, "aborted-too", 1))
 	r.RequireNoError(p.SendOffsetToTransaction(m, name, source, 0, 10))
 	r.RequireNoError(p.Abort())
 	r.RequireNoError(m.Close())

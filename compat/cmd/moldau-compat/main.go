@@ -133,7 +133,7 @@ func (o commandLineFlags) runScenarios(ctx context.Context, out, progress io.Wri
 		if err != nil {
 			return err
 		}
-		return o.printDifferences(out, report, other)
+		return o.printReportDifferences(out, report, other)
 	}
 	write := map[string]func(io.Writer) error{"table": report.WriteTable, "json": report.WriteJSON, "junit": report.WriteJUnit, "html": func(w io.Writer) error { return report.WriteHTML(w, nil) }}[o.format]
 	if err := write(out); err != nil {
@@ -204,8 +204,8 @@ func runShellCommand(ctx context.Context, command string) error {
 	return nil
 }
 
-func (o commandLineFlags) printDifferences(out io.Writer, here, there *compat.Report) error {
-	ds := here.Differences(there)
+func (o commandLineFlags) printReportDifferences(out io.Writer, here, there *compat.Report) error {
+	ds := here.DiffResults(there)
 	var err error
 	switch o.format {
 	case "json":

@@ -12,9 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// NewFranzGo returns a franz-go client with a short fetch wait and a short minimum metadata age.
+// NewFranzClient returns a franz-go client with a short fetch wait and a short minimum metadata age.
 // The client is closed at the end of the scenario.
-func NewFranzGo(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
+func NewFranzClient(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(t.Addr()), kgo.Dialer(t.DialContext), kgo.ClientID("moldau-compat"),
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.FetchMaxWait(100 * time.Millisecond),
@@ -27,8 +27,8 @@ func NewFranzGo(t *scenario.T, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// FranzPollRecords polls until it has n records.
-func FranzPollRecords(t *scenario.T, cl *kgo.Client, n int) (got []*kgo.Record) {
+// PollFranzRecords polls until it has n records.
+func PollFranzRecords(t *scenario.T, cl *kgo.Client, n int) (got []*kgo.Record) {
 	for len(got) < n {
 		fetches := cl.PollFetches(t.Context())
 		if t.Context().Err() != nil {
@@ -42,8 +42,8 @@ func FranzPollRecords(t *scenario.T, cl *kgo.Client, n int) (got []*kgo.Record) 
 	return got
 }
 
-// ConsecutiveNumbers returns n consecutive numbers as strings.
-func ConsecutiveNumbers(from, n int) (all []string) {
+// ConsecutiveNumberStrings returns n consecutive numbers as strings.
+func ConsecutiveNumberStrings(from, n int) (all []string) {
 	for i := range n {
 		all = append(all, strconv.Itoa(from+i))
 	}
@@ -99,8 +99,8 @@ func (h *AssignmentTracker) ClientOptions(group, topic string, more ...kgo.Opt) 
 	}, more...)
 }
 
-// FranzPollBriefly polls for a few milliseconds.
-func FranzPollBriefly(t *scenario.T, cl *kgo.Client) []*kgo.Record {
+// PollFranzWithShortTimeout polls for a few milliseconds.
+func PollFranzWithShortTimeout(t *scenario.T, cl *kgo.Client) []*kgo.Record {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	return cl.PollFetches(ctx).Records()

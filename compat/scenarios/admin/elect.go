@@ -14,8 +14,8 @@ import (
 // electScenarios test ElectLeaders.
 var electScenarios = []scenario.Scenario{
 	{ID: "admin.elect.not-needed", Says: "ElectLeaders returns ELECTION_NOT_NEEDED for a partition whose preferred leader leads, and leaves it out if the request names no partitions.", Refs: []string{"KIP-460"}, Run: testElectionNotNeeded},
-	{ID: "admin.elect.unknown", Says: "ElectLeaders returns UNKNOWN_TOPIC_OR_PARTITION for a partition that does not exist.", Refs: []string{"KIP-460"}, Run: testElectUnknownPartition},
-	{ID: "admin.elect.type", Says: "ElectLeaders returns INVALID_REQUEST for an unknown type of election, at the top and for each partition.", Refs: []string{"KIP-460"}, Run: testElectRejectsUnknownType},
+	{ID: "admin.elect.unknown", Says: "ElectLeaders returns UNKNOWN_TOPIC_OR_PARTITION for a partition that does not exist.", Refs: []string{"KIP-460"}, Run: testElectLeadersUnknownPartition},
+	{ID: "admin.elect.type", Says: "ElectLeaders returns INVALID_REQUEST for an unknown type of election, at the top and for each partition.", Refs: []string{"KIP-460"}, Run: testRejectsUnknownElectionType},
 	{ID: "admin.elect.whole-answer", Says: "In every version ElectLeaders returns a code and a message for each partition.", Refs: []string{"KIP-460"}, Run: testElectLeadersResponse},
 }
 
@@ -31,7 +31,7 @@ func electLeaders(t *scenario.T, version int16, kind int8, topics map[string][]i
 }
 
 func testElectionNotNeeded(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		for kind := range int8(2) {
 			if v == 0 && kind > 0 {
@@ -39,7 +39,7 @@ func testElectionNotNeeded(t *scenario.T) {
 			}
 			resp := electLeaders(t, v, kind, map[string][]int32{topic: {0, 1}})
 			t.RequireNoErrorCode("elect", resp.ErrorCode)
-			rt := scenario.RequireSingle(t, "topics", resp.Topics)
+			rt := scenario.RequireOneElement(t, "topics", resp.Topics)
 			scenario.RequireEqual(t, "partitions", len(rt.Partitions), 2)
 			for _, p := range rt.Partitions {
 				t.RequireErrorCode(fmt.Sprint("partition ", p.Partition), p.ErrorCode, kerr.ElectionNotNeeded)
@@ -55,26 +55,26 @@ func testElectionNotNeeded(t *scenario.T) {
 	})
 }
 
-func testElectUnknownPartition(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testElectLeadersUnknownPartition(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		for name, partition := range map[string]int32{topic: 7, t.UniqueName("missing"): 0} {
 			resp := electLeaders(t, v, 0, map[string][]int32{name: {partition}})
-			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+			p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 			t.RequireErrorCode(name, p.ErrorCode, kerr.UnknownTopicOrPartition)
 		}
 	})
 }
 
-func testElectRejectsUnknownType(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testRejectsUnknownElectionType(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.ElectLeaders, 1, 2, func(v int16) {
 		for _, name := range []string{topic, t.UniqueName("missing")} {
 			resp := electLeaders(t, v, 2, map[string][]int32{name: {0}})
 			t.RequireErrorCode("elect", resp.ErrorCode, kerr.InvalidRequest)
-			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+			p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 			t.RequireErrorCode("partition", p.ErrorCode, kerr.InvalidRequest)
-			t.RequireContains("message", p.ErrorMessage, "2")
+			t.RequireStringContains("message", p.ErrorMessage, "2")
 		}
 		resp := electLeaders(t, v, 2, nil)
 		t.RequireErrorCode("elect all", resp.ErrorCode, kerr.InvalidRequest)
@@ -83,7 +83,7 @@ func testElectRejectsUnknownType(t *scenario.T) {
 }
 
 func testElectLeadersResponse(t *scenario.T) {
-	topic, missing := t.NewTopic(2), t.UniqueName("missing")
+	topic, missing := t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.ElectLeaders, 0, 2, func(v int16) {
 		got := electLeaders(t, v, 0, map[string][]int32{topic: {0, 2, -1}, missing: {0}})
 		answered := func(n int32, e *kerr.Error, says string) kmsg.ElectLeadersResponseTopicPartition {

@@ -15,7 +15,7 @@ var reassignScenarios = []scenario.Scenario{
 	{ID: "admin.reassign.none", Says: "Without a reassignment none is listed and none can be cancelled.", Refs: []string{"KIP-455"}, Run: testNoReassignmentInProgress},
 	{ID: "admin.reassign.errors", Says: "Reassignments to unknown brokers, of unknown topics or to no replicas are rejected.", Refs: []string{"KIP-455"}, Run: testReassignErrors},
 	{ID: "admin.reassign.same", Says: "A reassignment to the current replicas is complete at once.", Refs: []string{"KIP-455"}, Run: testReassignToSameReplicas},
-	{ID: "admin.reassign.factor", Says: "From version 1 a request can forbid a change of the replication factor, and the response repeats this flag.", Refs: []string{"KIP-860"}, Since: "4.1", Run: testReassignReplicationFactorFlag},
+	{ID: "admin.reassign.factor", Says: "From version 1 a request can forbid a change of the replication factor, and the response repeats this flag.", Refs: []string{"KIP-860"}, Since: "4.1", Run: testAllowReplicationFactorChange},
 	{ID: "admin.reassign.whole-answer", Says: "AlterPartitionReassignments returns a code and a message for each partition; ListPartitionReassignments returns the running ones.", Refs: []string{"KIP-455"}, Run: testReassignResponses},
 }
 
@@ -29,11 +29,11 @@ func reassignPartition(t *scenario.T, version int16, topic string, partition int
 	req.Topics = append(req.Topics, rt)
 	resp := scenario.RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, version, req)
 	t.RequireNoErrorCode("reassign", resp.ErrorCode)
-	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
+	return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
 func testNoReassignmentInProgress(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.RequireErrorCode("cancel", reassignPartition(t, v, topic, 0, nil), kerr.NoReassignmentInProgress)
 	})
@@ -53,7 +53,7 @@ func testNoReassignmentInProgress(t *scenario.T) {
 }
 
 func testReassignErrors(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	node := t.NodeID()
 	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		t.RequireErrorCode("unknown broker", reassignPartition(t, v, topic, 0, []int32{node + 1000}), kerr.InvalidReplicaAssignment)
@@ -65,22 +65,22 @@ func testReassignErrors(t *scenario.T) {
 }
 
 func testReassignToSameReplicas(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
-		t.RequireNoErrorCode("reassign", reassignPartition(t, v, topic, 0, t.DefaultReplicas()))
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.RequireNoErrorCode("reassign", reassignPartition(t, v, topic, 0, t.DefaultReplicaIDs()))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	})
 }
 
-func testReassignReplicationFactorFlag(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testAllowReplicationFactorChange(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 1, 1, func(v int16) {
 		for _, may := range []bool{true, false} {
 			req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 			req.AllowReplicationFactorChange = may
 			rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
 			rt.Topic = topic
-			for _, replicas := range [][]int32{t.DefaultReplicas(), {}} {
+			for _, replicas := range [][]int32{t.DefaultReplicaIDs(), {}} {
 				rp := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()
 				rp.Replicas = replicas
 				rt.Partitions = append(rt.Partitions, rp)
@@ -89,7 +89,7 @@ func testReassignReplicationFactorFlag(t *scenario.T) {
 			resp := scenario.RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, v, req)
 			t.RequireNoErrorCode("reassign", resp.ErrorCode)
 			scenario.RequireEqual(t, "the flag for a changed replication factor", resp.AllowReplicationFactorChange, may)
-			partitions := scenario.RequireSingle(t, "topics", resp.Topics).Partitions
+			partitions := scenario.RequireOneElement(t, "topics", resp.Topics).Partitions
 			scenario.RequireEqual(t, "partitions", len(partitions), 2)
 			t.RequireNoErrorCode("the same number", partitions[0].ErrorCode)
 			t.RequireErrorCode("none", partitions[1].ErrorCode, kerr.InvalidReplicaAssignment)
@@ -98,7 +98,7 @@ func testReassignReplicationFactorFlag(t *scenario.T) {
 }
 
 func testReassignResponses(t *scenario.T) {
-	topic, missing := t.NewTopic(2), t.UniqueName("missing")
+	topic, missing := t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.AlterPartitionAssignments, 0, 1, func(v int16) {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.TimeoutMillis = 5000
@@ -110,14 +110,14 @@ func testReassignResponses(t *scenario.T) {
 			}
 			req.Topics = append(req.Topics, rt)
 		}
-		node := t.DefaultReplicas()
+		node := t.DefaultReplicaIDs()
 		add(topic, map[int32][]int32{0: node, 1: nil, 2: node, -1: node})
 		add(missing, map[int32][]int32{0: node})
 		got := scenario.RoundTrip[*kmsg.AlterPartitionAssignmentsResponse](t, v, req)
 		refused := func(n int32, e *kerr.Error, says string) kmsg.AlterPartitionAssignmentsResponseTopicPartition {
 			return kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: n, ErrorCode: e.Code, ErrorMessage: &says}
 		}
-		want := scenario.BuildMessagePtr(func(r *kmsg.AlterPartitionAssignmentsResponse) {
+		want := scenario.BuildKafkaStructPtr(func(r *kmsg.AlterPartitionAssignmentsResponse) {
 			r.AllowReplicationFactorChange = true
 			r.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{
 				{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsResponseTopicPartition{

@@ -24,7 +24,7 @@ func testUnregisterUnknownBroker(t *scenario.T) {
 }
 
 func testMoveReplicaToUnknownLogDir(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.AlterReplicaLogDirs, 0, 2, func(v int16) {
 		move := func(dir, topic string, partition int32) int16 {
 			req := kmsg.NewPtrAlterReplicaLogDirsRequest()
@@ -35,7 +35,7 @@ func testMoveReplicaToUnknownLogDir(t *scenario.T) {
 			rd.Topics = append(rd.Topics, rt)
 			req.Dirs = append(req.Dirs, rd)
 			resp := scenario.RoundTrip[*kmsg.AlterReplicaLogDirsResponse](t, v, req)
-			return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
+			return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
 		}
 		t.RequireErrorCode("no such directory", move("/no/such/directory", topic, 0), kerr.LogDirNotFound)
 		var dir string
@@ -54,7 +54,7 @@ func testAlterACLsWithoutAuthorizer(t *scenario.T) {
 		c.ResourceType, c.ResourceName, c.ResourcePatternType = kmsg.ACLResourceTypeTopic, "t", kmsg.ACLResourcePatternTypeLiteral
 		c.Principal, c.Host, c.Operation, c.PermissionType = "User:a", "*", kmsg.ACLOperationRead, kmsg.ACLPermissionTypeAllow
 		req.Creations = append(req.Creations, c)
-		t.RequireErrorCode("create", scenario.RequireSingle(t, "results", scenario.RoundTrip[*kmsg.CreateACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
+		t.RequireErrorCode("create", scenario.RequireOneElement(t, "results", scenario.RoundTrip[*kmsg.CreateACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
 	})
 	t.ForEachAPIVersion(kmsg.DeleteACLs, 0, 3, func(v int16) {
 		req := kmsg.NewPtrDeleteACLsRequest()
@@ -62,7 +62,7 @@ func testAlterACLsWithoutAuthorizer(t *scenario.T) {
 		f.ResourceType, f.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		f.Operation, f.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
 		req.Filters = append(req.Filters, f)
-		t.RequireErrorCode("delete", scenario.RequireSingle(t, "results", scenario.RoundTrip[*kmsg.DeleteACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
+		t.RequireErrorCode("delete", scenario.RequireOneElement(t, "results", scenario.RoundTrip[*kmsg.DeleteACLsResponse](t, v, req).Results).ErrorCode, kerr.SecurityDisabled)
 	})
 }
 

@@ -40,11 +40,11 @@ func listConfigResources(t *scenario.T, version int16, kinds ...kmsg.ConfigResou
 }
 
 func testListConfigResources(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	metrics := t.UniqueName("metrics")
 	newest := t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1)
 	t.ResetConfigsOnCleanup(newest, kmsg.ConfigResourceTypeClientMetrics, metrics, "interval.ms")
-	t.RequireNoErrorCode("set", t.AlterConfigs(newest, kmsg.ConfigResourceTypeClientMetrics, metrics, scenario.SetConfigOp("interval.ms", "60000")).ErrorCode)
+	t.RequireNoErrorCode("set", t.AlterConfigs(newest, kmsg.ConfigResourceTypeClientMetrics, metrics, scenario.NewSetConfigChange("interval.ms", "60000")).ErrorCode)
 	listed := func(v int16, kinds ...kmsg.ConfigResourceType) map[kmsg.ConfigResourceType][]string {
 		got, code := listConfigResources(t, v, kinds...)
 		t.RequireNoErrorCode("list", code)
@@ -94,7 +94,7 @@ func testConfigResourcesIncludeGroups(t *scenario.T) {
 		}
 		scenario.RequireEqual(t, "listed before", there(), false)
 		t.ResetConfigsOnCleanup(newest, kind, group, "consumer.session.timeout.ms")
-		t.RequireNoErrorCode("set", t.AlterConfigs(newest, kind, group, scenario.SetConfigOp("consumer.session.timeout.ms", "50000")).ErrorCode)
+		t.RequireNoErrorCode("set", t.AlterConfigs(newest, kind, group, scenario.NewSetConfigChange("consumer.session.timeout.ms", "50000")).ErrorCode)
 		t.WaitUntil("the group", there)
 		// The result after deleting the group's last config is not tested, because it depends
 		// on the release: Kafka 4.2 keeps listing the group until a restart, and later
@@ -107,10 +107,10 @@ func testAlterClientMetricsConfigs(t *scenario.T) {
 	const kind = kmsg.ConfigResourceTypeClientMetrics
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.ResetConfigsOnCleanup(v, kind, name, "interval.ms", "metrics")
-		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, name, scenario.SetConfigOp("interval.ms", "60000"), scenario.SetConfigOp("metrics", "org.apache.kafka.producer")).ErrorCode)
-		t.RequireErrorCode("too often", t.AlterConfigs(v, kind, name, scenario.SetConfigOp("interval.ms", "1")).ErrorCode, kerr.InvalidRequest)
-		t.RequireErrorCode("unknown", t.AlterConfigs(v, kind, name, scenario.SetConfigOp("foo", "1")).ErrorCode, kerr.InvalidRequest)
-		t.RequireErrorCode("bad pattern", t.AlterConfigs(v, kind, name, scenario.SetConfigOp("match", "nonsense")).ErrorCode, kerr.InvalidConfig)
+		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("interval.ms", "60000"), scenario.NewSetConfigChange("metrics", "org.apache.kafka.producer")).ErrorCode)
+		t.RequireErrorCode("too often", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("interval.ms", "1")).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("unknown", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("foo", "1")).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("bad pattern", t.AlterConfigs(v, kind, name, scenario.NewSetConfigChange("match", "nonsense")).ErrorCode, kerr.InvalidConfig)
 		t.WaitUntil("the setting", func() bool {
 			got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kind, name, nil, nil)
 			t.RequireNoErrorCode("describe", got.ErrorCode)
@@ -122,22 +122,22 @@ func testAlterClientMetricsConfigs(t *scenario.T) {
 func testAlterBrokerLoggerConfigs(t *scenario.T) {
 	const kind = kmsg.ConfigResourceTypeBrokerLogger
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		got := t.AlterConfigs(v, kind, t.NodeIDString(), scenario.SetConfigOp("kafka.no.such.logger", "DEBUG"))
+		got := t.AlterConfigs(v, kind, t.NodeIDString(), scenario.NewSetConfigChange("kafka.no.such.logger", "DEBUG"))
 		t.RequireErrorCode("append", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpAppend, Name: "root", Value: new("INFO")}).ErrorCode, kerr.InvalidRequest)
-		t.RequireErrorCode("another broker", t.AlterConfigs(v, kind, "4711", scenario.SetConfigOp("root", "INFO")).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("another broker", t.AlterConfigs(v, kind, "4711", scenario.NewSetConfigChange("root", "INFO")).ErrorCode, kerr.InvalidRequest)
 		if got.ErrorCode == kerr.InvalidRequest.Code {
 			t.ReportKnownDeviation("one-logger", "the log has a single level, which is set at the start")
 			return
 		}
 		t.RequireErrorCode("no such logger", got.ErrorCode, kerr.InvalidConfig)
-		t.RequireErrorCode("no such level", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.SetConfigOp("root", "LOUD")).ErrorCode, kerr.InvalidConfig)
+		t.RequireErrorCode("no such level", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.NewSetConfigChange("root", "LOUD")).ErrorCode, kerr.InvalidConfig)
 		root := scenario.ConfigsByName(t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kind, t.NodeIDString(), []string{"root"}, nil).Configs)["root"]
-		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.SetConfigOp("root", scenario.ValueOrDefault(root.Value, "INFO"))).ErrorCode)
+		t.RequireNoErrorCode("set", t.AlterConfigs(v, kind, t.NodeIDString(), scenario.NewSetConfigChange("root", scenario.ValueOrDefault(root.Value, "INFO"))).ErrorCode)
 	})
 }
 
 func testListConfigResourcesResponse(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.ListConfigResources, 1, 1, func(v int16) {
 		list := func(kinds ...int8) *kmsg.ListConfigResourcesResponse {
 			req := kmsg.NewPtrListConfigResourcesRequest()
@@ -149,7 +149,7 @@ func testListConfigResourcesResponse(t *scenario.T) {
 			return got
 		}
 		of := func(kind kmsg.ConfigResourceType, name string) kmsg.ListConfigResourcesResponseConfigResource {
-			return scenario.BuildMessage(func(r *kmsg.ListConfigResourcesResponseConfigResource) { r.Type, r.Name = int8(kind), name })
+			return scenario.BuildKafkaStruct(func(r *kmsg.ListConfigResourcesResponseConfigResource) { r.Type, r.Name = int8(kind), name })
 		}
 		answer := func(all ...kmsg.ListConfigResourcesResponseConfigResource) *kmsg.ListConfigResourcesResponse {
 			return &kmsg.ListConfigResourcesResponse{ConfigResources: all}

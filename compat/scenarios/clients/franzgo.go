@@ -17,7 +17,7 @@ import (
 
 // franzgoScenarios test the franz-go client without consumer groups.
 var franzgoScenarios = []scenario.Scenario{
-	{ID: "clients.franz-go.codecs", Says: "franz-go reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: testFranzCodecs},
+	{ID: "clients.franz-go.codecs", Says: "franz-go reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: testFranzCompressionCodecs},
 	{ID: "clients.franz-go.broken-connections", Says: "A producer of franz-go writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: testFranzSurvivesBrokenConnections},
 	{ID: "clients.franz-go.large", Says: "franz-go reads a record that is larger than all limits of its fetches.", Refs: []string{"KIP-74"}, Run: testFranzReadsLargeRecord},
 	{ID: "clients.franz-go.out-of-range", Says: "A consumer of franz-go whose offset was deleted continues at the start of the log, or returns an error if it is configured so.", Run: testFranzOffsetOutOfRange},
@@ -33,9 +33,9 @@ func produceWithFranz(t *scenario.T, cl *kgo.Client, records ...*kgo.Record) {
 	}
 }
 
-// numberedRecords returns n records with consecutive numbers as values. It distributes them
+// newNumberedRecords returns n records with consecutive numbers as values. It distributes them
 // round-robin over the partitions.
-func numberedRecords(topic string, partitions, from, n int) (all []*kgo.Record) {
+func newNumberedRecords(topic string, partitions, from, n int) (all []*kgo.Record) {
 	for i := range n {
 		all = append(all, &kgo.Record{Topic: topic, Partition: int32(i % partitions), Value: fmt.Append(nil, from+i)})
 	}
@@ -68,15 +68,15 @@ func checkSameElements(t *scenario.T, what string, got, want []string) {
 	t.Fatalf("%s: %s are missing, %s too many", what, scenario.FormatValue(missing), scenario.FormatValue(more))
 }
 
-func testFranzCodecs(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testFranzCompressionCodecs(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	start := time.UnixMilli(time.Now().UnixMilli())
 	for name, codec := range map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
 		"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	} {
 		t.SetFailurePrefix(name)
-		producer := client.NewFranzGo(t, kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(5*time.Millisecond))
+		producer := client.NewFranzClient(t, kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(5*time.Millisecond))
 		sent := []*kgo.Record{
 			{Value: []byte("value")},
 			{Key: []byte("key")},
@@ -92,8 +92,8 @@ func testFranzCodecs(t *scenario.T) {
 			}
 		}
 		produceWithFranz(t, producer, sent...)
-		reader := client.NewFranzGo(t, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(sent[0].Offset)}}))
-		for i, r := range client.FranzPollRecords(t, reader, len(sent)) {
+		reader := client.NewFranzClient(t, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(sent[0].Offset)}}))
+		for i, r := range client.PollFranzRecords(t, reader, len(sent)) {
 			scenario.RequireEqual(t, fmt.Sprint("record ", i), formatFranzRecord(r), formatFranzRecord(sent[i]))
 		}
 	}
@@ -118,36 +118,36 @@ func quoteOrNull(b []byte) string {
 
 func testFranzSurvivesBrokenConnections(t *scenario.T) {
 	const n, cuts = 2000, 5
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	lossy := client.NewDisconnectingDialer(t)
-	producer := client.NewFranzGo(t, kgo.Dialer(lossy.DialContext), kgo.ProducerBatchMaxBytes(2000), kgo.RetryBackoffFn(func(int) time.Duration { return time.Millisecond }))
-	produceWithFranz(t, producer, numberedRecords(topic, 1, 0, 1)...)
+	producer := client.NewFranzClient(t, kgo.Dialer(lossy.DialContext), kgo.ProducerBatchMaxBytes(2000), kgo.RetryBackoffFn(func(int) time.Duration { return time.Millisecond }))
+	produceWithFranz(t, producer, newNumberedRecords(topic, 1, 0, 1)...)
 	lossy.Left.Store(cuts)
-	produceWithFranz(t, producer, numberedRecords(topic, 1, 1, n-1)...)
+	produceWithFranz(t, producer, newNumberedRecords(topic, 1, 1, n-1)...)
 	scenario.RequireEqual(t, "broken connections", lossy.Cuts.Load(), cuts)
-	reader := client.NewFranzGo(t, kgo.ConsumeTopics(topic))
-	scenario.RequireEqualLists(t, "values", client.FranzRecordValues(client.FranzPollRecords(t, reader, n)), client.ConsecutiveNumbers(0, n))
+	reader := client.NewFranzClient(t, kgo.ConsumeTopics(topic))
+	scenario.RequireEqualLists(t, "values", client.FranzRecordValues(client.PollFranzRecords(t, reader, n)), client.ConsecutiveNumberStrings(0, n))
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), n)
 }
 
 func testFranzReadsLargeRecord(t *scenario.T) {
 	const size = 5 << 20
-	topic := t.NewTopic(1, fmt.Sprint("max.message.bytes=", size+1024))
-	producer := client.NewFranzGo(t, kgo.ProducerBatchMaxBytes(size+1024), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	topic := t.CreateUniqueTopic(1, fmt.Sprint("max.message.bytes=", size+1024))
+	producer := client.NewFranzClient(t, kgo.ProducerBatchMaxBytes(size+1024), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	produceWithFranz(t, producer, &kgo.Record{Topic: topic, Value: make([]byte, size)}, &kgo.Record{Topic: topic, Value: []byte("after")})
-	reader := client.NewFranzGo(t, kgo.ConsumeTopics(topic), kgo.FetchMaxBytes(64<<10), kgo.FetchMaxPartitionBytes(1<<10))
-	got := client.FranzPollRecords(t, reader, 2)
+	reader := client.NewFranzClient(t, kgo.ConsumeTopics(topic), kgo.FetchMaxBytes(64<<10), kgo.FetchMaxPartitionBytes(1<<10))
+	got := client.PollFranzRecords(t, reader, 2)
 	scenario.RequireEqual(t, "bytes of the large record", len(got[0].Value), size)
 	scenario.RequireEqual(t, "the next record", string(got[1].Value), "after")
 }
 
 func testFranzOffsetOutOfRange(t *scenario.T) {
-	topic := t.NewTopic(1)
-	produceWithFranz(t, client.NewFranzGo(t), numberedRecords(topic, 1, 0, 10)...)
+	topic := t.CreateUniqueTopic(1)
+	produceWithFranz(t, client.NewFranzClient(t), newNumberedRecords(topic, 1, 0, 10)...)
 	t.RequireNoErrorCode("delete records", t.DeleteRecords(topic, 4).ErrorCode)
 	at := kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(2)}})
-	scenario.RequireEqualLists(t, "values", client.FranzRecordValues(client.FranzPollRecords(t, client.NewFranzGo(t, at), 6)), client.ConsecutiveNumbers(4, 6))
-	strict := client.NewFranzGo(t, at, kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+	scenario.RequireEqualLists(t, "values", client.FranzRecordValues(client.PollFranzRecords(t, client.NewFranzClient(t, at), 6)), client.ConsecutiveNumberStrings(4, 6))
+	strict := client.NewFranzClient(t, at, kgo.ConsumeResetOffset(kgo.NoResetOffset()))
 	err := strict.PollFetches(t.Context()).Err()
 	if !errors.Is(err, kerr.OffsetOutOfRange) {
 		t.Fatalf("a consumer without offset reset: got %v, want OFFSET_OUT_OF_RANGE", err)
@@ -155,9 +155,9 @@ func testFranzOffsetOutOfRange(t *scenario.T) {
 }
 
 func testFranzFencesOldProducer(t *scenario.T) {
-	topic, id := t.NewTopic(1), t.NewTransactionalID()
+	topic, id := t.CreateUniqueTopic(1), t.NewTransactionalID()
 	transactional := func() *kgo.Client {
-		cl := client.NewFranzGo(t, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Minute))
+		cl := client.NewFranzClient(t, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Minute))
 		if _, _, err := cl.ProducerID(t.Context()); err != nil {
 			t.Fatalf("a producer id: %v", err)
 		}
@@ -179,14 +179,14 @@ func testFranzFencesOldProducer(t *scenario.T) {
 	if err := second.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 		t.Fatalf("commit of the second producer: %v", err)
 	}
-	reader := client.NewFranzGo(t, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	scenario.RequireEqualLists(t, "committed values", client.FranzRecordValues(client.FranzPollRecords(t, reader, 1)), []string{"by the second producer"})
+	reader := client.NewFranzClient(t, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	scenario.RequireEqualLists(t, "committed values", client.FranzRecordValues(client.PollFranzRecords(t, reader, 1)), []string{"by the second producer"})
 }
 
 func testFranzExactlyOnce(t *scenario.T) {
 	const n, partitions = 300, 3
-	from, to, group, id := t.NewTopic(partitions), t.NewTopic(1), t.NewGroupID(), t.NewTransactionalID()
-	produceWithFranz(t, client.NewFranzGo(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(from, partitions, 0, n)...)
+	from, to, group, id := t.CreateUniqueTopic(partitions), t.CreateUniqueTopic(1), t.NewGroupID(), t.NewTransactionalID()
+	produceWithFranz(t, client.NewFranzClient(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), newNumberedRecords(from, partitions, 0, n)...)
 	copied := 0
 	for session, lives := range []int{4, 6, 1 << 30} { // The first two sessions close in the middle of a transaction.
 		s, err := kgo.NewGroupTransactSession(
@@ -203,8 +203,8 @@ func testFranzExactlyOnce(t *scenario.T) {
 		}
 		s.Close()
 	}
-	reader := client.NewFranzGo(t, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	checkSameElements(t, "copied", client.FranzRecordValues(client.FranzPollRecords(t, reader, n)), client.ConsecutiveNumbers(0, n))
+	reader := client.NewFranzClient(t, kgo.ConsumeTopics(to), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	checkSameElements(t, "copied", client.FranzRecordValues(client.PollFranzRecords(t, reader, n)), client.ConsecutiveNumberStrings(0, n))
 }
 
 // copyRecordsInTransaction polls up to 20 records and produces their values to another topic in one
@@ -238,7 +238,7 @@ func copyRecordsInTransaction(t *scenario.T, s *kgo.GroupTransactSession, to str
 }
 
 func testFranzAdmin(t *scenario.T) {
-	admin := kadm.NewClient(client.NewFranzGo(t))
+	admin := kadm.NewClient(client.NewFranzClient(t))
 	topic, group := t.UniqueName("admin"), t.NewGroupID()
 	fine := func(what string, err error) {
 		if err != nil {
@@ -249,7 +249,7 @@ func testFranzAdmin(t *scenario.T) {
 	fine("create a topic", err)
 	t.DeleteTopicOnCleanup(topic)
 	t.WaitForPartitions(topic, 2)
-	produceWithFranz(t, client.NewFranzGo(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), numberedRecords(topic, 2, 0, 10)...)
+	produceWithFranz(t, client.NewFranzClient(t, kgo.RecordPartitioner(kgo.ManualPartitioner())), newNumberedRecords(topic, 2, 0, 10)...)
 
 	more, err := admin.CreatePartitions(t.Context(), 1, topic)
 	fine("more partitions", err)

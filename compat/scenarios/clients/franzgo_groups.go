@@ -29,7 +29,7 @@ func waitForFranzAssignments(t *scenario.T, members map[*kgo.Client]*client.Assi
 	t.WaitUntil(fmt.Sprint("members to own ", want, " partitions"), func() bool {
 		var have []int
 		for cl, h := range members {
-			client.FranzPollBriefly(t, cl)
+			client.PollFranzWithShortTimeout(t, cl)
 			held, _ := h.OwnedAndRevokedPartitions()
 			have = append(have, len(held))
 		}
@@ -40,27 +40,27 @@ func waitForFranzAssignments(t *scenario.T, members map[*kgo.Client]*client.Assi
 
 func testFranzConsumerGroup(t *scenario.T, opts ...kgo.Opt) {
 	const partitions = 6
-	topic, group := t.NewTopic(partitions), t.NewGroupID()
-	producer := client.NewFranzGo(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	topic, group := t.CreateUniqueTopic(partitions), t.NewGroupID()
+	producer := client.NewFranzClient(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	members := map[*kgo.Client]*client.AssignmentTracker{}
 	for range 2 {
 		h := new(client.AssignmentTracker)
-		members[client.NewFranzGo(t, h.ClientOptions(group, topic, opts...)...)] = h
+		members[client.NewFranzClient(t, h.ClientOptions(group, topic, opts...)...)] = h
 	}
 	waitForFranzAssignments(t, members, 3, 3)
-	produceWithFranz(t, producer, numberedRecords(topic, partitions, 0, 60)...)
+	produceWithFranz(t, producer, newNumberedRecords(topic, partitions, 0, 60)...)
 	var got []string
 	t.WaitUntil("60 records for two members", func() bool {
 		for cl, h := range members {
 			held, _ := h.OwnedAndRevokedPartitions()
-			for _, r := range client.FranzPollBriefly(t, cl) {
+			for _, r := range client.PollFranzWithShortTimeout(t, cl) {
 				scenario.RequireEqual(t, fmt.Sprint("the reader of partition ", r.Partition, " holds it"), slices.Contains(held, r.Partition), true)
 				got = append(got, string(r.Value))
 			}
 		}
 		return len(got) >= 60
 	})
-	checkSameElements(t, "records of two members", got, client.ConsecutiveNumbers(0, 60))
+	checkSameElements(t, "records of two members", got, client.ConsecutiveNumberStrings(0, 60))
 	for cl := range members {
 		if err := cl.CommitUncommittedOffsets(t.Context()); err != nil {
 			t.Fatalf("commit: %v", err)
@@ -72,23 +72,23 @@ func testFranzConsumerGroup(t *scenario.T, opts ...kgo.Opt) {
 		break
 	}
 	waitForFranzAssignments(t, members, partitions)
-	produceWithFranz(t, producer, numberedRecords(topic, partitions, 60, 60)...)
+	produceWithFranz(t, producer, newNumberedRecords(topic, partitions, 60, 60)...)
 	for cl := range members {
-		checkSameElements(t, "records of the remaining member", client.FranzRecordValues(client.FranzPollRecords(t, cl, 60)), client.ConsecutiveNumbers(60, 60))
+		checkSameElements(t, "records of the remaining member", client.FranzRecordValues(client.PollFranzRecords(t, cl, 60)), client.ConsecutiveNumberStrings(60, 60))
 		cl.Close() // This member leaves without committing its offsets.
 	}
-	again := client.NewFranzGo(t, new(client.AssignmentTracker).ClientOptions(group, topic, opts...)...)
-	checkSameElements(t, "records after the commit", client.FranzRecordValues(client.FranzPollRecords(t, again, 60)), client.ConsecutiveNumbers(60, 60))
+	again := client.NewFranzClient(t, new(client.AssignmentTracker).ClientOptions(group, topic, opts...)...)
+	checkSameElements(t, "records after the commit", client.FranzRecordValues(client.PollFranzRecords(t, again, 60)), client.ConsecutiveNumberStrings(60, 60))
 	again.Close()
 }
 
 func testFranzCooperativeRebalance(t *scenario.T) {
-	topic, group := t.NewTopic(6), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(6), t.NewGroupID()
 	cooperative := kgo.Balancers(kgo.CooperativeStickyBalancer())
 	first, second := new(client.AssignmentTracker), new(client.AssignmentTracker)
-	members := map[*kgo.Client]*client.AssignmentTracker{client.NewFranzGo(t, first.ClientOptions(group, topic, cooperative)...): first}
+	members := map[*kgo.Client]*client.AssignmentTracker{client.NewFranzClient(t, first.ClientOptions(group, topic, cooperative)...): first}
 	waitForFranzAssignments(t, members, 6)
-	members[client.NewFranzGo(t, second.ClientOptions(group, topic, cooperative)...)] = second
+	members[client.NewFranzClient(t, second.ClientOptions(group, topic, cooperative)...)] = second
 	waitForFranzAssignments(t, members, 3, 3)
 	kept, revoked := first.OwnedAndRevokedPartitions()
 	taken, _ := second.OwnedAndRevokedPartitions()
@@ -97,10 +97,10 @@ func testFranzCooperativeRebalance(t *scenario.T) {
 }
 
 func testFranzStaticMembership(t *scenario.T) {
-	topic, group := t.NewTopic(6), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(6), t.NewGroupID()
 	member := func(instance string) (*kgo.Client, *client.AssignmentTracker) {
 		h := new(client.AssignmentTracker)
-		return client.NewFranzGo(t, h.ClientOptions(group, topic, kgo.InstanceID(instance), kgo.Balancers(kgo.CooperativeStickyBalancer()))...), h
+		return client.NewFranzClient(t, h.ClientOptions(group, topic, kgo.InstanceID(instance), kgo.Balancers(kgo.CooperativeStickyBalancer()))...), h
 	}
 	a, holdsA := member("a")
 	b, holdsB := member("b")
@@ -130,12 +130,12 @@ func testFranzStaticMembership(t *scenario.T) {
 
 func testFranzRegexSubscription(t *scenario.T) {
 	prefix := t.UniqueName("p")
-	reader := client.NewFranzGo(t, kgo.ConsumeRegex(), kgo.ConsumeTopics("^"+prefix+"-.*"), kgo.MetadataMaxAge(100*time.Millisecond))
-	producer := client.NewFranzGo(t)
+	reader := client.NewFranzClient(t, kgo.ConsumeRegex(), kgo.ConsumeTopics("^"+prefix+"-.*"), kgo.MetadataMaxAge(100*time.Millisecond))
+	producer := client.NewFranzClient(t)
 	for i := range 3 {
 		topic := fmt.Sprint(prefix, "-", i)
 		t.CreateTopic(topic, 1)
 		produceWithFranz(t, producer, &kgo.Record{Topic: topic, Value: []byte(topic)})
-		scenario.RequireEqualLists(t, "values", client.FranzRecordValues(client.FranzPollRecords(t, reader, 1)), []string{topic})
+		scenario.RequireEqualLists(t, "values", client.FranzRecordValues(client.PollFranzRecords(t, reader, 1)), []string{topic})
 	}
 }

@@ -16,22 +16,22 @@ import (
 // saramaScenarios test the sarama client. sarama is configured with a Kafka release, which
 // determines the request versions that it uses.
 var saramaScenarios = []scenario.Scenario{
-	{ID: "clients.sarama.codecs", Says: "sarama reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: forAllSaramaReleases(testSaramaCodecs)},
-	{ID: "clients.sarama.broken-connections", Says: "An idempotent producer of sarama writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: forAllSaramaReleases(testSaramaSurvivesBrokenConnections)},
-	{ID: "clients.sarama.group", Says: "Members of a group of sarama share the partitions, take over from a member that leaves, and continue at the committed offsets.", Limit: time.Minute, Run: forAllSaramaReleases(testSaramaConsumerGroup)},
-	{ID: "clients.sarama.offsets", Says: "The offset manager of sarama finds the offsets and metadata that an earlier one committed.", Run: forAllSaramaReleases(testSaramaOffsetManager)},
-	{ID: "clients.sarama.out-of-range", Says: "sarama returns its out-of-range error for an offset outside of the log.", Run: forAllSaramaReleases(testSaramaOffsetOutOfRange)},
-	{ID: "clients.sarama.transactions", Says: "With read_committed, consumers see the records and group offsets of committed transactions of sarama, and nothing of aborted ones.", Refs: []string{"KIP-98"}, Run: forAllSaramaReleases(testSaramaTransactions)},
-	{ID: "clients.sarama.admin", Says: "The admin client of sarama creates, changes, describes and deletes topics and groups.", Run: forSaramaReleases(client.SaramaReleases[1:], testSaramaAdmin)}, // Skips release 1.0, for which sarama uses request versions that Kafka 4.0 removed.
+	{ID: "clients.sarama.codecs", Says: "sarama reads back what it wrote with every codec: null and empty values, headers and timestamps.", Run: forAllKafkaReleases(testSaramaCompressionCodecs)},
+	{ID: "clients.sarama.broken-connections", Says: "An idempotent producer of sarama writes each record once and in order, although some responses are lost with their connections.", Refs: []string{"KIP-98"}, Run: forAllKafkaReleases(testSaramaSurvivesBrokenConnections)},
+	{ID: "clients.sarama.group", Says: "Members of a group of sarama share the partitions, take over from a member that leaves, and continue at the committed offsets.", Limit: time.Minute, Run: forAllKafkaReleases(testSaramaConsumerGroup)},
+	{ID: "clients.sarama.offsets", Says: "The offset manager of sarama finds the offsets and metadata that an earlier one committed.", Run: forAllKafkaReleases(testSaramaOffsetManager)},
+	{ID: "clients.sarama.out-of-range", Says: "sarama returns its out-of-range error for an offset outside of the log.", Run: forAllKafkaReleases(testSaramaOffsetOutOfRange)},
+	{ID: "clients.sarama.transactions", Says: "With read_committed, consumers see the records and group offsets of committed transactions of sarama, and nothing of aborted ones.", Refs: []string{"KIP-98"}, Run: forAllKafkaReleases(testSaramaTransactions)},
+	{ID: "clients.sarama.admin", Says: "The admin client of sarama creates, changes, describes and deletes topics and groups.", Run: forKafkaReleases(client.SaramaReleases[1:], testSaramaAdmin)}, // Skips release 1.0, for which sarama uses request versions that Kafka 4.0 removed.
 }
 
-// forAllSaramaReleases returns a scenario function that calls run once for each Kafka release in
+// forAllKafkaReleases returns a scenario function that calls run once for each Kafka release in
 // client.SaramaReleases.
-func forAllSaramaReleases(run func(s *client.SaramaFixture)) func(t *scenario.T) {
-	return forSaramaReleases(client.SaramaReleases, run)
+func forAllKafkaReleases(run func(s *client.SaramaFixture)) func(t *scenario.T) {
+	return forKafkaReleases(client.SaramaReleases, run)
 }
 
-func forSaramaReleases(releases []sarama.KafkaVersion, run func(s *client.SaramaFixture)) func(t *scenario.T) {
+func forKafkaReleases(releases []sarama.KafkaVersion, run func(s *client.SaramaFixture)) func(t *scenario.T) {
 	return func(t *scenario.T) {
 		for _, release := range releases {
 			t.SetFailurePrefix("as " + release.String())
@@ -41,8 +41,8 @@ func forSaramaReleases(releases []sarama.KafkaVersion, run func(s *client.Sarama
 	}
 }
 
-func testSaramaCodecs(s *client.SaramaFixture) {
-	topic := s.T.NewTopic(1)
+func testSaramaCompressionCodecs(s *client.SaramaFixture) {
+	topic := s.T.CreateUniqueTopic(1)
 	codecs := []sarama.CompressionCodec{sarama.CompressionNone, sarama.CompressionGZIP, sarama.CompressionSnappy, sarama.CompressionLZ4}
 	if s.Release.IsAtLeast(sarama.V2_1_0_0) {
 		codecs = append(codecs, sarama.CompressionZSTD)
@@ -67,7 +67,7 @@ func testSaramaCodecs(s *client.SaramaFixture) {
 		}
 		s.RequireNoError(codec.String(), s.NewProducer(c).SendMessages(sent))
 		for i, m := range s.ReadRecords(c, topic, sent[0].Offset, len(sent)) {
-			scenario.RequireEqual(s.T, fmt.Sprint(codec, ", record ", i), formatSaramaRecord(m.Offset, m.Key, m.Value, m.Timestamp), formatSaramaRecord(sent[i].Offset, encodeToBytes(sent[i].Key), encodeToBytes(sent[i].Value), sent[i].Timestamp))
+			scenario.RequireEqual(s.T, fmt.Sprint(codec, ", record ", i), formatSaramaRecord(m.Offset, m.Key, m.Value, m.Timestamp), formatSaramaRecord(sent[i].Offset, encodeSaramaValue(sent[i].Key), encodeSaramaValue(sent[i].Value), sent[i].Timestamp))
 			scenario.RequireEqual(s.T, fmt.Sprint(codec, ", headers of record ", i), len(m.Headers), len(sent[i].Headers))
 			for j, h := range m.Headers {
 				scenario.RequireEqual(s.T, "header", string(h.Key)+"="+string(h.Value), string(sent[i].Headers[j].Key)+"="+string(sent[i].Headers[j].Value))
@@ -80,7 +80,7 @@ func formatSaramaRecord(offset int64, key, value []byte, at time.Time) string {
 	return fmt.Sprintf("%d: %s %s %d", offset, quoteOrNull(key), quoteOrNull(value), at.UnixMilli())
 }
 
-func encodeToBytes(e sarama.Encoder) []byte {
+func encodeSaramaValue(e sarama.Encoder) []byte {
 	if e == nil {
 		return nil
 	}
@@ -93,7 +93,7 @@ func encodeToBytes(e sarama.Encoder) []byte {
 
 func testSaramaSurvivesBrokenConnections(s *client.SaramaFixture) {
 	const n, cuts = 40, 5
-	topic := s.T.NewTopic(1)
+	topic := s.T.CreateUniqueTopic(1)
 	c := s.NewConfig()
 	lossy := client.NewDisconnectingDialer(s.T)
 	c.Net.Proxy.Dialer = lossy
@@ -105,33 +105,33 @@ func testSaramaSurvivesBrokenConnections(s *client.SaramaFixture) {
 		s.ProduceNumberedRecords(p, topic, 1, i, 1)
 	}
 	scenario.RequireEqual(s.T, "broken connections", lossy.Cuts.Load(), cuts)
-	scenario.RequireEqualLists(s.T, "values", client.SaramaRecordValues(s.ReadRecords(s.NewConfig(), topic, 0, n)), client.ConsecutiveNumbers(0, n))
+	scenario.RequireEqualLists(s.T, "values", client.SaramaRecordValues(s.ReadRecords(s.NewConfig(), topic, 0, n)), client.ConsecutiveNumberStrings(0, n))
 	scenario.RequireEqual(s.T, "end of the log", s.T.EndOffset(topic), n)
 }
 
 func testSaramaConsumerGroup(s *client.SaramaFixture) {
 	const partitions = 4
-	topic, group := s.T.NewTopic(partitions), s.T.NewGroupID()
+	topic, group := s.T.CreateUniqueTopic(partitions), s.T.NewGroupID()
 	a, b := s.NewGroupMember(group, topic), s.NewGroupMember(group, topic)
 	s.WaitForAssignments([]*client.SaramaGroupMember{a, b}, 2, 2)
 	p := s.NewProducer(s.NewConfig())
 	s.ProduceNumberedRecords(p, topic, partitions, 0, 40)
 	ofA, ofB := s.ReadMemberRecords(a, 20), s.ReadMemberRecords(b, 20)
-	checkSameElements(s.T, "records of two members", client.SaramaRecordValues(append(ofA, ofB...)), client.ConsecutiveNumbers(0, 40))
+	checkSameElements(s.T, "records of two members", client.SaramaRecordValues(append(ofA, ofB...)), client.ConsecutiveNumberStrings(0, 40))
 	a.Commit(ofA)
 	b.Commit(ofB)
 	b.Leave()
 	s.WaitForAssignments([]*client.SaramaGroupMember{a}, partitions)
 	s.ProduceNumberedRecords(p, topic, partitions, 40, 40)
-	checkSameElements(s.T, "records of the remaining member", client.SaramaRecordValues(s.ReadMemberRecords(a, 40)), client.ConsecutiveNumbers(40, 40))
+	checkSameElements(s.T, "records of the remaining member", client.SaramaRecordValues(s.ReadMemberRecords(a, 40)), client.ConsecutiveNumberStrings(40, 40))
 	a.Leave() // This member leaves without committing its offsets.
 	again := s.NewGroupMember(group, topic)
-	checkSameElements(s.T, "records after the commit", client.SaramaRecordValues(s.ReadMemberRecords(again, 40)), client.ConsecutiveNumbers(40, 40))
+	checkSameElements(s.T, "records after the commit", client.SaramaRecordValues(s.ReadMemberRecords(again, 40)), client.ConsecutiveNumberStrings(40, 40))
 	again.Leave()
 }
 
 func testSaramaOffsetManager(s *client.SaramaFixture) {
-	topic, group := s.T.NewTopic(1), s.T.NewGroupID()
+	topic, group := s.T.CreateUniqueTopic(1), s.T.NewGroupID()
 	client, err := sarama.NewClient(s.BootstrapAddrs(), s.NewConfig())
 	s.RequireNoError("a client", err)
 	s.CloseOnCleanup(client.Close)
@@ -162,7 +162,7 @@ func testSaramaOffsetManager(s *client.SaramaFixture) {
 }
 
 func testSaramaOffsetOutOfRange(s *client.SaramaFixture) {
-	topic := s.T.NewTopic(1)
+	topic := s.T.CreateUniqueTopic(1)
 	s.ProduceNumberedRecords(s.NewProducer(s.NewConfig()), topic, 1, 0, 5)
 	s.T.RequireNoErrorCode("delete records", s.T.DeleteRecords(topic, 2).ErrorCode)
 	consumer, err := sarama.NewConsumer(s.BootstrapAddrs(), s.NewConfig())
@@ -173,11 +173,11 @@ func testSaramaOffsetOutOfRange(s *client.SaramaFixture) {
 			s.T.Fatalf("consume at %d of 2 to 5: got %v, want %v", at, err, sarama.ErrOffsetOutOfRange)
 		}
 	}
-	scenario.RequireEqualLists(s.T, "values from the oldest", client.SaramaRecordValues(s.ReadRecords(s.NewConfig(), topic, sarama.OffsetOldest, 3)), client.ConsecutiveNumbers(2, 3))
+	scenario.RequireEqualLists(s.T, "values from the oldest", client.SaramaRecordValues(s.ReadRecords(s.NewConfig(), topic, sarama.OffsetOldest, 3)), client.ConsecutiveNumberStrings(2, 3))
 }
 
 func testSaramaTransactions(s *client.SaramaFixture) {
-	topic, group := s.T.NewTopic(1), s.T.NewGroupID()
+	topic, group := s.T.CreateUniqueTopic(1), s.T.NewGroupID()
 	c := s.NewConfig()
 	c.Producer.Idempotent = true
 	c.Producer.Transaction.ID, c.Producer.Transaction.Timeout = s.T.NewTransactionalID(), time.Minute
@@ -199,8 +199,8 @@ func testSaramaTransactions(s *client.SaramaFixture) {
 	}
 	committed := s.NewConfig()
 	committed.Consumer.IsolationLevel = sarama.ReadCommitted
-	scenario.RequireEqualLists(s.T, "committed", client.SaramaRecordValues(s.ReadRecords(committed, topic, 0, 20)), append(client.ConsecutiveNumbers(0, 10), client.ConsecutiveNumbers(20, 10)...))
-	scenario.RequireEqualLists(s.T, "all", client.SaramaRecordValues(s.ReadRecords(s.NewConfig(), topic, 0, 30)), client.ConsecutiveNumbers(0, 30))
+	scenario.RequireEqualLists(s.T, "committed", client.SaramaRecordValues(s.ReadRecords(committed, topic, 0, 20)), append(client.ConsecutiveNumberStrings(0, 10), client.ConsecutiveNumberStrings(20, 10)...))
+	scenario.RequireEqualLists(s.T, "all", client.SaramaRecordValues(s.ReadRecords(s.NewConfig(), topic, 0, 30)), client.ConsecutiveNumberStrings(0, 30))
 }
 
 func testSaramaAdmin(s *client.SaramaFixture) {
@@ -221,7 +221,7 @@ func testSaramaAdmin(s *client.SaramaFixture) {
 	s.T.WaitUntil("the setting", func() bool {
 		described, err := admin.DescribeConfigs([]*sarama.ConfigResource{{Type: sarama.TopicResource, Name: topic, ConfigNames: []string{"retention.ms"}}}, sarama.DescribeConfigsOptions{})
 		s.RequireNoError("describe settings", err)
-		entries := scenario.RequireSingle(s.T, "resources", described).Configs
+		entries := scenario.RequireOneElement(s.T, "resources", described).Configs
 		return len(entries) == 1 && entries[0].Value == "7654321"
 	})
 	topics, err := admin.ListTopics()
@@ -230,7 +230,7 @@ func testSaramaAdmin(s *client.SaramaFixture) {
 	s.RequireNoError("delete records", admin.DeleteRecords(topic, map[int32]int64{0: 2}))
 	scenario.RequireEqual(s.T, "start of the log", s.T.StartOffset(topic), 2)
 
-	s.T.RequireNoErrorCode("commit", scenario.RequireSingle(s.T, "partitions", s.T.CommitOffsets(s.T.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 4})))
+	s.T.RequireNoErrorCode("commit", scenario.RequireOneElement(s.T, "partitions", s.T.CommitOffsets(s.T.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 4})))
 	offsets, err := admin.ListConsumerGroupOffsets(group, map[string][]int32{topic: {0}})
 	s.RequireNoError("offsets of a group", err)
 	scenario.RequireEqual(s.T, "offset", offsets.GetBlock(topic, 0).Offset, 4)

@@ -110,14 +110,14 @@ func testUpdateFeaturesErrors(t *scenario.T) {
 }
 
 func testDescribeClusterResponse(t *scenario.T) {
-	id := scenario.RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 9), scenario.MetadataRequest()).ClusterID
+	id := scenario.RoundTrip[*kmsg.MetadataResponse](t, t.NewestAPIVersion(kmsg.Metadata, 9), scenario.NewMetadataRequest()).ClusterID
 	t.ForEachAPIVersion(kmsg.DescribeCluster, 0, 2, func(v int16) {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.EndpointType = 1
-		want := scenario.BuildMessagePtr(func(r *kmsg.DescribeClusterResponse) {
+		want := scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeClusterResponse) {
 			r.EndpointType, r.ClusterID, r.ClusterAuthorizedOperations = 1, *id, scenario.NotAsked
 			for _, b := range t.Brokers() {
-				r.Brokers = append(r.Brokers, scenario.BuildMessage(func(rb *kmsg.DescribeClusterResponseBroker) {
+				r.Brokers = append(r.Brokers, scenario.BuildKafkaStruct(func(rb *kmsg.DescribeClusterResponseBroker) {
 					rb.NodeID, rb.Host, rb.Port, rb.Rack = b.NodeID, b.Host, b.Port, b.Rack
 				}))
 			}
@@ -140,7 +140,7 @@ func testDescribeClusterResponse(t *scenario.T) {
 		}
 		for endpoint, says := range map[int8]string{2: "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER", 3: "Unsupported endpoint type 3", 0: "Unsupported endpoint type 0"} {
 			req.EndpointType = endpoint
-			scenario.RequireEqualFields(t, "endpoints of type "+strconv.Itoa(int(endpoint)), scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req), scenario.BuildMessagePtr(func(r *kmsg.DescribeClusterResponse) {
+			scenario.RequireEqualFields(t, "endpoints of type "+strconv.Itoa(int(endpoint)), scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, v, req), scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeClusterResponse) {
 				r.ErrorCode, r.ErrorMessage = kerr.UnsupportedEndpointType.Code, &says
 				if endpoint == 2 {
 					r.ErrorCode = kerr.MismatchedEndpointType.Code
@@ -156,7 +156,7 @@ func testDescribeACLsResponse(t *scenario.T) {
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 		req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		scenario.RequireEqualFields(t, "DescribeACLs", scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req), scenario.BuildMessagePtr(func(r *kmsg.DescribeACLsResponse) {
+		scenario.RequireEqualFields(t, "DescribeACLs", scenario.RoundTrip[*kmsg.DescribeACLsResponse](t, v, req), scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeACLsResponse) {
 			r.ErrorCode, r.ErrorMessage = kerr.SecurityDisabled.Code, new("No Authorizer is configured on the broker")
 		}))
 	})

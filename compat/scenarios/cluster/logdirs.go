@@ -18,8 +18,8 @@ var logdirsScenarios = []scenario.Scenario{
 }
 
 func testDescribeLogDirs(t *scenario.T) {
-	topic := t.NewTopic(2)
-	t.MustProduce(topic, scenario.BatchOfSize(10000))
+	topic := t.CreateUniqueTopic(2)
+	t.MustProduce(topic, scenario.NewBatchOfSize(10000))
 	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 5, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, v, kmsg.NewPtrDescribeLogDirsRequest())
 		t.RequireNoErrorCode("describe", resp.ErrorCode)
@@ -43,13 +43,13 @@ func testDescribeLogDirs(t *scenario.T) {
 			}
 		}
 		scenario.RequireEqual(t, "partitions", len(sizes), 2)
-		scenario.RequireEqual(t, "size of 0", sizes[0], int64(len(scenario.BatchOfSize(10000).Bytes())))
+		scenario.RequireEqual(t, "size of 0", sizes[0], int64(len(scenario.NewBatchOfSize(10000).Bytes())))
 		scenario.RequireEqual(t, "size of 1", sizes[1], 0)
 	})
 }
 
 func testDescribeLogDirsOfNamedPartitions(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		for name, partitions := range map[string][]int32{topic: {1, 7}, t.UniqueName("missing"): {0}} {
@@ -71,24 +71,24 @@ func testDescribeLogDirsOfNamedPartitions(t *scenario.T) {
 }
 
 func testDescribeLogDirsResponse(t *scenario.T) {
-	topic := t.NewTopic(3)
-	size := int64(len(scenario.BatchOfSize(1000).Bytes()))
-	t.MustProduce(topic, scenario.BatchOfSize(1000))
+	topic := t.CreateUniqueTopic(3)
+	size := int64(len(scenario.NewBatchOfSize(1000).Bytes()))
+	t.MustProduce(topic, scenario.NewBatchOfSize(1000))
 	t.ForEachAPIVersion(kmsg.DescribeLogDirs, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: []int32{0, 1, 3, -1}}}
 		got := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, v, req)
-		d := scenario.RequireSingle(t, "directories", got.Dirs)
+		d := scenario.RequireOneElement(t, "directories", got.Dirs)
 		for _, rt := range d.Topics {
 			slices.SortFunc(rt.Partitions, func(a, b kmsg.DescribeLogDirsResponseDirTopicPartition) int { return int(a.Partition - b.Partition) })
 		}
 		if d.Dir == "" || v >= 4 && (d.UsableBytes <= 0 || d.TotalBytes < d.UsableBytes) {
 			t.Fatalf("directory %q, %d of %d bytes", d.Dir, d.UsableBytes, d.TotalBytes)
 		}
-		scenario.RequireEqualFields(t, "DescribeLogDirs", got, scenario.BuildMessagePtr(func(r *kmsg.DescribeLogDirsResponse) {
-			r.Dirs = []kmsg.DescribeLogDirsResponseDir{scenario.BuildMessage(func(rd *kmsg.DescribeLogDirsResponseDir) {
+		scenario.RequireEqualFields(t, "DescribeLogDirs", got, scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeLogDirsResponse) {
+			r.Dirs = []kmsg.DescribeLogDirsResponseDir{scenario.BuildKafkaStruct(func(rd *kmsg.DescribeLogDirsResponseDir) {
 				rd.Dir, rd.TotalBytes, rd.UsableBytes = d.Dir, d.TotalBytes, d.UsableBytes
-				rd.Topics = []kmsg.DescribeLogDirsResponseDirTopic{scenario.BuildMessage(func(rt *kmsg.DescribeLogDirsResponseDirTopic) {
+				rd.Topics = []kmsg.DescribeLogDirsResponseDirTopic{scenario.BuildKafkaStruct(func(rt *kmsg.DescribeLogDirsResponseDirTopic) {
 					rt.Topic = topic
 					for n, size := range []int64{size, 0} {
 						rt.Partitions = append(rt.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: int32(n), Size: size})
@@ -104,7 +104,7 @@ func testCordonedLogDirs(t *scenario.T) {
 		t.SkipNotApplicable("the broker has no DescribeLogDirs 5")
 	}
 	const setting = "cordoned.log.dirs"
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.ValidateOnly = true
 	create.Topics = []kmsg.CreateTopicsRequestTopic{{
@@ -123,8 +123,8 @@ func testCordonedLogDirs(t *scenario.T) {
 		move := &kmsg.AlterReplicaLogDirsRequest{Dirs: []kmsg.AlterReplicaLogDirsRequestDir{{
 			Dir: dir.Dir, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: []int32{0}}},
 		}}}
-		moved := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.AlterReplicaLogDirsResponse](t, 2, move).Topics)
-		scenario.RequireEqual(t, "moving a replica there", scenario.RequireSingle(t, "partitions", moved.Partitions).ErrorCode, step.code)
-		t.MustProduce(topic, scenario.BatchOfSize(100))
+		moved := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.AlterReplicaLogDirsResponse](t, 2, move).Topics)
+		scenario.RequireEqual(t, "moving a replica there", scenario.RequireOneElement(t, "partitions", moved.Partitions).ErrorCode, step.code)
+		t.MustProduce(topic, scenario.NewBatchOfSize(100))
 	}
 }

@@ -13,8 +13,8 @@ import (
 var partitionsScenarios = []scenario.Scenario{
 	{ID: "cluster.topic-partitions.paging", Says: "DescribeTopicPartitions returns each partition on exactly one page, and a cursor for the next page.", Refs: []string{"KIP-966", "franz-go kfake TestDescribeTopicPartitionsCursor", "case O17"}, Since: "3.8", Run: testDescribePartitionsPaging},
 	{ID: "cluster.topic-partitions.topics", Says: "DescribeTopicPartitions returns topics sorted by name, unknown ones with an error.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsSortOrder},
-	{ID: "cluster.topic-partitions.cursor", Says: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testTopicPartitionsNegativeCursor},
-	{ID: "cluster.topic-partitions.cursor-elsewhere", Says: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testRejectsCursorOfUnrequestedTopic},
+	{ID: "cluster.topic-partitions.cursor", Says: "DescribeTopicPartitions returns INVALID_REQUEST for each topic if the cursor has a negative partition.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testRejectsNegativeCursorPartition},
+	{ID: "cluster.topic-partitions.cursor-elsewhere", Says: "The topic of a cursor must be one of the requested topics, else each topic returns INVALID_REQUEST; a request for all topics accepts any cursor.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testCursorTopicMustBeInRequest},
 	{ID: "cluster.topic-partitions.limit", Says: "DescribeTopicPartitions treats a partition limit below 1 as 1.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribePartitionsLimit},
 	{ID: "cluster.topic-partitions.whole-answer", Says: "DescribeTopicPartitions returns every field of topics and partitions, and the cursor of the next page.", Refs: []string{"KIP-966"}, Since: "3.8", Run: testDescribeTopicPartitionsResponse},
 }
@@ -31,12 +31,12 @@ func describeTopicPartitions(t *scenario.T, limit int32, cursor *kmsg.DescribeTo
 }
 
 func testDescribePartitionsPaging(t *scenario.T) {
-	topic := t.NewTopic(5)
+	topic := t.CreateUniqueTopic(5)
 	var seen []int32
 	var cursor *kmsg.DescribeTopicPartitionsRequestCursor
 	for range 4 {
 		resp := describeTopicPartitions(t, 2, cursor, topic)
-		rt := scenario.RequireSingle(t, "topics", resp.Topics)
+		rt := scenario.RequireOneElement(t, "topics", resp.Topics)
 		t.RequireNoErrorCode("topic", rt.ErrorCode)
 		t.RequireStringEqual("name", rt.Topic, topic)
 		scenario.RequireEqual(t, "id", rt.TopicID, t.TopicID(topic))
@@ -87,17 +87,17 @@ func testDescribePartitionsSortOrder(t *scenario.T) {
 	scenario.RequireEqual(t, "found among all topics", found, 2)
 }
 
-func testTopicPartitionsNegativeCursor(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testRejectsNegativeCursorPartition(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	c := kmsg.NewDescribeTopicPartitionsRequestCursor()
 	c.Topic, c.Partition = topic, -1
-	rt := scenario.RequireSingle(t, "topics", describeTopicPartitions(t, 10, &c, topic).Topics)
+	rt := scenario.RequireOneElement(t, "topics", describeTopicPartitions(t, 10, &c, topic).Topics)
 	t.RequireStringEqual("topic", rt.Topic, topic)
 	t.RequireErrorCode("negative partition", rt.ErrorCode, kerr.InvalidRequest)
 	scenario.RequireEqual(t, "partitions", len(rt.Partitions), 0)
 }
 
-func testRejectsCursorOfUnrequestedTopic(t *scenario.T) {
+func testCursorTopicMustBeInRequest(t *scenario.T) {
 	a, b, c := t.UniqueName("a"), t.UniqueName("b"), t.UniqueName("c")
 	for _, name := range []string{a, b, c} {
 		t.CreateTopic(name, 1)
@@ -123,10 +123,10 @@ func testRejectsCursorOfUnrequestedTopic(t *scenario.T) {
 }
 
 func testDescribePartitionsLimit(t *scenario.T) {
-	topic := t.NewTopic(3)
+	topic := t.CreateUniqueTopic(3)
 	for _, limit := range []int32{0, -1, -100} {
 		resp := describeTopicPartitions(t, limit, nil, topic)
-		scenario.RequireEqual(t, fmt.Sprint("partitions with limit ", limit), len(scenario.RequireSingle(t, "topics", resp.Topics).Partitions), 1)
+		scenario.RequireEqual(t, fmt.Sprint("partitions with limit ", limit), len(scenario.RequireOneElement(t, "topics", resp.Topics).Partitions), 1)
 		if resp.NextCursor == nil {
 			t.Fatalf("there is no cursor after the first of three partitions")
 		}
@@ -135,7 +135,7 @@ func testDescribePartitionsLimit(t *scenario.T) {
 	other := topic + "b"
 	t.CreateTopic(other, 1)
 	resp := describeTopicPartitions(t, 3, nil, topic, other)
-	scenario.RequireEqual(t, "partitions up to the limit", len(scenario.RequireSingle(t, "topics", resp.Topics).Partitions), 3)
+	scenario.RequireEqual(t, "partitions up to the limit", len(scenario.RequireOneElement(t, "topics", resp.Topics).Partitions), 3)
 	if resp.NextCursor == nil {
 		t.Fatalf("there is no cursor before the second topic")
 	}
@@ -148,27 +148,27 @@ func testDescribeTopicPartitionsResponse(t *scenario.T) {
 	t.CreateTopic(a, 2)
 	t.CreateTopic(b, 3)
 	topic := func(name string, first, behind int32) kmsg.DescribeTopicPartitionsResponseTopic {
-		return scenario.BuildMessage(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
+		return scenario.BuildKafkaStruct(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
 			rt.Topic, rt.TopicID, rt.AuthorizedOperations = &name, t.TopicID(name), scenario.TopicOperations
 			for p := first; p < behind; p++ {
-				rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.DescribeTopicPartitionsResponseTopicPartition) {
+				rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.DescribeTopicPartitionsResponseTopicPartition) {
 					rp.Partition, rp.LeaderID, rp.LeaderEpoch = p, t.NodeID(), 0
-					rp.Replicas, rp.ISR = t.DefaultReplicas(), t.DefaultReplicas()
+					rp.Replicas, rp.ISR = t.DefaultReplicaIDs(), t.DefaultReplicaIDs()
 					rp.EligibleLeaderReplicas, rp.LastKnownELR = []int32{}, []int32{}
 				}))
 			}
 		})
 	}
 	unknown := func(name string, e *kerr.Error) kmsg.DescribeTopicPartitionsResponseTopic {
-		return scenario.BuildMessage(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
+		return scenario.BuildKafkaStruct(func(rt *kmsg.DescribeTopicPartitionsResponseTopic) {
 			rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = &name, e.Code, scenario.TopicOperations
 		})
 	}
 	cursor := func(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
-		return scenario.BuildMessagePtr(func(c *kmsg.DescribeTopicPartitionsResponseNextCursor) { c.Topic, c.Partition = topic, partition })
+		return scenario.BuildKafkaStructPtr(func(c *kmsg.DescribeTopicPartitionsResponseNextCursor) { c.Topic, c.Partition = topic, partition })
 	}
 	answer := func(next *kmsg.DescribeTopicPartitionsResponseNextCursor, topics ...kmsg.DescribeTopicPartitionsResponseTopic) *kmsg.DescribeTopicPartitionsResponse {
-		return scenario.BuildMessagePtr(func(r *kmsg.DescribeTopicPartitionsResponse) { r.NextCursor, r.Topics = next, topics })
+		return scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeTopicPartitionsResponse) { r.NextCursor, r.Topics = next, topics })
 	}
 	bad := unknown("a b", kerr.InvalidTopicException)
 	scenario.RequireEqualFields(t, "all", describeTopicPartitions(t, 100, nil, b, missing, a, "a b"),
@@ -177,7 +177,7 @@ func testDescribeTopicPartitionsResponse(t *scenario.T) {
 	scenario.RequireEqualFields(t, "one fewer", describeTopicPartitions(t, 4, nil, b, a), answer(cursor(b, 2), topic(a, 0, 2), topic(b, 0, 2)))
 	scenario.RequireEqualFields(t, "all partitions of the first topic", describeTopicPartitions(t, 2, nil, b, a), answer(cursor(b, 0), topic(a, 0, 2)))
 	from := func(topic string, partition int32) *kmsg.DescribeTopicPartitionsRequestCursor {
-		return scenario.BuildMessagePtr(func(c *kmsg.DescribeTopicPartitionsRequestCursor) { c.Topic, c.Partition = topic, partition })
+		return scenario.BuildKafkaStructPtr(func(c *kmsg.DescribeTopicPartitionsRequestCursor) { c.Topic, c.Partition = topic, partition })
 	}
 	scenario.RequireEqualFields(t, "from a partition of the cursor", describeTopicPartitions(t, 5, from(b, 1), b, a), answer(nil, topic(b, 1, 3)))
 	scenario.RequireEqualFields(t, "the last", describeTopicPartitions(t, 5, from(b, 2), b, a), answer(nil, topic(b, 2, 3)))

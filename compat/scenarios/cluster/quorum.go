@@ -32,7 +32,7 @@ func testDescribeQuorum(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		resp := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, newDescribeQuorumRequest("__cluster_metadata", 0))
 		t.RequireNoErrorCode("describe", resp.ErrorCode)
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 		t.RequireNoErrorCode("partition", p.ErrorCode)
 		if p.LeaderID < 0 || p.LeaderEpoch <= 0 || p.HighWatermark <= 0 {
 			t.Fatalf("leader %d, epoch %d, high watermark %d", p.LeaderID, p.LeaderEpoch, p.HighWatermark)
@@ -54,16 +54,16 @@ func testDescribeQuorum(t *scenario.T) {
 }
 
 func testDescribeQuorumErrors(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		for _, req := range []*kmsg.DescribeQuorumRequest{newDescribeQuorumRequest(topic, 0), newDescribeQuorumRequest("__cluster_metadata", 1)} {
 			resp := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, req)
 			t.RequireNoErrorCode("describe", resp.ErrorCode)
-			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+			p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 			t.RequireErrorCode("partition", p.ErrorCode, kerr.UnknownTopicOrPartition)
 			if v >= 2 {
 				t.RequireStringEqual("message", resp.ErrorMessage, "")
-				t.RequireContains("error message of the partition", p.ErrorMessage, "does not host")
+				t.RequireStringContains("error message of the partition", p.ErrorMessage, "does not host")
 			}
 		}
 	})
@@ -75,7 +75,7 @@ func testDescribeQuorumResponse(t *scenario.T) {
 	type replicaState = kmsg.DescribeQuorumResponseTopicPartitionReplicaState
 	t.ForEachAPIVersion(kmsg.DescribeQuorum, 0, 2, func(v int16) {
 		got := scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, v, newDescribeQuorumRequest("__cluster_metadata", 0))
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", got.Topics).Partitions)
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", got.Topics).Partitions)
 		slices.SortFunc(p.CurrentVoters, func(a, b replicaState) int { return int(a.ReplicaID - b.ReplicaID) })
 		slices.SortFunc(got.Nodes, func(a, b kmsg.DescribeQuorumResponseNode) int { return int(a.NodeID - b.NodeID) })
 		scenario.RequireEqual(t, "voters", len(p.CurrentVoters), len(t.Brokers()))
@@ -92,7 +92,7 @@ func testDescribeQuorumResponse(t *scenario.T) {
 				t.RequireRecentTimestamp("last caught up", voter.LastCaughtUpTimestamp)
 			}
 			// The directory id is zero if the voters come from controller.quorum.voters.
-			rp.CurrentVoters = append(rp.CurrentVoters, scenario.BuildMessage(func(s *replicaState) {
+			rp.CurrentVoters = append(rp.CurrentVoters, scenario.BuildKafkaStruct(func(s *replicaState) {
 				s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = b.NodeID, voter.ReplicaDirectoryID, voter.LogEndOffset
 				s.LastFetchTimestamp, s.LastCaughtUpTimestamp = voter.LastFetchTimestamp, voter.LastCaughtUpTimestamp
 			}))
@@ -119,12 +119,12 @@ func testDescribeQuorumErrorResponses(t *scenario.T) {
 		two.Topics[0].Partitions = append(two.Topics[0].Partitions, kmsg.DescribeQuorumRequestTopicPartition{Partition: 1})
 		also.Topics = append(also.Topics, newDescribeQuorumRequest("other", 0).Topics...)
 		for _, req := range []*kmsg.DescribeQuorumRequest{newDescribeQuorumRequest("__cluster_metadata", 1), newDescribeQuorumRequest("other", 0), two, also} {
-			want := scenario.BuildMessagePtr(func(r *kmsg.DescribeQuorumResponse) { r.ErrorMessage = new("") })
+			want := scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeQuorumResponse) { r.ErrorMessage = new("") })
 			for _, topic := range req.Topics {
 				rt := kmsg.NewDescribeQuorumResponseTopic()
 				rt.Topic = topic.Topic
 				for _, n := range topic.Partitions {
-					rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.DescribeQuorumResponseTopicPartition) {
+					rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 						rp.Partition, rp.ErrorCode, rp.ErrorMessage = n.Partition, kerr.UnknownTopicOrPartition.Code, &kerr.UnknownTopicOrPartition.Description
 					}))
 				}

@@ -16,7 +16,7 @@ var alterScenarios = []scenario.Scenario{
 	{ID: "configs.alter.replaces", Says: "AlterConfigs replaces all configs of a topic.", Run: testAlterReplacesAllConfigs},
 	{ID: "configs.alter.errors", Says: "AlterConfigs rejects unknown topics, configs and values, and changes nothing then.", Run: testAlterConfigsErrors},
 	{ID: "configs.small-segments", Says: "A segment.bytes below 1 MiB returns INVALID_CONFIG.", Refs: []string{"KIP-1030"}, Since: "4.0", Run: testRejectsSmallSegmentBytes},
-	{ID: "configs.removed", Says: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Refs: []string{"KIP-724"}, Since: "4.0", Run: testRejectsRemovedConfigs},
+	{ID: "configs.removed", Says: "Configs of topics that Kafka 4.0 has removed return INVALID_CONFIG.", Refs: []string{"KIP-724"}, Since: "4.0", Run: testRejectsConfigsRemovedInKafka4},
 	{ID: "configs.alter.whole-answer", Says: "In every version AlterConfigs and IncrementalAlterConfigs return a code and a message for each resource.", Run: testAlterConfigsResponses},
 }
 
@@ -39,26 +39,26 @@ func newAlterConfigsRequest(topic string, settings ...string) *kmsg.AlterConfigs
 
 func testAlterReplacesAllConfigs(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
-		topic := t.NewTopic(1, "retention.ms=1000000", "segment.bytes=2000000")
-		got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic, "retention.ms=2000000")).Resources)
+		topic := t.CreateUniqueTopic(1, "retention.ms=1000000", "segment.bytes=2000000")
+		got := scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic, "retention.ms=2000000")).Resources)
 		t.RequireNoErrorCode("alter", got.ErrorCode)
 		scenario.RequireEqual(t, "resource", got.ResourceName, topic)
 		t.WaitForTopicConfig(topic, "retention.ms", "2000000")
 		t.WaitForTopicConfig(topic, "segment.bytes", "1073741824")
-		t.RequireNoErrorCode("alter without configs", scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic)).Resources).ErrorCode)
+		t.RequireNoErrorCode("alter without configs", scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, newAlterConfigsRequest(topic)).Resources).ErrorCode)
 		t.WaitForTopicConfig(topic, "retention.ms", "604800000")
 		req := newAlterConfigsRequest(topic, "retention.ms=5")
 		req.ValidateOnly = true
-		t.RequireNoErrorCode("validate", scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources).ErrorCode)
+		t.RequireNoErrorCode("validate", scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources).ErrorCode)
 		scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), "604800000")
 	})
 }
 
 func testAlterConfigsErrors(t *scenario.T) {
-	topic := t.NewTopic(1, "retention.ms=1000000")
+	topic := t.CreateUniqueTopic(1, "retention.ms=1000000")
 	t.ForEachAPIVersion(kmsg.AlterConfigs, 0, 2, func(v int16) {
 		try := func(what string, req *kmsg.AlterConfigsRequest, want *kerr.Error) {
-			got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources)
+			got := scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.AlterConfigsResponse](t, v, req).Resources)
 			scenario.RequireEqual(t, "resource", got.ResourceName, req.Resources[0].ResourceName)
 			t.RequireErrorCode(what, got.ErrorCode, want)
 			if got.ErrorMessage == nil {
@@ -78,7 +78,7 @@ func testAlterConfigsErrors(t *scenario.T) {
 func testRejectsSmallSegmentBytes(t *scenario.T) {
 	for _, size := range []string{"14", "1048575"} {
 		name := t.UniqueName("t")
-		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, "segment.bytes="+size))
+		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.NewCreateTopicsRequest(name, 1, "segment.bytes="+size))
 		if got.ErrorCode == 0 {
 			t.DeleteTopicOnCleanup(name)
 			t.ReportKnownDeviation("segment-bytes-minimum", "segment.bytes may be as low as 14")
@@ -86,14 +86,14 @@ func testRejectsSmallSegmentBytes(t *scenario.T) {
 			t.RequireErrorCode(size, got.ErrorCode, kerr.InvalidConfig)
 		}
 	}
-	got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(t.UniqueName("t"), 1, "segment.bytes=13"))
+	got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.NewCreateTopicsRequest(t.UniqueName("t"), 1, "segment.bytes=13"))
 	t.RequireErrorCode("13", got.ErrorCode, kerr.InvalidConfig)
 }
 
-func testRejectsRemovedConfigs(t *scenario.T) {
+func testRejectsConfigsRemovedInKafka4(t *scenario.T) {
 	for _, s := range []string{"message.format.version=2.8", "message.timestamp.difference.max.ms=1000", "message.downconversion.enable=true"} {
 		name := t.UniqueName("t")
-		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1, s))
+		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.NewCreateTopicsRequest(name, 1, s))
 		if got.ErrorCode != 0 {
 			t.RequireErrorCode(s, got.ErrorCode, kerr.InvalidConfig)
 			continue
@@ -108,7 +108,7 @@ func testRejectsRemovedConfigs(t *scenario.T) {
 }
 
 func testAlterConfigsResponses(t *scenario.T) {
-	topic, missing, other := t.NewTopic(1), t.UniqueName("missing"), strconv.Itoa(int(t.NodeID()+1))
+	topic, missing, other := t.CreateUniqueTopic(1), t.UniqueName("missing"), strconv.Itoa(int(t.NodeID()+1))
 	names := []string{topic, missing, other, "many"}
 	kind := func(name string) kmsg.ConfigResourceType {
 		if name == topic || name == missing {

@@ -17,24 +17,24 @@ import (
 var describeScenarios = []scenario.Scenario{
 	{ID: "configs.describe.topic.all", Says: "DescribeConfigs returns all configs of a topic with defaults, sources and types.", Refs: []string{"KAFKA-12235", "case A11"}, Run: testDescribeAllTopicConfigs},
 	{ID: "configs.describe.topic.keys", Says: "DescribeConfigs returns only the configs that the request names; an empty list stands for all, like null.", Refs: []string{"KAFKA-12235", "nisshi FINDINGS rdk 5", "case A11"}, Run: testDescribeSelectedTopicConfigs},
-	{ID: "configs.describe.topic.override", Says: "DescribeConfigs returns the source of a config that was set for the topic.", Run: testDescribeTopicOverride},
-	{ID: "configs.describe.topic.synonyms", Says: "From version 1 DescribeConfigs can return synonyms: the sources of a value by priority, the topic's own config first.", Refs: []string{"KIP-226"}, Run: testDescribeSynonyms},
+	{ID: "configs.describe.topic.override", Says: "DescribeConfigs returns the source of a config that was set for the topic.", Run: testDescribeTopicConfigOverride},
+	{ID: "configs.describe.topic.synonyms", Says: "From version 1 DescribeConfigs can return synonyms: the sources of a value by priority, the topic's own config first.", Refs: []string{"KIP-226"}, Run: testDescribeConfigSynonyms},
 	{ID: "configs.describe.topic.unknown", Says: "DescribeConfigs returns UNKNOWN_TOPIC_OR_PARTITION for an unknown topic and INVALID_TOPIC_EXCEPTION for an invalid name.", Run: testDescribeUnknownTopic},
-	{ID: "configs.describe.documentation", Says: "From version 3 DescribeConfigs returns the documentation of configs if the request asks for it.", Refs: []string{"KIP-569"}, Run: testDescribeDocumentation},
+	{ID: "configs.describe.documentation", Says: "From version 3 DescribeConfigs returns the documentation of configs if the request asks for it.", Refs: []string{"KIP-569"}, Run: testDescribeConfigDocumentation},
 	{ID: "configs.describe.broker", Says: "DescribeConfigs returns the configs of a broker; those that need a restart are read-only.", Run: testDescribeBrokerConfigs},
 	{ID: "configs.describe.broker.default", Says: "For a broker resource without a name DescribeConfigs returns only the dynamic configs of the whole cluster.", Refs: []string{"KIP-226"}, Run: testDescribeDefaultBrokerConfigs},
-	{ID: "configs.describe.broker.other", Says: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Run: testDescribeRejectsOtherBroker},
+	{ID: "configs.describe.broker.other", Says: "DescribeConfigs returns INVALID_REQUEST if the name of the broker resource is another broker's id or no number.", Run: testDescribeRejectsOtherBrokerID},
 	{ID: "configs.describe.type", Says: "DescribeConfigs returns INVALID_REQUEST for a resource type without configs.", Run: testDescribeInvalidResourceType},
-	{ID: "configs.describe.logger", Says: "DescribeConfigs returns the levels of the broker's loggers.", Refs: []string{"KIP-412"}, Run: testDescribeLoggers},
+	{ID: "configs.describe.logger", Says: "DescribeConfigs returns the levels of the broker's loggers.", Refs: []string{"KIP-412"}, Run: testDescribeBrokerLogLevels},
 	{ID: "configs.describe.whole-answer", Says: "In every version DescribeConfigs returns every field of a config.", Run: testDescribeConfigsResponse},
 	{ID: "configs.describe.whole-answer.refused", Says: "DescribeConfigs returns a code and a message for each resource that does not exist.", Run: testDescribeConfigsErrorResponses},
 	{ID: "configs.describe.whole-answer.kinds", Says: "DescribeConfigs returns every field of configs of brokers, groups and client metrics, and rejects groups and client metrics without a name.", Refs: []string{"KIP-848", "KIP-714"}, Since: "4.4", Run: testDescribeNonTopicResources},
 	{ID: "configs.describe.one-bad-type", Says: "An unknown resource type fails the whole DescribeConfigs request.", Run: testUnknownResourceTypeFailsRequest}, // Found by a differential run, which compares Moldau with Kafka.
-	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: testDescribeFormatsDoublesLikeJava},           // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "configs.describe.doubles", Says: "DescribeConfigs formats a config of type double as Java does.", Run: testDoubleConfigsUseJavaFormat},               // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func testDescribeAllTopicConfigs(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	types := map[string]kmsg.ConfigType{
 		"cleanup.policy": kmsg.ConfigTypeList, "retention.ms": kmsg.ConfigTypeLong, "segment.bytes": kmsg.ConfigTypeInt,
 		"min.cleanable.dirty.ratio": kmsg.ConfigTypeDouble, "preallocate": kmsg.ConfigTypeBoolean, "compression.type": kmsg.ConfigTypeString,
@@ -71,7 +71,7 @@ func testDescribeAllTopicConfigs(t *scenario.T) {
 }
 
 func testDescribeSelectedTopicConfigs(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms", "segment.bytes", "no.such.setting"}, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
@@ -87,8 +87,8 @@ func testDescribeSelectedTopicConfigs(t *scenario.T) {
 	})
 }
 
-func testDescribeTopicOverride(t *scenario.T) {
-	topic := t.NewTopic(1, "retention.ms=777", "cleanup.policy=compact")
+func testDescribeTopicConfigOverride(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1, "retention.ms=777", "cleanup.policy=compact")
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		m := scenario.ConfigsByName(t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, nil).Configs)
 		t.RequireStringEqual("retention.ms", m["retention.ms"].Value, "777")
@@ -101,8 +101,8 @@ func testDescribeTopicOverride(t *scenario.T) {
 	})
 }
 
-func testDescribeSynonyms(t *scenario.T) {
-	topic := t.NewTopic(1, "segment.bytes=2000000")
+func testDescribeConfigSynonyms(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1, "segment.bytes=2000000")
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
 		m := scenario.ConfigsByName(t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, nil, func(r *kmsg.DescribeConfigsRequest) { r.IncludeSynonyms = true }).Configs)
 		var got []string
@@ -126,14 +126,14 @@ func testDescribeUnknownTopic(t *scenario.T) {
 	})
 }
 
-func testDescribeDocumentation(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testDescribeConfigDocumentation(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 3, 4, func(v int16) {
-		c := scenario.RequireSingle(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"}, nil).Configs)
+		c := scenario.RequireOneElement(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"}, nil).Configs)
 		if c.Documentation != nil {
 			t.Fatalf("documentation that was not asked for: %q", *c.Documentation)
 		}
-		c = scenario.RequireSingle(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"},
+		c = scenario.RequireOneElement(t, "settings", t.DescribeConfigs(v, kmsg.ConfigResourceTypeTopic, topic, []string{"retention.ms"},
 			func(r *kmsg.DescribeConfigsRequest) { r.IncludeDocumentation = true }).Configs)
 		if c.Documentation == nil || *c.Documentation == "" {
 			t.Fatalf("there is no documentation")
@@ -181,7 +181,7 @@ func testDescribeDefaultBrokerConfigs(t *scenario.T) {
 	})
 }
 
-func testDescribeRejectsOtherBroker(t *scenario.T) {
+func testDescribeRejectsOtherBrokerID(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		for _, name := range []string{"4711", "-1", "abc"} {
 			got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBroker, name, nil, nil)
@@ -200,13 +200,13 @@ func testDescribeInvalidResourceType(t *scenario.T) {
 			rr := kmsg.NewDescribeConfigsRequestResource()
 			rr.ResourceType, rr.ResourceName = kind, "x"
 			req.Resources = append(req.Resources, rr)
-			got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req).Resources)
+			got := scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req).Resources)
 			t.RequireErrorCode(fmt.Sprint("type ", kind), got.ErrorCode, kerr.InvalidRequest)
 		}
 	})
 }
 
-func testDescribeLoggers(t *scenario.T) {
+func testDescribeBrokerLogLevels(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 1, 4, func(v int16) {
 		got := t.DescribeConfigs(v, kmsg.ConfigResourceTypeBrokerLogger, t.NodeIDString(), nil, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
@@ -224,7 +224,7 @@ func testDescribeLoggers(t *scenario.T) {
 }
 
 func testDescribeConfigsResponse(t *scenario.T) {
-	topic := t.NewTopic(1, "retention.ms=12345")
+	topic := t.CreateUniqueTopic(1, "retention.ms=12345")
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{"retention.ms", "no.such.setting", "delete.retention.ms"}}}
@@ -237,21 +237,21 @@ func testDescribeConfigsResponse(t *scenario.T) {
 			synonym := func(name, value string, source kmsg.ConfigSource) kmsg.DescribeConfigsResponseResourceConfigConfigSynonym {
 				return kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: name, Value: &value, Source: source}
 			}
-			own := scenario.BuildMessage(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
+			own := scenario.BuildKafkaStruct(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
 				c.Name, c.Value, c.Source, c.ConfigType = "retention.ms", new("12345"), kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigTypeLong
 				c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
 					synonym("retention.ms", "12345", kmsg.ConfigSourceDynamicTopicConfig),
 				}
 			})
-			byDefault := scenario.BuildMessage(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
+			byDefault := scenario.BuildKafkaStruct(func(c *kmsg.DescribeConfigsResponseResourceConfig) {
 				c.Name, c.Value, c.IsDefault, c.Source, c.ConfigType = "delete.retention.ms", new("86400000"), true, kmsg.ConfigSourceDefaultConfig, kmsg.ConfigTypeLong
 				c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{synonym("log.cleaner.delete.retention.ms", "86400000", kmsg.ConfigSourceDefaultConfig)}
 			})
 			if !synonyms {
 				own.ConfigSynonyms, byDefault.ConfigSynonyms = nil, nil
 			}
-			scenario.RequireEqualFields(t, "DescribeConfigs", got, scenario.BuildMessagePtr(func(r *kmsg.DescribeConfigsResponse) {
-				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildMessage(func(rr *kmsg.DescribeConfigsResponseResource) {
+			scenario.RequireEqualFields(t, "DescribeConfigs", got, scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeConfigsResponse) {
+				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildKafkaStruct(func(rr *kmsg.DescribeConfigsResponseResource) {
 					rr.ErrorMessage, rr.ResourceType, rr.ResourceName = new(""), kmsg.ConfigResourceTypeTopic, topic
 					rr.Configs = []kmsg.DescribeConfigsResponseResourceConfig{own, byDefault}
 				})}
@@ -261,7 +261,7 @@ func testDescribeConfigsResponse(t *scenario.T) {
 }
 
 func testDescribeConfigsErrorResponses(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		describe := func(what string, want map[string]kmsg.DescribeConfigsResponseResource, asked ...kmsg.DescribeConfigsRequestResource) {
 			req := kmsg.NewPtrDescribeConfigsRequest()
@@ -337,7 +337,7 @@ func testDescribeNonTopicResources(t *scenario.T) {
 		return kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: name, Value: &value, Source: source}
 	}
 	plainSetting := func(name, value string, kind kmsg.ConfigType) setting {
-		return scenario.BuildMessage(func(c *setting) {
+		return scenario.BuildKafkaStruct(func(c *setting) {
 			c.Name, c.Value, c.IsDefault, c.Source, c.ConfigType = name, &value, true, kmsg.ConfigSourceDefaultConfig, kind
 			c.ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{synonym(name, value, kmsg.ConfigSourceDefaultConfig)}
 		})
@@ -384,8 +384,8 @@ func testDescribeNonTopicResources(t *scenario.T) {
 			req := kmsg.NewPtrDescribeConfigsRequest()
 			req.IncludeSynonyms = true
 			req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: c.kind, ResourceName: c.name, ConfigNames: []string{c.want.Name}}}
-			scenario.RequireEqualFields(t, "DescribeConfigs of "+c.name, scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req), scenario.BuildMessagePtr(func(r *kmsg.DescribeConfigsResponse) {
-				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildMessage(func(rr *kmsg.DescribeConfigsResponseResource) {
+			scenario.RequireEqualFields(t, "DescribeConfigs of "+c.name, scenario.RoundTrip[*kmsg.DescribeConfigsResponse](t, v, req), scenario.BuildKafkaStructPtr(func(r *kmsg.DescribeConfigsResponse) {
+				r.Resources = []kmsg.DescribeConfigsResponseResource{scenario.BuildKafkaStruct(func(rr *kmsg.DescribeConfigsResponseResource) {
 					rr.ResourceType, rr.ResourceName, rr.ErrorMessage = c.kind, c.name, &c.says
 					if c.e != nil {
 						rr.ErrorCode = c.e.Code
@@ -399,7 +399,7 @@ func testDescribeNonTopicResources(t *scenario.T) {
 }
 
 func testUnknownResourceTypeFailsRequest(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.DescribeConfigs, 0, 4, func(v int16) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
 		for _, kind := range []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic, 3} {
@@ -416,12 +416,12 @@ func testUnknownResourceTypeFailsRequest(t *scenario.T) {
 	})
 }
 
-func testDescribeFormatsDoublesLikeJava(t *scenario.T) {
+func testDoubleConfigsUseJavaFormat(t *scenario.T) {
 	for given, want := range map[string]string{"1": "1.0", "0": "0.0", "0.25": "0.25", "0.0005": "5.0E-4", "0.50": "0.5"} {
-		topic := t.NewTopic(1, "min.cleanable.dirty.ratio="+given)
+		topic := t.CreateUniqueTopic(1, "min.cleanable.dirty.ratio="+given)
 		got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"min.cleanable.dirty.ratio"}, nil)
 		t.RequireNoErrorCode("describe", got.ErrorCode)
-		c := scenario.RequireSingle(t, "settings", got.Configs)
+		c := scenario.RequireOneElement(t, "settings", got.Configs)
 		if c.Value == nil || *c.Value != want {
 			t.Fatalf("%s is described as %s, want %s", given, scenario.FormatValue(c.Value), want)
 		}

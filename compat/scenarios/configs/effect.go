@@ -16,38 +16,40 @@ var effectScenarios = []scenario.Scenario{
 }
 
 func testMaxMessageBytesTakesEffect(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
-	t.RequireNoErrorCode("before", t.Produce(version, topic, scenario.BatchOfSize(5000).Bytes()).ErrorCode)
-	t.AlterTopicConfigs(topic, scenario.SetConfigOp("max.message.bytes", "1000"))
+	t.RequireNoErrorCode("before", t.Produce(version, topic, scenario.NewBatchOfSize(5000).Bytes()).ErrorCode)
+	t.AlterTopicConfigs(topic, scenario.NewSetConfigChange("max.message.bytes", "1000"))
 	t.WaitUntil("the bound", func() bool {
-		return t.Produce(version, topic, scenario.BatchOfSize(5000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
+		return t.Produce(version, topic, scenario.NewBatchOfSize(5000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
 	})
-	t.AlterTopicConfigs(topic, scenario.DeleteConfigOp("max.message.bytes"))
-	t.WaitUntil("no bound", func() bool { return t.Produce(version, topic, scenario.BatchOfSize(5000).Bytes()).ErrorCode == 0 })
+	t.AlterTopicConfigs(topic, scenario.NewDeleteConfigChange("max.message.bytes"))
+	t.WaitUntil("no bound", func() bool { return t.Produce(version, topic, scenario.NewBatchOfSize(5000).Bytes()).ErrorCode == 0 })
 }
 
 func testRetentionChangeTakesEffect(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	before := t.TopicConfigValue(topic, "retention.ms")
 	version := t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1)
 	t.ResetConfigsOnCleanup(version, kmsg.ConfigResourceTypeBroker, "", "log.retention.ms")
-	t.RequireNoErrorCode("set", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp("log.retention.ms", "7654321")).ErrorCode)
+	t.RequireNoErrorCode("set", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.NewSetConfigChange("log.retention.ms", "7654321")).ErrorCode)
 	t.WaitForTopicConfig(topic, "retention.ms", "7654321")
-	t.RequireNoErrorCode("delete", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.DeleteConfigOp("log.retention.ms")).ErrorCode)
+	t.RequireNoErrorCode("delete", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.NewDeleteConfigChange("log.retention.ms")).ErrorCode)
 	t.WaitForTopicConfig(topic, "retention.ms", before)
 }
 
 func testTimestampTypeTakesEffect(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
-	scenario.RequireEqual(t, "append time", t.Produce(version, topic, scenario.BatchOfValues("a").Bytes()).LogAppendTime, -1)
-	t.AlterTopicConfigs(topic, scenario.SetConfigOp("message.timestamp.type", "LogAppendTime"))
-	t.WaitUntil("an append time", func() bool { return t.Produce(version, topic, scenario.BatchOfValues("a").Bytes()).LogAppendTime > 0 })
+	scenario.RequireEqual(t, "append time", t.Produce(version, topic, scenario.NewBatchFromValues("a").Bytes()).LogAppendTime, -1)
+	t.AlterTopicConfigs(topic, scenario.NewSetConfigChange("message.timestamp.type", "LogAppendTime"))
+	t.WaitUntil("an append time", func() bool {
+		return t.Produce(version, topic, scenario.NewBatchFromValues("a").Bytes()).LogAppendTime > 0
+	})
 }
 
 func testCleanupPolicyIsReturnedVerbatim(t *scenario.T) {
 	for _, policy := range []string{"compact", "delete", "compact,delete", "delete,compact"} {
-		scenario.RequireEqual(t, "cleanup.policy", t.TopicConfigValue(t.NewTopic(1, "cleanup.policy="+policy), "cleanup.policy"), policy)
+		scenario.RequireEqual(t, "cleanup.policy", t.TopicConfigValue(t.CreateUniqueTopic(1, "cleanup.policy="+policy), "cleanup.policy"), policy)
 	}
 }

@@ -12,7 +12,7 @@ var incrementalScenarios = []scenario.Scenario{
 	{ID: "configs.incremental.set-delete", Says: "IncrementalAlterConfigs sets and deletes single configs.", Refs: []string{"KIP-339"}, Run: testIncrementalAlterSetAndDelete},
 	{ID: "configs.incremental.append-subtract", Says: "IncrementalAlterConfigs appends to and subtracts from configs that are lists, and rejects both operations for others.", Refs: []string{"KIP-339", "KAFKA-9644", "case A09"}, Run: testIncrementalAppendAndSubtract},
 	{ID: "configs.incremental.validate-only", Says: "IncrementalAlterConfigs with validate_only changes nothing.", Run: testIncrementalAlterValidateOnly},
-	{ID: "configs.incremental.duplicates", Says: "IncrementalAlterConfigs returns INVALID_REQUEST if it names a resource twice, or a config twice in a resource.", Refs: []string{"KIP-339"}, Run: testIncrementalAlterDuplicates},
+	{ID: "configs.incremental.duplicates", Says: "IncrementalAlterConfigs returns INVALID_REQUEST if it names a resource twice, or a config twice in a resource.", Refs: []string{"KIP-339"}, Run: testIncrementalAlterRejectsDuplicates},
 	{ID: "configs.incremental.errors", Says: "IncrementalAlterConfigs rejects unknown topics, configs, operations and values.", Run: testIncrementalAlterErrors},
 	{ID: "configs.incremental.all-or-nothing", Says: "IncrementalAlterConfigs makes all changes of a resource or none, independently of other resources.", Run: testIncrementalAlterIsAtomic},
 	{ID: "configs.incremental.broker", Says: "A dynamic config of all brokers takes effect, is returned with its source, and can be deleted.", Refs: []string{"KIP-226"}, Alone: true, Run: testIncrementalAlterBrokerConfig},
@@ -22,15 +22,15 @@ var incrementalScenarios = []scenario.Scenario{
 
 func testIncrementalAlterSetAndDelete(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		topic := t.NewTopic(1, "retention.ms=1000000")
-		got := t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("segment.bytes", "2000000"))
+		topic := t.CreateUniqueTopic(1, "retention.ms=1000000")
+		got := t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.NewSetConfigChange("segment.bytes", "2000000"))
 		t.RequireNoErrorCode("set", got.ErrorCode)
 		scenario.RequireEqual(t, "resource", got.ResourceName, topic)
 		t.WaitForTopicConfig(topic, "segment.bytes", "2000000")
 		scenario.RequireEqual(t, "retention.ms stays", t.TopicConfigValue(topic, "retention.ms"), "1000000")
-		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.DeleteConfigOp("retention.ms")).ErrorCode)
+		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.NewDeleteConfigChange("retention.ms")).ErrorCode)
 		t.WaitForTopicConfig(topic, "retention.ms", "604800000")
-		t.RequireNoErrorCode("delete a config that is not set", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.DeleteConfigOp("flush.ms")).ErrorCode)
+		t.RequireNoErrorCode("delete a config that is not set", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.NewDeleteConfigChange("flush.ms")).ErrorCode)
 	})
 }
 
@@ -42,7 +42,7 @@ func testIncrementalAppendAndSubtract(t *scenario.T) {
 		return scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpSubtract, Name: name, Value: &value}
 	}
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		topic := t.NewTopic(1, "cleanup.policy=compact")
+		topic := t.CreateUniqueTopic(1, "cleanup.policy=compact")
 		t.RequireNoErrorCode("append", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, appending("cleanup.policy", "delete")).ErrorCode)
 		t.WaitForTopicConfig(topic, "cleanup.policy", "compact,delete")
 		t.RequireNoErrorCode("append again", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, appending("cleanup.policy", "delete")).ErrorCode)
@@ -56,23 +56,23 @@ func testIncrementalAppendAndSubtract(t *scenario.T) {
 }
 
 func testIncrementalAlterValidateOnly(t *scenario.T) {
-	topic := t.NewTopic(1, "retention.ms=1000000")
+	topic := t.CreateUniqueTopic(1, "retention.ms=1000000")
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		req := scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "5"))
+		req := scenario.NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.NewSetConfigChange("retention.ms", "5"))
 		req.ValidateOnly = true
-		t.RequireNoErrorCode("validate", scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources).ErrorCode)
-		req = scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "x"))
+		t.RequireNoErrorCode("validate", scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources).ErrorCode)
+		req = scenario.NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.NewSetConfigChange("retention.ms", "x"))
 		req.ValidateOnly = true
-		t.RequireErrorCode("validate nonsense", scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources).ErrorCode, kerr.InvalidConfig)
+		t.RequireErrorCode("validate nonsense", scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources).ErrorCode, kerr.InvalidConfig)
 		scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), "1000000")
 	})
 }
 
-func testIncrementalAlterDuplicates(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testIncrementalAlterRejectsDuplicates(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		t.RequireErrorCode("setting twice", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "5"), scenario.SetConfigOp("retention.ms", "6")).ErrorCode, kerr.InvalidRequest)
-		req := scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.SetConfigOp("retention.ms", "5"))
+		t.RequireErrorCode("setting twice", t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, topic, scenario.NewSetConfigChange("retention.ms", "5"), scenario.NewSetConfigChange("retention.ms", "6")).ErrorCode, kerr.InvalidRequest)
+		req := scenario.NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, topic, scenario.NewSetConfigChange("retention.ms", "5"))
 		req.Resources = append(req.Resources, req.Resources[0])
 		answers := scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources
 		scenario.RequireEqual(t, "answers", len(answers), 2)
@@ -85,7 +85,7 @@ func testIncrementalAlterDuplicates(t *scenario.T) {
 }
 
 func testIncrementalAlterErrors(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		try := func(what, name string, c scenario.ConfigChange, want *kerr.Error) {
 			got := t.AlterConfigs(v, kmsg.ConfigResourceTypeTopic, name, c)
@@ -94,10 +94,10 @@ func testIncrementalAlterErrors(t *scenario.T) {
 				t.Fatalf("%s: there is no error message", what)
 			}
 		}
-		try("unknown topic", t.UniqueName("missing"), scenario.SetConfigOp("retention.ms", "5"), kerr.UnknownTopicOrPartition)
-		try("bad name", "a b", scenario.SetConfigOp("retention.ms", "5"), kerr.InvalidTopicException)
-		try("unknown setting", topic, scenario.SetConfigOp("foo.bar", "5"), kerr.InvalidConfig)
-		try("bad value", topic, scenario.SetConfigOp("retention.ms", "-2"), kerr.InvalidConfig)
+		try("unknown topic", t.UniqueName("missing"), scenario.NewSetConfigChange("retention.ms", "5"), kerr.UnknownTopicOrPartition)
+		try("bad name", "a b", scenario.NewSetConfigChange("retention.ms", "5"), kerr.InvalidTopicException)
+		try("unknown setting", topic, scenario.NewSetConfigChange("foo.bar", "5"), kerr.InvalidConfig)
+		try("bad value", topic, scenario.NewSetConfigChange("retention.ms", "-2"), kerr.InvalidConfig)
 		try("null", topic, scenario.ConfigChange{Op: kmsg.IncrementalAlterConfigOpSet, Name: "retention.ms", Value: nil}, kerr.InvalidRequest)
 		// Kafka returns UNKNOWN_SERVER_ERROR for an unknown operation, because
 		// AlterConfigOp.OpType.forId returns null, which causes a NullPointerException.
@@ -107,10 +107,10 @@ func testIncrementalAlterErrors(t *scenario.T) {
 }
 
 func testIncrementalAlterIsAtomic(t *scenario.T) {
-	a, b := t.NewTopic(1), t.NewTopic(1)
+	a, b := t.CreateUniqueTopic(1), t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		req := scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, a, scenario.SetConfigOp("retention.ms", "777"), scenario.SetConfigOp("segment.bytes", "x"))
-		req.Resources = append(req.Resources, scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b, scenario.SetConfigOp("retention.ms", "888")).Resources...)
+		req := scenario.NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, a, scenario.NewSetConfigChange("retention.ms", "777"), scenario.NewSetConfigChange("segment.bytes", "x"))
+		req.Resources = append(req.Resources, scenario.NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b, scenario.NewSetConfigChange("retention.ms", "888")).Resources...)
 		codes := map[string]int16{}
 		for _, got := range scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, v, req).Resources {
 			codes[got.ResourceName] = got.ErrorCode
@@ -124,30 +124,30 @@ func testIncrementalAlterIsAtomic(t *scenario.T) {
 
 func testIncrementalAlterBrokerConfig(t *scenario.T) {
 	const key = "message.max.bytes"
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	before := t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key)
 	t.ResetConfigsOnCleanup(t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1), kmsg.ConfigResourceTypeBroker, "", key)
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		t.RequireNoErrorCode("set", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp(key, "54321")).ErrorCode)
+		t.RequireNoErrorCode("set", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.NewSetConfigChange(key, "54321")).ErrorCode)
 		t.WaitForTopicConfig(topic, "max.message.bytes", "54321")
 		got := t.DescribeConfigs(t.NewestAPIVersion(kmsg.DescribeConfigs, 4), kmsg.ConfigResourceTypeTopic, topic, []string{"max.message.bytes"}, nil)
-		scenario.RequireEqual(t, "source", scenario.RequireSingle(t, "settings", got.Configs).Source, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
+		scenario.RequireEqual(t, "source", scenario.RequireOneElement(t, "settings", got.Configs).Source, kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 		t.WaitUntil("the bound", func() bool {
-			return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.BatchOfSize(60000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
+			return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.NewBatchOfSize(60000).Bytes()).ErrorCode == kerr.MessageTooLarge.Code
 		})
-		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.DeleteConfigOp(key)).ErrorCode)
+		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.NewDeleteConfigChange(key)).ErrorCode)
 		t.WaitUntil("the old value", func() bool { return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) == before })
 	})
 }
 
 func testAlterReadOnlyBrokerConfig(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
-		for _, c := range []scenario.ConfigChange{scenario.SetConfigOp("num.partitions", "2"), scenario.SetConfigOp("node.id", "7"), scenario.SetConfigOp("auto.create.topics.enable", "false")} {
+		for _, c := range []scenario.ConfigChange{scenario.NewSetConfigChange("num.partitions", "2"), scenario.NewSetConfigChange("node.id", "7"), scenario.NewSetConfigChange("auto.create.topics.enable", "false")} {
 			got := t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", c)
 			t.RequireErrorCode(c.Name, got.ErrorCode, kerr.InvalidRequest)
 		}
-		t.RequireErrorCode("bad value", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp("log.retention.ms", "x")).ErrorCode, kerr.InvalidRequest)
-		t.RequireErrorCode("another broker", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "4711", scenario.SetConfigOp("log.retention.ms", "5")).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("bad value", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "", scenario.NewSetConfigChange("log.retention.ms", "x")).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("another broker", t.AlterConfigs(v, kmsg.ConfigResourceTypeBroker, "4711", scenario.NewSetConfigChange("log.retention.ms", "5")).ErrorCode, kerr.InvalidRequest)
 	})
 }
 
@@ -158,12 +158,12 @@ func testIncrementalAlterGroupConfig(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.IncrementalAlterConfigs, 0, 1, func(v int16) {
 		t.ResetConfigsOnCleanup(v, kmsg.ConfigResourceTypeGroupConfig, group, key)
 		scenario.RequireEqual(t, "default", value(), "45000")
-		t.RequireNoErrorCode("set", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.SetConfigOp(key, "50000")).ErrorCode)
+		t.RequireNoErrorCode("set", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.NewSetConfigChange(key, "50000")).ErrorCode)
 		t.WaitUntil("the value", func() bool { return value() == "50000" })
-		t.RequireErrorCode("a value above the broker's limit", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.SetConfigOp(key, "100000000")).ErrorCode, kerr.InvalidConfig)
-		t.RequireErrorCode("unknown", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.SetConfigOp("foo", "1")).ErrorCode, kerr.InvalidConfig)
-		t.RequireErrorCode("no name", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, "", scenario.SetConfigOp(key, "50000")).ErrorCode, kerr.InvalidRequest)
-		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.DeleteConfigOp(key)).ErrorCode)
+		t.RequireErrorCode("a value above the broker's limit", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.NewSetConfigChange(key, "100000000")).ErrorCode, kerr.InvalidConfig)
+		t.RequireErrorCode("unknown", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.NewSetConfigChange("foo", "1")).ErrorCode, kerr.InvalidConfig)
+		t.RequireErrorCode("no name", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, "", scenario.NewSetConfigChange(key, "50000")).ErrorCode, kerr.InvalidRequest)
+		t.RequireNoErrorCode("delete", t.AlterConfigs(v, kmsg.ConfigResourceTypeGroupConfig, group, scenario.NewDeleteConfigChange(key)).ErrorCode)
 		t.WaitUntil("the default", func() bool { return value() == "45000" })
 	})
 }

@@ -13,33 +13,33 @@ import (
 
 // fetchScenarios test what a fetch returns, and when.
 var fetchScenarios = []scenario.Scenario{
-	{ID: "fetch.versions", Says: "In every version Fetch returns the records, high watermark, last stable offset and log start.", Run: testFetchAllVersions},
+	{ID: "fetch.versions", Says: "In every version Fetch returns the records, high watermark, last stable offset and log start.", Run: testFetchInAllAPIVersions},
 	{ID: "fetch.at-end", Says: "A fetch at the end of the log returns no records; a fetch past it returns OFFSET_OUT_OF_RANGE.", Refs: []string{"redpanda#4181", "rskafka PR 150", "case F01"}, Run: testFetchAtLogEnd},
 	{ID: "fetch.below-start", Says: "A fetch below the log start returns OFFSET_OUT_OF_RANGE and offsets of -1.", Run: testFetchBelowLogStart},
 	{ID: "fetch.waits", Says: "A fetch of an empty partition returns after max_wait, or as soon as there are records.", Refs: []string{"nisshi#668", "case F03"}, Run: testFetchWaitsForData},
 	{ID: "fetch.unknown-partition", Says: "A fetch returns an error for a partition that does not exist, with its index.", Refs: []string{"redpanda#126", "case F07"}, Run: testFetchUnknownPartition},
 	{ID: "fetch.unknown-topic", Says: "An unknown topic name returns UNKNOWN_TOPIC_OR_PARTITION, an unknown topic id UNKNOWN_TOPIC_ID.", Refs: []string{"KIP-516"}, Run: testFetchUnknownTopic},
 	{ID: "fetch.error-does-not-wait", Says: "A fetch returns at once if a partition on this broker has an error; it waits if the partition does not exist.", Run: testFetchErrorDoesNotWait},
-	{ID: "fetch.never-times-out", Says: "An idle fetch of several partitions never returns REQUEST_TIMED_OUT.", Refs: []string{"kop#604", "redpanda#8688", "case F19"}, Run: testFetchNeverTimesOut},
+	{ID: "fetch.never-times-out", Says: "An idle fetch of several partitions never returns REQUEST_TIMED_OUT.", Refs: []string{"kop#604", "redpanda#8688", "case F19"}, Run: testIdleFetchReturnsNoError},
 	{ID: "fetch.truncated-to-end", Says: "A fetch from the start of a partition whose records are all deleted returns no records.", Refs: []string{"redpanda#7758", "case F21"}, Run: testFetchAfterAllRecordsDeleted},
 	{ID: "fetch.aborted-list", Says: "The list of aborted transactions is null with read_uncommitted, and empty with read_committed if there are none.", Refs: []string{"redpanda PR 18852", "case F05"}, Run: testFetchAbortedTransactionsList},
 }
 
-func testFetchAllVersions(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
-	t.MustProduce(topic, scenario.BatchOfValues("c"))
+func testFetchInAllAPIVersions(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a", "b"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("c"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 0}))
+		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, t.NewFetchRequest(v, topic, scenario.PartitionToFetch{Offset: 0}))
 		t.RequireNoErrorCode("fetch", resp.ErrorCode)
 		scenario.RequireEqual(t, "session", resp.SessionID, 0)
-		rt := scenario.RequireSingle(t, "topics", resp.Topics)
+		rt := scenario.RequireOneElement(t, "topics", resp.Topics)
 		if v < 13 {
 			scenario.RequireEqual(t, "topic", rt.Topic, topic)
 		} else {
 			scenario.RequireEqual(t, "topic id", rt.TopicID, t.TopicID(topic))
 		}
-		p := scenario.RequireSingle(t, "partitions", rt.Partitions)
+		p := scenario.RequireOneElement(t, "partitions", rt.Partitions)
 		t.RequireNoErrorCode("partition", p.ErrorCode)
 		scenario.RequireEqual(t, "high watermark", p.HighWatermark, 3)
 		scenario.RequireEqual(t, "stable offset", p.LastStableOffset, 3)
@@ -55,9 +55,9 @@ func testFetchAllVersions(t *scenario.T) {
 }
 
 func testFetchAtLogEnd(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 10 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		p := t.Fetch(v, topic, 10)
@@ -73,9 +73,9 @@ func testFetchAtLogEnd(t *scenario.T) {
 }
 
 func testFetchBelowLogStart(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 5 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, 3).LowWatermark, 3)
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
@@ -96,14 +96,14 @@ func testFetchBelowLogStart(t *scenario.T) {
 }
 
 func testFetchWaitsForData(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
-	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: 0})
+	req := t.NewFetchRequest(version, topic, scenario.PartitionToFetch{Offset: 0})
 	req.MaxWaitMillis = 500
 	began := time.Now()
 	resp := scenario.RoundTrip[*kmsg.FetchResponse](t, version, req)
 	took := time.Since(began)
-	p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+	p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 	t.RequireNoErrorCode("empty", p.ErrorCode)
 	scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
 	if took < 450*time.Millisecond || took > 3*time.Second {
@@ -114,8 +114,8 @@ func testFetchWaitsForData(t *scenario.T) {
 	c := t.Dial()
 	began = time.Now()
 	pending := t.SendRequest(c, version, req)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	p = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.ReceiveResponse[*kmsg.FetchResponse](t, c, pending).Topics).Partitions)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
+	p = scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.ReceiveResponse[*kmsg.FetchResponse](t, c, pending).Topics).Partitions)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
 	if took := time.Since(began); took > 4*time.Second {
 		t.Fatalf("the response came only after %v, although there was data", took)
@@ -123,10 +123,10 @@ func testFetchWaitsForData(t *scenario.T) {
 }
 
 func testFetchUnknownPartition(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 7}))
+		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, t.NewFetchRequest(v, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 7}))
 		got := map[int32]kmsg.FetchResponseTopicPartition{}
 		for _, rt := range resp.Topics {
 			for _, p := range rt.Partitions {
@@ -142,24 +142,24 @@ func testFetchUnknownPartition(t *scenario.T) {
 
 func testFetchUnknownTopic(t *scenario.T) {
 	name := t.UniqueName("missing")
-	t.SetTopicID(name, [16]byte{9, 9, 9})
+	t.CacheTopicID(name, [16]byte{9, 9, 9})
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 12, func(v int16) {
 		t.RequireErrorCode("fetch", t.Fetch(v, name, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
 	t.ForEachAPIVersion(kmsg.Fetch, 13, 18, func(v int16) {
 		t.RequireErrorCode("fetch", t.Fetch(v, name, 0).ErrorCode, kerr.UnknownTopicID)
 	})
-	t.SetTopicID(name, [16]byte{})
+	t.CacheTopicID(name, [16]byte{})
 	t.ForEachAPIVersion(kmsg.Fetch, 13, 18, func(v int16) {
 		t.RequireErrorCode("the zero id", t.Fetch(v, name, 0).ErrorCode, kerr.UnknownTopicID)
 	})
 }
 
 func testFetchErrorDoesNotWait(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	took := func(wait int32, parts ...scenario.PartitionToFetch) time.Duration {
-		req := t.FetchRequest(version, topic, parts...)
+		req := t.NewFetchRequest(version, topic, parts...)
 		req.MaxWaitMillis = wait
 		began := time.Now()
 		scenario.RoundTrip[*kmsg.FetchResponse](t, version, req)
@@ -178,26 +178,26 @@ func testFetchErrorDoesNotWait(t *scenario.T) {
 	}
 }
 
-func testFetchNeverTimesOut(t *scenario.T) {
-	topic := t.NewTopic(2)
+func testIdleFetchReturnsNoError(t *scenario.T) {
+	topic := t.CreateUniqueTopic(2)
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	for i := range 1000 {
-		req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1})
+		req := t.NewFetchRequest(version, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1})
 		if i%100 == 0 {
 			req.MaxWaitMillis = 1
 		}
 		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, version, req)
 		t.RequireNoErrorCode("fetch", resp.ErrorCode)
-		for _, p := range scenario.RequireSingle(t, "topics", resp.Topics).Partitions {
+		for _, p := range scenario.RequireOneElement(t, "topics", resp.Topics).Partitions {
 			t.RequireNoErrorCode("partition", p.ErrorCode)
 		}
 	}
 }
 
 func testFetchAfterAllRecordsDeleted(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 10 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, 10).LowWatermark, 10)
 	t.ForEachAPIVersion(kmsg.Fetch, 5, 18, func(v int16) {
@@ -210,14 +210,14 @@ func testFetchAfterAllRecordsDeleted(t *scenario.T) {
 }
 
 func testFetchAbortedTransactionsList(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		scenario.RequireEqual(t, "uncommitted: null", p.AbortedTransactions == nil, true)
 		req.IsolationLevel = 1
-		p = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		p = scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		scenario.RequireEqual(t, "committed: not null", p.AbortedTransactions != nil, true)
 		scenario.RequireEqual(t, "committed: entries", len(p.AbortedTransactions), 0)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})

@@ -16,19 +16,19 @@ var limitsScenarios = []scenario.Scenario{
 	{ID: "fetch.first-batch-whole", Says: "A fetch returns the first batch whole even if it is larger than every limit.", Refs: []string{"KIP-74"}, Run: testFetchReturnsWholeFirstBatch},
 	{ID: "fetch.partition-max-bytes", Says: "A fetch returns at most partition_max_bytes for each partition.", Refs: []string{"KIP-74"}, Run: testFetchPartitionMaxBytes},
 	{ID: "fetch.max-bytes", Says: "A fetch returns at most max_bytes for all partitions together.", Refs: []string{"KIP-74"}, Run: testFetchMaxBytes},
-	{ID: "fetch.middle-of-batch", Says: "A fetch from the middle of a batch returns the whole batch.", Run: testFetchMiddleOfBatch},
+	{ID: "fetch.middle-of-batch", Says: "A fetch from the middle of a batch returns the whole batch.", Run: testFetchFromMiddleOfBatch},
 	{ID: "fetch.max-bytes-zero", Says: "With limits of 0 bytes a fetch still returns the first batch.", Refs: []string{"KIP-74"}, Run: testFetchWithZeroMaxBytes},
-	{ID: "fetch.limits.cut-first", Says: "If the remaining limit is smaller than the first batch of a partition, Fetch returns neither records nor aborted transactions of that partition.", Run: testFetchOmitsBatchOverRemainingLimit}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "fetch.limits.cut-first", Says: "If the remaining limit is smaller than the first batch of a partition, Fetch returns neither records nor aborted transactions of that partition.", Run: testFetchOmitsBatchThatDoesNotFit}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
 func testFetchMinBytes(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: 0})
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
+	req := t.NewFetchRequest(version, topic, scenario.PartitionToFetch{Offset: 0})
 	req.MinBytes, req.MaxWaitMillis = 1000, 400
 	began := time.Now()
-	p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
+	p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
 	if took := time.Since(began); took < 350*time.Millisecond {
 		t.Fatalf("the response came after %v with %d bytes, want at least 1000 bytes or 400 ms", took, len(p.RecordBatches))
 	}
@@ -36,26 +36,26 @@ func testFetchMinBytes(t *scenario.T) {
 }
 
 func testFetchReturnsWholeFirstBatch(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfSize(5000))
-	t.MustProduce(topic, scenario.BatchOfSize(5000))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchOfSize(5000))
+	t.MustProduce(topic, scenario.NewBatchOfSize(5000))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: 1})
+		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: 1})
 		req.MaxBytes = 1
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(t.DecodeRecords(p.RecordBatches)), []int64{0})
 	})
 }
 
 func testFetchPartitionMaxBytes(t *scenario.T) {
-	topic := t.NewTopic(1)
-	size := len(scenario.BatchOfSize(1000).Bytes())
+	topic := t.CreateUniqueTopic(1)
+	size := len(scenario.NewBatchOfSize(1000).Bytes())
 	for range 5 {
-		t.MustProduce(topic, scenario.BatchOfSize(1000))
+		t.MustProduce(topic, scenario.NewBatchOfSize(1000))
 	}
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: int32(2*size + size/2)})
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{MaxBytes: int32(2*size + size/2)})
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		scenario.RequireEqualLists(t, "whole batches", scenario.RecordOffsets(t.DecodeRecords(p.RecordBatches)), []int64{0, 1})
 		if len(p.RecordBatches) > 2*size+size/2 {
 			t.Fatalf("%d bytes, more than the limit of %d", len(p.RecordBatches), 2*size+size/2)
@@ -64,17 +64,17 @@ func testFetchPartitionMaxBytes(t *scenario.T) {
 }
 
 func testFetchMaxBytes(t *scenario.T) {
-	topic := t.NewTopic(3)
-	size := len(scenario.BatchOfSize(1000).Bytes())
+	topic := t.CreateUniqueTopic(3)
+	size := len(scenario.NewBatchOfSize(1000).Bytes())
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	for p := range int32(3) {
-		scenario.RoundTrip[*kmsg.ProduceResponse](t, version, t.ProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: p, Records: scenario.BatchOfSize(1000).Bytes()}))
+		scenario.RoundTrip[*kmsg.ProduceResponse](t, version, t.NewProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: p, Records: scenario.NewBatchOfSize(1000).Bytes()}))
 	}
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2})
+		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2})
 		req.MaxBytes = int32(2 * size)
 		total := 0
-		for _, p := range scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions {
+		for _, p := range scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions {
 			t.RequireNoErrorCode("partition", p.ErrorCode)
 			total += len(p.RecordBatches)
 		}
@@ -82,11 +82,11 @@ func testFetchMaxBytes(t *scenario.T) {
 	})
 }
 
-func testFetchMiddleOfBatch(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
+func testFetchFromMiddleOfBatch(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a", "b", "c"))
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecGzip} {
-		b := scenario.BatchOfValues("d", "e", "f")
+		b := scenario.NewBatchFromValues("d", "e", "f")
 		b.Codec = codec
 		at := t.MustProduce(topic, b)
 		scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(t.ReadRecords(topic, at+1)), []int64{at, at + 1, at + 2})
@@ -94,31 +94,31 @@ func testFetchMiddleOfBatch(t *scenario.T) {
 }
 
 func testFetchWithZeroMaxBytes(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.MustProduce(topic, scenario.BatchOfValues("b"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("b"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
+		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
 		req.MaxBytes, req.Topics[0].Partitions[0].PartitionMaxBytes = 0, 0
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		t.RequireNoErrorCode("fetch", p.ErrorCode)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
 	})
 }
 
-func testFetchOmitsBatchOverRemainingLimit(t *scenario.T) {
-	topic := t.NewTopic(2)
-	t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
-	t.MustProduceToPartition(topic, 1, scenario.BatchOfValues("b"))
+func testFetchOmitsBatchThatDoesNotFit(t *scenario.T) {
+	topic := t.CreateUniqueTopic(2)
+	t.MustProduceToPartition(topic, 0, scenario.NewBatchFromValues("a"))
+	t.MustProduceToPartition(topic, 1, scenario.NewBatchFromValues("b"))
 	size := len(t.Fetch(11, topic, 0).RecordBatches)
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for room, want := range map[int]int{0: 0, 1: 0, size - 1: 0, size: size, size + 1: size} {
 			for isolation := range int8(2) {
 				// The first partition always returns a whole batch, regardless of the limits.
 				// The second partition gets only the remainder of MaxBytes.
-				req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 0})
+				req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 0})
 				req.MaxBytes, req.IsolationLevel = int32(size+room), isolation
-				parts := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions
+				parts := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions
 				other := parts[slices.IndexFunc(parts, func(p kmsg.FetchResponseTopicPartition) bool { return p.Partition == 0 })]
 				scenario.RequireEqual(t, fmt.Sprintf("bytes with room for %d of %d", room, size), len(other.RecordBatches), want)
 				told := isolation == 1 && (room == 0 || want > 0)

@@ -13,15 +13,15 @@ import (
 var sessionScenarios = []scenario.Scenario{
 	{ID: "fetch.session.incremental", Says: "The first response of a session has all partitions, later ones only those that changed.", Refs: []string{"KIP-227"}, Run: testIncrementalFetchSession},
 	{ID: "fetch.session.not-found", Says: "An unknown session id returns FETCH_SESSION_ID_NOT_FOUND.", Refs: []string{"KIP-227"}, Run: testSessionNotFound},
-	{ID: "fetch.session.epoch", Says: "A session epoch that is not the next returns INVALID_FETCH_SESSION_EPOCH and leaves the session open.", Refs: []string{"KIP-227"}, Run: testSessionEpoch},
-	{ID: "fetch.session.close", Says: "A full fetch with the id of a session closes the session.", Refs: []string{"KIP-227"}, Run: testSessionClose},
+	{ID: "fetch.session.epoch", Says: "A session epoch that is not the next returns INVALID_FETCH_SESSION_EPOCH and leaves the session open.", Refs: []string{"KIP-227"}, Run: testSessionRejectsWrongEpoch},
+	{ID: "fetch.session.close", Says: "A full fetch with the id of a session closes the session.", Refs: []string{"KIP-227"}, Run: testFullFetchClosesSession},
 	{ID: "fetch.session.forget", Says: "A fetch can remove partitions from its session.", Refs: []string{"KIP-227"}, Run: testSessionForgetsPartitions},
 	{ID: "fetch.session.add", Says: "A fetch adds partitions to its session, or changes those that are in it.", Refs: []string{"KIP-227"}, Run: testSessionAddsPartitions},
-	{ID: "fetch.session.rotates", Says: "A session moves partitions that returned data to the end of its order, so that no partition starves.", Refs: []string{"redpanda#3336", "case F09"}, Run: testSessionRotatesPartitions},
+	{ID: "fetch.session.rotates", Says: "A session moves partitions that returned data to the end of its order, so that no partition starves.", Refs: []string{"redpanda#3336", "case F09"}, Run: testSessionRotatesPartitionOrder},
 	{ID: "fetch.session.high-watermark", Says: "A session returns a partition without new records if its high watermark or log start has moved.", Refs: []string{"KIP-227"}, Run: testSessionReportsLogStartOffset},
 	{ID: "fetch.session.error-again", Says: "Every response of a session has the partitions with errors.", Refs: []string{"KIP-227"}, Run: testSessionRepeatsPartitionError},
 	{ID: "fetch.session.ids-and-names", Says: "A session with topic names returns FETCH_SESSION_TOPIC_ID_ERROR for a fetch with topic ids, and vice versa.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testSessionRejectsMixedTopicIDsAndNames},
-	{ID: "fetch.session.deleted-topic", Says: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testSessionDeletedTopic}, // Found by a differential run, which compares Moldau with Kafka.
+	{ID: "fetch.session.deleted-topic", Says: "In a session with topic ids a deleted topic returns UNKNOWN_TOPIC_OR_PARTITION, and a recreated one INCONSISTENT_TOPIC_ID.", Refs: []string{"KIP-516"}, Since: "3.1", Run: testSessionReportsDeletedTopic}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
 // partitionIndexesInResponse returns the partition indexes in the order in which the Fetch response lists
@@ -37,13 +37,13 @@ func partitionIndexesInResponse(resp *kmsg.FetchResponse) []int32 {
 }
 
 func testIncrementalFetchSession(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		end := t.EndOffset(topic)
 		s, resp := t.NewFetchSession(v, topic, scenario.PartitionToFetch{Partition: 0, Offset: end}, scenario.PartitionToFetch{Partition: 1})
 		scenario.RequireEqualLists(t, "first", partitionIndexesInResponse(resp), []int32{0, 1})
 		scenario.RequireEqualLists(t, "nothing new", partitionIndexesInResponse(s.SendNextFetch(nil)), nil)
-		t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
+		t.MustProduceToPartition(topic, 0, scenario.NewBatchFromValues("a"))
 		resp = s.SendNextFetch(nil)
 		scenario.RequireEqualLists(t, "after an append", partitionIndexesInResponse(resp), []int32{0})
 		scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.DecodeRecords(resp.Topics[0].Partitions[0].RecordBatches)), []string{"a"})
@@ -54,9 +54,9 @@ func testIncrementalFetchSession(t *scenario.T) {
 }
 
 func testSessionNotFound(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
+		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
 		req.SessionID, req.SessionEpoch = 2147480000, 1
 		resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
 		t.RequireErrorCode("fetch", resp.ErrorCode, kerr.FetchSessionIDNotFound)
@@ -65,8 +65,8 @@ func testSessionNotFound(t *scenario.T) {
 	})
 }
 
-func testSessionEpoch(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testSessionRejectsWrongEpoch(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.NewFetchSession(v, topic, scenario.PartitionToFetch{})
 		wrong := *s
@@ -78,8 +78,8 @@ func testSessionEpoch(t *scenario.T) {
 	})
 }
 
-func testSessionClose(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testFullFetchClosesSession(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	s, _ := t.NewFetchSession(version, topic, scenario.PartitionToFetch{})
 	id := s.ID
@@ -87,13 +87,13 @@ func testSessionClose(t *scenario.T) {
 	t.RequireNoErrorCode("the last fetch", resp.ErrorCode)
 	scenario.RequireEqual(t, "session", resp.SessionID, 0)
 	scenario.RequireEqualLists(t, "partitions", partitionIndexesInResponse(resp), []int32{0})
-	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{})
+	req := t.NewFetchRequest(version, topic, scenario.PartitionToFetch{})
 	req.SessionID, req.SessionEpoch = id, 1
 	t.RequireErrorCode("after it", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).ErrorCode, kerr.FetchSessionIDNotFound)
 }
 
 func testSessionForgetsPartitions(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.NewFetchSession(v, topic, scenario.PartitionToFetch{Partition: 0, Offset: t.EndOffset(topic)}, scenario.PartitionToFetch{Partition: 1})
 		s.SendNextFetch(func(r *kmsg.FetchRequest) {
@@ -104,15 +104,15 @@ func testSessionForgetsPartitions(t *scenario.T) {
 			}
 			r.ForgottenTopics = append(r.ForgottenTopics, f)
 		})
-		t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
+		t.MustProduceToPartition(topic, 0, scenario.NewBatchFromValues("a"))
 		scenario.RequireEqualLists(t, "after it is forgotten", partitionIndexesInResponse(s.SendNextFetch(nil)), nil)
 	})
 }
 
 func testSessionAddsPartitions(t *scenario.T) {
-	topic := t.NewTopic(3)
-	t.MustProduceToPartition(topic, 0, scenario.BatchOfValues("a"))
-	t.MustProduceToPartition(topic, 1, scenario.BatchOfValues("b", "c"))
+	topic := t.CreateUniqueTopic(3)
+	t.MustProduceToPartition(topic, 0, scenario.NewBatchFromValues("a"))
+	t.MustProduceToPartition(topic, 1, scenario.NewBatchFromValues("b", "c"))
 	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		s, _ := t.NewFetchSession(v, topic, scenario.PartitionToFetch{Partition: 0, Offset: 1})
 		resp := s.SendNextFetch(nil, scenario.PartitionToFetch{Partition: 2}, scenario.PartitionToFetch{Partition: 1, Offset: 2})
@@ -123,14 +123,14 @@ func testSessionAddsPartitions(t *scenario.T) {
 	})
 }
 
-func testSessionRotatesPartitions(t *scenario.T) {
-	topic := t.NewTopic(3)
+func testSessionRotatesPartitionOrder(t *scenario.T) {
+	topic := t.CreateUniqueTopic(3)
 	for p := range int32(3) {
 		for i := range 3 {
-			t.MustProduceToPartition(topic, p, scenario.BatchOfValues(fmt.Sprint(p, i)))
+			t.MustProduceToPartition(topic, p, scenario.NewBatchFromValues(fmt.Sprint(p, i)))
 		}
 	}
-	size := int32(len(scenario.BatchOfValues("0 0").Bytes()))
+	size := int32(len(scenario.NewBatchFromValues("0 0").Bytes()))
 	t.ForEachAPIVersion(kmsg.Fetch, 7, 18, func(v int16) {
 		one := func(r *kmsg.FetchRequest) { r.MaxBytes = size }
 		s := &scenario.FetchSession{T: t, Topic: topic, Version: v}
@@ -157,9 +157,9 @@ func testSessionRotatesPartitions(t *scenario.T) {
 }
 
 func testSessionReportsLogStartOffset(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 5 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	s, _ := t.NewFetchSession(version, topic, scenario.PartitionToFetch{Offset: 5})
@@ -172,7 +172,7 @@ func testSessionReportsLogStartOffset(t *scenario.T) {
 }
 
 func testSessionRepeatsPartitionError(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	s, resp := t.NewFetchSession(version, topic, scenario.PartitionToFetch{Partition: 0}, scenario.PartitionToFetch{Partition: 5})
 	scenario.RequireEqualLists(t, "first", partitionIndexesInResponse(resp), []int32{0, 5})
@@ -184,7 +184,7 @@ func testSessionRepeatsPartitionError(t *scenario.T) {
 }
 
 func testSessionRejectsMixedTopicIDsAndNames(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for _, v := range [][2]int16{{12, 13}, {13, 12}} {
 		s, _ := t.NewFetchSession(v[0], topic, scenario.PartitionToFetch{})
 		s.Version = v[1]
@@ -192,8 +192,8 @@ func testSessionRejectsMixedTopicIDsAndNames(t *scenario.T) {
 	}
 }
 
-func testSessionDeletedTopic(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testSessionReportsDeletedTopic(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	s, _ := t.NewFetchSession(13, topic, scenario.PartitionToFetch{})
 	told := func(want *kerr.Error) {
 		t.WaitUntil("the code "+want.Message, func() bool {

@@ -24,8 +24,8 @@ var unusualScenarios = []scenario.Scenario{
 }
 
 func testFetchZstdWithOldVersions(t *scenario.T) {
-	topic := t.NewTopic(1, "compression.type=zstd")
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	topic := t.CreateUniqueTopic(1, "compression.type=zstd")
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		p := t.Fetch(v, topic, 0)
 		t.RequireNoErrorCode("fetch", p.ErrorCode)
@@ -34,13 +34,13 @@ func testFetchZstdWithOldVersions(t *scenario.T) {
 }
 
 func testFetchDuplicatePartition(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
-	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{}, scenario.PartitionToFetch{})
+	req := t.NewFetchRequest(version, topic, scenario.PartitionToFetch{}, scenario.PartitionToFetch{})
 	resp := scenario.RoundTrip[*kmsg.FetchResponse](t, version, req)
 	t.RequireNoErrorCode("fetch", resp.ErrorCode)
-	t.RequireNoErrorCode("partition", scenario.RequireSingle(t, "topics", resp.Topics).Partitions[0].ErrorCode)
+	t.RequireNoErrorCode("partition", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions[0].ErrorCode)
 }
 
 func testFetchWithoutTopics(t *scenario.T) {
@@ -64,16 +64,16 @@ func setReplicaID(req *kmsg.FetchRequest, version int16, id int32) {
 }
 
 func testFetchAsReplica(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for _, id := range []int32{0, 4711} {
-			if slices.Contains(t.DefaultReplicas(), id) {
+			if slices.Contains(t.DefaultReplicaIDs(), id) {
 				continue
 			}
-			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
+			req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
 			setReplicaID(req, v, id)
-			p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+			p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 			t.RequireErrorCode("fetch as broker "+strconv.Itoa(int(id)), p.ErrorCode, kerr.NotLeaderForPartition)
 			scenario.RequireEqual(t, "bytes", len(p.RecordBatches), 0)
 		}
@@ -81,24 +81,24 @@ func testFetchAsReplica(t *scenario.T) {
 }
 
 func testFetchAsDebuggingConsumer(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
+		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
 		setReplicaID(req, v, -2)
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		t.RequireNoErrorCode("fetch", p.ErrorCode)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
 	})
 }
 
 func testFetchWithRackID(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.Fetch, 11, 18, func(v int16) {
-		req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
+		req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
 		req.Rack = "somewhere"
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions)
 		t.RequireNoErrorCode("fetch", p.ErrorCode)
 		scenario.RequireEqual(t, "preferred replica", p.PreferredReadReplica, -1)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(p.RecordBatches)), []string{"a"})
@@ -126,22 +126,22 @@ func normalizeFetchResponse(resp *kmsg.FetchResponse) *kmsg.FetchResponse {
 }
 
 func testFetchResponse(t *scenario.T) {
-	topic, other, missing := t.NewTopic(3), t.NewTopic(1), t.UniqueName("missing")
-	stored := scenario.BatchOfValues("a", "b", "c").Bytes()
+	topic, other, missing := t.CreateUniqueTopic(3), t.CreateUniqueTopic(1), t.UniqueName("missing")
+	stored := scenario.NewBatchFromValues("a", "b", "c").Bytes()
 	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, stored)
 	t.RequireNoErrorCode("produce", p.ErrorCode)
 	binary.BigEndian.PutUint32(stored[12:], 0) // Set the leader epoch of the batch to 0.
 	t.DeleteRecords(topic, 1)
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for isolation := range int8(2) {
-			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2, Offset: 1}, scenario.PartitionToFetch{Partition: 3}, scenario.PartitionToFetch{Partition: -1})
+			req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{Offset: 1}, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 2, Offset: 1}, scenario.PartitionToFetch{Partition: 3}, scenario.PartitionToFetch{Partition: -1})
 			req.IsolationLevel = isolation
 			gone := req.Topics[0]
 			gone.Topic, gone.TopicID, gone.Partitions = missing, scenario.NoTopic, gone.Partitions[1:2]
-			req.Topics = append(req.Topics, gone, t.FetchRequestTopic(v, other, scenario.PartitionToFetch{}, scenario.PartitionToFetch{Partition: 1}))
+			req.Topics = append(req.Topics, gone, t.NewFetchRequestTopic(v, other, scenario.PartitionToFetch{}, scenario.PartitionToFetch{Partition: 1}))
 			got := normalizeFetchResponse(scenario.RoundTrip[*kmsg.FetchResponse](t, v, req))
 			partition := func(n int32, e *kerr.Error, high, start int64, records []byte) kmsg.FetchResponseTopicPartition {
-				return scenario.BuildMessage(func(p *kmsg.FetchResponseTopicPartition) {
+				return scenario.BuildKafkaStruct(func(p *kmsg.FetchResponseTopicPartition) {
 					p.Partition, p.HighWatermark, p.LastStableOffset, p.LogStartOffset, p.RecordBatches = n, high, high, start, records
 					if e != nil {
 						p.ErrorCode = e.Code

@@ -15,7 +15,7 @@ import (
 
 // commitScenarios test committing offsets.
 var commitScenarios = []scenario.Scenario{
-	{ID: "groups.commit.versions", Says: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Refs: []string{"case O05"}, Run: testCommitAllVersions},
+	{ID: "groups.commit.versions", Says: "Every version of OffsetFetch returns what any version of OffsetCommit has committed.", Refs: []string{"case O05"}, Run: testCommitInAllAPIVersions},
 	{ID: "groups.commit.metadata", Says: "OffsetFetch returns the metadata of a commit, and an empty string for null.", Refs: []string{"nisshi FINDINGS rdk 4", "case G05"}, Run: testOffsetCommitMetadata},
 	{ID: "groups.commit.backwards", Says: "A commit may go backwards or past the end of the log.", Refs: []string{"kop#1500", "case G07"}, Run: testCommitLowerOffset},
 	{ID: "groups.commit.metadata-too-large", Says: "Metadata longer than offset.metadata.max.bytes returns OFFSET_METADATA_TOO_LARGE for this partition only.", Run: testCommitMetadataTooLarge},
@@ -25,18 +25,18 @@ var commitScenarios = []scenario.Scenario{
 	{ID: "groups.commit.completing", Says: "A commit between JoinGroup and SyncGroup returns REBALANCE_IN_PROGRESS.", Run: testCommitWhileCompletingRebalance},
 	{ID: "groups.commit.preparing", Says: "A commit before all members have joined again succeeds.", Run: testCommitWhilePreparingRebalance},
 	{ID: "groups.commit.empty-group-id", Says: "Offsets can be committed with an empty group id, although no member can join that group.", Refs: []string{"KIP-289"}, Run: testCommitWithEmptyGroupID},
-	{ID: "groups.commit.leader-epoch", Says: "OffsetFetch returns the leader epoch of a commit.", Refs: []string{"KIP-320"}, Run: testCommitLeaderEpoch},
+	{ID: "groups.commit.leader-epoch", Says: "OffsetFetch returns the leader epoch of a commit.", Refs: []string{"KIP-320"}, Run: testCommitStoresLeaderEpoch},
 	{ID: "groups.commit.no-topics", Says: "A commit without topics returns no topics.", Run: testCommitWithoutTopics},
 	{ID: "groups.commit.whole-answer", Says: "In every version OffsetCommit returns a code for each partition, including one that does not exist.", Run: testOffsetCommitResponse},
 	{ID: "groups.commit.refused-makes-group", Says: "A commit creates its group even if all its offsets are rejected because of their metadata.", Run: testRejectedCommitCreatesGroup}, // Found by a differential run, which compares Moldau with Kafka.
 }
 
-func testCommitAllVersions(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+func testCommitInAllAPIVersions(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	offset := int64(100)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		offset++
-		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Offset: offset, Metadata: new(strconv.FormatInt(offset, 10))})))
+		t.RequireNoErrorCode("commit", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Offset: offset, Metadata: new(strconv.FormatInt(offset, 10))})))
 		got := t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0)
 		scenario.RequireEqual(t, "offset", got.Offset, offset)
 	})
@@ -52,7 +52,7 @@ func testCommitAllVersions(t *scenario.T) {
 }
 
 func testOffsetCommitMetadata(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(3)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(3)
 	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.CommitOffsets(version, group, topic,
 		scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("x")}, scenario.OffsetToCommit{Partition: 1, Offset: 1, Metadata: nil}, scenario.OffsetToCommit{Partition: 2, Offset: 1, Metadata: new("")})
@@ -64,16 +64,16 @@ func testOffsetCommitMetadata(t *scenario.T) {
 }
 
 func testCommitLowerOffset(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	for _, offset := range []int64{10, 4, 1 << 40, 0} {
-		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Offset: offset})))
+		t.RequireNoErrorCode("commit", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Offset: offset})))
 		scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, offset)
 	}
 }
 
 func testCommitMetadataTooLarge(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(2)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		codes := t.CommitOffsets(v, group, topic,
 			scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: new(strings.Repeat("x", 4097))}, scenario.OffsetToCommit{Partition: 1, Offset: 8, Metadata: new(strings.Repeat("y", 4096))})
@@ -87,10 +87,10 @@ func testCommitMetadataTooLarge(t *scenario.T) {
 }
 
 func testCommitUnknownTopic(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	missing := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 9, func(v int16) {
-		t.RequireErrorCode("topic", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, missing, scenario.OffsetToCommit{Offset: 1})), kerr.UnknownTopicOrPartition)
+		t.RequireErrorCode("topic", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(v, group, missing, scenario.OffsetToCommit{Offset: 1})), kerr.UnknownTopicOrPartition)
 	})
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		codes := t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 7, Offset: 1}, scenario.OffsetToCommit{Partition: 0, Offset: 2})
@@ -99,14 +99,14 @@ func testCommitUnknownTopic(t *scenario.T) {
 		t.RequireNoErrorCode("partition 0", codes[1])
 	})
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 10, 10, func(v int16) {
-		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
+		req := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		req.Topics[0].TopicID = [16]byte{7}
-		t.RequireErrorCode("id", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, req)), kerr.UnknownTopicID)
+		t.RequireErrorCode("id", scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(v, req)), kerr.UnknownTopicID)
 	})
 }
 
 func testCommitWithGenerationToUnknownGroup(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Generation, m.ID = 5, "someone"
@@ -119,8 +119,8 @@ func testCommitWithGenerationToUnknownGroup(t *scenario.T) {
 }
 
 func testCommitAsMember(t *scenario.T) {
-	topic := t.NewTopic(1)
-	m := t.NewStableGroupMember(t.NewGroupID())
+	topic := t.CreateUniqueTopic(1)
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
 		t.RequireNoErrorCode("member", m.CommitOffset(v, topic, 3))
 		other := *m
@@ -129,13 +129,13 @@ func testCommitAsMember(t *scenario.T) {
 		other = *m
 		other.ID = "nobody"
 		t.RequireErrorCode("unknown member", other.CommitOffset(v, topic, 4), kerr.UnknownMemberID)
-		t.RequireErrorCode("nobody", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, m.Group, topic, scenario.OffsetToCommit{Offset: 4})), kerr.UnknownMemberID)
+		t.RequireErrorCode("nobody", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(v, m.Group, topic, scenario.OffsetToCommit{Offset: 4})), kerr.UnknownMemberID)
 	})
 	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), m.Group, topic, 0).Offset, 3)
 }
 
 func testCommitWhileCompletingRebalance(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	m := t.NewClassicGroupMember(t.NewGroupID()).LeaveOnCleanup()
 	m.Join()
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
@@ -144,10 +144,10 @@ func testCommitWhileCompletingRebalance(t *scenario.T) {
 }
 
 func testCommitWhilePreparingRebalance(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	p := leader.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	t.RequireNoErrorCode("commit", follower.CommitOffset(t.NewestAPIVersion(kmsg.OffsetCommit, 8), topic, 9))
 	q := follower.SendJoin()
 	leader.AwaitJoinResponse(p)
@@ -160,19 +160,19 @@ func testCommitWhilePreparingRebalance(t *scenario.T) {
 // heartbeats and syncs.
 func testCommitWithEmptyGroupID(t *scenario.T) {
 	t.NewGroupID()
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 10, func(v int16) {
-		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, "", topic, scenario.OffsetToCommit{Offset: int64(v)})))
+		t.RequireNoErrorCode("commit", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(v, "", topic, scenario.OffsetToCommit{Offset: int64(v)})))
 		scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), "", topic, 0).Offset, int64(v))
 	})
 }
 
-func testCommitLeaderEpoch(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+func testCommitStoresLeaderEpoch(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 6, 10, func(v int16) {
-		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
+		req := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		req.Topics[0].Partitions[0].LeaderEpoch = int32(v)
-		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, req)))
+		t.RequireNoErrorCode("commit", scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(v, req)))
 		t.ForEachAPIVersion(kmsg.OffsetFetch, 5, 10, func(f int16) {
 			scenario.RequireEqual(t, "leader epoch", t.CommittedOffset(f, group, topic, 0).LeaderEpoch, int32(v))
 		})
@@ -189,9 +189,9 @@ func testCommitWithoutTopics(t *scenario.T) {
 }
 
 func testOffsetCommitResponse(t *scenario.T) {
-	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
+	group, topic, missing := t.NewGroupID(), t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
-		req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2}, scenario.OffsetToCommit{Partition: 2}, scenario.OffsetToCommit{Partition: -1})
+		req := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2}, scenario.OffsetToCommit{Partition: 2}, scenario.OffsetToCommit{Partition: -1})
 		gone := kmsg.NewOffsetCommitRequestTopic()
 		gone.Topic, gone.TopicID, gone.Partitions = missing, [16]byte{7, 7}, req.Topics[0].Partitions[:1]
 		req.Topics = append(req.Topics, gone)
@@ -225,11 +225,11 @@ func testOffsetCommitResponse(t *scenario.T) {
 }
 
 func testRejectedCommitCreatesGroup(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	long := strings.Repeat("x", 4097)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 0, 10, func(v int16) {
 		refused := func() {
-			code := scenario.RequireSingle(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: &long}))
+			code := scenario.RequireOneElement(t, "partitions", t.CommitOffsets(v, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 7, Metadata: &long}))
 			t.RequireErrorCode("4097 bytes", code, kerr.OffsetMetadataTooLarge)
 		}
 		refused()
@@ -239,10 +239,10 @@ func testRejectedCommitCreatesGroup(t *scenario.T) {
 		refused()
 		top, _ := t.DeleteCommittedOffset(group, topic, 0)
 		t.RequireNoErrorCode("delete offsets", top)
-		of := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
+		of := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: 1})
 		of.MemberID, of.Generation = "nobody", 1
 		if v > 0 { // Version 0 has no generations.
-			t.RequireErrorCode("of a generation", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, of)), kerr.UnknownMemberID)
+			t.RequireErrorCode("of a generation", scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(v, of)), kerr.UnknownMemberID)
 		}
 		t.RequireNoErrorCode("delete", deleteGroup(t, version, group))
 	})

@@ -18,7 +18,7 @@ var consumerScenarios = []scenario.Scenario{
 	{ID: "groups.consumer.first-heartbeat", Says: "The first heartbeat returns INVALID_REQUEST if it has partitions, no rebalance timeout or no subscription, and UNSUPPORTED_ASSIGNOR for an unknown assignor; the group is not created then.", Refs: []string{"KIP-848", "franz-go kfake@0013f780", "case G17"}, Since: "4.0", Run: testFirstHeartbeatValidation},
 	{ID: "groups.consumer.reconcile", Says: "A consumer group assigns a partition to a member only after its last owner has confirmed that it gave it up.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testAssignmentReconciliation},
 	{ID: "groups.consumer.epochs", Says: "A heartbeat with a wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch if the member owns only partitions of its assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testMemberEpochFencing},
-	{ID: "groups.consumer.leave", Says: "When a member leaves a consumer group, the others get its partitions; only a group without members can be deleted.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerLeave},
+	{ID: "groups.consumer.leave", Says: "When a member leaves a consumer group, the others get its partitions; only a group without members can be deleted.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testMemberLeavesConsumerGroup},
 	{ID: "groups.consumer.static", Says: "A static member that leaves with epoch -2 keeps its assignment for the next member with its instance id; while it is in the group, another one returns UNRELEASED_INSTANCE_ID.", Refs: []string{"KIP-848", "KIP-345"}, Since: "4.0", Run: testConsumerStaticMembership},
 	{ID: "groups.consumer.rebalance-timeout", Says: "A member that does not revoke its partitions within the rebalance timeout is removed from the consumer group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerRebalanceTimeout},
 	{ID: "groups.consumer.session-expires", Says: "A consumer group removes a member that sends no heartbeat within the session timeout.", Refs: []string{"KIP-848"}, Since: "4.0", Slow: true, Limit: 90 * time.Second, Run: testConsumerSessionExpires},
@@ -26,19 +26,19 @@ var consumerScenarios = []scenario.Scenario{
 	{ID: "groups.consumer.new-topics", Says: "A consumer group gets new topics and partitions that match its subscription.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerIsAssignedNewTopics},
 	{ID: "groups.consumer.pattern", Says: "A consumer group can subscribe to an RE2 pattern; an invalid pattern returns INVALID_REGULAR_EXPRESSION.", Refs: []string{"KIP-848"}, Since: "4.0", Limit: time.Minute, Run: testConsumerRegexSubscription},
 	{ID: "groups.consumer.heartbeat-interval", Says: "The heartbeat interval of a consumer group comes from the group's configs.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerHeartbeatInterval},
-	{ID: "groups.consumer.offsets", Says: "Members of a consumer group commit and fetch offsets with their epoch; a wrong epoch returns STALE_MEMBER_EPOCH, and commits before version 9 UNSUPPORTED_VERSION.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerOffsets},
+	{ID: "groups.consumer.offsets", Says: "Members of a consumer group commit and fetch offsets with their epoch; a wrong epoch returns STALE_MEMBER_EPOCH, and commits before version 9 UNSUPPORTED_VERSION.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupOffsetCommit},
 	{ID: "groups.consumer.classic-requests", Says: "A consumer group rejects classic members of another protocol type than consumer, and classic requests with the ids of its own members.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testClassicRequestsToConsumerGroup},
 	{ID: "groups.consumer.upgrade", Says: "A classic group becomes a consumer group when a member joins with the consumer protocol, and a classic group again when the last such member leaves.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testClassicToConsumerGroupUpgrade},
 	{ID: "groups.consumer.whole-answer", Says: "ConsumerGroupHeartbeat assigns partitions, and ConsumerGroupDescribe returns every field of the group.", Refs: []string{"KIP-848"}, Since: "4.0", Run: testConsumerGroupResponses},
 	{ID: "groups.consumer.describe-empty-id", Says: "ConsumerGroupDescribe returns INVALID_GROUP_ID for an empty group id.", Refs: []string{"KIP-848"}, Since: "3.8", Run: testDescribeEmptyGroupID}, // Found by a differential run, which compares Moldau with Kafka.
 	{ID: "groups.consumer.commit-old-epoch", Says: "A member can commit with an old epoch, but only for partitions that it has owned since that epoch.", Refs: []string{"KIP-1251"}, Since: "4.4", Run: testCommitWithOldMemberEpoch},
-	{ID: "groups.consumer.assignment-interval", Says: "A consumer group computes no new assignment within consumer.assignment.interval.ms.", Refs: []string{"KIP-1263"}, Since: "4.4", Run: testAssignmentInterval},
+	{ID: "groups.consumer.assignment-interval", Says: "A consumer group computes no new assignment within consumer.assignment.interval.ms.", Refs: []string{"KIP-1263"}, Since: "4.4", Run: testAssignmentIntervalConfig},
 }
 
 // testFirstHeartbeatValidation checks the validation of a member's first heartbeat. It sends a valid request
 // and several variants that each contain one mistake.
 func testFirstHeartbeatValidation(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	group := t.NewGroupID()
 	sound := func(v int16) *kmsg.ConsumerGroupHeartbeatRequest {
 		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
@@ -85,7 +85,7 @@ func testFirstHeartbeatValidation(t *scenario.T) {
 }
 
 func testAssignmentReconciliation(t *scenario.T) {
-	topic, group := t.NewTopic(4), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(4), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 4)
 	first := a.Epoch
@@ -115,7 +115,7 @@ func testAssignmentReconciliation(t *scenario.T) {
 }
 
 func testMemberEpochFencing(t *scenario.T) {
-	topic, group := t.NewTopic(2), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
@@ -142,8 +142,8 @@ func testMemberEpochFencing(t *scenario.T) {
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
 }
 
-func testConsumerLeave(t *scenario.T) {
-	topic, group := t.NewTopic(2), t.NewGroupID()
+func testMemberLeavesConsumerGroup(t *scenario.T) {
+	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
@@ -166,7 +166,7 @@ func testConsumerLeave(t *scenario.T) {
 }
 
 func testConsumerStaticMembership(t *scenario.T) {
-	topic, group := t.NewTopic(2), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	a.Instance = new("instance-a")
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
@@ -190,7 +190,7 @@ func testConsumerStaticMembership(t *scenario.T) {
 }
 
 func testConsumerRebalanceTimeout(t *scenario.T) {
-	topic, group := t.NewTopic(2), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	a.Rebalance = 300
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
@@ -206,7 +206,7 @@ func testConsumerRebalanceTimeout(t *scenario.T) {
 }
 
 func testConsumerSessionExpires(t *scenario.T) {
-	topic, group := t.NewTopic(2), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
@@ -224,7 +224,7 @@ func testConsumerSessionExpires(t *scenario.T) {
 }
 
 func testAssignorChosenByMajority(t *scenario.T) {
-	a, b, group := t.NewTopic(1), t.NewTopic(1), t.NewGroupID()
+	a, b, group := t.CreateUniqueTopic(1), t.CreateUniqueTopic(1), t.NewGroupID()
 	probe := t.NewConsumerGroupMember(group, "probe", a, b) // Used to wait until the coordinator knows the new topics.
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{probe}, 2)
 	probe.Leave(-1)
@@ -248,7 +248,7 @@ func testAssignorChosenByMajority(t *scenario.T) {
 }
 
 func testConsumerIsAssignedNewTopics(t *scenario.T) {
-	group, now, later := t.NewGroupID(), t.NewTopic(1), t.UniqueName("later")
+	group, now, later := t.NewGroupID(), t.CreateUniqueTopic(1), t.UniqueName("later")
 	m := t.NewConsumerGroupMember(group, "a", now, later)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 1)
 	epoch := m.Epoch
@@ -276,7 +276,7 @@ func testConsumerRegexSubscription(t *scenario.T) {
 	m.Regex = new(prefix + "-(one|two)")
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 2)
 	g := t.DescribeConsumerGroup(group)
-	scenario.RequireEqual(t, "the pattern", *scenario.RequireSingle(t, "members", g.Members).SubscribedTopicRegex, *m.Regex)
+	scenario.RequireEqual(t, "the pattern", *scenario.RequireOneElement(t, "members", g.Members).SubscribedTopicRegex, *m.Regex)
 	m.Regex = new("")
 	m.Topics = []string{prefix + "-not"}
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 1)
@@ -284,20 +284,20 @@ func testConsumerRegexSubscription(t *scenario.T) {
 }
 
 func testConsumerHeartbeatInterval(t *scenario.T) {
-	topic, group := t.NewTopic(1), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
 	m := t.NewConsumerGroupMember(group, "a", topic)
 	first := m.TryHeartbeat(nil)
 	t.RequireNoErrorCode("join", first.ErrorCode)
 	m.Epoch = first.MemberEpoch
 	kind := kmsg.ConfigResourceTypeGroupConfig
-	t.RequireNoErrorCode("alter", t.AlterConfigs(1, kind, group, scenario.SetConfigOp("consumer.heartbeat.interval.ms", "7000")).ErrorCode)
+	t.RequireNoErrorCode("alter", t.AlterConfigs(1, kind, group, scenario.NewSetConfigChange("consumer.heartbeat.interval.ms", "7000")).ErrorCode)
 	t.ResetConfigsOnCleanup(1, kind, group, "consumer.heartbeat.interval.ms")
 	t.WaitUntil("the interval", func() bool { return m.TryHeartbeat(nil).HeartbeatIntervalMillis == 7000 })
-	t.RequireErrorCode("an interval that is too short", t.AlterConfigs(1, kind, group, scenario.SetConfigOp("consumer.heartbeat.interval.ms", "1")).ErrorCode, kerr.InvalidConfig)
+	t.RequireErrorCode("an interval that is too short", t.AlterConfigs(1, kind, group, scenario.NewSetConfigChange("consumer.heartbeat.interval.ms", "1")).ErrorCode, kerr.InvalidConfig)
 }
 
-func testConsumerOffsets(t *scenario.T) {
-	topic, group := t.NewTopic(1), t.NewGroupID()
+func testConsumerGroupOffsetCommit(t *scenario.T) {
+	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 1)
 	old := a.Epoch
@@ -320,9 +320,9 @@ func testConsumerOffsets(t *scenario.T) {
 			{"an unknown member", "nobody", a.Epoch, kerr.UnknownMemberID},
 			{"with an unknown member id", "", -1, kerr.UnknownMemberID},
 		} {
-			req := t.OffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: int64(v)})
+			req := t.NewOffsetCommitRequest(v, group, topic, scenario.OffsetToCommit{Offset: int64(v)})
 			req.Generation, req.MemberID = tc.epoch, tc.id
-			t.RequireErrorCode("commit, "+tc.what, scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(v, req)), tc.want)
+			t.RequireErrorCode("commit, "+tc.what, scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(v, req)), tc.want)
 		}
 	})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
@@ -338,18 +338,18 @@ func testConsumerOffsets(t *scenario.T) {
 			{"an unknown member", "nobody", a.Epoch, kerr.UnknownMemberID},
 			{"with an unknown member id", "", -1, nil},
 		} {
-			req := t.OffsetFetchRequest(v, group, topic, 0)
+			req := t.NewOffsetFetchRequest(v, group, topic, 0)
 			req.Groups[0].MemberEpoch = tc.epoch
 			if tc.id != "" {
 				req.Groups[0].MemberID = &tc.id
 			}
-			t.RequireErrorCode("fetch, "+tc.what, scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, v, req).Groups).ErrorCode, tc.want)
+			t.RequireErrorCode("fetch, "+tc.what, scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, v, req).Groups).ErrorCode, tc.want)
 		}
 	})
 }
 
 func testClassicRequestsToConsumerGroup(t *scenario.T) {
-	topic, group := t.NewTopic(1), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
 	m := t.NewConsumerGroupMember(group, "a", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 1)
 	classic := t.NewClassicGroupMember(group)
@@ -358,10 +358,10 @@ func testClassicRequestsToConsumerGroup(t *scenario.T) {
 	})
 	classic.ID, classic.Generation = "nobody", m.Epoch
 	t.RequireErrorCode("sync of an unknown member", classic.Sync(nil).ErrorCode, kerr.UnknownMemberID)
-	t.RequireErrorCode("heartbeat of an unknown member", classic.HeartbeatWithNewestVersion(), kerr.UnknownMemberID)
+	t.RequireErrorCode("heartbeat of an unknown member", classic.HeartbeatAtNewestVersion(), kerr.UnknownMemberID)
 	t.RequireErrorCode("leave of an unknown member", classic.Leave(), kerr.UnknownMemberID)
 	classic.ID = m.ID
-	t.RequireErrorCode("classic heartbeat with the id of a consumer member", classic.HeartbeatWithNewestVersion(), kerr.UnknownMemberID)
+	t.RequireErrorCode("classic heartbeat with the id of a consumer member", classic.HeartbeatAtNewestVersion(), kerr.UnknownMemberID)
 	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, group)
 		if v >= 6 {
@@ -375,7 +375,7 @@ func testClassicRequestsToConsumerGroup(t *scenario.T) {
 }
 
 func testClassicToConsumerGroupUpgrade(t *scenario.T) {
-	topic, group := t.NewTopic(2), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	version := t.NewestAPIVersion(kmsg.ListGroups, 5)
 	classic := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	classic.Kind = "consumer"
@@ -400,12 +400,12 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 	scenario.RequireEqual(t, "member types", scenario.FormatValue([]int8{kinds[classic.ID], kinds["new"]}), scenario.FormatValue([]int8{0, 1}))
 	scenario.RequireEqual(t, "members", len(kinds), 2)
 
-	t.WaitUntil("the classic member to see the rebalance", func() bool { return classic.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the classic member to see the rebalance", func() bool { return classic.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	classic.Join()
 	t.RequireNoErrorCode("its sync", classic.Sync(nil).ErrorCode)
 	t.WaitUntil("one partition for the new member", func() bool {
 		m.AcceptAssignment(m.Heartbeat())
-		if classic.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code {
+		if classic.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code {
 			classic.Join()
 			t.RequireNoErrorCode("its sync", classic.Sync(nil).ErrorCode)
 		}
@@ -413,7 +413,7 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 	})
 	m.Leave(-1)
 	scenario.RequireEqual(t, "type after it has left", findListedGroup(t, version, group, nil, nil).GroupType, "classic")
-	t.WaitUntil("the classic member to see the second rebalance", func() bool { return classic.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the classic member to see the second rebalance", func() bool { return classic.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	resp := classic.Join()
 	scenario.RequireEqual(t, "members of the classic group", len(resp.Members), 1)
 	t.RequireNoErrorCode("sync of the classic member", classic.Sync(map[string]string{classic.ID: "x"}).ErrorCode)
@@ -422,7 +422,7 @@ func testClassicToConsumerGroupUpgrade(t *scenario.T) {
 
 func testConsumerGroupResponses(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ConsumerGroupHeartbeat, 0, 1, func(v int16) {
-		group, topic := t.NewGroupID(), t.NewTopic(2)
+		group, topic := t.NewGroupID(), t.CreateUniqueTopic(2)
 		probe := t.NewConsumerGroupMember(group, "probe", topic) // Used to wait until the coordinator knows the new topic.
 		scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{probe}, 2)
 		probe.Leave(-1)
@@ -447,7 +447,7 @@ func testConsumerGroupResponses(t *scenario.T) {
 		if epoch < 1 {
 			t.Fatalf("member epoch: got %d", epoch)
 		}
-		want := scenario.BuildMessagePtr(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
+		want := scenario.BuildKafkaStructPtr(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
 			r.MemberID, r.MemberEpoch, r.HeartbeatIntervalMillis = &req.MemberID, epoch, got.HeartbeatIntervalMillis
 			r.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{Topics: []kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{
 				{TopicID: t.TopicID(topic), Partitions: []int32{0, 1}},
@@ -469,7 +469,7 @@ func testConsumerGroupResponses(t *scenario.T) {
 		want.Assignment = nil
 		scenario.RequireEqualFields(t, "the second", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, beat), want)
 		t.ForEachAPIVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(dv int16) { checkConsumerGroupDescription(t, dv, req, epoch) })
-		scenario.RequireEqualFields(t, "the last", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, leave), scenario.BuildMessagePtr(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
+		scenario.RequireEqualFields(t, "the last", scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, v, leave), scenario.BuildKafkaStructPtr(func(r *kmsg.ConsumerGroupHeartbeatResponse) {
 			r.MemberID, r.MemberEpoch = &req.MemberID, -1
 		}))
 		left = true
@@ -484,20 +484,20 @@ func checkConsumerGroupDescription(t *scenario.T, version int16, joined *kmsg.Co
 	got := scenario.RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, version, req)
 	slices.SortFunc(got.Groups, func(a, b kmsg.ConsumerGroupDescribeResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
 	scenario.RequireEqual(t, "groups", len(got.Groups), 2)
-	host := scenario.RequireSingle(t, "members", got.Groups[0].Members).ClientHost
+	host := scenario.RequireOneElement(t, "members", got.Groups[0].Members).ClientHost
 	assigned := kmsg.Assignment{TopicPartitions: []kmsg.AssignmentTopicPartition{{TopicID: t.TopicID(topic), Topic: topic, Partitions: []int32{0, 1}}}}
 	want := &kmsg.ConsumerGroupDescribeResponse{Groups: []kmsg.ConsumerGroupDescribeResponseGroup{
-		scenario.BuildMessage(func(g *kmsg.ConsumerGroupDescribeResponseGroup) {
+		scenario.BuildKafkaStruct(func(g *kmsg.ConsumerGroupDescribeResponseGroup) {
 			g.Group, g.State, g.Epoch, g.AssignmentEpoch, g.AssignorName = joined.Group, "Stable", epoch, epoch, "range"
 			g.AuthorizedOperations = groupOperations
-			g.Members = []kmsg.ConsumerGroupDescribeResponseGroupMember{scenario.BuildMessage(func(m *kmsg.ConsumerGroupDescribeResponseGroupMember) {
+			g.Members = []kmsg.ConsumerGroupDescribeResponseGroupMember{scenario.BuildKafkaStruct(func(m *kmsg.ConsumerGroupDescribeResponseGroupMember) {
 				m.MemberID, m.InstanceID, m.RackID, m.MemberEpoch = joined.MemberID, joined.InstanceID, joined.RackID, epoch
 				m.ClientID, m.ClientHost, m.SubscribedTopics = "moldau-compat", host, []string{topic}
 				m.SubscribedTopicRegex = new("")
 				m.Assignment, m.TargetAssignment, m.MemberType = assigned, assigned, 1
 			})}
 		}),
-		scenario.BuildMessage(func(g *kmsg.ConsumerGroupDescribeResponseGroup) {
+		scenario.BuildKafkaStruct(func(g *kmsg.ConsumerGroupDescribeResponseGroup) {
 			g.Group, g.ErrorCode, g.ErrorMessage = missing, kerr.GroupIDNotFound.Code, new("Group "+missing+" not found.")
 			g.AuthorizedOperations = math.MinInt32
 		}),
@@ -509,18 +509,18 @@ func testDescribeEmptyGroupID(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ConsumerGroupDescribe, 0, 1, func(v int16) {
 		req := kmsg.NewPtrConsumerGroupDescribeRequest()
 		req.Groups = []string{""}
-		g := scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, v, req).Groups)
+		g := scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.ConsumerGroupDescribeResponse](t, v, req).Groups)
 		t.RequireErrorCode("describe", g.ErrorCode, kerr.InvalidGroupID)
 	})
 }
 
 func testCommitWithOldMemberEpoch(t *scenario.T) {
-	topic, group := t.NewTopic(2), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)
 	firstEpoch := a.Epoch
 	commit := func(partition int32) int16 {
-		req := t.OffsetCommitRequest(9, group, topic, scenario.OffsetToCommit{Partition: partition, Offset: 1})
+		req := t.NewOffsetCommitRequest(9, group, topic, scenario.OffsetToCommit{Partition: partition, Offset: 1})
 		req.MemberID, req.Generation = a.ID, firstEpoch
 		return t.SendOffsetCommit(9, req)[0]
 	}
@@ -533,8 +533,8 @@ func testCommitWithOldMemberEpoch(t *scenario.T) {
 	t.RequireNoErrorCode("the partition that has stayed", commit(kept))
 }
 
-func testAssignmentInterval(t *scenario.T) {
-	topic, group := t.NewTopic(2), t.NewGroupID()
+func testAssignmentIntervalConfig(t *scenario.T) {
+	topic, group := t.CreateUniqueTopic(2), t.NewGroupID()
 	t.SetConfigsAndWait(kmsg.ConfigResourceTypeGroupConfig, group, "consumer.assignment.interval.ms=15000")
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 2)

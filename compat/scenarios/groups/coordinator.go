@@ -11,7 +11,7 @@ import (
 var coordinatorScenarios = []scenario.Scenario{
 	{ID: "groups.coordinator.find", Says: "In every version FindCoordinator returns the broker, from version 4 for several keys at once.", Refs: []string{"KIP-699"}, Run: testFindCoordinator},
 	{ID: "groups.coordinator.key-type", Says: "FindCoordinator returns INVALID_REQUEST for an unknown key type.", Run: testFindCoordinatorUnknownKeyType},
-	{ID: "groups.coordinator.share-key", Says: "FindCoordinator returns INVALID_REQUEST for a share group key that is not group:topic:partition.", Refs: []string{"KIP-932"}, Since: "4.1", Run: testFindCoordinatorInvalidShareKey},
+	{ID: "groups.coordinator.share-key", Says: "FindCoordinator returns INVALID_REQUEST for a share group key that is not group:topic:partition.", Refs: []string{"KIP-932"}, Since: "4.1", Run: testRejectsInvalidShareGroupKey},
 	{ID: "groups.coordinator.transactions", Says: "FindCoordinator returns a coordinator for every transactional id, also for an empty one.", Refs: []string{"KIP-98"}, Run: testFindTransactionCoordinator},
 	{ID: "groups.coordinator.whole-answer", Says: "FindCoordinator returns the node, host and port of the coordinator of a group or transactional id, from version 4 of several in their order.", Refs: []string{"KIP-699"}, Run: testFindCoordinatorResponse},
 }
@@ -51,7 +51,7 @@ func testFindCoordinatorUnknownKeyType(t *scenario.T) {
 			t.RequireErrorCode("find", resp.ErrorCode, kerr.InvalidRequest)
 			return
 		}
-		c := scenario.RequireSingle(t, "coordinators", resp.Coordinators)
+		c := scenario.RequireOneElement(t, "coordinators", resp.Coordinators)
 		t.RequireErrorCode("find", c.ErrorCode, kerr.InvalidRequest)
 		scenario.RequireEqual(t, "node", c.NodeID, -1)
 		scenario.RequireEqual(t, "host", c.Host, "")
@@ -59,14 +59,14 @@ func testFindCoordinatorUnknownKeyType(t *scenario.T) {
 	})
 }
 
-func testFindCoordinatorInvalidShareKey(t *scenario.T) {
+func testRejectsInvalidShareGroupKey(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.FindCoordinator, 1, 6, func(v int16) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey, req.CoordinatorKeys, req.CoordinatorType = "nonsense", []string{"nonsense"}, 2
 		resp := scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req)
 		code := resp.ErrorCode
 		if v >= 4 {
-			code = scenario.RequireSingle(t, "coordinators", resp.Coordinators).ErrorCode
+			code = scenario.RequireOneElement(t, "coordinators", resp.Coordinators).ErrorCode
 		}
 		t.RequireErrorCode("find", code, kerr.InvalidRequest)
 	})
@@ -85,7 +85,7 @@ func testFindTransactionCoordinator(t *scenario.T) {
 			if v < 4 {
 				return resp.ErrorCode, resp.NodeID
 			}
-			c := scenario.RequireSingle(t, "coordinators", resp.Coordinators)
+			c := scenario.RequireOneElement(t, "coordinators", resp.Coordinators)
 			return c.ErrorCode, c.NodeID
 		}
 		t.WaitUntil("a coordinator", func() bool { code, node := find(id); return code == 0 && node == t.NodeID() })
@@ -95,7 +95,7 @@ func testFindTransactionCoordinator(t *scenario.T) {
 }
 
 func testFindCoordinatorResponse(t *scenario.T) {
-	group, txnID, b := t.NewGroupID(), t.NewTransactionalID(), t.BrokerMetadata()
+	group, txnID, b := t.NewGroupID(), t.NewTransactionalID(), t.CurrentBrokerMetadata()
 	t.ForEachAPIVersion(kmsg.FindCoordinator, 0, 6, func(v int16) {
 		for kind, key := range []string{group, txnID} {
 			if kind == 1 && v == 0 {
@@ -106,7 +106,7 @@ func testFindCoordinatorResponse(t *scenario.T) {
 			want := kmsg.NewPtrFindCoordinatorResponse()
 			want.ErrorMessage, want.NodeID, want.Host, want.Port = new("NONE"), b.NodeID, b.Host, b.Port
 			for _, k := range req.CoordinatorKeys {
-				want.Coordinators = append(want.Coordinators, scenario.BuildMessage(func(c *kmsg.FindCoordinatorResponseCoordinator) {
+				want.Coordinators = append(want.Coordinators, scenario.BuildKafkaStruct(func(c *kmsg.FindCoordinatorResponseCoordinator) {
 					c.Key, c.NodeID, c.Host, c.Port, c.ErrorMessage = k, b.NodeID, b.Host, b.Port, new("")
 				}))
 			}
@@ -117,7 +117,7 @@ func testFindCoordinatorResponse(t *scenario.T) {
 			req.CoordinatorType, req.CoordinatorKeys = 9, []string{key}
 			refused := kmsg.NewPtrFindCoordinatorResponse()
 			refused.ErrorCode, refused.ErrorMessage, refused.NodeID, refused.Port = kerr.InvalidRequest.Code, new(invalidRequest), -1, -1
-			refused.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{scenario.BuildMessage(func(c *kmsg.FindCoordinatorResponseCoordinator) {
+			refused.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{scenario.BuildKafkaStruct(func(c *kmsg.FindCoordinatorResponseCoordinator) {
 				c.Key, c.ErrorCode, c.ErrorMessage, c.NodeID, c.Port = key, kerr.InvalidRequest.Code, new(invalidRequest), -1, -1
 			})}
 			scenario.RequireEqualFields(t, "an unknown resource type", scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, v, req), refused)

@@ -14,21 +14,21 @@ import (
 var deleteScenarios = []scenario.Scenario{
 	{ID: "groups.delete", Says: "DeleteGroups deletes empty groups and rejects groups with members and unknown groups.", Refs: []string{"KIP-229"}, Run: testDeleteGroups},
 	{ID: "groups.delete.offsets-gone", Says: "DeleteGroups deletes the offsets of the group.", Run: testDeleteGroupRemovesOffsets},
-	{ID: "groups.topic-deleted", Says: "Deleting a topic deletes the offsets committed for it.", Run: testOffsetsOfDeletedTopic},
+	{ID: "groups.topic-deleted", Says: "Deleting a topic deletes the offsets committed for it.", Run: testDeleteTopicRemovesOffsets},
 	{ID: "groups.delete.whole-answer", Says: "DeleteGroups returns a code for each group once, and does not change groups with members.", Run: testDeleteGroupsResponse},
 }
 
 func deleteGroup(t *scenario.T, version int16, group string) int16 {
 	req := kmsg.NewPtrDeleteGroupsRequest()
 	req.Groups = []string{group}
-	g := scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, version, req).Groups)
+	g := scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, version, req).Groups)
 	scenario.RequireEqual(t, "group", g.Group, group)
 	return g.ErrorCode
 }
 
 func testDeleteGroups(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 3, func(v int16) {
-		m := t.NewStableGroupMember(t.NewGroupID())
+		m := t.JoinSingleMemberGroup(t.NewGroupID())
 		t.RequireErrorCode("not empty", deleteGroup(t, v, m.Group), kerr.NonEmptyGroup)
 		t.RequireNoErrorCode("leave", m.Leave())
 		t.RequireNoErrorCode("empty", deleteGroup(t, v, m.Group))
@@ -38,14 +38,14 @@ func testDeleteGroups(t *scenario.T) {
 }
 
 func testDeleteGroupRemovesOffsets(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
 	t.RequireNoErrorCode("delete", deleteGroup(t, t.NewestAPIVersion(kmsg.DeleteGroups, 1), group))
 	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), group, topic, 0).Offset, -1)
 }
 
-func testOffsetsOfDeletedTopic(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+func testDeleteTopicRemovesOffsets(t *scenario.T) {
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
 	t.RequireNoErrorCode("delete the topic", t.DeleteTopic(topic))
 	fetch := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
@@ -53,7 +53,7 @@ func testOffsetsOfDeletedTopic(t *scenario.T) {
 }
 
 func testDeleteGroupsResponse(t *scenario.T) {
-	m, missing, topic := t.NewStableGroupMember(t.NewGroupID()), t.UniqueName("missing"), t.NewTopic(1)
+	m, missing, topic := t.JoinSingleMemberGroup(t.NewGroupID()), t.UniqueName("missing"), t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.DeleteGroups, 0, 3, func(v int16) {
 		empty := t.NewGroupID()
 		t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})

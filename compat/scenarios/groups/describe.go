@@ -34,7 +34,7 @@ func testDescribeUnknownGroup(t *scenario.T) {
 		scenario.RequireEqual(t, "protocol type", g.ProtocolType, "")
 		if v >= 6 {
 			t.RequireErrorCode("describe", g.ErrorCode, kerr.GroupIDNotFound)
-			t.RequireContains("message", g.ErrorMessage, group)
+			t.RequireStringContains("message", g.ErrorMessage, group)
 		} else {
 			t.RequireNoErrorCode("describe", g.ErrorCode)
 		}
@@ -42,14 +42,14 @@ func testDescribeUnknownGroup(t *scenario.T) {
 }
 
 func testDescribeStableGroup(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) {
 		g := t.DescribeGroup(v, m.Group)
 		t.RequireNoErrorCode("describe", g.ErrorCode)
 		scenario.RequireEqual(t, "state", g.State, "Stable")
 		scenario.RequireEqual(t, "protocol type", g.ProtocolType, "compat")
 		scenario.RequireEqual(t, "protocol", g.Protocol, "range")
-		dm := scenario.RequireSingle(t, "members", g.Members)
+		dm := scenario.RequireOneElement(t, "members", g.Members)
 		scenario.RequireEqual(t, "member", dm.MemberID, m.ID)
 		scenario.RequireEqual(t, "client id", dm.ClientID, "moldau-compat")
 		scenario.RequireEqual(t, "client host", dm.ClientHost, "/127.0.0.1")
@@ -71,21 +71,21 @@ func testDescribeRebalancingGroup(t *scenario.T) {
 		g := t.DescribeGroup(v, m.Group)
 		scenario.RequireEqual(t, "state", g.State, "CompletingRebalance")
 		scenario.RequireEqual(t, "protocol", g.Protocol, "")
-		dm := scenario.RequireSingle(t, "members", g.Members)
+		dm := scenario.RequireOneElement(t, "members", g.Members)
 		scenario.RequireEqual(t, "metadata", len(dm.ProtocolMetadata), 0)
 		scenario.RequireEqual(t, "assignment", len(dm.MemberAssignment), 0)
 	})
 }
 
 func testDescribeAuthorizedOperations(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.DescribeGroups, 3, 6, func(v int16) {
 		req := kmsg.NewPtrDescribeGroupsRequest()
 		req.Groups = []string{m.Group}
-		g := scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
+		g := scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
 		scenario.RequireEqual(t, "not asked for", g.AuthorizedOperations, math.MinInt32)
 		req.IncludeAuthorizedOperations = true
-		g = scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
+		g = scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.DescribeGroupsResponse](t, v, req).Groups)
 		// The bits stand for the operations read, delete, describe, describe configs and alter
 		// configs.
 		scenario.RequireEqual(t, "operations", g.AuthorizedOperations, 1<<3|1<<6|1<<8|1<<10|1<<11)
@@ -107,8 +107,8 @@ func findListedGroup(t *scenario.T, version int16, group string, states, types [
 }
 
 func testListAllGroups(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
-	simple, topic := t.NewGroupID(), t.NewTopic(1)
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
+	simple, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), simple, topic, scenario.OffsetToCommit{Offset: 1})
 	t.ForEachAPIVersion(kmsg.ListGroups, 0, 5, func(v int16) {
 		for group, want := range map[string][2]string{m.Group: {"compat", "Stable"}, simple: {"", "Empty"}} {
@@ -128,8 +128,8 @@ func testListAllGroups(t *scenario.T) {
 }
 
 func testListGroupsStateFilter(t *scenario.T) {
-	m, empty := t.NewStableGroupMember(t.NewGroupID()), t.NewGroupID()
-	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
+	m, empty := t.JoinSingleMemberGroup(t.NewGroupID()), t.NewGroupID()
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, t.CreateUniqueTopic(1), scenario.OffsetToCommit{Offset: 1})
 	t.ForEachAPIVersion(kmsg.ListGroups, 4, 5, func(v int16) {
 		for filter, want := range map[string]bool{"Stable": true, "stable": true, "STABLE": true, "Empty": false, "Nonsense": false} {
 			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, []string{filter}, nil) != nil, want)
@@ -145,7 +145,7 @@ func testListGroupsStateFilter(t *scenario.T) {
 }
 
 func testListGroupsTypeFilter(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.ListGroups, 5, 5, func(v int16) {
 		for filter, want := range map[string]bool{"classic": true, "Classic": true, "consumer": false, "share": false} {
 			scenario.RequireEqual(t, "listed as "+filter, findListedGroup(t, v, m.Group, nil, []string{filter}) != nil, want)
@@ -172,19 +172,19 @@ func testDescribeGroupsResponse(t *scenario.T) {
 		}
 		got := describe()
 		scenario.RequireEqual(t, "groups", len(got.Groups), 2)
-		host := scenario.RequireSingle(t, "members", got.Groups[0].Members).ClientHost
+		host := scenario.RequireOneElement(t, "members", got.Groups[0].Members).ClientHost
 		if !strings.HasPrefix(host, "/") || len(host) < 2 {
 			t.Fatalf("host of a member: %q", host)
 		}
-		stable := scenario.BuildMessage(func(g *kmsg.DescribeGroupsResponseGroup) {
+		stable := scenario.BuildKafkaStruct(func(g *kmsg.DescribeGroupsResponseGroup) {
 			g.Group, g.State, g.ProtocolType, g.Protocol = m.Group, "Stable", m.Kind, "range"
-			g.Members = []kmsg.DescribeGroupsResponseGroupMember{scenario.BuildMessage(func(gm *kmsg.DescribeGroupsResponseGroupMember) {
+			g.Members = []kmsg.DescribeGroupsResponseGroupMember{scenario.BuildKafkaStruct(func(gm *kmsg.DescribeGroupsResponseGroupMember) {
 				gm.MemberID, gm.InstanceID, gm.ClientID, gm.ClientHost = m.ID, m.Instance, "moldau-compat", host
 				gm.ProtocolMetadata, gm.MemberAssignment = []byte("metadata of range"), []byte("assigned to "+m.ID)
 			})}
 			g.AuthorizedOperations = math.MinInt32
 		})
-		dead := scenario.BuildMessage(func(g *kmsg.DescribeGroupsResponseGroup) {
+		dead := scenario.BuildKafkaStruct(func(g *kmsg.DescribeGroupsResponseGroup) {
 			g.Group, g.State, g.AuthorizedOperations = missing, "Dead", math.MinInt32
 			if v >= 6 {
 				g.ErrorCode, g.ErrorMessage = kerr.GroupIDNotFound.Code, new("Group "+missing+" not found.")
@@ -204,9 +204,9 @@ func testDescribeGroupsResponse(t *scenario.T) {
 }
 
 func testListGroupsResponse(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	empty := t.NewGroupID()
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), empty, topic, scenario.OffsetToCommit{Offset: 1})
 	t.ForEachAPIVersion(kmsg.ListGroups, 0, 5, func(v int16) {
 		list := func(what string, states, types []string, want ...kmsg.ListGroupsResponseGroup) {
@@ -223,10 +223,10 @@ func testListGroupsResponse(t *scenario.T) {
 			}
 			scenario.RequireEqualFields(t, what, got, resp)
 		}
-		stable := scenario.BuildMessage(func(g *kmsg.ListGroupsResponseGroup) {
+		stable := scenario.BuildKafkaStruct(func(g *kmsg.ListGroupsResponseGroup) {
 			g.Group, g.ProtocolType, g.GroupState, g.GroupType = m.Group, m.Kind, "Stable", "classic"
 		})
-		simple := scenario.BuildMessage(func(g *kmsg.ListGroupsResponseGroup) { g.Group, g.GroupState, g.GroupType = empty, "Empty", "classic" })
+		simple := scenario.BuildKafkaStruct(func(g *kmsg.ListGroupsResponseGroup) { g.Group, g.GroupState, g.GroupType = empty, "Empty", "classic" })
 		list("all", nil, nil, stable, simple)
 		if v >= 4 {
 			list("stable ones", []string{"stable"}, nil, stable)

@@ -17,15 +17,15 @@ var joinScenarios = []scenario.Scenario{
 	{ID: "groups.join.member-id-required", Says: "Up to version 3 a member joins with one request; from version 4 the first request only returns a member id.", Refs: []string{"KIP-394", "kafka-node#1355", "case G01"}, Limit: groupPerVersion, Run: testJoinMemberIDRequired},
 	{ID: "groups.join.empty-group", Says: "JoinGroup returns INVALID_GROUP_ID for an empty group id.", Run: testJoinWithEmptyGroupID},
 	{ID: "groups.join.session-timeout", Says: "JoinGroup returns INVALID_SESSION_TIMEOUT for a session timeout outside of the broker's bounds.", Run: testJoinInvalidSessionTimeout},
-	{ID: "groups.join.unknown-member", Says: "JoinGroup returns UNKNOWN_MEMBER_ID for a member id that the group did not assign.", Run: testJoinUnknownMember},
+	{ID: "groups.join.unknown-member", Says: "JoinGroup returns UNKNOWN_MEMBER_ID for a member id that the group did not assign.", Run: testJoinWithUnknownMemberID},
 	{ID: "groups.join.protocols", Says: "JoinGroup returns INCONSISTENT_GROUP_PROTOCOL for another protocol type, or if no protocol is common to all members.", Refs: []string{"franz-go kfake@7825098b", "case G13"}, Run: testJoinInconsistentProtocols},
-	{ID: "groups.join.no-protocols", Says: "A member needs a protocol type and a protocol.", Run: testJoinNoProtocols},
+	{ID: "groups.join.no-protocols", Says: "A member needs a protocol type and a protocol.", Run: testJoinWithoutProtocols},
 	{ID: "groups.join.elects-protocol", Says: "A group uses the protocol that most members prefer, of those that all members support.", Refs: []string{"franz-go kfake@7825098b", "case G13"}, Run: testJoinSelectsCommonProtocol},
 	{ID: "groups.join.leader", Says: "The first member becomes the leader, and only the leader gets the list of members, with their metadata for the chosen protocol.", Run: testFirstMemberBecomesLeader},
 	{ID: "groups.join.follower-again", Says: "A follower that joins a stable group again without changes gets the same generation.", Run: testFollowerRejoinKeepsGeneration},
 	{ID: "groups.join.leader-again", Says: "A leader that joins again starts a rebalance.", Run: testLeaderRejoinTriggersRebalance},
 	{ID: "groups.join.changed-metadata", Says: "A follower that joins again with other metadata starts a rebalance.", Run: testRejoinWithChangedMetadata},
-	{ID: "groups.join.protocol-in-response", Says: "From version 7 JoinGroup returns the protocol type and name, or null if there is none.", Refs: []string{"KIP-559"}, Run: testJoinProtocolInResponse},
+	{ID: "groups.join.protocol-in-response", Says: "From version 7 JoinGroup returns the protocol type and name, or null if there is none.", Refs: []string{"KIP-559"}, Run: testJoinResponseProtocolFields},
 	{ID: "groups.join.static", Says: "A static member that joins again gets a new member id, and requests with the old one return FENCED_INSTANCE_ID.", Refs: []string{"KIP-345", "KAFKA-8500", "case G11"}, Run: testStaticRejoinFencesOldMember},
 	{ID: "groups.join.static-no-rebalance", Says: "A static member that comes back to a stable group does not start a rebalance.", Refs: []string{"KIP-345"}, Run: testStaticMemberRejoinsWithoutRebalance},
 	{ID: "groups.join.static-leader", Says: "From version 9 a static leader that comes back is told to skip the assignment; before, the response names another leader.", Refs: []string{"KIP-814"}, Since: "3.2", Run: testStaticLeaderRejoin},
@@ -64,7 +64,7 @@ func testJoinWithEmptyGroupID(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) { t.RequireErrorCode("JoinGroup", m.TryJoin(v).ErrorCode, kerr.InvalidGroupID) })
 	t.ForEachAPIVersion(kmsg.Heartbeat, 0, 4, func(v int16) { t.RequireErrorCode("Heartbeat", m.Heartbeat(v), kerr.InvalidGroupID) })
 	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
-		t.RequireErrorCode("SyncGroup", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, m.SyncGroupRequest(nil)).ErrorCode, kerr.InvalidGroupID)
+		t.RequireErrorCode("SyncGroup", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, m.NewSyncGroupRequest(nil)).ErrorCode, kerr.InvalidGroupID)
 	})
 }
 
@@ -79,13 +79,13 @@ func testJoinInvalidSessionTimeout(t *scenario.T) {
 	})
 }
 
-func testJoinUnknownMember(t *scenario.T) {
+func testJoinWithUnknownMemberID(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.ID = "nobody"
 		t.RequireErrorCode("join with a member id of an unknown group", m.TryJoin(v).ErrorCode, kerr.UnknownMemberID)
 	})
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	other := t.NewClassicGroupMember(m.Group)
 	other.ID = "nobody"
 	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
@@ -95,7 +95,7 @@ func testJoinUnknownMember(t *scenario.T) {
 
 func testJoinInconsistentProtocols(t *scenario.T) {
 	group := t.NewGroupID()
-	t.NewStableGroupMember(group, "range", "roundrobin")
+	t.JoinSingleMemberGroup(group, "range", "roundrobin")
 	other := t.NewClassicGroupMember(group, "sticky")
 	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 		t.RequireErrorCode("no common protocol", other.TryJoin(v).ErrorCode, kerr.InconsistentGroupProtocol)
@@ -107,7 +107,7 @@ func testJoinInconsistentProtocols(t *scenario.T) {
 	})
 }
 
-func testJoinNoProtocols(t *scenario.T) {
+func testJoinWithoutProtocols(t *scenario.T) {
 	m := t.NewClassicGroupMember(t.NewGroupID())
 	m.Protocols = nil
 	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
@@ -141,7 +141,7 @@ func testFirstMemberBecomesLeader(t *scenario.T) {
 	group := t.NewGroupID()
 	leader, follower := t.NewClassicGroupMember(group, "a", "b").JoinAndSync(), t.NewClassicGroupMember(group, "b").LeaveOnCleanup()
 	p := follower.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	got := leader.Join()
 	other := follower.AwaitJoinResponse(p)
 	scenario.RequireEqual(t, "leader", other.LeaderID, leader.ID)
@@ -162,14 +162,14 @@ func testFollowerRejoinKeepsGeneration(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	generation := follower.Generation
 	scenario.RequireEqual(t, "generation", follower.Join().Generation, generation)
-	t.RequireNoErrorCode("the leader does not notice", leader.HeartbeatWithNewestVersion())
+	t.RequireNoErrorCode("the leader does not notice", leader.HeartbeatAtNewestVersion())
 }
 
 func testLeaderRejoinTriggersRebalance(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	generation := leader.Generation
 	p := leader.SendJoin()
-	t.WaitUntil("the follower to see the rebalance", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the follower to see the rebalance", func() bool { return follower.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	q := follower.SendJoin()
 	scenario.RequireEqual(t, "generation", leader.AwaitJoinResponse(p).Generation, generation+1)
 	scenario.RequireEqual(t, "generation", follower.AwaitJoinResponse(q).Generation, generation+1)
@@ -179,12 +179,12 @@ func testRejoinWithChangedMetadata(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	follower.Metadata = func(string) []byte { return []byte("other") }
 	p := follower.SendJoin()
-	t.WaitUntil("the leader to see the rebalance", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the leader to see the rebalance", func() bool { return leader.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	leader.Join()
 	follower.AwaitJoinResponse(p)
 }
 
-func testJoinProtocolInResponse(t *scenario.T) {
+func testJoinResponseProtocolFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.JoinGroup, 7, 9, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		resp := m.TryJoin(v)
@@ -220,12 +220,12 @@ func testStaticRejoinFencesOldMember(t *scenario.T) {
 	}
 	t.ForEachAPIVersion(kmsg.Heartbeat, 3, 4, func(v int16) { t.RequireErrorCode("the old one's heartbeat", old.Heartbeat(v), kerr.FencedInstanceID) })
 	t.RequireErrorCode("the old one's sync", old.Sync(nil).ErrorCode, kerr.FencedInstanceID)
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 7, 10, func(v int16) {
 		t.RequireErrorCode("the old one's commit", old.CommitOffset(v, topic, 1), kerr.FencedInstanceID)
 	})
 	old.AcquireMemberID()
-	t.RequireErrorCode("the old one's join", old.TryJoin(old.JoinGroupVersion()).ErrorCode, kerr.FencedInstanceID)
+	t.RequireErrorCode("the old one's join", old.TryJoin(old.NewestJoinGroupVersion()).ErrorCode, kerr.FencedInstanceID)
 }
 
 func testStaticMemberRejoinsWithoutRebalance(t *scenario.T) {
@@ -234,7 +234,7 @@ func testStaticMemberRejoinsWithoutRebalance(t *scenario.T) {
 	follower := t.NewClassicGroupMember(group).LeaveOnCleanup()
 	follower.Instance = new("instance-b")
 	p := follower.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	leader.Join()
 	follower.AwaitJoinResponse(p)
 	t.RequireNoErrorCode("leader's sync", leader.Sync(map[string]string{leader.ID: "1", follower.ID: "2"}).ErrorCode)
@@ -243,7 +243,7 @@ func testStaticMemberRejoinsWithoutRebalance(t *scenario.T) {
 	generation := follower.Generation
 	follower.ID = ""
 	scenario.RequireEqual(t, "generation", follower.Join().Generation, generation)
-	t.RequireNoErrorCode("the leader does not notice", leader.HeartbeatWithNewestVersion())
+	t.RequireNoErrorCode("the leader does not notice", leader.HeartbeatAtNewestVersion())
 	resp := follower.Sync(nil)
 	t.RequireNoErrorCode("sync", resp.ErrorCode)
 	scenario.RequireEqual(t, "assignment", string(resp.MemberAssignment), "2")
@@ -308,7 +308,7 @@ func testJoinAfterMemberDisconnects(t *scenario.T) {
 		m.Session, m.Rebalance = 6000, 6000
 	}
 	leader.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	_ = leader.Conn.Close()
 	_ = follower.Conn.Close()
 	t.WaitUntil("the group to be Empty", func() bool { return t.GroupState(group) == "Empty" })
@@ -324,7 +324,7 @@ func testSessionExpiryRemovesMember(t *scenario.T) {
 	if took := time.Since(began); took < 5*time.Second {
 		t.Fatalf("the member was removed after %v, its session timeout is 6 s", took)
 	}
-	t.RequireErrorCode("its heartbeat", m.HeartbeatWithNewestVersion(), kerr.UnknownMemberID)
+	t.RequireErrorCode("its heartbeat", m.HeartbeatAtNewestVersion(), kerr.UnknownMemberID)
 }
 
 func testJoinGroupResponse(t *scenario.T) {
@@ -334,7 +334,7 @@ func testJoinGroupResponse(t *scenario.T) {
 			first := t.NewClassicGroupMember(t.NewGroupID())
 			resp := first.TryJoin(v)
 			checkMemberIDFormat(t, resp.MemberID)
-			scenario.RequireEqualFields(t, "the first JoinGroup", resp, scenario.BuildMessagePtr(func(r *kmsg.JoinGroupResponse) {
+			scenario.RequireEqualFields(t, "the first JoinGroup", resp, scenario.BuildKafkaStructPtr(func(r *kmsg.JoinGroupResponse) {
 				r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.MemberIDRequired.Code, -1, resp.MemberID, expectedProtocolOnJoinError(v)
 			}))
 		}
@@ -347,9 +347,9 @@ func testJoinGroupResponse(t *scenario.T) {
 		resp := m.TryJoin(v)
 		checkMemberIDFormat(t, resp.MemberID)
 		m.ID, m.Generation = resp.MemberID, 1
-		want := scenario.BuildMessagePtr(func(r *kmsg.JoinGroupResponse) {
+		want := scenario.BuildKafkaStructPtr(func(r *kmsg.JoinGroupResponse) {
 			r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = 1, &m.Kind, new("range"), m.ID, m.ID
-			r.Members = []kmsg.JoinGroupResponseMember{scenario.BuildMessage(func(jm *kmsg.JoinGroupResponseMember) {
+			r.Members = []kmsg.JoinGroupResponseMember{scenario.BuildKafkaStruct(func(jm *kmsg.JoinGroupResponseMember) {
 				jm.MemberID, jm.InstanceID, jm.ProtocolMetadata = m.ID, m.Instance, []byte("metadata of range")
 			})}
 		})
@@ -357,27 +357,27 @@ func testJoinGroupResponse(t *scenario.T) {
 		t.RequireNoErrorCode("sync", m.Sync(map[string]string{m.ID: "all"}).ErrorCode)
 
 		other := t.NewClassicGroupMember(m.Group, "range").LeaveOnCleanup()
-		waiting := sendJoinWithVersion(other, v)
-		t.WaitUntil("the leader to hear of the second", func() bool { return m.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
-		again := t.SendRequest(m.Conn, v, m.JoinGroupRequest())
+		waiting := sendJoinAtVersion(other, v)
+		t.WaitUntil("the leader to hear of the second", func() bool { return m.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
+		again := t.SendRequest(m.Conn, v, m.NewJoinGroupRequest())
 		follower := scenario.ReceiveResponse[*kmsg.JoinGroupResponse](t, other.Conn, waiting)
 		leader := scenario.ReceiveResponse[*kmsg.JoinGroupResponse](t, m.Conn, again)
 		other.ID, other.Generation, m.Generation = follower.MemberID, 2, 2
 		checkMemberIDFormat(t, other.ID)
 		want.Generation = 2
-		want.Members = append(want.Members, scenario.BuildMessage(func(jm *kmsg.JoinGroupResponseMember) {
+		want.Members = append(want.Members, scenario.BuildKafkaStruct(func(jm *kmsg.JoinGroupResponseMember) {
 			jm.MemberID, jm.ProtocolMetadata = other.ID, []byte("metadata of range")
 		}))
 		for _, r := range []*kmsg.JoinGroupResponse{leader, want} {
 			slices.SortFunc(r.Members, func(a, b kmsg.JoinGroupResponseMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
 		}
 		scenario.RequireEqualFields(t, "the leader of two", leader, want)
-		scenario.RequireEqualFields(t, "the follower", follower, scenario.BuildMessagePtr(func(r *kmsg.JoinGroupResponse) {
+		scenario.RequireEqualFields(t, "the follower", follower, scenario.BuildKafkaStructPtr(func(r *kmsg.JoinGroupResponse) {
 			r.Generation, r.ProtocolType, r.Protocol, r.LeaderID, r.MemberID = 2, &m.Kind, new("range"), m.ID, other.ID
 		}))
 		stranger := t.NewClassicGroupMember(m.Group, "range")
 		stranger.ID = "nobody"
-		scenario.RequireEqualFields(t, "a member id that was never assigned", stranger.TryJoin(v), scenario.BuildMessagePtr(func(r *kmsg.JoinGroupResponse) {
+		scenario.RequireEqualFields(t, "a member id that was never assigned", stranger.TryJoin(v), scenario.BuildKafkaStructPtr(func(r *kmsg.JoinGroupResponse) {
 			r.ErrorCode, r.Generation, r.MemberID, r.Protocol = kerr.UnknownMemberID.Code, -1, "nobody", expectedProtocolOnJoinError(v)
 		}))
 	})
@@ -392,13 +392,13 @@ func expectedProtocolOnJoinError(v int16) *string {
 	return new("")
 }
 
-// sendJoinWithVersion sends the member's JoinGroup request with API version v. It does not wait for
+// sendJoinAtVersion sends the member's JoinGroup request with API version v. It does not wait for
 // the response.
-func sendJoinWithVersion(m *scenario.ClassicGroupMember, v int16) scenario.PendingRequest {
+func sendJoinAtVersion(m *scenario.ClassicGroupMember, v int16) scenario.PendingRequest {
 	if v >= 4 {
 		m.AcquireMemberID()
 	}
-	return m.T.SendRequest(m.Conn, v, m.JoinGroupRequest())
+	return m.T.SendRequest(m.Conn, v, m.NewJoinGroupRequest())
 }
 
 func checkMemberIDFormat(t *scenario.T, id string) {

@@ -11,7 +11,7 @@ import (
 var membersScenarios = []scenario.Scenario{
 	{ID: "groups.heartbeat.errors", Says: "Heartbeat rejects unknown groups, members and generations.", Run: testHeartbeatErrors},
 	{ID: "groups.heartbeat.states", Says: "Heartbeat succeeds while a group is stable or waits for SyncGroup, and returns REBALANCE_IN_PROGRESS while members join.", Run: testHeartbeatInEachGroupState},
-	{ID: "groups.leave.versions", Says: "LeaveGroup removes one member before version 3 and several from version 3, each with a code.", Refs: []string{"KIP-345"}, Limit: groupPerVersion, Run: testLeaveAllVersions},
+	{ID: "groups.leave.versions", Says: "LeaveGroup removes one member before version 3 and several from version 3, each with a code.", Refs: []string{"KIP-345"}, Limit: groupPerVersion, Run: testLeaveGroupInAllAPIVersions},
 	{ID: "groups.leave.by-instance", Says: "LeaveGroup can remove a static member by its instance id alone.", Refs: []string{"KIP-345"}, Run: testLeaveByInstanceID},
 	{ID: "groups.leave.rebalances", Says: "A member that leaves starts a rebalance; without members the group is Empty.", Run: testLeaveTriggersRebalance},
 	{ID: "groups.heartbeat.whole-answer", Says: "In every version Heartbeat returns a code.", Run: testHeartbeatResponse},
@@ -19,7 +19,7 @@ var membersScenarios = []scenario.Scenario{
 }
 
 func testHeartbeatErrors(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.Heartbeat, 0, 4, func(v int16) {
 		t.RequireNoErrorCode("heartbeat", m.Heartbeat(v))
 		other := *m
@@ -41,17 +41,17 @@ func testHeartbeatErrors(t *scenario.T) {
 
 func testHeartbeatInEachGroupState(t *scenario.T) {
 	leader, follower := t.JoinTwoMembers(t.NewGroupID())
-	t.RequireNoErrorCode("completing", follower.HeartbeatWithNewestVersion())
+	t.RequireNoErrorCode("completing", follower.HeartbeatAtNewestVersion())
 	t.RequireNoErrorCode("leader's sync", leader.Sync(nil).ErrorCode)
-	t.RequireNoErrorCode("stable", follower.HeartbeatWithNewestVersion())
+	t.RequireNoErrorCode("stable", follower.HeartbeatAtNewestVersion())
 	p := leader.SendJoin()
-	t.WaitUntil("preparing", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("preparing", func() bool { return follower.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	q := follower.SendJoin()
 	leader.AwaitJoinResponse(p)
 	follower.AwaitJoinResponse(q)
 }
 
-func testLeaveAllVersions(t *scenario.T) {
+func testLeaveGroupInAllAPIVersions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.LeaveGroup, 0, 2, func(v int16) {
 		m := t.NewClassicGroupMember(t.NewGroupID())
 		m.Join()
@@ -110,7 +110,7 @@ func testLeaveByInstanceID(t *scenario.T) {
 func testLeaveTriggersRebalance(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	t.RequireNoErrorCode("the follower leaves", follower.Leave())
-	t.RequireErrorCode("the leader sees the rebalance", leader.HeartbeatWithNewestVersion(), kerr.RebalanceInProgress)
+	t.RequireErrorCode("the leader sees the rebalance", leader.HeartbeatAtNewestVersion(), kerr.RebalanceInProgress)
 	resp := leader.Join()
 	scenario.RequireEqual(t, "members", len(resp.Members), 1)
 	t.RequireNoErrorCode("the leader leaves", leader.Leave())
@@ -118,7 +118,7 @@ func testLeaveTriggersRebalance(t *scenario.T) {
 }
 
 func testHeartbeatResponse(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.Heartbeat, 0, 4, func(v int16) {
 		for _, c := range []struct {
 			what       string
@@ -144,7 +144,7 @@ func testHeartbeatResponse(t *scenario.T) {
 
 func testLeaveGroupResponse(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.LeaveGroup, 0, 5, func(v int16) {
-		m := t.NewStableGroupMember(t.NewGroupID())
+		m := t.JoinSingleMemberGroup(t.NewGroupID())
 		leave := func(what string, want *kmsg.LeaveGroupResponse, ids ...string) {
 			req := kmsg.NewPtrLeaveGroupRequest()
 			req.Group, req.MemberID = m.Group, ids[0]
@@ -159,7 +159,7 @@ func testLeaveGroupResponse(t *scenario.T) {
 			scenario.RequireEqualFields(t, what, scenario.RoundTripOnConn[*kmsg.LeaveGroupResponse](t, m.Conn, v, req), want)
 		}
 		left := func(id string, code int16) kmsg.LeaveGroupResponseMember {
-			return scenario.BuildMessage(func(lm *kmsg.LeaveGroupResponseMember) { lm.MemberID, lm.ErrorCode = id, code })
+			return scenario.BuildKafkaStruct(func(lm *kmsg.LeaveGroupResponseMember) { lm.MemberID, lm.ErrorCode = id, code })
 		}
 		unknown := kerr.UnknownMemberID.Code
 		if v < 3 {

@@ -31,8 +31,8 @@ var offsetsScenarios = []scenario.Scenario{
 }
 
 func testOffsetDelete(t *scenario.T) {
-	group, a, b := t.NewGroupID(), t.NewTopic(1), t.NewTopic(1)
-	m := t.NewSubscribedMember(group, a)
+	group, a, b := t.NewGroupID(), t.CreateUniqueTopic(1), t.CreateUniqueTopic(1)
+	m := t.JoinGroupAsConsumer(group, a)
 	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.RequireNoErrorCode("commit", m.CommitOffset(version, a, 1))
 	t.RequireNoErrorCode("commit", m.CommitOffset(version, b, 2))
@@ -52,10 +52,10 @@ func testOffsetDelete(t *scenario.T) {
 }
 
 func testOffsetDeleteErrors(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	top, _ := t.DeleteCommittedOffset(t.NewGroupID(), topic, 0)
 	t.RequireErrorCode("unknown group", top, kerr.GroupIDNotFound)
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	top, _ = t.DeleteCommittedOffset(m.Group, topic, 0)
 	t.RequireErrorCode("a group with members of another protocol type", top, kerr.NonEmptyGroup)
 	group := t.NewGroupID()
@@ -67,7 +67,7 @@ func testOffsetDeleteErrors(t *scenario.T) {
 }
 
 func testOffsetDeleteWithMissingPartitions(t *scenario.T) {
-	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
+	group, topic, missing := t.NewGroupID(), t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 5, Metadata: nil}, scenario.OffsetToCommit{Partition: 1, Offset: 6, Metadata: nil})
 	asking := func(group string, topics ...string) *kmsg.OffsetDeleteRequest {
 		req := kmsg.NewPtrOffsetDeleteRequest()
@@ -112,7 +112,7 @@ func testOffsetDeleteWithMissingPartitions(t *scenario.T) {
 }
 
 func testOffsetFetchWithoutCommit(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	check := func(v int16) {
 		got := t.CommittedOffset(v, group, topic, 0)
 		t.RequireNoErrorCode("fetch", got.ErrorCode)
@@ -123,12 +123,12 @@ func testOffsetFetchWithoutCommit(t *scenario.T) {
 		}
 	}
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, check) // The group does not exist.
-	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, t.NewTopic(1), scenario.OffsetToCommit{Offset: 1})
+	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, t.CreateUniqueTopic(1), scenario.OffsetToCommit{Offset: 1})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 1, 10, check) // The group has offsets of another topic.
 }
 
 func testOffsetFetchAllTopics(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(2)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(2)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1}, scenario.OffsetToCommit{Partition: 1, Offset: 2})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 2, 10, func(v int16) {
 		req := kmsg.NewPtrOffsetFetchRequest()
@@ -152,18 +152,18 @@ func testOffsetFetchAllTopics(t *scenario.T) {
 }
 
 func testOffsetFetchMultipleGroups(t *scenario.T) {
-	a, b, topic := t.NewGroupID(), t.NewGroupID(), t.NewTopic(1)
+	a, b, topic := t.NewGroupID(), t.NewGroupID(), t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.CommitOffsets(version, a, topic, scenario.OffsetToCommit{Offset: 1})
 	t.CommitOffsets(version, b, topic, scenario.OffsetToCommit{Offset: 2})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 8, 10, func(v int16) {
-		req := t.OffsetFetchRequest(v, a, topic, 0)
-		req.Groups = append(req.Groups, t.OffsetFetchRequest(v, b, topic, 0).Groups...)
+		req := t.NewOffsetFetchRequest(v, a, topic, 0)
+		req.Groups = append(req.Groups, t.NewOffsetFetchRequest(v, b, topic, 0).Groups...)
 		resp := scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, v, req)
 		got := map[string]int64{}
 		for _, g := range resp.Groups {
 			t.RequireNoErrorCode(g.Group, g.ErrorCode)
-			got[g.Group] = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", g.Topics).Partitions).Offset
+			got[g.Group] = scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", g.Topics).Partitions).Offset
 		}
 		scenario.RequireEqual(t, "groups", len(got), 2)
 		scenario.RequireEqual(t, "first", got[a], 1)
@@ -172,44 +172,44 @@ func testOffsetFetchMultipleGroups(t *scenario.T) {
 }
 
 func testOffsetFetchRequireStable(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 1})
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 7, 10, func(v int16) {
-		req := t.OffsetFetchRequest(v, group, topic, 0)
+		req := t.NewOffsetFetchRequest(v, group, topic, 0)
 		req.RequireStable = true
-		p := scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(v, req))
+		p := scenario.RequireOneElement(t, "partitions", t.SendOffsetFetch(v, req))
 		t.RequireNoErrorCode("fetch", p.ErrorCode)
 		scenario.RequireEqual(t, "offset", p.Offset, 1)
 	})
 }
 
 func testOffsetFetchUnknownTopicID(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 10, 10, func(v int16) {
-		req := t.OffsetFetchRequest(v, group, topic, 0)
+		req := t.NewOffsetFetchRequest(v, group, topic, 0)
 		req.Groups[0].Topics[0].TopicID = [16]byte{7}
-		t.RequireErrorCode("fetch", scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(v, req)).ErrorCode, kerr.UnknownTopicID)
+		t.RequireErrorCode("fetch", scenario.RequireOneElement(t, "partitions", t.SendOffsetFetch(v, req)).ErrorCode, kerr.UnknownTopicID)
 	})
 }
 
 func testOffsetFetchIgnoresMemberID(t *scenario.T) {
-	topic := t.NewTopic(1)
-	m := t.NewStableGroupMember(t.NewGroupID())
+	topic := t.CreateUniqueTopic(1)
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.RequireNoErrorCode("commit", m.CommitOffset(t.NewestAPIVersion(kmsg.OffsetCommit, 8), topic, 4))
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 9, 10, func(v int16) {
 		for id, epoch := range map[string]int32{m.ID: m.Generation, "nobody": math.MaxInt32} {
-			req := t.OffsetFetchRequest(v, m.Group, topic, 0)
+			req := t.NewOffsetFetchRequest(v, m.Group, topic, 0)
 			req.Groups[0].MemberID, req.Groups[0].MemberEpoch = &id, epoch
-			scenario.RequireEqual(t, "offset", scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(v, req)).Offset, 4)
+			scenario.RequireEqual(t, "offset", scenario.RequireOneElement(t, "partitions", t.SendOffsetFetch(v, req)).Offset, 4)
 		}
 	})
 }
 
 func testOffsetFetchResponse(t *scenario.T) {
-	group, topic, other, missing := t.NewGroupID(), t.NewTopic(2), t.NewTopic(1), t.UniqueName("missing")
-	req := t.OffsetCommitRequest(8, group, topic, scenario.OffsetToCommit{Offset: 5, Metadata: new("m")})
+	group, topic, other, missing := t.NewGroupID(), t.CreateUniqueTopic(2), t.CreateUniqueTopic(1), t.UniqueName("missing")
+	req := t.NewOffsetCommitRequest(8, group, topic, scenario.OffsetToCommit{Offset: 5, Metadata: new("m")})
 	req.Topics[0].Partitions[0].LeaderEpoch = 3
-	t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.SendOffsetCommit(t.NewestAPIVersion(kmsg.OffsetCommit, 8), req)))
+	t.RequireNoErrorCode("commit", scenario.RequireOneElement(t, "partitions", t.SendOffsetCommit(t.NewestAPIVersion(kmsg.OffsetCommit, 8), req)))
 	t.ForEachAPIVersion(kmsg.OffsetFetch, 0, 10, func(v int16) {
 		type told struct {
 			partition, epoch int32
@@ -241,7 +241,7 @@ func testOffsetFetchResponse(t *scenario.T) {
 			}
 			return sortOffsetFetchResponse(want)
 		}
-		fetch := t.OffsetFetchRequest(v, group, topic, 0, 1, 2)
+		fetch := t.NewOffsetFetchRequest(v, group, topic, 0, 1, 2)
 		if v < 8 {
 			for _, name := range []string{other, missing} {
 				fetch.Topics = append(fetch.Topics, kmsg.OffsetFetchRequestTopic{Topic: name, Partitions: []int32{0}})
@@ -262,7 +262,7 @@ func testOffsetFetchResponse(t *scenario.T) {
 		if v < 2 {
 			return
 		}
-		all := t.OffsetFetchRequest(v, group, topic)
+		all := t.NewOffsetFetchRequest(v, group, topic)
 		if all.Topics = nil; v >= 8 {
 			all.Groups[0].Topics = nil
 		}
@@ -289,7 +289,7 @@ func sortOffsetFetchResponse(resp *kmsg.OffsetFetchResponse) *kmsg.OffsetFetchRe
 }
 
 func testOffsetDeleteResponse(t *scenario.T) {
-	group, topic, missing := t.NewGroupID(), t.NewTopic(2), t.UniqueName("missing")
+	group, topic, missing := t.NewGroupID(), t.CreateUniqueTopic(2), t.UniqueName("missing")
 	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Offset: 5}, scenario.OffsetToCommit{Partition: 1, Offset: 6})
 	req := kmsg.NewPtrOffsetDeleteRequest()
@@ -304,7 +304,7 @@ func testOffsetDeleteResponse(t *scenario.T) {
 		req.Topics = append(req.Topics, rt)
 	}
 	empty := t.UniqueName("missing") // A topic requested without partitions is returned only if it does not exist.
-	for _, name := range []string{t.NewTopic(1), empty} {
+	for _, name := range []string{t.CreateUniqueTopic(1), empty} {
 		req.Topics = append(req.Topics, kmsg.OffsetDeleteRequestTopic{Topic: name})
 	}
 	want := kmsg.NewPtrOffsetDeleteResponse()
@@ -332,12 +332,12 @@ func testOffsetDeleteResponse(t *scenario.T) {
 func testOffsetDeleteUnknownGroupAndPartition(t *scenario.T) {
 	top, _ := t.DeleteCommittedOffset(t.NewGroupID(), t.UniqueName("missing"), 0)
 	t.RequireErrorCode("unknown group and topic", top, kerr.GroupIDNotFound)
-	top, _ = t.DeleteCommittedOffset(t.NewGroupID(), t.NewTopic(1), 7)
+	top, _ = t.DeleteCommittedOffset(t.NewGroupID(), t.CreateUniqueTopic(1), 7)
 	t.RequireErrorCode("unknown group and partition", top, kerr.GroupIDNotFound)
 }
 
 func testOffsetDeleteListsTopicOnce(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{Offset: 5})
 	req := kmsg.NewPtrOffsetDeleteRequest()
 	req.Group = group
@@ -351,7 +351,7 @@ func testOffsetDeleteListsTopicOnce(t *scenario.T) {
 	req.Topics = append(req.Topics, rt)
 	resp := scenario.RoundTrip[*kmsg.OffsetDeleteResponse](t, 0, req)
 	t.RequireNoErrorCode("delete", resp.ErrorCode)
-	parts := scenario.RequireSingle(t, "topics", resp.Topics).Partitions
+	parts := scenario.RequireOneElement(t, "topics", resp.Topics).Partitions
 	scenario.RequireEqual(t, "partitions", len(parts), 2)
 	scenario.RequireEqual(t, "the first", parts[0].Partition, 7)
 	t.RequireErrorCode("the first", parts[0].ErrorCode, kerr.UnknownTopicOrPartition)
@@ -359,14 +359,14 @@ func testOffsetDeleteListsTopicOnce(t *scenario.T) {
 }
 
 func testOffsetFetchWithUnknownTopics(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(1)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
 	join := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	join.Group, join.MemberID, join.RebalanceTimeoutMillis, join.SubscribedTopicNames = group, "member", 5000, []string{topic}
 	join.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	joined := scenario.RoundTrip[*kmsg.ConsumerGroupHeartbeatResponse](t, 1, join)
 	t.RequireNoErrorCode("join", joined.ErrorCode)
 	fetch := func(member string, ids ...[16]byte) kmsg.OffsetFetchResponseGroup {
-		req := t.OffsetFetchRequest(10, group, topic, 0)
+		req := t.NewOffsetFetchRequest(10, group, topic, 0)
 		rg := &req.Groups[0]
 		rg.MemberID, rg.MemberEpoch, rg.Topics = &member, joined.MemberEpoch, nil
 		for _, id := range ids {
@@ -374,7 +374,7 @@ func testOffsetFetchWithUnknownTopics(t *scenario.T) {
 			rt.TopicID, rt.Partitions = id, []int32{0}
 			rg.Topics = append(rg.Topics, rt)
 		}
-		return scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, 10, req).Groups)
+		return scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, 10, req).Groups)
 	}
 	missing := [16]byte{7}
 	got := fetch("nobody", missing)
@@ -382,7 +382,7 @@ func testOffsetFetchWithUnknownTopics(t *scenario.T) {
 	scenario.RequireEqual(t, "topics", len(got.Topics), 0)
 	got = fetch("member", missing)
 	t.RequireNoErrorCode("the member", got.ErrorCode)
-	t.RequireErrorCode("its topic", scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", got.Topics).Partitions).ErrorCode, kerr.UnknownTopicID)
+	t.RequireErrorCode("its topic", scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", got.Topics).Partitions).ErrorCode, kerr.UnknownTopicID)
 	got = fetch("member", missing, t.TopicID(topic))
 	t.RequireNoErrorCode("the member", got.ErrorCode)
 	scenario.RequireEqual(t, "topics", len(got.Topics), 2)

@@ -14,7 +14,7 @@ var syncScenarios = []scenario.Scenario{
 	{ID: "groups.sync.follower-waits", Says: "A follower that sends SyncGroup first waits for the leader and gets exactly the bytes that the leader assigned.", Refs: []string{"nisshi#679", "case G03"}, Run: testSyncFollowerWaitsForLeader},
 	{ID: "groups.sync.no-assignment", Says: "A member without an assignment of the leader gets an empty one.", Run: testSyncGroupWithoutAssignment},
 	{ID: "groups.sync.again", Says: "A member of a stable group that sends SyncGroup again gets the same assignment.", Run: testRepeatedSyncKeepsAssignment},
-	{ID: "groups.sync.errors", Says: "SyncGroup rejects unknown groups, members and generations.", Run: testSyncErrors},
+	{ID: "groups.sync.errors", Says: "SyncGroup rejects unknown groups, members and generations.", Run: testSyncGroupErrors},
 	{ID: "groups.sync.rebalancing", Says: "SyncGroup returns REBALANCE_IN_PROGRESS while members join.", Run: testSyncDuringRebalance},
 	{ID: "groups.sync.protocol", Says: "From version 5 SyncGroup returns INCONSISTENT_GROUP_PROTOCOL for another protocol than the group's.", Refs: []string{"KIP-559"}, Run: testSyncInconsistentProtocol},
 	{ID: "groups.sync.whole-answer", Says: "In every version SyncGroup returns the assignment, from version 5 with the protocol.", Refs: []string{"KIP-559"}, Limit: groupPerVersion, Run: testSyncGroupResponse},
@@ -22,7 +22,7 @@ var syncScenarios = []scenario.Scenario{
 
 func testSyncFollowerWaitsForLeader(t *scenario.T) {
 	leader, follower := t.JoinTwoMembers(t.NewGroupID())
-	p := t.SendRequest(follower.Conn, t.NewestAPIVersion(kmsg.SyncGroup, 4), follower.SyncGroupRequest(nil))
+	p := t.SendRequest(follower.Conn, t.NewestAPIVersion(kmsg.SyncGroup, 4), follower.NewSyncGroupRequest(nil))
 	t.Sleep(50 * time.Millisecond)
 	assignment := "\x00\xffbytes of the leader's"
 	mine := leader.Sync(map[string]string{leader.ID: "mine", follower.ID: assignment})
@@ -43,9 +43,9 @@ func testSyncGroupWithoutAssignment(t *scenario.T) {
 }
 
 func testRepeatedSyncKeepsAssignment(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
-		resp := scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, m.SyncGroupRequest(map[string]string{m.ID: "something else"}))
+		resp := scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, m.NewSyncGroupRequest(map[string]string{m.ID: "something else"}))
 		t.RequireNoErrorCode("sync", resp.ErrorCode)
 		scenario.RequireEqual(t, "assignment", string(resp.MemberAssignment), "assigned to "+m.ID)
 		if v >= 5 {
@@ -55,11 +55,11 @@ func testRepeatedSyncKeepsAssignment(t *scenario.T) {
 	})
 }
 
-func testSyncErrors(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+func testSyncGroupErrors(t *scenario.T) {
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
 		ask := func(other scenario.ClassicGroupMember) int16 {
-			return scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, other.SyncGroupRequest(nil)).ErrorCode
+			return scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, other.NewSyncGroupRequest(nil)).ErrorCode
 		}
 		other := *m
 		other.Group = m.Group + "-missing"
@@ -76,9 +76,9 @@ func testSyncErrors(t *scenario.T) {
 func testSyncDuringRebalance(t *scenario.T) {
 	leader, follower := t.JoinAndSyncTwoMembers(t.NewGroupID())
 	p := leader.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+	t.WaitUntil("the rebalance", func() bool { return follower.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 	t.ForEachAPIVersion(kmsg.SyncGroup, 0, 5, func(v int16) {
-		resp := scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, follower.Conn, v, follower.SyncGroupRequest(nil))
+		resp := scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, follower.Conn, v, follower.NewSyncGroupRequest(nil))
 		t.RequireErrorCode("sync", resp.ErrorCode, kerr.RebalanceInProgress)
 	})
 	q := follower.SendJoin()
@@ -87,15 +87,15 @@ func testSyncDuringRebalance(t *scenario.T) {
 }
 
 func testSyncInconsistentProtocol(t *scenario.T) {
-	m := t.NewStableGroupMember(t.NewGroupID())
+	m := t.JoinSingleMemberGroup(t.NewGroupID())
 	t.ForEachAPIVersion(kmsg.SyncGroup, 5, 5, func(v int16) {
-		req := m.SyncGroupRequest(nil)
+		req := m.NewSyncGroupRequest(nil)
 		req.Protocol = new("sticky")
 		t.RequireErrorCode("other protocol", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req).ErrorCode, kerr.InconsistentGroupProtocol)
-		req = m.SyncGroupRequest(nil)
+		req = m.NewSyncGroupRequest(nil)
 		req.ProtocolType = new("connect")
 		t.RequireErrorCode("other type", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req).ErrorCode, kerr.InconsistentGroupProtocol)
-		req = m.SyncGroupRequest(nil)
+		req = m.NewSyncGroupRequest(nil)
 		req.ProtocolType, req.Protocol = nil, nil
 		t.RequireErrorCode("none", scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req).ErrorCode, kerr.InconsistentGroupProtocol)
 	})
@@ -106,11 +106,11 @@ func testSyncGroupResponse(t *scenario.T) {
 		m := t.NewClassicGroupMember(t.NewGroupID()).LeaveOnCleanup()
 		m.Join()
 		sync := func(what string, change func(req *kmsg.SyncGroupRequest), want func(r *kmsg.SyncGroupResponse)) {
-			req := m.SyncGroupRequest(map[string]string{m.ID: "assigned"})
+			req := m.NewSyncGroupRequest(map[string]string{m.ID: "assigned"})
 			if change != nil {
 				change(req)
 			}
-			scenario.RequireEqualFields(t, what, scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req), scenario.BuildMessagePtr(want))
+			scenario.RequireEqualFields(t, what, scenario.RoundTripOnConn[*kmsg.SyncGroupResponse](t, m.Conn, v, req), scenario.BuildKafkaStructPtr(want))
 		}
 		refused := func(e *kerr.Error) func(r *kmsg.SyncGroupResponse) {
 			return func(r *kmsg.SyncGroupResponse) { r.ErrorCode, r.MemberAssignment = e.Code, []byte{} }

@@ -17,7 +17,7 @@ var idsScenarios = []scenario.Scenario{
 }
 
 func testMetadataReturnsTopicIDs(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.Metadata, 10, 13, func(v int16) {
 		id := t.TopicMetadata(v, topic).TopicID
 		scenario.RequireEqual(t, "the response has a topic id", id != [16]byte{}, true)
@@ -26,13 +26,13 @@ func testMetadataReturnsTopicIDs(t *scenario.T) {
 }
 
 func testMetadataByTopicID(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	ask1 := func(v int16, id [16]byte) kmsg.MetadataResponseTopic {
 		req := kmsg.NewPtrMetadataRequest()
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.TopicID = id
 		req.Topics = append(req.Topics, rt)
-		return scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		return scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 	}
 	t.ForEachAPIVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		rt := ask1(v, t.TopicID(topic))
@@ -49,17 +49,17 @@ func testMetadataByTopicID(t *scenario.T) {
 }
 
 func testOldVersionsRejectTopicID(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.Metadata, 10, 11, func(v int16) {
-		req := scenario.MetadataRequest(topic)
+		req := scenario.NewMetadataRequest(topic)
 		req.Topics[0].TopicID = t.TopicID(topic)
-		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 		t.RequireErrorCode("topic", rt.ErrorCode, kerr.InvalidRequest)
 	})
 }
 
 func testMetadataByIDResponseFields(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.Metadata, 12, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		for _, id := range [][16]byte{{6, 6}, t.TopicID(topic), t.TopicID(topic)} {
@@ -67,8 +67,8 @@ func testMetadataByIDResponseFields(t *scenario.T) {
 			rt.TopicID = id
 			req.Topics = append(req.Topics, rt)
 		}
-		got := requestSortedMetadata(t, v, req)
-		unknown := scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
+		got := requestMetadataAndSortTopics(t, v, req)
+		unknown := scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
 			rt.TopicID, rt.ErrorCode, rt.AuthorizedOperations = [16]byte{6, 6}, kerr.UnknownTopicID.Code, scenario.NotAsked
 		})
 		scenario.RequireEqualFields(t, "by id", got, expectedMetadataResponse(t, v, got, unknown, expectedTopicMetadata(t, topic, 2)))
@@ -76,22 +76,22 @@ func testMetadataByIDResponseFields(t *scenario.T) {
 }
 
 func testMetadataWithMixedIDsAndNames(t *scenario.T) {
-	topic, other := t.NewTopic(1), t.NewTopic(1)
+	topic, other := t.CreateUniqueTopic(1), t.CreateUniqueTopic(1)
 	mixed := func(v int16) *kmsg.MetadataResponse {
-		req := scenario.MetadataRequest(other)
+		req := scenario.NewMetadataRequest(other)
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.TopicID = t.TopicID(topic)
 		req.Topics = append(req.Topics, rt)
-		return requestSortedMetadata(t, v, req)
+		return requestMetadataAndSortTopics(t, v, req)
 	}
 	t.ForEachAPIVersion(kmsg.Metadata, 10, 11, func(v int16) {
 		got := mixed(v)
 		refused := func(name string, id [16]byte) kmsg.MetadataResponseTopic {
-			return scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
+			return scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
 				rt.ErrorCode, rt.Topic, rt.TopicID, rt.AuthorizedOperations = kerr.InvalidRequest.Code, &name, id, scenario.NotAsked
 			})
 		}
-		want := scenario.BuildMessagePtr(func(r *kmsg.MetadataResponse) {
+		want := scenario.BuildKafkaStructPtr(func(r *kmsg.MetadataResponse) {
 			r.Brokers, r.ClusterID, r.ControllerID, r.AuthorizedOperations = got.Brokers, got.ClusterID, got.ControllerID, scenario.NotAsked
 			r.Topics = []kmsg.MetadataResponseTopic{refused("", t.TopicID(topic)), refused(other, [16]byte{})}
 		})

@@ -25,19 +25,19 @@ var metadataScenarios = []scenario.Scenario{
 
 func testMetadataWithoutTopics(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Metadata, 1, 13, func(v int16) {
-		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest())
+		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.NewMetadataRequest())
 		scenario.RequireEqual(t, "topics", len(resp.Topics), 0)
-		t.RequireValidBrokers(v, resp)
+		t.RequireValidClusterMetadata(v, resp)
 	})
 }
 
 func testMetadataForAllTopics(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.AllowAutoTopicCreation = true // Has no effect on a request for all topics.
 		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
-		t.RequireValidBrokers(v, resp)
+		t.RequireValidClusterMetadata(v, resp)
 		found := false
 		for _, rt := range resp.Topics {
 			found = found || rt.Topic != nil && *rt.Topic == topic
@@ -47,7 +47,7 @@ func testMetadataForAllTopics(t *scenario.T) {
 }
 
 func testMetadataReturnsPartitions(t *scenario.T) {
-	topic := t.NewTopic(3)
+	topic := t.CreateUniqueTopic(3)
 	node := t.NodeID()
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		rt := t.TopicMetadata(v, topic)
@@ -60,17 +60,17 @@ func testMetadataReturnsPartitions(t *scenario.T) {
 			if v >= 7 {
 				scenario.RequireEqual(t, "leader epoch", p.LeaderEpoch, 0)
 			}
-			scenario.RequireEqualLists(t, "replicas", p.Replicas, t.DefaultReplicas())
-			scenario.RequireEqualLists(t, "in sync", p.ISR, t.DefaultReplicas())
+			scenario.RequireEqualLists(t, "replicas", p.Replicas, t.DefaultReplicaIDs())
+			scenario.RequireEqualLists(t, "in sync", p.ISR, t.DefaultReplicaIDs())
 			scenario.RequireEqual(t, "offline", len(p.OfflineReplicas), 0)
 		}
 	})
 }
 
 func testMetadataDuplicateTopic(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
-		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.MetadataRequest(topic, topic)).Topics)
+		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, scenario.NewMetadataRequest(topic, topic)).Topics)
 		t.RequireStringEqual("topic", rt.Topic, topic)
 		t.RequireNoErrorCode("topic", rt.ErrorCode)
 		scenario.RequireEqual(t, "partitions", len(rt.Partitions), 1)
@@ -92,9 +92,9 @@ func testMetadataUnknownTopic(t *scenario.T) {
 func testMetadataInvalidTopicName(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		for _, name := range []string{"", "a b", "..", strings.Repeat("x", 250)} {
-			req := scenario.MetadataRequest(name)
+			req := scenario.NewMetadataRequest(name)
 			req.AllowAutoTopicCreation = true
-			rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+			rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 			t.RequireErrorCode("topic "+name, rt.ErrorCode, kerr.InvalidTopicException)
 		}
 	})
@@ -106,9 +106,9 @@ func testMetadataAutoCreatesTopic(t *scenario.T) {
 	}
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 		name := t.UniqueName("auto")
-		req := scenario.MetadataRequest(name)
+		req := scenario.NewMetadataRequest(name)
 		req.AllowAutoTopicCreation = true
-		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 		t.DeleteTopicOnCleanup(name)
 		switch rt.ErrorCode {
 		case kerr.UnknownTopicOrPartition.Code, kerr.LeaderNotAvailable.Code:
@@ -132,12 +132,12 @@ func testMetadataMarksInternalTopics(t *scenario.T) {
 
 // expectedTopicMetadata returns the expected metadata of a topic on this broker.
 func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.MetadataResponseTopic {
-	return scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
+	return scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
 		rt.Topic, rt.TopicID, rt.AuthorizedOperations = &name, t.TopicID(name), scenario.NotAsked
 		for p := range partitions {
-			rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.MetadataResponseTopicPartition) {
+			rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.MetadataResponseTopicPartition) {
 				rp.Partition, rp.Leader, rp.LeaderEpoch = p, t.NodeID(), 0
-				rp.Replicas, rp.ISR = t.DefaultReplicas(), t.DefaultReplicas()
+				rp.Replicas, rp.ISR = t.DefaultReplicaIDs(), t.DefaultReplicaIDs()
 			}))
 		}
 	})
@@ -146,21 +146,21 @@ func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.Me
 // expectedMetadataResponse returns the expected Metadata response with the given topics. It also
 // validates the brokers and the cluster id in the received response.
 func expectedMetadataResponse(t *scenario.T, v int16, got *kmsg.MetadataResponse, topics ...kmsg.MetadataResponseTopic) *kmsg.MetadataResponse {
-	t.RequireValidBrokers(v, got)
+	t.RequireValidClusterMetadata(v, got)
 	for i := range got.Topics {
 		slices.SortFunc(got.Topics[i].Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int { return int(a.Partition - b.Partition) })
 	}
 	scenario.SortBrokers(got.Brokers)
-	return scenario.BuildMessagePtr(func(r *kmsg.MetadataResponse) {
+	return scenario.BuildKafkaStructPtr(func(r *kmsg.MetadataResponse) {
 		r.ClusterID, r.ControllerID, r.AuthorizedOperations, r.Topics = got.ClusterID, got.ControllerID, scenario.NotAsked, topics
 		r.Brokers = t.Brokers()
 	})
 }
 
 func testMetadataResponseFields(t *scenario.T) {
-	topic, missing := t.NewTopic(2), t.UniqueName("missing")
+	topic, missing := t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
-		req := scenario.MetadataRequest(topic)
+		req := scenario.NewMetadataRequest(topic)
 		got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
 		want := expectedTopicMetadata(t, topic, 2)
 		scenario.RequireEqualFields(t, "a topic", got, expectedMetadataResponse(t, v, got, want))
@@ -168,19 +168,19 @@ func testMetadataResponseFields(t *scenario.T) {
 			return // This version would auto-create the unknown topic.
 		}
 		unknown := func(name string, e *kerr.Error) kmsg.MetadataResponseTopic {
-			return scenario.BuildMessage(func(rt *kmsg.MetadataResponseTopic) {
+			return scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
 				rt.Topic, rt.ErrorCode, rt.AuthorizedOperations = &name, e.Code, scenario.NotAsked
 			})
 		}
 		all := []kmsg.MetadataResponseTopic{unknown("a b", kerr.InvalidTopicException), unknown(missing, kerr.UnknownTopicOrPartition), want}
-		req = scenario.MetadataRequest(missing, topic, "a b")
-		got = requestSortedMetadata(t, v, req)
+		req = scenario.NewMetadataRequest(missing, topic, "a b")
+		got = requestMetadataAndSortTopics(t, v, req)
 		scenario.RequireEqualFields(t, "unknown topics in the same request", got, expectedMetadataResponse(t, v, got, all...))
 		if v < 8 {
 			return
 		}
 		req.IncludeTopicAuthorizedOperations = true
-		got = requestSortedMetadata(t, v, req)
+		got = requestMetadataAndSortTopics(t, v, req)
 		for i := range all {
 			all[i].AuthorizedOperations = scenario.TopicOperations
 		}
@@ -188,8 +188,8 @@ func testMetadataResponseFields(t *scenario.T) {
 	})
 }
 
-// requestSortedMetadata sends a request and returns the response with its topics sorted by name.
-func requestSortedMetadata(t *scenario.T, v int16, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+// requestMetadataAndSortTopics sends a request and returns the response with its topics sorted by name.
+func requestMetadataAndSortTopics(t *scenario.T, v int16, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req)
 	slices.SortFunc(got.Topics, func(a, b kmsg.MetadataResponseTopic) int {
 		return strings.Compare(scenario.ValueOrDefault(a.Topic, ""), scenario.ValueOrDefault(b.Topic, ""))

@@ -17,20 +17,20 @@ var operationsScenarios = []scenario.Scenario{
 }
 
 func testTopicAuthorizedOperations(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.Metadata, 8, 13, func(v int16) {
-		req := scenario.MetadataRequest(topic)
-		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		req := scenario.NewMetadataRequest(topic)
+		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 		scenario.RequireEqual(t, "not asked for", rt.AuthorizedOperations, math.MinInt32)
 		req.IncludeTopicAuthorizedOperations = true
-		rt = scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		rt = scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 		scenario.RequireEqual(t, "operations", rt.AuthorizedOperations, scenario.TopicOperations)
 	})
 }
 
 func testClusterAuthorizedOperations(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Metadata, 8, 10, func(v int16) {
-		req := scenario.MetadataRequest()
+		req := scenario.NewMetadataRequest()
 		scenario.RequireEqual(t, "not asked for", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).AuthorizedOperations, math.MinInt32)
 		req.IncludeClusterAuthorizedOperations = true
 		got := scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).AuthorizedOperations
@@ -48,7 +48,7 @@ func testAuthorizedOperationsOfUnknownTopic(t *scenario.T) {
 		rt := kmsg.NewMetadataRequestTopic()
 		rt.Topic = &name
 		req.Topics = append(req.Topics, rt)
-		got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+		got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 		t.RequireErrorCode("metadata", got.ErrorCode, kerr.UnknownTopicOrPartition)
 		scenario.RequireEqual(t, "operations", got.AuthorizedOperations, scenario.TopicOperations)
 	})

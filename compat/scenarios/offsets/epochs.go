@@ -18,9 +18,9 @@ var epochsScenarios = []scenario.Scenario{
 }
 
 func testLeaderEpochEndOffset(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 10 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
 		p := t.OffsetForLeaderEpoch(v, topic, 0, -1, 0)
@@ -43,7 +43,7 @@ func testLeaderEpochEndOffset(t *scenario.T) {
 }
 
 func testEpochEndOffsetUnknownPartition(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	missing := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
 		p := t.OffsetForLeaderEpoch(v, topic, 4, -1, 0)
@@ -54,8 +54,8 @@ func testEpochEndOffsetUnknownPartition(t *scenario.T) {
 }
 
 func testOffsetForLeaderEpochResponse(t *scenario.T) {
-	topic, missing := t.NewTopic(3), t.UniqueName("missing")
-	t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
+	topic, missing := t.CreateUniqueTopic(3), t.UniqueName("missing")
+	t.MustProduce(topic, scenario.NewBatchFromValues("a", "b"))
 	t.ForEachAPIVersion(kmsg.OffsetForLeaderEpoch, 0, 4, func(v int16) {
 		req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 		req.ReplicaID = -1
@@ -68,7 +68,7 @@ func testOffsetForLeaderEpochResponse(t *scenario.T) {
 		}
 		got := scenario.RoundTrip[*kmsg.OffsetForLeaderEpochResponse](t, v, req)
 		told := func(n int32, e *kerr.Error, epoch int32, end int64) kmsg.OffsetForLeaderEpochResponseTopicPartition {
-			return scenario.BuildMessage(func(p *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
+			return scenario.BuildKafkaStruct(func(p *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
 				p.Partition, p.LeaderEpoch, p.EndOffset = n, epoch, end
 				if e != nil {
 					p.ErrorCode = e.Code

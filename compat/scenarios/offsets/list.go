@@ -15,7 +15,7 @@ import (
 var listScenarios = []scenario.Scenario{
 	{ID: "offsets.list.ends", Says: "ListOffsets returns the latest and the earliest offset without a timestamp.", Run: testListOffsetsEarliestAndLatest},
 	{ID: "offsets.list.by-time", Says: "For a timestamp ListOffsets returns the offset and timestamp of the first record at or after it.", Run: testListOffsetsByTimestamp},
-	{ID: "offsets.list.beyond", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp after all records.", Refs: []string{"redpanda#4308", "case F11"}, Run: testTimestampAfterLastRecord},
+	{ID: "offsets.list.beyond", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp after all records.", Refs: []string{"redpanda#4308", "case F11"}, Run: testListOffsetsAfterLastTimestamp},
 	{ID: "offsets.list.empty", Says: "ListOffsets returns offset and timestamp -1 and no error for a timestamp in an empty partition.", Refs: []string{"redpanda PR 19937", "case F17"}, Run: testListOffsetsEmptyPartition},
 	{ID: "offsets.list.compressed", Says: "ListOffsets finds the exact record also in compressed batches, by timestamp and for the highest timestamp.", Refs: []string{"KAFKA-16342", "redpanda#6657", "case F13"}, Run: testListOffsetsInCompressedBatch},
 	{ID: "offsets.list.max-timestamp", Says: "For timestamp -3 ListOffsets returns the record with the highest timestamp; of several the first.", Refs: []string{"KIP-734"}, Run: testListOffsetsMaxTimestamp},
@@ -29,9 +29,9 @@ var listScenarios = []scenario.Scenario{
 }
 
 func testListOffsetsEarliestAndLatest(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 5 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	t.DeleteRecords(topic, 2)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
@@ -41,10 +41,10 @@ func testListOffsetsEarliestAndLatest(t *scenario.T) {
 }
 
 func testListOffsetsByTimestamp(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic()
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 2000, 3000))
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 2500))
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 4000, 5000))
+	topic := t.CreateUnlimitedRetentionTopic()
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, 1000, 2000, 3000))
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, 2500))
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, 4000, 5000))
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		t.RequireOffsetForTimestamp(v, topic, 0, 0, 1000)
 		t.RequireOffsetForTimestamp(v, topic, 1000, 0, 1000)
@@ -55,14 +55,14 @@ func testListOffsetsByTimestamp(t *scenario.T) {
 	})
 }
 
-func testTimestampAfterLastRecord(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic()
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 2000))
+func testListOffsetsAfterLastTimestamp(t *scenario.T) {
+	topic := t.CreateUnlimitedRetentionTopic()
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, 1000, 2000))
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, 2001, -1, -1) })
 }
 
 func testListOffsetsEmptyPartition(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		t.RequireOffsetForTimestamp(v, topic, 1000, -1, -1)
 		t.RequireOffsetForTimestamp(v, topic, 0, -1, -1)
@@ -78,9 +78,9 @@ func testListOffsetsEmptyPartition(t *scenario.T) {
 
 func testListOffsetsInCompressedBatch(t *scenario.T) {
 	for _, codec := range []int16{scenario.CodecGzip, scenario.CodecSnappy, scenario.CodecLz4, scenario.CodecZstd} {
-		topic := t.NewUnlimitedRetentionTopic()
-		t.MustProduce(topic, scenario.BatchWithTimestamps(codec, 100, 300, 200))
-		t.MustProduce(topic, scenario.BatchWithTimestamps(codec, 110, 250, 290))
+		topic := t.CreateUnlimitedRetentionTopic()
+		t.MustProduce(topic, scenario.NewBatchFromTimestamps(codec, 100, 300, 200))
+		t.MustProduce(topic, scenario.NewBatchFromTimestamps(codec, 110, 250, 290))
 		t.ForEachAPIVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, 1, 300) })
 		t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 			t.RequireOffsetForTimestamp(v, topic, 100, 0, 100)
@@ -88,9 +88,9 @@ func testListOffsetsInCompressedBatch(t *scenario.T) {
 			t.RequireOffsetForTimestamp(v, topic, 250, 1, 300)
 			t.RequireOffsetForTimestamp(v, topic, 301, -1, -1)
 		})
-		later := t.NewUnlimitedRetentionTopic()
-		t.MustProduce(later, scenario.BatchWithTimestamps(codec, 100, 110))
-		t.MustProduce(later, scenario.BatchWithTimestamps(codec, 200, 220, 240))
+		later := t.CreateUnlimitedRetentionTopic()
+		t.MustProduce(later, scenario.NewBatchFromTimestamps(codec, 100, 110))
+		t.MustProduce(later, scenario.NewBatchFromTimestamps(codec, 200, 220, 240))
 		t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 			t.RequireOffsetForTimestamp(v, later, 105, 1, 110)
 			t.RequireOffsetForTimestamp(v, later, 111, 2, 200)
@@ -100,17 +100,17 @@ func testListOffsetsInCompressedBatch(t *scenario.T) {
 }
 
 func testListOffsetsMaxTimestamp(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic()
+	topic := t.CreateUnlimitedRetentionTopic()
 	t.ForEachAPIVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, -1, -1) })
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 7000, 7000, 2000))
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 3000, 7000))
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, 1000, 7000, 7000, 2000))
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, 3000, 7000))
 	t.ForEachAPIVersion(kmsg.ListOffsets, 7, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -3, 1, 7000) })
 }
 
 func testListTieredStorageOffsets(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 3 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	t.DeleteRecords(topic, 1)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 8, 11, func(v int16) { t.RequireOffsetForTimestamp(v, topic, -4, 1, -1) })
@@ -119,7 +119,7 @@ func testListTieredStorageOffsets(t *scenario.T) {
 }
 
 func testSpecialTimestampsInOldVersions(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	since := map[int64]int16{-3: 7, -4: 8, -5: 9, -6: 11, -7: 12, -100: 12}
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		for at, from := range since {
@@ -135,14 +135,14 @@ func testSpecialTimestampsInOldVersions(t *scenario.T) {
 }
 
 func testListOffsetsDuplicatePartition(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-		req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
+		req := scenario.NewListOffsetsRequest(topic, 0, -1, -1)
 		ps := &req.Topics[0].Partitions
 		*ps = append(*ps, (*ps)[0])
-		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, v, req).Topics)
+		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, v, req).Topics)
 		scenario.RequireEqual(t, "topic", rt.Topic, topic)
-		p := scenario.RequireSingle(t, "answers", rt.Partitions)
+		p := scenario.RequireOneElement(t, "answers", rt.Partitions)
 		scenario.RequireEqual(t, "partition", p.Partition, 0)
 		t.RequireErrorCode("partition 0", p.ErrorCode, kerr.InvalidRequest)
 		scenario.RequireEqual(t, "offset", p.Offset, -1)
@@ -150,14 +150,14 @@ func testListOffsetsDuplicatePartition(t *scenario.T) {
 }
 
 func testListOffsetsDuplicateTopic(t *scenario.T) {
-	topic, empty := t.NewTopic(2), t.NewTopic(1)
+	topic, empty := t.CreateUniqueTopic(2), t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
-		req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
-		req.Topics = append(req.Topics, scenario.ListOffsetsRequest(topic, 1, -1, -1).Topics...)
+		req := scenario.NewListOffsetsRequest(topic, 0, -1, -1)
+		req.Topics = append(req.Topics, scenario.NewListOffsetsRequest(topic, 1, -1, -1).Topics...)
 		none := kmsg.NewListOffsetsRequestTopic()
 		none.Topic = empty
 		req.Topics = append(req.Topics, none)
-		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, v, req).Topics)
+		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, v, req).Topics)
 		scenario.RequireEqual(t, "topic", rt.Topic, topic)
 		var partitions []int32
 		for _, p := range rt.Partitions {
@@ -170,7 +170,7 @@ func testListOffsetsDuplicateTopic(t *scenario.T) {
 }
 
 func testListOffsetsUnknownPartition(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	missing := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		p := t.ListPartitionOffset(v, topic, 9, -1, -1)
@@ -182,7 +182,7 @@ func testListOffsetsUnknownPartition(t *scenario.T) {
 }
 
 func testListOffsetsChecksLeaderEpoch(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.ListOffsets, 4, 11, func(v int16) {
 		for _, at := range []int64{-1, -2, 1000} {
 			t.RequireNoErrorCode("the leader's", t.ListPartitionOffset(v, topic, 0, at, 0).ErrorCode)
@@ -192,8 +192,8 @@ func testListOffsetsChecksLeaderEpoch(t *scenario.T) {
 }
 
 func testListOffsetsResponseFields(t *scenario.T) {
-	topic, other, missing := t.NewUnlimitedRetentionTopic(), t.NewTopic(2), t.UniqueName("missing")
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, 1000, 2000, 3000))
+	topic, other, missing := t.CreateUnlimitedRetentionTopic(), t.CreateUniqueTopic(2), t.UniqueName("missing")
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, 1000, 2000, 3000))
 	t.ForEachAPIVersion(kmsg.ListOffsets, 1, 11, func(v int16) {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.ReplicaID, req.TimeoutMillis = -1, 5000
@@ -208,7 +208,7 @@ func testListOffsetsResponseFields(t *scenario.T) {
 		add(missing, at(0, -1, -1))
 		got := scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, v, req)
 		told := func(n int32, e *kerr.Error, offset, ms int64, epoch int32) kmsg.ListOffsetsResponseTopicPartition {
-			return scenario.BuildMessage(func(p *kmsg.ListOffsetsResponseTopicPartition) {
+			return scenario.BuildKafkaStruct(func(p *kmsg.ListOffsetsResponseTopicPartition) {
 				p.Partition, p.Offset, p.Timestamp, p.LeaderEpoch = n, offset, ms, epoch
 				if e != nil {
 					p.ErrorCode = e.Code

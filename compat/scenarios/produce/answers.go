@@ -34,7 +34,7 @@ func newProduceRequest(t *scenario.T, version int16, topics map[string][]scenari
 				rt.Partitions = append(rt.Partitions, kmsg.ProduceRequestTopicPartition{Partition: p.Partition, Records: p.Records})
 			}
 		} else {
-			rt = t.ProduceRequest(version, -1, name, portions...).Topics[0]
+			rt = t.NewProduceRequest(version, -1, name, portions...).Topics[0]
 		}
 		req.Topics = append(req.Topics, rt)
 	}
@@ -47,19 +47,19 @@ func checkProduceResponsesEqual(t *scenario.T, what string, got, want *kmsg.Prod
 	for i := range min(len(got.Topics), len(want.Topics)) {
 		for j := range min(len(got.Topics[i].Partitions), len(want.Topics[i].Partitions)) {
 			g, w := &got.Topics[i].Partitions[j], &want.Topics[i].Partitions[j]
-			w.ErrorMessage = acceptAnyErrorMessage(g.ErrorMessage, w.ErrorMessage)
+			w.ErrorMessage = expectedErrorMessage(g.ErrorMessage, w.ErrorMessage)
 			for k := range min(len(g.ErrorRecords), len(w.ErrorRecords)) {
-				w.ErrorRecords[k].ErrorMessage = acceptAnyErrorMessage(g.ErrorRecords[k].ErrorMessage, w.ErrorRecords[k].ErrorMessage)
+				w.ErrorRecords[k].ErrorMessage = expectedErrorMessage(g.ErrorRecords[k].ErrorMessage, w.ErrorRecords[k].ErrorMessage)
 			}
 		}
 	}
 	scenario.RequireEqualFields(t, what, got, want)
 }
 
-// acceptAnyErrorMessage returns the error message to put in an expected response, so that the
+// expectedErrorMessage returns the error message to put in an expected response, so that the
 // wording is not compared. If a message is expected and a non-empty one was received, it returns
 // the received message. Otherwise it returns the expected one.
-func acceptAnyErrorMessage(got, want *string) *string {
+func expectedErrorMessage(got, want *string) *string {
 	if got != nil && *got != "" && want != nil {
 		return got
 	}
@@ -67,7 +67,7 @@ func acceptAnyErrorMessage(got, want *string) *string {
 }
 
 func partitionErrorResponse(n int32, e *kerr.Error) kmsg.ProduceResponseTopicPartition {
-	return scenario.BuildMessage(func(p *kmsg.ProduceResponseTopicPartition) {
+	return scenario.BuildKafkaStruct(func(p *kmsg.ProduceResponseTopicPartition) {
 		p.Partition, p.ErrorCode, p.BaseOffset, p.LogAppendTime, p.LogStartOffset = n, e.Code, -1, -1, -1
 	})
 }
@@ -75,11 +75,11 @@ func partitionErrorResponse(n int32, e *kerr.Error) kmsg.ProduceResponseTopicPar
 func testProduceResponseFields(t *scenario.T) {
 	missing := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		topic, stamped := t.NewTopic(2), t.NewTopic(1, "message.timestamp.type=LogAppendTime")
-		t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
+		topic, stamped := t.CreateUniqueTopic(2), t.CreateUniqueTopic(1, "message.timestamp.type=LogAppendTime")
+		t.MustProduce(topic, scenario.NewBatchFromValues("a", "b", "c"))
 		t.DeleteRecords(topic, 2)
 		one := func(n int32) scenario.PartitionToProduce {
-			return scenario.PartitionToProduce{Partition: n, Records: scenario.BatchOfValues("x").Bytes()}
+			return scenario.PartitionToProduce{Partition: n, Records: scenario.NewBatchFromValues("x").Bytes()}
 		}
 		got := scenario.SortProduceResponse(scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, map[string][]scenario.PartitionToProduce{
 			topic: {one(0), one(1), one(2), one(-1)}, stamped: {one(0), one(1)}, missing: {one(0)},
@@ -109,16 +109,16 @@ func testProduceResponseFields(t *scenario.T) {
 
 func testProduceErrorResponses(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		topic, compacted := t.NewTopic(1), t.NewTopic(1, "cleanup.policy=compact")
+		topic, compacted := t.CreateUniqueTopic(1), t.CreateUniqueTopic(1, "cleanup.policy=compact")
 		id, epoch := t.NewProducerID()
-		first := scenario.IdempotentBatch(id, epoch+1, 0, 3)
+		first := scenario.NewIdempotentBatch(id, epoch+1, 0, 3)
 		for i := range first.Records {
 			first.Records[i].At = time.Now().UnixMilli() - 5000
 		}
 		t.MustProduce(topic, first)
 		t.DeleteRecords(topic, 2)
 		try := func(what, topic string, b scenario.Batch, want kmsg.ProduceResponseTopicPartition) {
-			got := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: b.Bytes()}))
+			got := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: b.Bytes()}))
 			checkProduceResponsesEqual(t, what, got, t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {want}}, ""))
 		}
 		refused := func(e *kerr.Error, start int64) kmsg.ProduceResponseTopicPartition {
@@ -126,32 +126,32 @@ func testProduceErrorResponses(t *scenario.T) {
 			p.LogStartOffset = start
 			return p
 		}
-		try("a gap", topic, scenario.IdempotentBatch(id, epoch+1, 4, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
-		try("the previous epoch", topic, scenario.IdempotentBatch(id, epoch, 0, 1), refused(kerr.InvalidProducerEpoch, 2))
-		try("a new epoch that does not start at sequence 0", topic, scenario.IdempotentBatch(id, epoch+2, 1, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
+		try("a gap", topic, scenario.NewIdempotentBatch(id, epoch+1, 4, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
+		try("the previous epoch", topic, scenario.NewIdempotentBatch(id, epoch, 0, 1), refused(kerr.InvalidProducerEpoch, 2))
+		try("a new epoch that does not start at sequence 0", topic, scenario.NewIdempotentBatch(id, epoch+2, 1, 1), refused(kerr.OutOfOrderSequenceNumber, 2))
 		again := scenario.ExpectedProduceSuccess(0, 0, 2)
 		again.LogAppendTime = first.Records[2].At // For a duplicate batch, Kafka returns the record timestamp in this field.
 		try("the last batch again", topic, first, again)
-		try("the next", topic, scenario.IdempotentBatch(id, epoch+1, 3, 1), scenario.ExpectedProduceSuccess(0, 3, 2))
+		try("the next", topic, scenario.NewIdempotentBatch(id, epoch+1, 3, 1), scenario.ExpectedProduceSuccess(0, 3, 2))
 		keyless := scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: []byte("v")}, {Value: []byte("v")}, {Value: []byte("w")}}}
 		at := refused(kerr.InvalidRecord, 0)
 		at.ErrorMessage = new("why")
 		for _, i := range []int32{1, 2} {
-			at.ErrorRecords = append(at.ErrorRecords, scenario.BuildMessage(func(e *kmsg.ProduceResponseTopicPartitionErrorRecord) {
+			at.ErrorRecords = append(at.ErrorRecords, scenario.BuildKafkaStruct(func(e *kmsg.ProduceResponseTopicPartitionErrorRecord) {
 				e.RelativeOffset, e.ErrorMessage = i, new("why")
 			}))
 		}
 		try("records without keys", compacted, keyless, at)
-		try("a batch with a wrong checksum", compacted, scenario.Batch{Records: scenario.BatchOfValues("a").Records, CRC: new(uint32(1))}, partitionErrorResponse(0, kerr.CorruptMessage))
+		try("a batch with a wrong checksum", compacted, scenario.Batch{Records: scenario.NewBatchFromValues("a").Records, CRC: new(uint32(1))}, partitionErrorResponse(0, kerr.CorruptMessage))
 	})
 }
 
 func testProduceIgnoresUnknownTags(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Produce, 9, 13, func(v int16) {
 		for _, transactional := range []bool{false, true} {
-			topic, other := t.NewTopic(2), t.NewTopic(1)
+			topic, other := t.CreateUniqueTopic(2), t.CreateUniqueTopic(1)
 			batches := map[string][]scenario.PartitionToProduce{
-				topic: {{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, {Partition: 1, Records: scenario.BatchOfValues("b").Bytes()}}, other: {{Partition: 0, Records: scenario.BatchOfValues("c").Bytes()}},
+				topic: {{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}, {Partition: 1, Records: scenario.NewBatchFromValues("b").Bytes()}}, other: {{Partition: 0, Records: scenario.NewBatchFromValues("c").Bytes()}},
 			}
 			var p *scenario.TxnProducer
 			if transactional {
@@ -192,7 +192,7 @@ func testProduceIgnoresUnknownTags(t *scenario.T) {
 func testTransactionalProduceResponse(t *scenario.T) {
 	missing := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		topic, other := t.NewTopic(2), t.NewTopic(1)
+		topic, other := t.CreateUniqueTopic(2), t.CreateUniqueTopic(1)
 		p := &scenario.TxnProducer{T: t, Modern: v >= 12, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
 		p.AddPartitions(topic, 0, 1)
@@ -230,13 +230,13 @@ func testTransactionalProduceResponse(t *scenario.T) {
 
 func testTransactionalProduceErrors(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		topic := t.NewTopic(2)
+		topic := t.CreateUniqueTopic(2)
 		p, q := &scenario.TxnProducer{T: t, Modern: v >= 12, TxnID: t.NewTransactionalID()}, t.NewTxnV1Producer()
 		p.InitProducerID()
 		p.InitProducerID() // This raises the epoch above 0.
 		p.AddPartitions(topic, 0, 1)
 		try := func(what string, a, b scenario.Batch, want ...kmsg.ProduceResponseTopicPartition) {
-			req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: a.Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: b.Bytes()})
+			req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: a.Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: b.Bytes()})
 			req.TransactionID = &p.TxnID
 			checkProduceResponsesEqual(t, what, t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: want}, ""))
 		}
@@ -260,10 +260,10 @@ func testTransactionalProduceErrors(t *scenario.T) {
 
 func testProduceToPartitionNotInTransaction(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Produce, 3, 11, func(v int16) {
-		topic := t.NewTopic(2)
+		topic := t.CreateUniqueTopic(2)
 		p := t.NewTxnV1Producer()
 		p.AddPartitions(topic, 0)
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: p.NextBatch(1, 1).Bytes()})
+		req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: p.NextBatch(1, 1).Bytes()})
 		req.TransactionID = &p.TxnID
 		not := partitionErrorResponse(1, kerr.TransactionAbortable)
 		if v < 11 {

@@ -11,8 +11,8 @@ import (
 
 // idempotentScenarios test idempotent producers (KIP-98).
 var idempotentScenarios = []scenario.Scenario{
-	{ID: "produce.idempotent.duplicate-within-5", Says: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Refs: []string{"KIP-98", "redpanda#3038", "case P07"}, Run: testDuplicateWithinLastFiveBatches},
-	{ID: "produce.idempotent.duplicate-older", Says: "A repeated batch that is older than the last five returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Refs: []string{"redpanda#3038", "case P07"}, Run: testDuplicateOlderThanLastFiveBatches},
+	{ID: "produce.idempotent.duplicate-within-5", Says: "Each of a producer's last five batches, sent again, returns its first offset and is not appended again.", Refs: []string{"KIP-98", "redpanda#3038", "case P07"}, Run: testRecentBatchIsDeduplicated},
+	{ID: "produce.idempotent.duplicate-older", Says: "A repeated batch that is older than the last five returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Refs: []string{"redpanda#3038", "case P07"}, Run: testRejectsTooOldDuplicateBatch},
 	{ID: "produce.idempotent.gap", Says: "A gap in the sequences returns OUT_OF_ORDER_SEQUENCE_NUMBER.", Run: testRejectsSequenceGap},
 	{ID: "produce.idempotent.unknown-producer", Says: "A partition without state of a producer accepts any sequence.", Refs: []string{"franz-go#1281", "KIP-360", "case P09"}, Run: testNewProducerMayUseAnySequence},
 	{ID: "produce.idempotent.new-epoch", Says: "A new epoch starts at sequence 0; after it the old epoch returns INVALID_PRODUCER_EPOCH.", Refs: []string{"KIP-360"}, Run: testNewEpochResetsSequence},
@@ -20,11 +20,11 @@ var idempotentScenarios = []scenario.Scenario{
 	{ID: "produce.idempotent.per-partition", Says: "Each partition has its own sequence.", Run: testSequencePerPartition},
 	{ID: "produce.idempotent.init-producer-id", Says: "InitProducerId without a transactional id returns a new producer id and epoch 0.", Refs: []string{"case P17"}, Run: testInitProducerID},
 	{ID: "produce.idempotent.describe-producers", Says: "DescribeProducers returns an idempotent producer with its last sequence and timestamp.", Refs: []string{"KIP-664", "redpanda#11947", "case T15"}, Run: testDescribeProducers},
-	{ID: "produce.idempotent.different-batch", Says: "A batch that repeats the last sequence with another number of records is not a duplicate.", Run: testDifferentSizeIsNotDuplicate},
+	{ID: "produce.idempotent.different-batch", Says: "A batch that repeats the last sequence with another number of records is not a duplicate.", Run: testDuplicateNeedsSameRecordCount},
 }
 
-func testDuplicateWithinLastFiveBatches(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testRecentBatchIsDeduplicated(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	for s := range int32(5) {
 		t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, s, 1).ErrorCode)
@@ -37,8 +37,8 @@ func testDuplicateWithinLastFiveBatches(t *scenario.T) {
 	}
 }
 
-func testDuplicateOlderThanLastFiveBatches(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testRejectsTooOldDuplicateBatch(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	for s := range int32(6) {
 		t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, s, 1).ErrorCode)
@@ -49,17 +49,17 @@ func testDuplicateOlderThanLastFiveBatches(t *scenario.T) {
 }
 
 func testRejectsSequenceGap(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, 0, 3).ErrorCode)
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		t.RequireErrorCode("gap", t.Produce(v, topic, scenario.IdempotentBatch(id, epoch, 4, 1).Bytes()).ErrorCode, kerr.OutOfOrderSequenceNumber)
+		t.RequireErrorCode("gap", t.Produce(v, topic, scenario.NewIdempotentBatch(id, epoch, 4, 1).Bytes()).ErrorCode, kerr.OutOfOrderSequenceNumber)
 	})
 	t.RequireNoErrorCode("the next sequence", t.ProduceIdempotent(topic, id, epoch, 3, 1).ErrorCode)
 }
 
 func testNewProducerMayUseAnySequence(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	t.RequireNoErrorCode("sequence 7 first", t.ProduceIdempotent(topic, id, epoch, 7, 2).ErrorCode)
 	t.RequireErrorCode("then a gap", t.ProduceIdempotent(topic, id, epoch, 10, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
@@ -67,18 +67,18 @@ func testNewProducerMayUseAnySequence(t *scenario.T) {
 }
 
 func testNewEpochResetsSequence(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, 0, 1).ErrorCode)
 	t.RequireErrorCode("new epoch at 1", t.ProduceIdempotent(topic, id, epoch+1, 1, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
 	t.RequireNoErrorCode("new epoch at 0", t.ProduceIdempotent(topic, id, epoch+1, 0, 1).ErrorCode)
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		t.RequireErrorCode("old epoch", t.Produce(v, topic, scenario.IdempotentBatch(id, epoch, 1, 1).Bytes()).ErrorCode, kerr.InvalidProducerEpoch)
+		t.RequireErrorCode("old epoch", t.Produce(v, topic, scenario.NewIdempotentBatch(id, epoch, 1, 1).Bytes()).ErrorCode, kerr.InvalidProducerEpoch)
 	})
 }
 
 func testSequenceWrapsAround(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	t.RequireNoErrorCode("up to the highest", t.ProduceIdempotent(topic, id, epoch, math.MaxInt32, 1).ErrorCode)
 	t.RequireNoErrorCode("then 0", t.ProduceIdempotent(topic, id, epoch, 0, 2).ErrorCode)
@@ -87,12 +87,12 @@ func testSequenceWrapsAround(t *scenario.T) {
 }
 
 func testSequencePerPartition(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	id, epoch := t.NewProducerID()
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
-	req := t.ProduceRequest(version, -1, topic,
-		scenario.PartitionToProduce{Partition: 0, Records: scenario.IdempotentBatch(id, epoch, 0, 1).Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.IdempotentBatch(id, epoch, 0, 1).Bytes()})
-	for _, p := range scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions {
+	req := t.NewProduceRequest(version, -1, topic,
+		scenario.PartitionToProduce{Partition: 0, Records: scenario.NewIdempotentBatch(id, epoch, 0, 1).Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.NewIdempotentBatch(id, epoch, 0, 1).Bytes()})
+	for _, p := range scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions {
 		t.RequireNoErrorCode("produce", p.ErrorCode)
 		scenario.RequireEqual(t, "base offset", p.BaseOffset, 0)
 	}
@@ -120,25 +120,25 @@ func testInitProducerID(t *scenario.T) {
 }
 
 func testDescribeProducers(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic()
+	topic := t.CreateUnlimitedRetentionTopic()
 	describe := func(topic string, partition int32) kmsg.DescribeProducersResponseTopicPartition {
 		req := kmsg.NewPtrDescribeProducersRequest()
 		rt := kmsg.NewDescribeProducersRequestTopic()
 		rt.Topic, rt.Partitions = topic, []int32{partition}
 		req.Topics = append(req.Topics, rt)
 		resp := scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req)
-		return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+		return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 	}
 	p := describe(topic, 0)
 	t.RequireNoErrorCode("no producer yet", p.ErrorCode)
 	scenario.RequireEqual(t, "producers", len(p.ActiveProducers), 0)
 
 	id, epoch := t.NewProducerID()
-	b := scenario.IdempotentBatch(id, epoch, 0, 3)
+	b := scenario.NewIdempotentBatch(id, epoch, 0, 3)
 	b.Records[2].At = 1_700_000_000_000
 	b.Records[0].At, b.Records[1].At = 1_600_000_000_000, 1_600_000_000_001
 	t.MustProduce(topic, b)
-	got := scenario.RequireSingle(t, "producers", describe(topic, 0).ActiveProducers)
+	got := scenario.RequireOneElement(t, "producers", describe(topic, 0).ActiveProducers)
 	scenario.RequireEqual(t, "producer id", got.ProducerID, id)
 	scenario.RequireEqual(t, "epoch", got.ProducerEpoch, int32(epoch))
 	scenario.RequireEqual(t, "last sequence", got.LastSequence, 2)
@@ -149,8 +149,8 @@ func testDescribeProducers(t *scenario.T) {
 	t.RequireErrorCode("unknown topic", describe(t.UniqueName("missing"), 0).ErrorCode, kerr.UnknownTopicOrPartition)
 }
 
-func testDifferentSizeIsNotDuplicate(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testDuplicateNeedsSameRecordCount(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, 0, 2).ErrorCode)
 	t.RequireErrorCode("the same first sequence with another last one", t.ProduceIdempotent(topic, id, epoch, 0, 3).ErrorCode, kerr.OutOfOrderSequenceNumber)

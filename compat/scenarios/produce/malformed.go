@@ -28,8 +28,8 @@ var malformedScenarios = []scenario.Scenario{
 	{ID: "produce.malformed.cut-request", Says: "An incomplete Produce request closes the connection, wherever it ends.", Run: testTruncatedProduceRequests},
 }
 
-// withCorrectChecksum sets the checksum of a batch to the right value.
-func withCorrectChecksum(b []byte) []byte {
+// recomputeBatchChecksum sets the checksum of a batch to the right value.
+func recomputeBatchChecksum(b []byte) []byte {
 	binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], scenario.Castagnoli))
 	return b
 }
@@ -49,43 +49,43 @@ func checkBatchRejected(t *scenario.T, what, topic string, records []byte, codes
 }
 
 func testRejectsTruncatedBatch(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
-	whole := scenario.BatchOfValues("a", "b").Bytes()
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
+	whole := scenario.NewBatchFromValues("a", "b").Bytes()
 	for _, n := range []int{1, 11, 12, 16, 17, 20, 21, 60, 61, 62, len(whole) - 1} {
 		checkBatchRejected(t, fmt.Sprint(n, " bytes"), topic, whole[:n], kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
 func testTrailingBytesAfterBatch(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 	// Kafka drops trailing bytes that are too short to be a batch
 	// (UnifiedLog.trimInvalidBytes).
-	at := t.MustProduce(topic, scenario.BatchOfValues("a"))
-	t.RequireNoErrorCode("11 bytes more", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, append(scenario.BatchOfValues("b").Bytes(), make([]byte, 11)...)).ErrorCode)
-	t.MustProduce(topic, scenario.BatchOfValues("c"))
+	at := t.MustProduce(topic, scenario.NewBatchFromValues("a"))
+	t.RequireNoErrorCode("11 bytes more", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, append(scenario.NewBatchFromValues("b").Bytes(), make([]byte, 11)...)).ErrorCode)
+	t.MustProduce(topic, scenario.NewBatchFromValues("c"))
 	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, at)), []string{"a", "b", "c"})
 	for _, extra := range [][]byte{make([]byte, 12), make([]byte, 100)} {
-		checkBatchRejected(t, fmt.Sprint(len(extra), " bytes more"), topic, append(scenario.BatchOfValues("a").Bytes(), extra...), kerr.InvalidRecord, kerr.CorruptMessage)
+		checkBatchRejected(t, fmt.Sprint(len(extra), " bytes more"), topic, append(scenario.NewBatchFromValues("a").Bytes(), extra...), kerr.InvalidRecord, kerr.CorruptMessage)
 	}
 }
 
 func testRejectsTooSmallBatchLength(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 	for _, n := range []int32{0, -1, 1, 10, 48} {
-		b := scenario.BatchOfValues("a").Bytes()
+		b := scenario.NewBatchFromValues("a").Bytes()
 		binary.BigEndian.PutUint32(b[8:], uint32(n))
 		checkBatchRejected(t, fmt.Sprint("length ", n), topic, b, kerr.CorruptMessage, kerr.InvalidRecord)
 	}
 }
 
 func testRejectsUnknownCodec(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 	for codec := int16(5); codec < 8; codec++ {
-		b := scenario.BatchOfValues("a")
+		b := scenario.NewBatchFromValues("a")
 		b.Attrs = codec
 		got := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode
 		switch got {
@@ -99,12 +99,12 @@ func testRejectsUnknownCodec(t *scenario.T) {
 }
 
 func testRejectsMalformedRecords(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 	spoilt := func(change func(b []byte)) []byte {
-		b := scenario.BatchOfValues("a", "b").Bytes()
+		b := scenario.NewBatchFromValues("a", "b").Bytes()
 		change(b)
-		return withCorrectChecksum(b)
+		return recomputeBatchChecksum(b)
 	}
 	for what, b := range map[string][]byte{
 		"record longer than the batch":          spoilt(func(b []byte) { b[scenario.BatchHead] = 0x7e }),
@@ -112,12 +112,12 @@ func testRejectsMalformedRecords(t *scenario.T) {
 		"a record longer than its length field": spoilt(func(b []byte) { b[scenario.BatchHead] -= 2 }),
 		"key longer than the record":            spoilt(func(b []byte) { b[scenario.BatchHead+4] = 0x7e }),
 		"bytes after the last record": func() []byte {
-			b := scenario.BatchOfValues("a", "b")
+			b := scenario.NewBatchFromValues("a", "b")
 			b.Extra = []byte{1, 2, 3}
 			return b.Bytes()
 		}(),
 		"too few records": func() []byte {
-			b := scenario.BatchOfValues("a", "b")
+			b := scenario.NewBatchFromValues("a", "b")
 			b.Count, b.LastDelta = new(int32(3)), new(int32(2))
 			return b.Bytes()
 		}(),
@@ -127,12 +127,12 @@ func testRejectsMalformedRecords(t *scenario.T) {
 }
 
 func testRejectsCorruptCompressedData(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 	for _, codec := range []int16{scenario.CodecGzip, scenario.CodecSnappy, scenario.CodecLz4, scenario.CodecZstd} {
-		b := scenario.BatchOfValues("a").Bytes()
+		b := scenario.NewBatchFromValues("a").Bytes()
 		binary.BigEndian.PutUint16(b[21:], uint16(codec))
-		got := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, withCorrectChecksum(b)).ErrorCode
+		got := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, recomputeBatchChecksum(b)).ErrorCode
 		switch got {
 		case kerr.InvalidRecord.Code, kerr.CorruptMessage.Code:
 			t.ReportKnownDeviation("undecodable-batch", "%s instead of UNKNOWN_SERVER_ERROR for bytes that are not compressed as they say", scenario.ErrorCodeName(got))
@@ -144,39 +144,39 @@ func testRejectsCorruptCompressedData(t *scenario.T) {
 }
 
 func testRejectsUnknownMagicByte(t *scenario.T) {
-	topic := t.NewTopic(1)
-	b := scenario.BatchOfValues("a")
+	topic := t.CreateUniqueTopic(1)
+	b := scenario.NewBatchFromValues("a")
 	b.Magic = new(int8(3))
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 	checkBatchRejected(t, "magic 3", topic, b.Bytes(), kerr.InvalidRecord, kerr.CorruptMessage)
 }
 
 func testOverwritesBatchLeaderEpoch(t *scenario.T) {
-	topic := t.NewTopic(1)
-	b := scenario.BatchOfValues("a").Bytes()
+	topic := t.CreateUniqueTopic(1)
+	b := scenario.NewBatchFromValues("a").Bytes()
 	binary.BigEndian.PutUint32(b[12:], 77) // The leader epoch. The checksum does not cover it.
 	t.RequireNoErrorCode("produce", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b).ErrorCode)
-	got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, 0).RecordBatches))
+	got := scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, 0).RecordBatches))
 	scenario.RequireEqual(t, "leader epoch", got.LeaderEpoch, 0)
 }
 
 func testCorrectsWrongMaxTimestamp(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic()
+	topic := t.CreateUnlimitedRetentionTopic()
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecLz4} {
-		b := scenario.BatchWithTimestamps(codec, 1000, 5000, 3000)
+		b := scenario.NewBatchFromTimestamps(codec, 1000, 5000, 3000)
 		b.MaxTime = new(int64(9999))
 		at := t.MustProduce(topic, b)
-		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
+		got := scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
 		scenario.RequireEqual(t, "max timestamp", got.MaxTime, 5000)
 	}
 }
 
 func testDuplicatePartitionInRequest(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
-	req := t.ProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("b").Bytes()})
+	req := t.NewProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("b").Bytes()})
 	resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req)
-	answers := scenario.RequireSingle(t, "topics", resp.Topics).Partitions
+	answers := scenario.RequireOneElement(t, "topics", resp.Topics).Partitions
 	for _, p := range answers {
 		scenario.RequireEqual(t, "partition", p.Partition, 0)
 		t.RequireNoErrorCode("produce", p.ErrorCode)
@@ -192,21 +192,21 @@ func testDuplicatePartitionInRequest(t *scenario.T) {
 }
 
 func testProduceNegativeTimestamp(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic()
-	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.BatchWithTimestamps(scenario.CodecNone, -2).Bytes())
+	topic := t.CreateUnlimitedRetentionTopic()
+	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, -2).Bytes())
 	t.RequireNoErrorCode("produce", p.ErrorCode)
 }
 
 // testTruncatedProduceRequests truncates a Produce request at every possible length and sends each truncated
 // request in a frame of matching size.
 func testTruncatedProduceRequests(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for _, v := range []int16{3, 8, 9, 13} {
 		if !t.HasAPIVersion(kmsg.Produce, v) {
 			continue
 		}
 		for _, id := range []*string{nil, new("id")} {
-			req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()})
+			req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()})
 			req.TransactionID = id
 			req.SetVersion(v)
 			whole := t.Conn().EncodeFrame(req, 1)

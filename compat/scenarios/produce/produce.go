@@ -16,7 +16,7 @@ var produceScenarios = []scenario.Scenario{
 	{ID: "produce.acks0.no-response", Says: "A Produce with acks=0 gets no response, and its records are appended.", Refs: []string{"kop#1875", "case P01"}, Run: testAcks0GetsNoResponse},
 	{ID: "produce.acks0.error-closes", Says: "A Produce with acks=0 that fails closes the connection.", Run: testAcks0ErrorClosesConnection},
 	{ID: "produce.acks1", Says: "A Produce with acks=1 returns the offset.", Run: testAcks1ReturnsOffset},
-	{ID: "produce.versions", Says: "In every version Produce returns the base offset, no append time, and the log start.", Refs: []string{"case O05"}, Run: testProduceInAllVersions},
+	{ID: "produce.versions", Says: "In every version Produce returns the base offset, no append time, and the log start.", Refs: []string{"case O05"}, Run: testProduceInAllAPIVersions},
 	{ID: "produce.no-topics", Says: "A Produce without topics returns no topics.", Run: testProduceWithoutTopics},
 	{ID: "produce.pipelined-in-order", Says: "The broker processes and answers pipelined Produce requests in their order.", Refs: []string{"kop PR 1174", "case P15"}, Run: testProducePipelined},
 	{ID: "produce.partial-success", Says: "An unknown partition returns an error; the records of the other partitions are appended.", Run: testProducePartialFailure},
@@ -25,45 +25,45 @@ var produceScenarios = []scenario.Scenario{
 	{ID: "produce.timestamp.log-append-time", Says: "A topic with LogAppendTime sets the timestamps of batches to the broker's time and returns that time.", Refs: []string{"KIP-32"}, Run: testProduceLogAppendTime},
 	{ID: "produce.codecs", Says: "Batches of every codec come back with the same codec and records.", Run: testProduceWithEachCodec},
 	{ID: "produce.compression.recompress", Says: "A topic with a codec in compression.type recompresses batches; \"uncompressed\" decompresses them.", Refs: []string{"KIP-390"}, Run: testRecompressesToTopicCodec},
-	{ID: "produce.headers-and-nulls", Says: "Null keys, null values and headers come back unchanged.", Run: testProduceHeadersAndNulls},
+	{ID: "produce.headers-and-nulls", Says: "Null keys, null values and headers come back unchanged.", Run: testProducePreservesHeadersAndNulls},
 }
 
 func testAcks0GetsNoResponse(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	c := t.Dial()
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
-	t.SendRequest(c, version, t.ProduceRequest(version, 0, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}))
+	t.SendRequest(c, version, t.NewProduceRequest(version, 0, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}))
 	md := kmsg.NewPtrMetadataRequest()
 	md.Topics = []kmsg.MetadataRequestTopic{}
 	scenario.RoundTripOnConn[*kmsg.MetadataResponse](t, c, 4, md) // Fails if the Produce got a response.
-	t.MustProduce(topic, scenario.BatchOfValues("b"))             // Returns when the followers have both records.
+	t.MustProduce(topic, scenario.NewBatchFromValues("b"))        // Returns when the followers have both records.
 	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"a", "b"})
 }
 
 func testAcks0ErrorClosesConnection(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	c := t.Dial()
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
-	t.SendRequest(c, version, t.ProduceRequest(version, 0, topic, scenario.PartitionToProduce{Partition: 7, Records: scenario.BatchOfValues("a").Bytes()}))
+	t.SendRequest(c, version, t.NewProduceRequest(version, 0, topic, scenario.PartitionToProduce{Partition: 7, Records: scenario.NewBatchFromValues("a").Bytes()}))
 	t.RequireConnClosed(c)
 }
 
 func testAcks1ReturnsOffset(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	for want := range int64(2) {
-		req := t.ProduceRequest(version, 1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()})
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions)
+		req := t.NewProduceRequest(version, 1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()})
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions)
 		t.RequireNoErrorCode("produce", p.ErrorCode)
 		scenario.RequireEqual(t, "base offset", p.BaseOffset, want)
 	}
 }
 
-func testProduceInAllVersions(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testProduceInAllAPIVersions(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	next := int64(0)
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		p := t.Produce(v, topic, scenario.BatchOfValues("a", "b").Bytes())
+		p := t.Produce(v, topic, scenario.NewBatchFromValues("a", "b").Bytes())
 		t.RequireNoErrorCode("produce", p.ErrorCode)
 		scenario.RequireEqual(t, "base offset", p.BaseOffset, next)
 		scenario.RequireEqual(t, "log append time", p.LogAppendTime, -1)
@@ -87,16 +87,16 @@ func testProduceWithoutTopics(t *scenario.T) {
 
 func testProducePipelined(t *scenario.T) {
 	const n = 200
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	c := t.Dial()
 	pending, want := make([]scenario.PendingRequest, n), make([]string, n)
 	for i := range pending {
 		want[i] = strconv.Itoa(i)
-		pending[i] = t.SendRequest(c, version, t.ProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues(want[i]).Bytes()}))
+		pending[i] = t.SendRequest(c, version, t.NewProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues(want[i]).Bytes()}))
 	}
 	for i, p := range pending {
-		got := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.ReceiveResponse[*kmsg.ProduceResponse](t, c, p).Topics).Partitions)
+		got := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.ReceiveResponse[*kmsg.ProduceResponse](t, c, p).Topics).Partitions)
 		t.RequireNoErrorCode("produce", got.ErrorCode)
 		scenario.RequireEqual(t, "base offset", got.BaseOffset, int64(i))
 	}
@@ -104,44 +104,44 @@ func testProducePipelined(t *scenario.T) {
 }
 
 func testProducePartialFailure(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
-	req := t.ProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 9, Records: scenario.BatchOfValues("b").Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.BatchOfValues("c").Bytes()})
+	req := t.NewProduceRequest(version, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 9, Records: scenario.NewBatchFromValues("b").Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.NewBatchFromValues("c").Bytes()})
 	got := map[int32]int16{}
-	for _, p := range scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions {
+	for _, p := range scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, version, req).Topics).Partitions {
 		got[p.Partition] = p.ErrorCode
 	}
 	scenario.RequireEqual(t, "partitions", len(got), 3)
 	t.RequireNoErrorCode("partition 0", got[0])
 	t.RequireNoErrorCode("partition 1", got[1])
 	t.RequireErrorCode("partition 9", got[9], kerr.UnknownTopicOrPartition)
-	scenario.RequireEqualLists(t, "records of partition 0", scenario.RecordValues(t.ReadPartition(topic, 0, 0)), []string{"a"})
-	scenario.RequireEqualLists(t, "records of partition 1", scenario.RecordValues(t.ReadPartition(topic, 1, 0)), []string{"c"})
+	scenario.RequireEqualLists(t, "records of partition 0", scenario.RecordValues(t.ReadPartitionRecords(topic, 0, 0)), []string{"a"})
+	scenario.RequireEqualLists(t, "records of partition 1", scenario.RecordValues(t.ReadPartitionRecords(topic, 1, 0)), []string{"c"})
 }
 
 func testProduceTimestampZero(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic()
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, scenario.EpochStart))
-	scenario.RequireEqual(t, "timestamp", scenario.RequireSingle(t, "records", t.ReadRecords(topic, 0)).At, 0)
+	topic := t.CreateUnlimitedRetentionTopic()
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, scenario.EpochStart))
+	scenario.RequireEqual(t, "timestamp", scenario.RequireOneElement(t, "records", t.ReadRecords(topic, 0)).At, 0)
 }
 
 func testProduceWithoutTimestamp(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchWithTimestamps(scenario.CodecNone, -1))
-	scenario.RequireEqual(t, "timestamp", scenario.RequireSingle(t, "records", t.ReadRecords(topic, 0)).At, -1)
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, -1))
+	scenario.RequireEqual(t, "timestamp", scenario.RequireOneElement(t, "records", t.ReadRecords(topic, 0)).At, -1)
 }
 
 func testProduceLogAppendTime(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic("message.timestamp.type=LogAppendTime")
+	topic := t.CreateUnlimitedRetentionTopic("message.timestamp.type=LogAppendTime")
 	before := time.Now().Add(-time.Minute).UnixMilli()
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecGzip} {
-		b := scenario.BatchWithTimestamps(codec, 1000, 2000)
+		b := scenario.NewBatchFromTimestamps(codec, 1000, 2000)
 		p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes())
 		t.RequireNoErrorCode("produce", p.ErrorCode)
 		if p.LogAppendTime < before {
 			t.Fatalf("log append time %d, want about now (%d)", p.LogAppendTime, time.Now().UnixMilli())
 		}
-		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, p.BaseOffset).RecordBatches))
+		got := scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, p.BaseOffset).RecordBatches))
 		scenario.RequireEqual(t, "attributes", got.Attrs, codec|scenario.AttrLogAppendTime)
 		scenario.RequireEqual(t, "max timestamp", got.MaxTime, p.LogAppendTime)
 		scenario.RequireEqual(t, "the first timestamp is the client's", got.FirstTime, 1000)
@@ -149,13 +149,13 @@ func testProduceLogAppendTime(t *scenario.T) {
 }
 
 func testProduceWithEachCodec(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecGzip, scenario.CodecSnappy, scenario.CodecLz4, scenario.CodecZstd} {
 		t.SetFailurePrefix(fmt.Sprintf("codec %d", codec))
-		b := scenario.BatchOfValues("the first", "the second, a little longer", "the third")
+		b := scenario.NewBatchFromValues("the first", "the second, a little longer", "the third")
 		b.Codec = codec
 		at := t.MustProduce(topic, b)
-		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
+		got := scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
 		scenario.RequireEqual(t, "attributes", got.Attrs, codec)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(got.Records), scenario.RecordValues(expectedFetchedRecords(b)))
 		scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(got.Records), []int64{at, at + 1, at + 2})
@@ -174,12 +174,12 @@ func expectedFetchedRecords(b scenario.Batch) []scenario.DecodedRecord {
 func testRecompressesToTopicCodec(t *scenario.T) {
 	for name, want := range map[string]int16{"gzip": scenario.CodecGzip, "snappy": scenario.CodecSnappy, "lz4": scenario.CodecLz4, "zstd": scenario.CodecZstd, "uncompressed": scenario.CodecNone} {
 		t.SetFailurePrefix(name)
-		topic := t.NewTopic(1, "compression.type="+name)
+		topic := t.CreateUniqueTopic(1, "compression.type="+name)
 		for _, codec := range []int16{scenario.CodecNone, scenario.CodecLz4} {
-			b := scenario.BatchOfValues("one", "two", "three")
+			b := scenario.NewBatchFromValues("one", "two", "three")
 			b.Codec = codec
 			at := t.MustProduce(topic, b)
-			got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
+			got := scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), topic, at).RecordBatches))
 			scenario.RequireEqual(t, "attributes", got.Attrs, want)
 			scenario.RequireEqualLists(t, "values", scenario.RecordValues(got.Records), []string{"one", "two", "three"})
 			scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(got.Records), []int64{at, at + 1, at + 2})
@@ -187,8 +187,8 @@ func testRecompressesToTopicCodec(t *scenario.T) {
 	}
 }
 
-func testProduceHeadersAndNulls(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testProducePreservesHeadersAndNulls(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	t.MustProduce(topic, scenario.Batch{Records: []scenario.Record{
 		{Key: nil, Value: nil},
 		{Key: []byte{}, Value: []byte{}},

@@ -20,21 +20,21 @@ var refuseScenarios = []scenario.Scenario{
 	{ID: "produce.refuse.acks", Says: "An acks value other than -1, 0 and 1 is rejected for every partition.", Run: testRejectsInvalidAcks},
 	{ID: "produce.refuse.unknown-topic", Says: "Produce never creates a topic; an unknown topic returns an error.", Run: testRejectsUnknownTopic},
 	{ID: "produce.refuse.unknown-topic-id", Says: "Produce 13 names topics by id and returns UNKNOWN_TOPIC_ID for an unknown one.", Refs: []string{"KIP-516"}, Since: "4.1", Run: testRejectsUnknownTopicID},
-	{ID: "produce.refuse.two-batches", Says: "A partition in a Produce request must have exactly one batch.", Run: batchRejectionScenario(twoConcatenatedBatches, kerr.InvalidRecord)},
-	{ID: "produce.refuse.no-batch", Says: "A partition in a Produce request must have a batch.", Run: testRejectsMissingBatch},
-	{ID: "produce.refuse.crc", Says: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Run: batchRejectionScenario(batchWithWrongCRC, kerr.CorruptMessage)},
-	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: batchRejectionScenario(messageSetV1, kerr.InvalidRecord)},
-	{ID: "produce.refuse.empty-batch", Says: "A batch without records is rejected.", Run: batchRejectionScenario(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.base-offset", Says: "The base offset in a batch of a client must be 0.", Run: batchRejectionScenario(func() []byte { b := scenario.BatchOfValues("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
-	{ID: "produce.refuse.count", Says: "The record count of a batch must be its last offset delta plus one.", Run: batchRejectionScenario(func() []byte { b := scenario.BatchOfValues("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.two-batches", Says: "A partition in a Produce request must have exactly one batch.", Run: newBatchRejectionScenario(newConcatenatedBatches, kerr.InvalidRecord)},
+	{ID: "produce.refuse.no-batch", Says: "A partition in a Produce request must have a batch.", Run: testRejectsPartitionWithoutBatch},
+	{ID: "produce.refuse.crc", Says: "A batch with a wrong checksum returns CORRUPT_MESSAGE.", Run: newBatchRejectionScenario(newWrongCRCBatch, kerr.CorruptMessage)},
+	{ID: "produce.refuse.magic1", Says: "A batch in message format 1 is rejected.", Refs: []string{"KIP-724", "case P19"}, Since: "4.0", Run: newBatchRejectionScenario(newMessageSetV1, kerr.InvalidRecord)},
+	{ID: "produce.refuse.empty-batch", Says: "A batch without records is rejected.", Run: newBatchRejectionScenario(func() []byte { return scenario.Batch{}.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.base-offset", Says: "The base offset in a batch of a client must be 0.", Run: newBatchRejectionScenario(func() []byte { b := scenario.NewBatchFromValues("a"); b.Base = 5; return b.Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.count", Says: "The record count of a batch must be its last offset delta plus one.", Run: newBatchRejectionScenario(func() []byte { b := scenario.NewBatchFromValues("a", "b"); b.Count = new(int32(3)); return b.Bytes() }, kerr.InvalidRecord)},
 	{ID: "produce.refuse.deltas", Says: "Offset deltas of compressed records must be 0, 1, 2 and so on; those of uncompressed records are not checked.", Run: testProduceWrongOffsetDeltas},
-	{ID: "produce.refuse.control-batch", Says: "Clients cannot write control batches.", Refs: []string{"franz-go kfake@60b88eaa", "case P11"}, Run: batchRejectionScenario(controlBatch, kerr.InvalidRecord)},
-	{ID: "produce.refuse.negative-sequence", Says: "A batch with a producer id must have a sequence.", Run: batchRejectionScenario(func() []byte { return scenario.IdempotentBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
+	{ID: "produce.refuse.control-batch", Says: "Clients cannot write control batches.", Refs: []string{"franz-go kfake@60b88eaa", "case P11"}, Run: newBatchRejectionScenario(newControlBatch, kerr.InvalidRecord)},
+	{ID: "produce.refuse.negative-sequence", Says: "A batch with a producer id must have a sequence.", Run: newBatchRejectionScenario(func() []byte { return scenario.NewIdempotentBatch(1, 0, -1, 1).Bytes() }, kerr.InvalidRecord)},
 	{ID: "produce.refuse.zstd-before-v7", Says: "Produce below version 7 must not have zstd batches.", Refs: []string{"KIP-110"}, Run: testRejectsZstdInOldVersions},
 	{ID: "produce.refuse.compacted-keyless", Says: "A compacted topic rejects records without a key, and the response lists them.", Refs: []string{"KAFKA-8729", "KIP-467", "case P05"}, Run: testCompactedTopicRejectsNullKey},
 	{ID: "produce.refuse.timestamp-bounds", Says: "Timestamps outside of message.timestamp.before.max.ms and message.timestamp.after.max.ms return INVALID_TIMESTAMP.", Refs: []string{"KIP-937"}, Since: "3.6", Run: testRejectsOutOfRangeTimestamps},
 	{ID: "produce.refuse.timestamp-default-bound", Says: "By default a timestamp may be at most one hour in the future.", Since: "4.0", Run: testRejectsFutureTimestamp},
-	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: testTimestampErrorOverridesKeyError},
+	{ID: "produce.refuse.timestamp-beats-key", Says: "A record with an invalid timestamp and without a required key returns INVALID_TIMESTAMP.", Refs: []string{"KAFKA-8729", "case P05"}, Run: testTimestampErrorTakesPrecedence},
 	{ID: "produce.refuse.log-append-time-bit", Says: "A client must not set the LogAppendTime flag: a topic with LogAppendTime returns INVALID_TIMESTAMP, other topics clear the flag.", Run: testRejectsLogAppendTimeFlag},
 	{ID: "produce.refuse.internal-topic", Says: "Clients cannot produce to __consumer_offsets.", Run: testRejectsInternalTopic},
 	{ID: "produce.refuse.larger-than-segment", Says: "A batch larger than segment.bytes returns RECORD_LIST_TOO_LARGE.", Run: testRejectsBatchOverSegmentSize},
@@ -46,7 +46,7 @@ var refuseScenarios = []scenario.Scenario{
 }
 
 func testProduceMaxMessageBytes(t *scenario.T) {
-	topic := t.NewTopic(1, "max.message.bytes=51200")
+	topic := t.CreateUniqueTopic(1, "max.message.bytes=51200")
 	sized := func(n int) []byte {
 		return scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: slices.Repeat([]byte{'x'}, n)}}}.Bytes()
 	}
@@ -60,12 +60,12 @@ func testProduceMaxMessageBytes(t *scenario.T) {
 	})
 }
 
-// batchRejectionScenario returns a scenario function that sends a batch with every Produce version.
+// newBatchRejectionScenario returns a scenario function that sends a batch with every Produce version.
 // The broker must return the expected error and must not append the batch.
-func batchRejectionScenario(make func() []byte, want *kerr.Error) func(*scenario.T) {
+func newBatchRejectionScenario(make func() []byte, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
-		topic := t.NewTopic(1)
-		t.MustProduce(topic, scenario.BatchOfValues("before"))
+		topic := t.CreateUniqueTopic(1)
+		t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 			p := t.Produce(v, topic, make())
 			t.RequireErrorCode("produce", p.ErrorCode, want)
@@ -75,12 +75,12 @@ func batchRejectionScenario(make func() []byte, want *kerr.Error) func(*scenario
 	}
 }
 
-func twoConcatenatedBatches() []byte {
-	return append(scenario.BatchOfValues("a").Bytes(), scenario.BatchOfValues("b").Bytes()...)
+func newConcatenatedBatches() []byte {
+	return append(scenario.NewBatchFromValues("a").Bytes(), scenario.NewBatchFromValues("b").Bytes()...)
 }
 
-func batchWithWrongCRC() []byte {
-	b := scenario.BatchOfValues("a")
+func newWrongCRCBatch() []byte {
+	b := scenario.NewBatchFromValues("a")
 	b.CRC = new(uint32(1))
 	return b.Bytes()
 }
@@ -89,8 +89,8 @@ func batchWithWrongCRC() []byte {
 // uncompressed records (LogValidator.assignOffsetsNonCompressed). For compressed records it
 // fails with UNKNOWN_SERVER_ERROR while rewriting the batch.
 func testProduceWrongOffsetDeltas(t *scenario.T) {
-	topic := t.NewTopic(1)
-	b := scenario.BatchOfValues("a", "b", "c")
+	topic := t.CreateUniqueTopic(1)
+	b := scenario.NewBatchFromValues("a", "b", "c")
 	b.Records[1].Delta = new(int32(2))
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	t.RequireNoErrorCode("not compressed", t.Produce(version, topic, b.Bytes()).ErrorCode)
@@ -105,9 +105,9 @@ func testProduceWrongOffsetDeltas(t *scenario.T) {
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), end)
 }
 
-func controlBatch() []byte {
+func newControlBatch() []byte {
 	key, value := []byte{0, 0, 0, 1}, []byte{0, 0, 0, 0, 0, 0}
-	b := scenario.IdempotentBatch(1000, 0, 0, 0)
+	b := scenario.NewIdempotentBatch(1000, 0, 0, 0)
 	b.Attrs = scenario.AttrControl
 	b.Records = []scenario.Record{{Key: key, Value: value}}
 	return b.Bytes()
@@ -117,14 +117,14 @@ func controlBatch() []byte {
 // Kafka checks the flag only if the topic uses LogAppendTime or the record has no timestamp
 // (LogValidator.validateTimestamp).
 func testRejectsLogAppendTimeFlag(t *scenario.T) {
-	b := scenario.BatchOfValues("a")
+	b := scenario.NewBatchFromValues("a")
 	b.Attrs = scenario.AttrLogAppendTime
-	create, appended := t.NewTopic(1), t.NewTopic(1, "message.timestamp.type=LogAppendTime")
+	create, appended := t.CreateUniqueTopic(1), t.CreateUniqueTopic(1, "message.timestamp.type=LogAppendTime")
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		p := t.Produce(v, create, b.Bytes())
 		t.RequireNoErrorCode("CreateTime", p.ErrorCode)
 		scenario.RequireEqual(t, "append time", p.LogAppendTime, -1)
-		got := scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), create, p.BaseOffset).RecordBatches))
+		got := scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 11), create, p.BaseOffset).RecordBatches))
 		scenario.RequireEqual(t, "attributes", got.Attrs, 0)
 		t.RequireErrorCode("LogAppendTime", t.Produce(v, appended, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
 	})
@@ -133,8 +133,8 @@ func testRejectsLogAppendTimeFlag(t *scenario.T) {
 	t.RequireErrorCode("CreateTime, no timestamp", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), create, b.Bytes()).ErrorCode, kerr.InvalidTimestamp)
 }
 
-// messageSetV1 returns a message in format 1, which clients before 0.11 send.
-func messageSetV1() []byte {
+// newMessageSetV1 returns a message in format 1, which clients before 0.11 send.
+func newMessageSetV1() []byte {
 	be := binary.BigEndian
 	msg := []byte{1, 0} // Magic, attributes.
 	msg = be.AppendUint64(msg, uint64(time.Now().UnixMilli()))
@@ -147,11 +147,11 @@ func messageSetV1() []byte {
 }
 
 func testRejectsInvalidAcks(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		for _, acks := range []int16{-2, 2, 3} {
-			req := t.ProduceRequest(v, acks, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.BatchOfValues("a").Bytes()})
-			ps := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
+			req := t.NewProduceRequest(v, acks, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}, scenario.PartitionToProduce{Partition: 1, Records: scenario.NewBatchFromValues("a").Bytes()})
+			ps := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
 			scenario.RequireEqual(t, "partitions", len(ps), 2)
 			for _, p := range ps {
 				t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidRequiredAcks)
@@ -163,26 +163,26 @@ func testRejectsInvalidAcks(t *scenario.T) {
 func testRejectsUnknownTopic(t *scenario.T) {
 	name := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.Produce, 3, 12, func(v int16) {
-		t.RequireErrorCode("produce", t.Produce(v, name, scenario.BatchOfValues("a").Bytes()).ErrorCode, kerr.UnknownTopicOrPartition)
+		t.RequireErrorCode("produce", t.Produce(v, name, scenario.NewBatchFromValues("a").Bytes()).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
 }
 
 func testRejectsUnknownTopicID(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.SetTopicID(topic, [16]byte{1, 2, 3})
-	t.RequireErrorCode("produce", t.Produce(13, topic, scenario.BatchOfValues("a").Bytes()).ErrorCode, kerr.UnknownTopicID)
+	topic := t.CreateUniqueTopic(1)
+	t.CacheTopicID(topic, [16]byte{1, 2, 3})
+	t.RequireErrorCode("produce", t.Produce(13, topic, scenario.NewBatchFromValues("a").Bytes()).ErrorCode, kerr.UnknownTopicID)
 }
 
-func testRejectsMissingBatch(t *scenario.T) {
-	topic := t.NewTopic(1)
+func testRejectsPartitionWithoutBatch(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("no bytes", t.Produce(v, topic, []byte{}).ErrorCode, kerr.InvalidRecord)
 	})
 }
 
 func testRejectsZstdInOldVersions(t *scenario.T) {
-	topic := t.NewTopic(1)
-	b := scenario.BatchOfValues("a")
+	topic := t.CreateUniqueTopic(1)
+	b := scenario.NewBatchFromValues("a")
 	b.Codec = scenario.CodecZstd
 	t.ForEachAPIVersion(kmsg.Produce, 3, 6, func(v int16) {
 		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.UnsupportedCompressionType)
@@ -193,7 +193,7 @@ func testRejectsZstdInOldVersions(t *scenario.T) {
 }
 
 func testCompactedTopicRejectsNullKey(t *scenario.T) {
-	topic := t.NewTopic(1, "cleanup.policy=compact")
+	topic := t.CreateUniqueTopic(1, "cleanup.policy=compact")
 	b := scenario.Batch{Records: []scenario.Record{{Value: []byte("a")}, {Key: []byte("k"), Value: []byte("b")}, {Value: []byte("c")}}}
 	for _, codec := range []int16{scenario.CodecNone, scenario.CodecLz4} {
 		b.Codec = codec
@@ -217,30 +217,30 @@ func testCompactedTopicRejectsNullKey(t *scenario.T) {
 }
 
 func testRejectsOutOfRangeTimestamps(t *scenario.T) {
-	topic := t.NewTopic(1, "message.timestamp.before.max.ms=60000", "message.timestamp.after.max.ms=60000")
+	topic := t.CreateUniqueTopic(1, "message.timestamp.before.max.ms=60000", "message.timestamp.after.max.ms=60000")
 	now := time.Now().UnixMilli()
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		for _, at := range []int64{now - 3600_000, now + 3600_000, scenario.EpochStart} {
-			p := t.Produce(v, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now, at).Bytes())
+			p := t.Produce(v, topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, now, at).Bytes())
 			t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidTimestamp)
 			if v >= 8 {
-				scenario.RequireEqual(t, "refused record", scenario.RequireSingle(t, "refused records", p.ErrorRecords).RelativeOffset, 1)
+				scenario.RequireEqual(t, "refused record", scenario.RequireOneElement(t, "refused records", p.ErrorRecords).RelativeOffset, 1)
 			}
 		}
-		t.RequireNoErrorCode("no timestamp", t.Produce(v, topic, scenario.BatchWithTimestamps(scenario.CodecNone, -1).Bytes()).ErrorCode)
+		t.RequireNoErrorCode("no timestamp", t.Produce(v, topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, -1).Bytes()).ErrorCode)
 	})
 }
 
 func testRejectsFutureTimestamp(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	version := t.NewestAPIVersion(kmsg.Produce, 9)
 	now := time.Now().UnixMilli()
-	t.RequireErrorCode("two hours ahead", t.Produce(version, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now+7200_000).Bytes()).ErrorCode, kerr.InvalidTimestamp)
-	t.RequireNoErrorCode("a minute ahead", t.Produce(version, topic, scenario.BatchWithTimestamps(scenario.CodecNone, now+60_000).Bytes()).ErrorCode)
+	t.RequireErrorCode("two hours ahead", t.Produce(version, topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, now+7200_000).Bytes()).ErrorCode, kerr.InvalidTimestamp)
+	t.RequireNoErrorCode("a minute ahead", t.Produce(version, topic, scenario.NewBatchFromTimestamps(scenario.CodecNone, now+60_000).Bytes()).ErrorCode)
 }
 
-func testTimestampErrorOverridesKeyError(t *scenario.T) {
-	topic := t.NewTopic(1, "cleanup.policy=compact", "message.timestamp.after.max.ms=1000")
+func testTimestampErrorTakesPrecedence(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1, "cleanup.policy=compact", "message.timestamp.after.max.ms=1000")
 	b := scenario.Batch{Records: []scenario.Record{{Value: []byte("a")}, {Key: []byte("k"), At: time.Now().UnixMilli() + 3600_000}}}
 	p := t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes())
 	t.RequireErrorCode("produce", p.ErrorCode, kerr.InvalidTimestamp)
@@ -256,12 +256,12 @@ func testRejectsInternalTopic(t *scenario.T) {
 	t.NewGroupID() // This creates __consumer_offsets.
 	const topic = "__consumer_offsets"
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		t.RequireErrorCode("produce", t.Produce(v, topic, scenario.BatchOfValues("a").Bytes()).ErrorCode, kerr.InvalidTopicException)
+		t.RequireErrorCode("produce", t.Produce(v, topic, scenario.NewBatchFromValues("a").Bytes()).ErrorCode, kerr.InvalidTopicException)
 	})
 }
 
 func testRejectsBatchOverSegmentSize(t *scenario.T) {
-	topic := t.NewTopic(1, "segment.bytes=1048576", "max.message.bytes=4000000")
+	topic := t.CreateUniqueTopic(1, "segment.bytes=1048576", "max.message.bytes=4000000")
 	b := scenario.Batch{Records: []scenario.Record{{Key: []byte("k"), Value: slices.Repeat([]byte{'x'}, 2<<20)}}}
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.RecordListTooLarge)
@@ -270,17 +270,17 @@ func testRejectsBatchOverSegmentSize(t *scenario.T) {
 }
 
 func testMinISRAboveReplicaCount(t *scenario.T) {
-	topic := t.NewTopic(1, fmt.Sprint("min.insync.replicas=", len(t.DefaultReplicas())+1))
+	topic := t.CreateUniqueTopic(1, fmt.Sprint("min.insync.replicas=", len(t.DefaultReplicaIDs())+1))
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		// The write succeeds because Kafka caps min.insync.replicas at the number of replicas
 		// (Partition.effectiveMinIsr).
-		t.RequireNoErrorCode("acks=all", t.Produce(v, topic, scenario.BatchOfValues("a").Bytes()).ErrorCode)
+		t.RequireNoErrorCode("acks=all", t.Produce(v, topic, scenario.NewBatchFromValues("a").Bytes()).ErrorCode)
 	})
 }
 
 func testRejectsMissingTransactionalID(t *scenario.T) {
-	topic := t.NewTopic(1)
-	b := scenario.IdempotentBatch(12345, 0, 0, 1)
+	topic := t.CreateUniqueTopic(1)
+	b := scenario.NewIdempotentBatch(12345, 0, 0, 1)
 	b.Attrs = scenario.AttrTransactional
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
 		t.RequireErrorCode("produce", t.Produce(v, topic, b.Bytes()).ErrorCode, kerr.TransactionalIDAuthorizationFailed)
@@ -292,7 +292,7 @@ func testRejectsMissingTransactionalID(t *scenario.T) {
 func legacyMessageChecksum(b []byte) uint32 { return crc32.ChecksumIEEE(b) }
 
 func testBatchIsValidatedBeforeTransaction(t *scenario.T) {
-	topic, id := t.NewTopic(1), t.UniqueName("x")
+	topic, id := t.CreateUniqueTopic(1), t.UniqueName("x")
 	init := kmsg.NewPtrInitProducerIDRequest()
 	init.TransactionalID, init.TransactionTimeoutMillis = &id, 60000
 	version := t.NewestAPIVersion(kmsg.InitProducerID, 4)
@@ -301,12 +301,12 @@ func testBatchIsValidatedBeforeTransaction(t *scenario.T) {
 		p = scenario.RoundTrip[*kmsg.InitProducerIDResponse](t, version, init)
 		return p.ErrorCode == 0
 	})
-	b := scenario.IdempotentBatch(p.ProducerID, p.ProducerEpoch, 0, 1)
+	b := scenario.NewIdempotentBatch(p.ProducerID, p.ProducerEpoch, 0, 1)
 	b.Attrs |= scenario.AttrTransactional
 	send := func(v int16, records []byte) int16 {
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: records})
+		req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: records})
 		req.TransactionID = &id
-		return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions).ErrorCode
+		return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions).ErrorCode
 	}
 	t.RequireErrorCode("not in the transaction", send(5, b.Bytes()), kerr.InvalidTxnState)
 	t.RequireErrorCode("two batches", send(5, append(b.Bytes(), b.Bytes()...)), kerr.InvalidRecord)
@@ -315,13 +315,13 @@ func testBatchIsValidatedBeforeTransaction(t *scenario.T) {
 }
 
 func testRejectsTruncatedTransactionalBatch(t *scenario.T) {
-	topic := t.NewTopic(2)
-	b := scenario.IdempotentBatch(12345, 0, 0, 1)
+	topic := t.CreateUniqueTopic(2)
+	b := scenario.NewIdempotentBatch(12345, 0, 0, 1)
 	b.Attrs = scenario.AttrTransactional
 	cut := b.Bytes()[:len(b.Bytes())-3]
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: cut}, scenario.PartitionToProduce{Partition: 1, Records: scenario.BatchOfValues("a").Bytes()})
-		ps := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
+		req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: cut}, scenario.PartitionToProduce{Partition: 1, Records: scenario.NewBatchFromValues("a").Bytes()})
+		ps := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions
 		scenario.RequireEqual(t, "partitions", len(ps), 2)
 		for _, p := range ps {
 			if p.Partition == 0 {
@@ -335,21 +335,21 @@ func testRejectsTruncatedTransactionalBatch(t *scenario.T) {
 }
 
 func testBatchIsValidatedBeforeAcks(t *scenario.T) {
-	topic := t.NewTopic(1)
-	zstd := scenario.BatchOfValues("a")
+	topic := t.CreateUniqueTopic(1)
+	zstd := scenario.NewBatchFromValues("a")
 	zstd.Codec = scenario.CodecZstd
 	refused := func(v int16, topic string, acks int16, records []byte, want *kerr.Error) {
-		req := t.ProduceRequest(v, acks, topic, scenario.PartitionToProduce{Partition: 0, Records: records})
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions)
+		req := t.NewProduceRequest(v, acks, topic, scenario.PartitionToProduce{Partition: 0, Records: records})
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](t, v, req).Topics).Partitions)
 		t.RequireErrorCode("produce", p.ErrorCode, want)
 	}
 	refused(6, topic, 2, zstd.Bytes(), kerr.UnsupportedCompressionType)
 	refused(7, topic, 2, zstd.Bytes(), kerr.InvalidRequiredAcks)
 	t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-		refused(v, topic, 2, twoConcatenatedBatches(), kerr.InvalidRecord)
-		refused(v, topic, 2, scenario.BatchOfValues("a").Bytes()[:70], kerr.InvalidRecord)
+		refused(v, topic, 2, newConcatenatedBatches(), kerr.InvalidRecord)
+		refused(v, topic, 2, scenario.NewBatchFromValues("a").Bytes()[:70], kerr.InvalidRecord)
 	})
 	t.NewGroupID() // This creates __consumer_offsets.
-	refused(6, "__consumer_offsets", 1, twoConcatenatedBatches(), kerr.InvalidRecord)
+	refused(6, "__consumer_offsets", 1, newConcatenatedBatches(), kerr.InvalidRecord)
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
 }

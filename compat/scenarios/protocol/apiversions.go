@@ -12,15 +12,15 @@ import (
 
 // apiversionsScenarios test ApiVersions.
 var apiversionsScenarios = []scenario.Scenario{
-	{ID: "protocol.api-versions.unknown-version", Says: "The broker answers an unknown version of ApiVersions in version 0 with UNSUPPORTED_VERSION and keeps the connection open.", Refs: []string{"KIP-511", "redpanda@0a6fac4438", "case O01"}, Run: testUnknownAPIVersionsVersion},
+	{ID: "protocol.api-versions.unknown-version", Says: "The broker answers an unknown version of ApiVersions in version 0 with UNSUPPORTED_VERSION and keeps the connection open.", Refs: []string{"KIP-511", "redpanda@0a6fac4438", "case O01"}, Run: testAPIVersionsWithTooNewVersion},
 	{ID: "protocol.api-versions.header", Says: "The response header of ApiVersions never has tagged fields.", Refs: []string{"KIP-511", "case O01"}, Run: testAPIVersionsHeaderHasNoTags},
-	{ID: "protocol.api-versions.software", Says: "ApiVersions rejects an invalid software name or version of the client.", Refs: []string{"KIP-511"}, Run: testRejectsInvalidClientSoftware},
+	{ID: "protocol.api-versions.software", Says: "ApiVersions rejects an invalid software name or version of the client.", Refs: []string{"KIP-511"}, Run: testValidatesClientNameAndVersion},
 	{ID: "protocol.api-versions.features", Says: "From version 3 ApiVersions returns supported and finalized features; version 3 leaves out those with minimum level 0.", Refs: []string{"KIP-584", "KAFKA-17492"}, Since: "4.0", Run: testAPIVersionsReturnsFeatures},
 	{ID: "protocol.api-versions.same-in-all", Says: "Every version of ApiVersions returns the same APIs.", Run: testAllVersionsListSameAPIs},
 	{ID: "protocol.api-versions.produce-0", Says: "The broker advertises Produce from version 0, because old librdkafka needs it, but closes the connection for versions below 3.", Refs: []string{"KAFKA-18659"}, Since: "4.0", Run: testAdvertisesProduceV0},
 	{ID: "protocol.api-versions.join-0", Says: "The broker advertises JoinGroup from version 0, because old librdkafka needs it.", Refs: []string{"KAFKA-19444"}, Since: "4.0.1", Run: testAdvertisesJoinGroupV0},
 	{ID: "protocol.api-versions.whole-answer", Says: "For an invalid software name ApiVersions returns only INVALID_REQUEST.", Refs: []string{"KIP-511"}, Run: testAPIVersionsErrorResponse},
-	{ID: "protocol.api-versions.expected-node", Says: "ApiVersions 5 returns REBOOTSTRAP_REQUIRED if the client expects another cluster or node.", Refs: []string{"KIP-1242"}, Since: "4.4", Run: testAPIVersionsChecksExpectedNode},
+	{ID: "protocol.api-versions.expected-node", Says: "ApiVersions 5 returns REBOOTSTRAP_REQUIRED if the client expects another cluster or node.", Refs: []string{"KIP-1242"}, Since: "4.4", Run: testAPIVersionsChecksClusterAndNodeID},
 }
 
 func requestAPIVersions(t *scenario.T, c *scenario.Conn, version int16) *kmsg.ApiVersionsResponse {
@@ -34,7 +34,7 @@ func requestAPIVersions(t *scenario.T, c *scenario.Conn, version int16) *kmsg.Ap
 	return resp.(*kmsg.ApiVersionsResponse)
 }
 
-func testUnknownAPIVersionsVersion(t *scenario.T) {
+func testAPIVersionsWithTooNewVersion(t *scenario.T) {
 	for _, v := range []int16{99, 127, 32767} {
 		c := t.Dial()
 		frame := []byte{0, 0, 0, 0, 0, 18, 0, 0, 0, 0, 0, 77, 255, 255, 0, 0, 0, 0}
@@ -69,7 +69,7 @@ func testAPIVersionsHeaderHasNoTags(t *scenario.T) {
 	})
 }
 
-func testRejectsInvalidClientSoftware(t *scenario.T) {
+func testValidatesClientNameAndVersion(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 5, func(v int16) {
 		for _, bad := range [][2]string{{"", "1.0"}, {"moldau", ""}, {"-moldau", "1"}, {"mol dau", "1"}, {"moldau", "1."}, {"möldau", "1"}} {
 			req := kmsg.NewPtrApiVersionsRequest()
@@ -129,10 +129,10 @@ func testAllVersionsListSameAPIs(t *scenario.T) {
 
 func testAdvertisesProduceV0(t *scenario.T) {
 	scenario.RequireEqual(t, "lowest advertised", t.AdvertisedVersions(kmsg.Produce).MinVersion, 0)
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for v := range int16(3) {
 		c := t.Dial()
-		t.SendRequest(c, v, t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.BatchOfValues("a").Bytes()}))
+		t.SendRequest(c, v, t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: scenario.NewBatchFromValues("a").Bytes()}))
 		t.RequireConnClosed(c)
 	}
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 0)
@@ -146,13 +146,13 @@ func testAPIVersionsErrorResponse(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.ApiVersions, 3, 5, func(v int16) {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "-", "1"
-		scenario.RequireEqualFields(t, "ApiVersions", scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req), scenario.BuildMessagePtr(func(r *kmsg.ApiVersionsResponse) {
+		scenario.RequireEqualFields(t, "ApiVersions", scenario.RoundTripOnConn[*kmsg.ApiVersionsResponse](t, t.Dial(), v, req), scenario.BuildKafkaStructPtr(func(r *kmsg.ApiVersionsResponse) {
 			r.ErrorCode = kerr.InvalidRequest.Code
 		}))
 	})
 }
 
-func testAPIVersionsChecksExpectedNode(t *scenario.T) {
+func testAPIVersionsChecksClusterAndNodeID(t *scenario.T) {
 	cluster := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, 0, kmsg.NewPtrDescribeClusterRequest()).ClusterID
 	t.ForEachAPIVersion(kmsg.ApiVersions, 5, 5, func(v int16) {
 		expect := func(cluster *string, node int32) int16 {

@@ -16,10 +16,10 @@ import (
 var requestsScenarios = []scenario.Scenario{
 	{ID: "protocol.unsupported.version", Says: "The broker closes the connection for a version that it does not support.", Run: testUnsupportedVersion},
 	{ID: "protocol.unsupported.key", Says: "The broker closes the connection for an API key that does not exist.", Run: testUnsupportedAPIKey},
-	{ID: "protocol.frame.negative", Says: "A negative frame length closes the connection.", Run: expectDisconnectAfterSending(0xff, 0xff, 0xff, 0xff)},
-	{ID: "protocol.frame.empty", Says: "A frame length of 0 closes the connection.", Run: expectDisconnectAfterSending(0, 0, 0, 0)},
-	{ID: "protocol.frame.oversize", Says: "A frame larger than socket.request.max.bytes closes the connection.", Refs: []string{"KAFKA-7639", "case O13"}, Run: expectDisconnectAfterSending(0x7f, 0xff, 0xff, 0xff)},
-	{ID: "protocol.frame.short-header", Says: "A frame too short for its header closes the connection.", Run: expectDisconnectAfterSending(0, 0, 0, 4, 0, 3, 0, 1)},
+	{ID: "protocol.frame.negative", Says: "A negative frame length closes the connection.", Run: newMalformedFrameScenario(0xff, 0xff, 0xff, 0xff)},
+	{ID: "protocol.frame.empty", Says: "A frame length of 0 closes the connection.", Run: newMalformedFrameScenario(0, 0, 0, 0)},
+	{ID: "protocol.frame.oversize", Says: "A frame larger than socket.request.max.bytes closes the connection.", Refs: []string{"KAFKA-7639", "case O13"}, Run: newMalformedFrameScenario(0x7f, 0xff, 0xff, 0xff)},
+	{ID: "protocol.frame.short-header", Says: "A frame too short for its header closes the connection.", Run: newMalformedFrameScenario(0, 0, 0, 4, 0, 3, 0, 1)},
 	{ID: "protocol.frame.client-id-length", Says: "A client id longer than its frame closes that connection and no other.", Refs: []string{"redpanda#28", "case O03"}, Run: testClientIDLongerThanFrame},
 	{ID: "protocol.frame.garbage-body", Says: "A body that cannot be decoded closes the connection.", Run: testMalformedRequestBody},
 	{ID: "protocol.frame.huge-array", Says: "An array length beyond the frame closes the connection.", Run: testArrayLongerThanFrame},
@@ -62,7 +62,7 @@ func minimalRequestFrame(key, version int16) []byte {
 	return append(b, make([]byte, 8)...)
 }
 
-func expectDisconnectAfterSending(b ...byte) func(*scenario.T) {
+func newMalformedFrameScenario(b ...byte) func(*scenario.T) {
 	return func(t *scenario.T) {
 		c := t.Dial()
 		if err := c.SendRaw(b); err != nil {

@@ -12,58 +12,58 @@ var coordinatorScenarios = []scenario.Scenario{
 	{ID: "replication.coordinator.other-broker.group", Says: "Other brokers name the coordinator of a group, and return NOT_COORDINATOR for requests about the group.", Since: "2.4", Run: testNotCoordinatorErrorForGroup},
 	{ID: "replication.coordinator.other-broker.transaction", Says: "Other brokers name the coordinator of a transactional id, and return NOT_COORDINATOR for requests about it.", Since: "3.0", Run: testNotCoordinatorErrorForTxn},
 	{ID: "replication.transaction.not-added", Says: "A leader asks the coordinator on another broker, and rejects a batch for a partition that the transaction does not have.", Refs: []string{"KIP-890"}, Since: "3.6", Run: testRejectsPartitionNotInTransaction},
-	{ID: "replication.transaction.fenced", Says: "A new producer epoch aborts the open transaction on all leaders, and they reject the old producer.", Refs: []string{"KIP-98"}, Since: "2.7", Run: onlyWithThreeBrokers(scenario.ForEachTxnProtocol(testTransactionalProducerFencing))},
-	{ID: "replication.coordinator.move.group", Says: "A classic group continues at a new coordinator with its generation and offsets.", Since: "2.4", Alone: true, Run: testGroupSurvivesCoordinatorMove},
+	{ID: "replication.transaction.fenced", Says: "A new producer epoch aborts the open transaction on all leaders, and they reject the old producer.", Refs: []string{"KIP-98"}, Since: "2.7", Run: skipUnlessThreeBrokers(scenario.ForEachTxnProtocol(testTransactionalProducerFencing))},
+	{ID: "replication.coordinator.move.group", Says: "A classic group continues at a new coordinator with its generation and offsets.", Since: "2.4", Alone: true, Run: testClassicGroupSurvivesCoordinatorMove},
 	{ID: "replication.coordinator.move.waiting-join", Says: "A JoinGroup that waits returns NOT_COORDINATOR when the coordinator moves.", Since: "2.4", Alone: true, Run: testCoordinatorMoveFailsPendingJoin},
-	{ID: "replication.coordinator.move.consumer-group", Says: "A consumer group continues at a new coordinator with its epoch and assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Alone: true, Run: testConsumerGroupCoordinatorMove},
-	{ID: "replication.coordinator.move.transaction", Says: "New coordinators commit the records and offsets of a transaction that began at the old ones.", Refs: []string{"KIP-447"}, Since: "2.5", Alone: true, Run: testTransactionCoordinatorMove},
+	{ID: "replication.coordinator.move.consumer-group", Says: "A consumer group continues at a new coordinator with its epoch and assignment.", Refs: []string{"KIP-848"}, Since: "4.0", Alone: true, Run: testConsumerGroupSurvivesCoordinatorMove},
+	{ID: "replication.coordinator.move.transaction", Says: "New coordinators commit the records and offsets of a transaction that began at the old ones.", Refs: []string{"KIP-447"}, Since: "2.5", Alone: true, Run: testTransactionSurvivesCoordinatorMove},
 }
 
 func testNotCoordinatorErrorForGroup(t *scenario.T) {
-	a, b, _ := requireThreeBrokers(t)
-	topic, group, want := t.NewTopic(1), t.NewGroupID(), kerr.NotCoordinator
+	a, b, _ := threeBrokerIDsOrSkip(t)
+	topic, group, want := t.CreateUniqueTopic(1), t.NewGroupID(), kerr.NotCoordinator
 	t.RunOnEachBroker(func() { scenario.RequireEqual(t, "coordinator", t.WaitForCoordinator(0, group), a) })
-	t.UseBroker(b)
+	t.SetCurrentBroker(b)
 	m := t.NewClassicGroupMember(group)
 	t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) { t.RequireErrorCode("join", m.TryJoin(v).ErrorCode, want) })
 	m.ID, m.Generation = "member", 1
 	t.RequireErrorCode("SyncGroup", m.Sync(nil).ErrorCode, want)
-	t.RequireErrorCode("Heartbeat", m.HeartbeatWithNewestVersion(), want)
+	t.RequireErrorCode("Heartbeat", m.HeartbeatAtNewestVersion(), want)
 	t.ForEachAPIVersion(kmsg.OffsetCommit, 2, 9, func(v int16) { t.RequireErrorCode("commit", m.CommitOffset(v, topic, 1), want) })
 	t.ForEachAPIVersion(kmsg.DescribeGroups, 0, 6, func(v int16) { t.RequireErrorCode("describe", t.DescribeGroup(v, group).ErrorCode, want) })
-	t.RequireErrorCode("OffsetFetch", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, 5, t.OffsetFetchRequest(5, group, topic, 0)).ErrorCode, want)
+	t.RequireErrorCode("OffsetFetch", scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, 5, t.NewOffsetFetchRequest(5, group, topic, 0)).ErrorCode, want)
 	code, _ := t.DeleteCommittedOffset(group, topic, 0)
 	t.RequireErrorCode("OffsetDelete", code, want)
 	deleted := scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, 1, &kmsg.DeleteGroupsRequest{Groups: []string{group}})
-	t.RequireErrorCode("DeleteGroups", scenario.RequireSingle(t, "groups", deleted.Groups).ErrorCode, want)
+	t.RequireErrorCode("DeleteGroups", scenario.RequireOneElement(t, "groups", deleted.Groups).ErrorCode, want)
 }
 
 func testNotCoordinatorErrorForTxn(t *scenario.T) {
-	a, b, _ := requireThreeBrokers(t)
-	topic, p, want := t.NewTopic(1), t.NewTxnV1Producer(), kerr.NotCoordinator
+	a, b, _ := threeBrokerIDsOrSkip(t)
+	topic, p, want := t.CreateUniqueTopic(1), t.NewTxnV1Producer(), kerr.NotCoordinator
 	t.RunOnEachBroker(func() { scenario.RequireEqual(t, "coordinator", t.WaitForCoordinator(1, p.TxnID), a) })
-	t.UseBroker(b)
+	t.SetCurrentBroker(b)
 	begin := &kmsg.InitProducerIDRequest{TransactionalID: &p.TxnID, TransactionTimeoutMillis: 60000}
 	t.RequireErrorCode("InitProducerId", scenario.RoundTrip[*kmsg.InitProducerIDResponse](t, 1, begin).ErrorCode, want)
-	added := scenario.RoundTrip[*kmsg.AddPartitionsToTxnResponse](t, 3, p.AddPartitionsRequest(topic, 0))
-	t.RequireErrorCode("AddPartitionsToTxn", scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", added.Topics).Partitions).ErrorCode, want)
+	added := scenario.RoundTrip[*kmsg.AddPartitionsToTxnResponse](t, 3, p.NewAddPartitionsRequest(topic, 0))
+	t.RequireErrorCode("AddPartitionsToTxn", scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", added.Topics).Partitions).ErrorCode, want)
 	end := &kmsg.EndTxnRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch}
 	t.RequireErrorCode("EndTxn", scenario.RoundTrip[*kmsg.EndTxnResponse](t, 3, end).ErrorCode, want)
 	states := scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.TxnID}})
-	t.RequireErrorCode("DescribeTransactions", scenario.RequireSingle(t, "transactions", states.TransactionStates).ErrorCode, want)
+	t.RequireErrorCode("DescribeTransactions", scenario.RequireOneElement(t, "transactions", states.TransactionStates).ErrorCode, want)
 }
 
 // tryProduceInTransaction produces the next batch of a transaction and returns the error code.
 func tryProduceInTransaction(p *scenario.TxnProducer, topic string) int16 {
-	req := p.T.ProduceRequest(8, -1, topic, scenario.PartitionToProduce{Records: p.NextBatch(0, 1).Bytes()})
+	req := p.T.NewProduceRequest(8, -1, topic, scenario.PartitionToProduce{Records: p.NextBatch(0, 1).Bytes()})
 	req.TransactionID = &p.TxnID
-	return singleProduceResponsePartition(p.T, p.T.ProduceWithRetries(8, req)).ErrorCode
+	return requireOneProducePartition(p.T, p.T.ProduceWithRetries(8, req)).ErrorCode
 }
 
 func testRejectsPartitionNotInTransaction(t *scenario.T) {
-	_, b, _ := requireThreeBrokers(t)
-	topic, p := t.NewTopic(1), t.NewTxnV1Producer()
-	moveLeadersTo(t, topic, b)
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	topic, p := t.CreateUniqueTopic(1), t.NewTxnV1Producer()
+	moveLeadersToBroker(t, topic, b)
 	t.RequireErrorCode("produce", tryProduceInTransaction(p, topic), kerr.InvalidTxnState)
 	scenario.RequireEqual(t, "end", t.EndOffset(topic), 0)
 }
@@ -71,9 +71,9 @@ func testRejectsPartitionNotInTransaction(t *scenario.T) {
 func testTransactionalProducerFencing(p *scenario.TxnProducer) {
 	t := p.T
 	topics := map[int32]string{}
-	for _, node := range t.DefaultReplicas() {
-		topics[node] = t.NewTopic(1)
-		t.MoveLeaders(topics[node], node)
+	for _, node := range t.DefaultReplicaIDs() {
+		topics[node] = t.CreateUniqueTopic(1)
+		t.MovePartitionLeaders(topics[node], node)
 		clear(p.Next) // Each topic has its own sequence numbers.
 		produceInTransaction(p, topics[node], node)
 	}
@@ -87,52 +87,52 @@ func testTransactionalProducerFencing(p *scenario.TxnProducer) {
 	}
 }
 
-// moveCoordinatorsTo moves all coordinators to the given broker until the end of the scenario, and
+// moveCoordinatorsToBroker moves all coordinators to the given broker until the end of the scenario, and
 // directs subsequent requests to that broker.
-func moveCoordinatorsTo(t *scenario.T, node int32) {
-	t.Cleanup(t.MoveCoordinatorsToBroker)
-	t.UseBroker(node)
-	t.MoveCoordinatorsToBroker()
+func moveCoordinatorsToBroker(t *scenario.T, node int32) {
+	t.Cleanup(t.MoveCoordinatorsToCurrentBroker)
+	t.SetCurrentBroker(node)
+	t.MoveCoordinatorsToCurrentBroker()
 }
 
-// memberWithLongSession creates a group with a single member and returns the member. Its session
+// joinGroupWithLongSessionTimeout creates a group with a single member and returns the member. Its session
 // timeout is long enough not to expire during the scenario.
-func memberWithLongSession(t *scenario.T) *scenario.ClassicGroupMember {
+func joinGroupWithLongSessionTimeout(t *scenario.T) *scenario.ClassicGroupMember {
 	m := t.NewClassicGroupMember(t.NewGroupID())
 	m.Session, m.Rebalance = int32(limit.Milliseconds()), int32(limit.Milliseconds())
 	return m.JoinAndSync()
 }
 
-func testGroupSurvivesCoordinatorMove(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
-	topic, m := t.NewTopic(1), memberWithLongSession(t)
+func testClassicGroupSurvivesCoordinatorMove(t *scenario.T) {
+	a, b, c := threeBrokerIDsOrSkip(t)
+	topic, m := t.CreateUniqueTopic(1), joinGroupWithLongSessionTimeout(t)
 	for offset, node := range []int32{b, c, a} {
 		t.RequireNoErrorCode("commit", m.CommitOffset(7, topic, int64(offset)))
-		moveCoordinatorsTo(t, node)
-		t.WaitUntil("NOT_COORDINATOR from the old coordinator", func() bool { return m.HeartbeatWithNewestVersion() == kerr.NotCoordinator.Code })
+		moveCoordinatorsToBroker(t, node)
+		t.WaitUntil("NOT_COORDINATOR from the old coordinator", func() bool { return m.HeartbeatAtNewestVersion() == kerr.NotCoordinator.Code })
 		m.Conn = t.Dial()
 		scenario.RequireEqual(t, "committed offset", t.CommittedOffset(5, m.Group, topic, 0).Offset, int64(offset))
-		t.RequireNoErrorCode("heartbeat", m.HeartbeatWithNewestVersion())
+		t.RequireNoErrorCode("heartbeat", m.HeartbeatAtNewestVersion())
 		scenario.RequireEqual(t, "assignment", string(m.Sync(nil).MemberAssignment), "assigned to "+m.ID)
 	}
 }
 
 func testCoordinatorMoveFailsPendingJoin(t *scenario.T) {
-	_, b, _ := requireThreeBrokers(t)
-	first := memberWithLongSession(t)
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	first := joinGroupWithLongSessionTimeout(t)
 	second := t.NewClassicGroupMember(first.Group)
 	sent := second.SendJoin()
-	t.WaitUntil("the rebalance", func() bool { return first.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
-	moveCoordinatorsTo(t, b)
+	t.WaitUntil("the rebalance", func() bool { return first.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
+	moveCoordinatorsToBroker(t, b)
 	t.RequireErrorCode("join", scenario.ReceiveResponse[*kmsg.JoinGroupResponse](t, second.Conn, sent).ErrorCode, kerr.NotCoordinator)
 }
 
-func testConsumerGroupCoordinatorMove(t *scenario.T) {
-	_, b, _ := requireThreeBrokers(t)
-	topic := t.NewTopic(2)
+func testConsumerGroupSurvivesCoordinatorMove(t *scenario.T) {
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(2)
 	m := t.NewConsumerGroupMember(t.NewGroupID(), "a", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 2)
-	moveCoordinatorsTo(t, b)
+	moveCoordinatorsToBroker(t, b)
 	t.WaitUntil("NOT_COORDINATOR from the old coordinator", func() bool { return m.TryHeartbeat(nil).ErrorCode == kerr.NotCoordinator.Code })
 	m.Conn = t.Dial()
 	got := m.TryHeartbeat(nil)
@@ -142,28 +142,28 @@ func testConsumerGroupCoordinatorMove(t *scenario.T) {
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{m}, 3)
 }
 
-func testTransactionCoordinatorMove(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
-	topic, group, p := t.NewTopic(1), t.NewGroupID(), t.NewTxnV1Producer()
+func testTransactionSurvivesCoordinatorMove(t *scenario.T) {
+	a, b, c := threeBrokerIDsOrSkip(t)
+	topic, group, p := t.CreateUniqueTopic(1), t.NewGroupID(), t.NewTxnV1Producer()
 	produceInTransaction(p, topic, a)
 	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: group}
 	t.RequireNoErrorCode("AddOffsetsToTxn", scenario.RoundTrip[*kmsg.AddOffsetsToTxnResponse](t, 1, add).ErrorCode)
 
 	// The coordinators of the group and of the transaction are on different brokers from here on.
-	moveCoordinatorsTo(t, b)
-	t.MoveLeaders(scenario.TransactionsTopic, c)
+	moveCoordinatorsToBroker(t, b)
+	t.MovePartitionLeaders(scenario.TransactionsTopic, c)
 	commit := &kmsg.TxnOffsetCommitRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: group}
 	commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 7}}}}
 	codes := func(r *kmsg.TxnOffsetCommitResponse) []int16 {
-		return []int16{scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", r.Topics).Partitions).ErrorCode}
+		return []int16{scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", r.Topics).Partitions).ErrorCode}
 	}
 	t.RequireNoErrorCode("TxnOffsetCommit", codes(scenario.RetryWhileCoordinatorBusy(t, 2, commit, codes))[0])
 
-	moveCoordinatorsTo(t, c)
-	t.MoveLeaders(scenario.TransactionsTopic, b)
-	stable := t.OffsetFetchRequest(7, group, topic, 0)
+	moveCoordinatorsToBroker(t, c)
+	t.MovePartitionLeaders(scenario.TransactionsTopic, b)
+	stable := t.NewOffsetFetchRequest(7, group, topic, 0)
 	stable.RequireStable = true
-	t.RequireErrorCode("the pending offset", scenario.RequireSingle(t, "partitions", t.SendOffsetFetch(7, stable)).ErrorCode, kerr.UnstableOffsetCommit)
+	t.RequireErrorCode("the pending offset", scenario.RequireOneElement(t, "partitions", t.SendOffsetFetch(7, stable)).ErrorCode, kerr.UnstableOffsetCommit)
 	t.RunOnBroker(b, func() { p.EndTransaction(true) })
 	t.WaitUntil("the committed offset", func() bool { return t.CommittedOffset(7, group, topic, 0).Offset == 7 })
 	t.RunOnBroker(a, func() { checkTransactionOutcome(t, topic, 3, true) })

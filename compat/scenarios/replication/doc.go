@@ -11,7 +11,7 @@ import (
 )
 
 // All lists all scenarios of this package.
-var All = withDefaultTimeLimit(slices.Concat(
+var All = applyDefaultTimeLimit(slices.Concat(
 	placementScenarios,
 	followerScenarios,
 	moveScenarios,
@@ -24,7 +24,7 @@ var All = withDefaultTimeLimit(slices.Concat(
 // change.
 const limit = 90 * time.Second
 
-func withDefaultTimeLimit(all []scenario.Scenario) []scenario.Scenario {
+func applyDefaultTimeLimit(all []scenario.Scenario) []scenario.Scenario {
 	for i := range all {
 		all[i].Limit = cmp.Or(all[i].Limit, limit)
 	}

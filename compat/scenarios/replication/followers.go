@@ -13,8 +13,8 @@ var followerScenarios = []scenario.Scenario{
 	{ID: "replication.follower.acks-0", Says: "A follower closes the connection after a Produce with acks=0, so that the client refreshes its metadata.", Run: testAcks0ProduceToFollower},
 	{ID: "replication.follower.fetch", Says: "From version 11 a consumer can fetch from a follower, which has the same bytes as the leader.", Refs: []string{"KIP-392"}, Since: "2.4", Run: testFetchFromFollower},
 	{ID: "replication.follower.fetch-waits", Says: "A fetch that waits at a follower returns when a new record is committed.", Refs: []string{"KIP-392"}, Since: "3.4", Run: testFetchFromFollowerWaitsForData},
-	{ID: "replication.follower.acks-all", Says: "When a Produce with acks=all returns, every in-sync replica has the records.", Run: onlyWithThreeBrokers(testFollowersHaveAckedRecords)},
-	{ID: "replication.follower.delete-records", Says: "When DeleteRecords returns, every follower has moved its log start.", Refs: []string{"KIP-107"}, Since: "2.4", Run: onlyWithThreeBrokers(testFollowersApplyDeleteRecords)},
+	{ID: "replication.follower.acks-all", Says: "When a Produce with acks=all returns, every in-sync replica has the records.", Run: skipUnlessThreeBrokers(testAcksAllReplicatesToISR)},
+	{ID: "replication.follower.delete-records", Says: "When DeleteRecords returns, every follower has moved its log start.", Refs: []string{"KIP-107"}, Since: "2.4", Run: skipUnlessThreeBrokers(testFollowersApplyDeleteRecords)},
 	{ID: "replication.hint.produce", Says: "From version 10 a Produce to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testProduceReturnsLeaderHint},
 	{ID: "replication.hint.fetch", Says: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testFetchReturnsLeaderHint},
 }
@@ -23,11 +23,11 @@ var followerScenarios = []scenario.Scenario{
 // is a follower, the second is the leader, and the third has no replica. Subsequent requests
 // go to the leader.
 func createTopicLedBySecondBroker(t *scenario.T) string {
-	a, b, c := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
+	a, b, c := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
 	t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {a, b}})
-	moveLeadersTo(t, topic, b)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	moveLeadersToBroker(t, topic, b)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.RunOnBroker(c, func() {
 		t.WaitUntil("the deletion of the third replica", func() bool { return !brokerHasPartitionLog(t, topic) })
 	})
@@ -35,12 +35,12 @@ func createTopicLedBySecondBroker(t *scenario.T) string {
 }
 
 func testFollowerReturnsNotLeader(t *scenario.T) {
-	a, _, c := requireThreeBrokers(t)
+	a, _, c := threeBrokerIDsOrSkip(t)
 	topic, want := createTopicLedBySecondBroker(t), kerr.NotLeaderForPartition
 	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
-		t.UseBroker(node)
+		t.SetCurrentBroker(node)
 		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-			t.RequireErrorCode(role, t.Produce(v, topic, scenario.BatchOfValues("b").Bytes()).ErrorCode, want)
+			t.RequireErrorCode(role, t.Produce(v, topic, scenario.NewBatchFromValues("b").Bytes()).ErrorCode, want)
 		})
 		t.ForEachAPIVersion(kmsg.Fetch, 4, 10, func(v int16) { t.RequireErrorCode(role, t.Fetch(v, topic, 0).ErrorCode, want) })
 		t.ForEachAPIVersion(kmsg.ListOffsets, 1, 10, func(v int16) { t.RequireErrorCode(role, t.ListOffset(v, topic, -1).ErrorCode, want) })
@@ -50,21 +50,21 @@ func testFollowerReturnsNotLeader(t *scenario.T) {
 }
 
 func testAcks0ProduceToFollower(t *scenario.T) {
-	_, b, _ := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
-	t.UseBroker(b)
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
+	t.SetCurrentBroker(b)
 	t.SendRequest(t.Conn(), 7, newProduceRequest(t, 7, 0, topic, "a"))
 	t.RequireConnClosed(t.Conn())
 }
 
 func testFetchFromFollower(t *scenario.T) {
-	_, b, _ := requireThreeBrokers(t)
-	topic := t.NewTopic(1, "message.timestamp.type=LogAppendTime")
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1, "message.timestamp.type=LogAppendTime")
 	for codec := range int16(5) {
-		t.MustProduce(topic, scenario.BatchWithTimestamps(codec, 1, 2))
+		t.MustProduce(topic, scenario.NewBatchFromTimestamps(codec, 1, 2))
 	}
 	want := t.Fetch(11, topic, 0).RecordBatches
-	t.UseBroker(b)
+	t.SetCurrentBroker(b)
 	waitForHighWatermark(t, topic, 10)
 	t.ForEachAPIVersion(kmsg.Fetch, 11, 18, func(v int16) {
 		got := t.Fetch(v, topic, 0)
@@ -78,34 +78,34 @@ func testFetchFromFollower(t *scenario.T) {
 // startLongPollFetch sends a Fetch request whose maximum wait exceeds the scenario's time limit. It
 // returns a function that reads the response.
 func startLongPollFetch(t *scenario.T, version int16, topic string, offset int64) func() kmsg.FetchResponseTopicPartition {
-	conn, req := t.Dial(), t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: offset})
+	conn, req := t.Dial(), t.NewFetchRequest(version, topic, scenario.PartitionToFetch{Offset: offset})
 	req.MaxWaitMillis = 600_000
 	sent := t.SendRequest(conn, version, req)
 	return func() kmsg.FetchResponseTopicPartition {
-		return singleFetchResponsePartition(t, scenario.ReceiveResponse[*kmsg.FetchResponse](t, conn, sent))
+		return requireOneFetchPartition(t, scenario.ReceiveResponse[*kmsg.FetchResponse](t, conn, sent))
 	}
 }
 
 func testFetchFromFollowerWaitsForData(t *scenario.T) {
-	a, b, _ := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
-	t.UseBroker(b)
+	a, b, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
+	t.SetCurrentBroker(b)
 	waitForHighWatermark(t, topic, 0)
 	receive := startLongPollFetch(t, 11, topic, 0)
-	t.UseBroker(a)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.SetCurrentBroker(a)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.DecodeRecords(receive().RecordBatches)), []string{"a"})
 }
 
-func testFollowersHaveAckedRecords(t *scenario.T) {
-	topic := t.NewTopic(1, "min.insync.replicas=3")
-	req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
+func testAcksAllReplicatesToISR(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1, "min.insync.replicas=3")
+	req := scenario.NewListOffsetsRequest(topic, 0, -1, -1)
 	req.ReplicaID = -2 // Kafka's debugging replica id: even a follower returns its log end offset.
 	for range 10 {
-		end := t.MustProduce(topic, scenario.BatchOfValues("a")) + 1
-		for _, node := range t.DefaultReplicas() {
+		end := t.MustProduce(topic, scenario.NewBatchFromValues("a")) + 1
+		for _, node := range t.DefaultReplicaIDs() {
 			t.RunOnBroker(node, func() {
-				got := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, 4, req).Topics).Partitions)
+				got := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, 4, req).Topics).Partitions)
 				t.RequireNoErrorCode("ListOffsets on broker "+t.NodeIDString(), got.ErrorCode)
 				scenario.RequireEqual(t, "log end on broker "+t.NodeIDString(), got.Offset, end)
 			})
@@ -114,47 +114,47 @@ func testFollowersHaveAckedRecords(t *scenario.T) {
 }
 
 func testFollowersApplyDeleteRecords(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a", "b", "c"))
 	got := t.DeleteRecords(topic, 2)
 	t.RequireNoErrorCode("delete records", got.ErrorCode)
 	scenario.RequireEqual(t, "low watermark", got.LowWatermark, 2)
-	for _, node := range t.DefaultReplicas() {
-		t.UseBroker(node)
+	for _, node := range t.DefaultReplicaIDs() {
+		t.SetCurrentBroker(node)
 		t.RequireErrorCode("fetch from broker "+t.NodeIDString(), t.Fetch(11, topic, 1).ErrorCode, kerr.OffsetOutOfRange)
 		scenario.RequireEqual(t, "log start on broker "+t.NodeIDString(), t.Fetch(11, topic, 2).LogStartOffset, 2)
 	}
 }
 
 func testProduceReturnsLeaderHint(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
+	a, b, c := threeBrokerIDsOrSkip(t)
 	topic := createTopicLedBySecondBroker(t)
-	leader, epoch := t.BrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
+	leader, epoch := t.CurrentBrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
 	for role, node := range map[string]int32{"a follower": a, "no replica": c} {
-		t.UseBroker(node)
+		t.SetCurrentBroker(node)
 		t.ForEachAPIVersion(kmsg.Produce, 10, 13, func(v int16) {
 			resp := scenario.RoundTrip[*kmsg.ProduceResponse](t, v, newProduceRequest(t, v, -1, topic, "b"))
-			hint := singleProduceResponsePartition(t, resp).CurrentLeader
+			hint := requireOneProducePartition(t, resp).CurrentLeader
 			scenario.RequireEqual(t, role+": leader and epoch", [2]int32{hint.LeaderID, hint.LeaderEpoch}, [2]int32{b, epoch})
-			scenario.RequireEqual(t, role+": address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireSingle(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
+			scenario.RequireEqual(t, role+": address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireOneElement(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
 		})
 	}
 }
 
 func testFetchReturnsLeaderHint(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
+	a, b, c := threeBrokerIDsOrSkip(t)
 	topic := createTopicLedBySecondBroker(t)
-	leader, epoch := t.BrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
+	leader, epoch := t.CurrentBrokerMetadata(), singlePartitionMetadata(t, topic).LeaderEpoch
 	for node, want := range map[int32]*kerr.Error{a: kerr.FencedLeaderEpoch, b: kerr.FencedLeaderEpoch, c: kerr.NotLeaderForPartition} {
-		t.UseBroker(node)
+		t.SetCurrentBroker(node)
 		t.ForEachAPIVersion(kmsg.Fetch, 16, 18, func(v int16) {
-			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{})
+			req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{})
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch - 1
 			resp := scenario.RoundTrip[*kmsg.FetchResponse](t, v, req)
-			got := singleFetchResponsePartition(t, resp)
+			got := requireOneFetchPartition(t, resp)
 			t.RequireErrorCode("fetch from broker "+t.NodeIDString(), got.ErrorCode, want)
 			scenario.RequireEqual(t, "leader and epoch", [2]int32{got.CurrentLeader.LeaderID, got.CurrentLeader.LeaderEpoch}, [2]int32{b, epoch})
-			scenario.RequireEqual(t, "address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireSingle(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
+			scenario.RequireEqual(t, "address", scenario.FormatValue(kmsg.MetadataResponseBroker(scenario.RequireOneElement(t, "brokers", resp.Brokers))), scenario.FormatValue(leader))
 		})
 	}
 }

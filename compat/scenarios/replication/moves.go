@@ -10,19 +10,19 @@ import (
 // moveScenarios test the state of a partition after its leadership has moved to another
 // broker.
 var moveScenarios = []scenario.Scenario{
-	{ID: "replication.move.epochs", Says: "A new leader knows where each earlier leader epoch ends, and tells a consumer whose log diverges.", Refs: []string{"KIP-101", "KIP-320", "KIP-595"}, Since: "2.8", Run: testNewLeaderKnowsEpochs},
+	{ID: "replication.move.epochs", Says: "A new leader knows where each earlier leader epoch ends, and tells a consumer whose log diverges.", Refs: []string{"KIP-101", "KIP-320", "KIP-595"}, Since: "2.8", Run: testNewLeaderKeepsEpochHistory},
 	{ID: "replication.move.duplicates", Says: "A new leader recognizes the last five batches of an idempotent producer as duplicates, and rejects gaps.", Refs: []string{"KIP-98"}, Since: "2.4", Run: testNewLeaderDetectsDuplicates},
-	{ID: "replication.move.timestamps", Says: "A new leader finds replicated records by their timestamps.", Since: "3.0", Run: testNewLeaderFindsTimestamps},
+	{ID: "replication.move.timestamps", Says: "A new leader finds replicated records by their timestamps.", Since: "3.0", Run: testNewLeaderListsOffsetsByTimestamp},
 	{ID: "replication.move.waiting-fetch", Says: "A fetch that waits at the leader returns NOT_LEADER_OR_FOLLOWER when the leader changes, in versions that cannot read from followers.", Since: "2.4", Run: testLeaderChangeFailsPendingFetch},
-	{ID: "replication.move.transaction", Says: "An open transaction continues at a new leader, and its result is known at the next one.", Refs: []string{"KIP-98", "KIP-890"}, Since: "2.4", Run: onlyWithThreeBrokers(scenario.ForEachTxnProtocol(testTransactionSurvivesLeaderChange))},
+	{ID: "replication.move.transaction", Says: "An open transaction continues at a new leader, and its result is known at the next one.", Refs: []string{"KIP-98", "KIP-890"}, Since: "2.4", Run: skipUnlessThreeBrokers(scenario.ForEachTxnProtocol(testTransactionSurvivesLeaderChange))},
 }
 
-func testNewLeaderKnowsEpochs(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
+func testNewLeaderKeepsEpochHistory(t *scenario.T) {
+	a, b, c := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
 	for _, node := range []int32{b, c, a} {
-		t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
-		moveLeadersTo(t, topic, node)
+		t.MustProduce(topic, scenario.NewBatchFromValues("a", "b"))
+		moveLeadersToBroker(t, topic, node)
 	}
 	batches := t.DecodeBatches(t.Fetch(11, topic, 0).RecordBatches)
 	scenario.RequireEqual(t, "batches", len(batches), 3)
@@ -37,14 +37,14 @@ func testNewLeaderKnowsEpochs(t *scenario.T) {
 	scenario.RequireEqual(t, "epoch of the log end", t.OffsetForTimestamp(topic, -1).LeaderEpoch, 3)
 	t.RequireErrorCode("an old epoch", t.ListPartitionOffset(5, topic, 0, -1, 2).ErrorCode, kerr.FencedLeaderEpoch)
 	t.RequireErrorCode("a future epoch", t.ListPartitionOffset(5, topic, 0, -1, 4).ErrorCode, kerr.UnknownLeaderEpoch)
-	got := singleFetchResponsePartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 12, t.FetchRequest(12, topic, scenario.PartitionToFetch{Offset: 5, LastEpoch: 1})))
+	got := requireOneFetchPartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 12, t.NewFetchRequest(12, topic, scenario.PartitionToFetch{Offset: 5, LastEpoch: 1})))
 	scenario.RequireEqual(t, "diverging epoch", got.DivergingEpoch.Epoch, 1)
 	scenario.RequireEqual(t, "end of the diverging epoch", got.DivergingEpoch.EndOffset, 4)
 }
 
 func testNewLeaderDetectsDuplicates(t *scenario.T) {
-	_, b, c := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
+	_, b, c := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	send := func() {
 		for i := range int32(5) {
@@ -56,28 +56,28 @@ func testNewLeaderDetectsDuplicates(t *scenario.T) {
 	}
 	send()
 	for _, node := range []int32{b, c} {
-		moveLeadersTo(t, topic, node)
+		moveLeadersToBroker(t, topic, node)
 		send()
 		t.RequireErrorCode("a gap", t.ProduceIdempotent(topic, id, epoch, 11, 1).ErrorCode, kerr.OutOfOrderSequenceNumber)
 	}
 	scenario.RequireEqual(t, "base offset of the next batch", t.ProduceIdempotent(topic, id, epoch, 10, 1).BaseOffset, 10)
 }
 
-func testNewLeaderFindsTimestamps(t *scenario.T) {
-	_, b, _ := requireThreeBrokers(t)
-	topic := t.NewUnlimitedRetentionTopic()
-	t.MustProduce(topic, scenario.BatchWithTimestamps(0, 1000, 2000))
-	t.MustProduce(topic, scenario.BatchWithTimestamps(1, 3000, 9000, 4000))
-	moveLeadersTo(t, topic, b)
+func testNewLeaderListsOffsetsByTimestamp(t *scenario.T) {
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUnlimitedRetentionTopic()
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(0, 1000, 2000))
+	t.MustProduce(topic, scenario.NewBatchFromTimestamps(1, 3000, 9000, 4000))
+	moveLeadersToBroker(t, topic, b)
 	t.RequireOffsetForTimestamp(7, topic, 1500, 1, 2000)
 	t.RequireOffsetForTimestamp(7, topic, -3, 3, 9000)
 }
 
 func testLeaderChangeFailsPendingFetch(t *scenario.T) {
-	_, b, _ := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
 	receive := startLongPollFetch(t, 10, topic, 0)
-	t.MoveLeaders(topic, b)
+	t.MovePartitionLeaders(topic, b)
 	t.RequireErrorCode("fetch", receive().ErrorCode, kerr.NotLeaderForPartition)
 }
 
@@ -97,16 +97,16 @@ func checkTransactionOutcome(t *scenario.T, topic string, end int64, committed b
 
 func testTransactionSurvivesLeaderChange(p *scenario.TxnProducer) {
 	t := p.T
-	a, b, c := requireThreeBrokers(t)
+	a, b, c := threeBrokerIDsOrSkip(t)
 	for _, commit := range []bool{true, false} {
 		p.InitProducerID()
-		topic := t.NewTopic(1)
+		topic := t.CreateUniqueTopic(1)
 		produceInTransaction(p, topic, a)
-		t.MoveLeaders(topic, b)
+		t.MovePartitionLeaders(topic, b)
 		produceInTransaction(p, topic, b)
 		t.RunOnBroker(b, func() { scenario.RequireEqual(t, "stable offset", t.FetchReadCommitted(topic, 0).LastStableOffset, 0) })
 		p.EndTransaction(commit)
-		t.MoveLeaders(topic, c)
+		t.MovePartitionLeaders(topic, c)
 		t.RunOnBroker(c, func() { checkTransactionOutcome(t, topic, 5, commit) })
 	}
 }

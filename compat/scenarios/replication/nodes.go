@@ -9,35 +9,35 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// requireThreeBrokers returns three node ids: the broker under test and the two followers of its
+// threeBrokerIDsOrSkip returns three node ids: the broker under test and the two followers of its
 // topics. It skips the scenario if the cluster has fewer than three brokers.
-func requireThreeBrokers(t *scenario.T) (a, b, c int32) {
-	nodes := t.DefaultReplicas()
+func threeBrokerIDsOrSkip(t *scenario.T) (a, b, c int32) {
+	nodes := t.DefaultReplicaIDs()
 	if len(nodes) < 3 {
 		t.SkipNotApplicable("the cluster has fewer than three brokers")
 	}
 	return nodes[0], nodes[1], nodes[2]
 }
 
-// onlyWithThreeBrokers wraps a scenario function so that it runs only if the cluster has at least three
+// skipUnlessThreeBrokers wraps a scenario function so that it runs only if the cluster has at least three
 // brokers.
-func onlyWithThreeBrokers(run func(*scenario.T)) func(*scenario.T) {
+func skipUnlessThreeBrokers(run func(*scenario.T)) func(*scenario.T) {
 	return func(t *scenario.T) {
-		requireThreeBrokers(t)
+		threeBrokerIDsOrSkip(t)
 		run(t)
 	}
 }
 
-// moveLeadersTo makes the given broker the leader of all partitions of a topic, and directs
+// moveLeadersToBroker makes the given broker the leader of all partitions of a topic, and directs
 // subsequent requests to that broker.
-func moveLeadersTo(t *scenario.T, topic string, node int32) {
-	t.MoveLeaders(topic, node)
-	t.UseBroker(node)
+func moveLeadersToBroker(t *scenario.T, topic string, node int32) {
+	t.MovePartitionLeaders(topic, node)
+	t.SetCurrentBroker(node)
 }
 
 // singlePartitionMetadata returns the metadata of a topic's only partition.
 func singlePartitionMetadata(t *scenario.T, topic string) kmsg.MetadataResponseTopicPartition {
-	return scenario.RequireSingle(t, "partitions of "+topic, t.PartitionMetadata(topic))
+	return scenario.RequireOneElement(t, "partitions of "+topic, t.PartitionMetadata(topic))
 }
 
 // checkSameNodeIDs fails the scenario unless both lists have the same nodes in any order.
@@ -53,17 +53,17 @@ func waitForHighWatermark(t *scenario.T, topic string, hw int64) {
 	})
 }
 
-func singleFetchResponsePartition(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
-	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+func requireOneFetchPartition(t *scenario.T, resp *kmsg.FetchResponse) kmsg.FetchResponseTopicPartition {
+	return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
-func singleProduceResponsePartition(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
-	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+func requireOneProducePartition(t *scenario.T, resp *kmsg.ProduceResponse) kmsg.ProduceResponseTopicPartition {
+	return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
 // newProduceRequest returns a request with one record for partition 0.
 func newProduceRequest(t *scenario.T, version, acks int16, topic, value string) *kmsg.ProduceRequest {
-	return t.ProduceRequest(version, acks, topic, scenario.PartitionToProduce{Records: scenario.BatchOfValues(value).Bytes()})
+	return t.NewProduceRequest(version, acks, topic, scenario.PartitionToProduce{Records: scenario.NewBatchFromValues(value).Bytes()})
 }
 
 // describePartition returns what DescribeTopicPartitions says about a topic's only partition.
@@ -71,5 +71,5 @@ func describePartition(t *scenario.T, topic string) kmsg.DescribeTopicPartitions
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: topic}}
 	resp := scenario.RoundTrip[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
-	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+	return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 }

@@ -12,33 +12,33 @@ import (
 
 // outageScenarios test a cluster while one broker is stopped.
 var outageScenarios = []scenario.Scenario{
-	outageScenario("replication.outage.failover", "When the leader stops, the next in-sync replica leads with all records; the old leader catches up after its start.", testLeaderFailover),
-	outageScenario("replication.outage.min-isr", "Below min.insync.replicas a leader rejects acks=all, and records with acks=1 stay invisible until the ISR has grown.", testPartitionBelowMinISR),
-	outageScenario("replication.outage.offline", "A stopped broker is fenced, and a partition without another replica has no leader until the broker is back.", testPartitionGoesOffline),
-	outageScenario("replication.outage.reassign", "A reassignment to a stopped broker is listed until it is cancelled or the broker has caught up.", testReassignToStoppedBroker),
+	newBrokerOutageScenario("replication.outage.failover", "When the leader stops, the next in-sync replica leads with all records; the old leader catches up after its start.", testLeaderFailover),
+	newBrokerOutageScenario("replication.outage.min-isr", "Below min.insync.replicas a leader rejects acks=all, and records with acks=1 stay invisible until the ISR has grown.", testPartitionBelowMinISR),
+	newBrokerOutageScenario("replication.outage.offline", "A stopped broker is fenced, and a partition without another replica has no leader until the broker is back.", testPartitionGoesOffline),
+	newBrokerOutageScenario("replication.outage.reassign", "A reassignment to a stopped broker is listed until it is cancelled or the broker has caught up.", testReassignToStoppedBroker),
 }
 
-func outageScenario(id, says string, run func(*scenario.T)) scenario.Scenario {
+func newBrokerOutageScenario(id, says string, run func(*scenario.T)) scenario.Scenario {
 	return scenario.Scenario{ID: id, Says: says, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: run}
 }
 
 // runWithFirstBrokerStopped stops the first broker, waits until it is fenced, and runs f with requests directed
 // to the second broker.
 func runWithFirstBrokerStopped(t *scenario.T, f func()) {
-	_, b, _ := requireThreeBrokers(t)
-	t.UseBroker(b)
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	t.SetCurrentBroker(b)
 	t.RunWhileBrokerStopped(func() {
 		t.WaitUntil("the fencing of the stopped broker", func() bool {
-			return len(scenario.RoundTrip[*kmsg.MetadataResponse](t, 9, scenario.MetadataRequest()).Brokers) == len(t.Brokers())-1
+			return len(scenario.RoundTrip[*kmsg.MetadataResponse](t, 9, scenario.NewMetadataRequest()).Brokers) == len(t.Brokers())-1
 		})
 		f()
 	})
 }
 
 func testLeaderFailover(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
-	topic := t.NewTopic(1, "min.insync.replicas=2")
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	a, b, c := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1, "min.insync.replicas=2")
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 	runWithFirstBrokerStopped(t, func() {
 		p := singlePartitionMetadata(t, topic)
 		scenario.RequireEqual(t, "leader", p.Leader, b)
@@ -46,49 +46,49 @@ func testLeaderFailover(t *scenario.T) {
 		checkSameNodeIDs(t, "offline", p.OfflineReplicas, a)
 		checkSameNodeIDs(t, "offline in DescribeTopicPartitions", describePartition(t, topic).OfflineReplicas, a)
 		t.RequireErrorCode("elect the stopped broker", t.ElectPreferredLeader(topic, 0), kerr.PreferredLeaderNotAvailable)
-		waitUntilLeader(t, topic)
-		t.MustProduce(topic, scenario.BatchOfValues("during"))
+		waitForLeaderReady(t, topic)
+		t.MustProduce(topic, scenario.NewBatchFromValues("during"))
 	})
-	moveLeadersTo(t, topic, a)
+	moveLeadersToBroker(t, topic, a)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"before", "during"})
 }
 
 func testPartitionBelowMinISR(t *scenario.T) {
-	_, b, _ := requireThreeBrokers(t)
-	topic := t.NewTopic(1, "min.insync.replicas=3")
-	t.MustProduce(topic, scenario.BatchOfValues("before"))
+	_, b, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1, "min.insync.replicas=3")
+	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
 	runWithFirstBrokerStopped(t, func() {
 		scenario.RequireEqual(t, "leader", singlePartitionMetadata(t, topic).Leader, b)
-		waitUntilLeader(t, topic)
+		waitForLeaderReady(t, topic)
 		t.ForEachAPIVersion(kmsg.Produce, 3, 13, func(v int16) {
-			t.RequireErrorCode("acks=all", t.Produce(v, topic, scenario.BatchOfValues("rejected").Bytes()).ErrorCode, kerr.NotEnoughReplicas)
+			t.RequireErrorCode("acks=all", t.Produce(v, topic, scenario.NewBatchFromValues("rejected").Bytes()).ErrorCode, kerr.NotEnoughReplicas)
 		})
-		t.RequireNoErrorCode("acks=1", singleProduceResponsePartition(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, newProduceRequest(t, 9, 1, topic, "during"))).ErrorCode)
-		req := t.FetchRequest(11, topic, scenario.PartitionToFetch{Offset: 1})
+		t.RequireNoErrorCode("acks=1", requireOneProducePartition(t, scenario.RoundTrip[*kmsg.ProduceResponse](t, 9, newProduceRequest(t, 9, 1, topic, "during"))).ErrorCode)
+		req := t.NewFetchRequest(11, topic, scenario.PartitionToFetch{Offset: 1})
 		req.MaxWaitMillis = 500
-		scenario.RequireEqual(t, "visible bytes", len(singleFetchResponsePartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
+		scenario.RequireEqual(t, "visible bytes", len(requireOneFetchPartition(t, scenario.RoundTrip[*kmsg.FetchResponse](t, 11, req)).RecordBatches), 0)
 	})
 	waitForHighWatermark(t, topic, 2)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"before", "during"})
 }
 
-// waitUntilLeader waits until the broker serves requests as the partition leader. The metadata may
+// waitForLeaderReady waits until the broker serves requests as the partition leader. The metadata may
 // name the broker as the leader before the broker is ready.
-func waitUntilLeader(t *scenario.T, topic string) {
+func waitForLeaderReady(t *scenario.T, topic string) {
 	t.WaitUntil("the new leader", func() bool { return t.ListOffset(5, topic, -2).ErrorCode == 0 })
 }
 
 func testPartitionGoesOffline(t *scenario.T) {
-	a, _, _ := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
+	a, _, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
 	t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {a}})
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	runWithFirstBrokerStopped(t, func() {
 		p := singlePartitionMetadata(t, topic)
 		t.RequireErrorCode("partition", p.ErrorCode, kerr.LeaderNotAvailable)
 		scenario.RequireEqual(t, "leader", p.Leader, -1)
 		checkSameNodeIDs(t, "offline", p.OfflineReplicas, a)
-		t.RequireErrorCode("produce", t.Produce(9, topic, scenario.BatchOfValues("b").Bytes()).ErrorCode, kerr.NotLeaderForPartition)
+		t.RequireErrorCode("produce", t.Produce(9, topic, scenario.NewBatchFromValues("b").Bytes()).ErrorCode, kerr.NotLeaderForPartition)
 		req := kmsg.NewPtrDescribeClusterRequest()
 		scenario.RequireEqual(t, "brokers", len(scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, 2, req).Brokers), len(t.Brokers())-1)
 		req.IncludeFencedBrokers = true
@@ -101,15 +101,15 @@ func testPartitionGoesOffline(t *scenario.T) {
 		t.RequireNoErrorCode("create a topic with a replica on the fenced broker", everywhere.ErrorCode)
 		scenario.RequireEqual(t, "its in-sync replicas", len(singlePartitionMetadata(t, everywhere.Topic).ISR), len(all)-1)
 	})
-	t.UseBroker(a)
-	waitUntilLeader(t, topic)
+	t.SetCurrentBroker(a)
+	waitForLeaderReady(t, topic)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"a"})
 }
 
 func testReassignToStoppedBroker(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a"))
+	a, b, c := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {b, c}})
 	running := func() []kmsg.ListPartitionReassignmentsResponseTopic {
 		req := kmsg.NewPtrListPartitionReassignmentsRequest()
@@ -118,7 +118,7 @@ func testReassignToStoppedBroker(t *scenario.T) {
 	}
 	runWithFirstBrokerStopped(t, func() {
 		t.StartReassignment(topic, scenario.ReplicaAssignment{0: {b, a}})
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", running()).Partitions)
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", running()).Partitions)
 		scenario.RequireEqualLists(t, "replicas", p.Replicas, []int32{b, a, c})
 		checkSameNodeIDs(t, "adding", p.AddingReplicas, a)
 		checkSameNodeIDs(t, "removing", p.RemovingReplicas, c)
@@ -129,6 +129,6 @@ func testReassignToStoppedBroker(t *scenario.T) {
 	})
 	t.WaitUntil("the end of the reassignment", func() bool { return slices.Equal(singlePartitionMetadata(t, topic).Replicas, []int32{b, a}) })
 	scenario.RequireEqual(t, "reassignments at the end", len(running()), 0)
-	moveLeadersTo(t, topic, a)
+	moveLeadersToBroker(t, topic, a)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{"a"})
 }

@@ -13,19 +13,19 @@ import (
 
 // placementScenarios test replica placement, and that all brokers agree on the metadata.
 var placementScenarios = []scenario.Scenario{
-	{ID: "replication.create.placement", Says: "The controller puts the replicas of a partition on different brokers, all in sync, and spreads the leaders.", Run: onlyWithThreeBrokers(testNewTopicReplicaPlacement)},
-	{ID: "replication.create.too-many-replicas", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Run: onlyWithThreeBrokers(testCreateWithTooManyReplicas)},
-	{ID: "replication.admin.any-broker", Says: "Every broker forwards requests that create, change and delete topics to the controller.", Refs: []string{"KIP-590"}, Since: "3.3", Run: onlyWithThreeBrokers(testAdminRequestsOnEveryBroker)},
-	{ID: "replication.admin.broker-configs", Says: "Every broker accepts changes of its own configs and rejects those of other brokers, wherever the controller is.", Refs: []string{"KIP-226"}, Since: "3.3", Run: onlyWithThreeBrokers(testBrokerConfigsOnEveryBroker)},
-	{ID: "replication.describe.any-broker", Says: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Since: "3.8", Run: onlyWithThreeBrokers(testAllBrokersDescribeSameCluster)},
-	{ID: "replication.producer-ids", Says: "Different brokers never assign the same producer id.", Refs: []string{"KIP-730"}, Run: onlyWithThreeBrokers(testProducerIDsAreUnique)},
+	{ID: "replication.create.placement", Says: "The controller puts the replicas of a partition on different brokers, all in sync, and spreads the leaders.", Run: skipUnlessThreeBrokers(testNewTopicReplicaPlacement)},
+	{ID: "replication.create.too-many-replicas", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Run: skipUnlessThreeBrokers(testCreateWithTooManyReplicas)},
+	{ID: "replication.admin.any-broker", Says: "Every broker forwards requests that create, change and delete topics to the controller.", Refs: []string{"KIP-590"}, Since: "3.3", Run: skipUnlessThreeBrokers(testAdminRequestsOnEveryBroker)},
+	{ID: "replication.admin.broker-configs", Says: "Every broker accepts changes of its own configs and rejects those of other brokers, wherever the controller is.", Refs: []string{"KIP-226"}, Since: "3.3", Run: skipUnlessThreeBrokers(testBrokerConfigsOnEveryBroker)},
+	{ID: "replication.describe.any-broker", Says: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Since: "3.8", Run: skipUnlessThreeBrokers(testAllBrokersDescribeSameCluster)},
+	{ID: "replication.producer-ids", Says: "Different brokers never assign the same producer id.", Refs: []string{"KIP-730"}, Run: skipUnlessThreeBrokers(testProducerIDsAreUnique)},
 	{ID: "replication.reassign.records", Says: "A reassignment copies the records to the new replica, and the old replica deletes its log.", Refs: []string{"KIP-455"}, Since: "2.4", Run: testReassignmentCopiesRecords},
 	{ID: "replication.reassign.log-start", Says: "A new replica begins at the leader's log start, also in the middle of a batch.", Refs: []string{"KIP-107"}, Since: "2.4", Run: testReassignmentKeepsLogStart},
 	{ID: "replication.elect.preferred", Says: "ElectLeaders gives a partition to its first replica and increases the leader epoch.", Refs: []string{"KIP-183"}, Since: "2.4", Run: testPreferredLeaderElection},
 }
 
 func createReplicatedTopic(t *scenario.T, partitions int32, replicas int) kmsg.CreateTopicsResponseTopic {
-	req := scenario.CreateTopicRequest(t.UniqueName("t"), partitions)
+	req := scenario.NewCreateTopicsRequest(t.UniqueName("t"), partitions)
 	req.Topics[0].ReplicationFactor = int16(replicas)
 	t.DeleteTopicOnCleanup(req.Topics[0].Topic)
 	return t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 7), req)
@@ -52,7 +52,7 @@ func testCreateWithTooManyReplicas(t *scenario.T) {
 	n := len(t.Brokers())
 	got := createReplicatedTopic(t, 1, n+1)
 	t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidReplicationFactor)
-	t.RequireContains("message", got.ErrorMessage, fmt.Sprintf("only %d broker(s) are registered", n))
+	t.RequireStringContains("message", got.ErrorMessage, fmt.Sprintf("only %d broker(s) are registered", n))
 }
 
 func testAdminRequestsOnEveryBroker(t *scenario.T) {
@@ -60,7 +60,7 @@ func testAdminRequestsOnEveryBroker(t *scenario.T) {
 		got := createReplicatedTopic(t, 1, 2)
 		t.RequireNoErrorCode("create", got.ErrorCode)
 		t.RequireNoErrorCode("more partitions", t.CreatePartitions(1, got.Topic, 2, nil).ErrorCode)
-		t.AlterTopicConfigs(got.Topic, scenario.SetConfigOp("retention.ms", "123456"))
+		t.AlterTopicConfigs(got.Topic, scenario.NewSetConfigChange("retention.ms", "123456"))
 		t.RunOnEachBroker(func() {
 			scenario.RequireEqual(t, "partitions", len(t.PartitionMetadata(got.Topic)), 2)
 			scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(got.Topic, "retention.ms"), "123456")
@@ -73,26 +73,26 @@ func testAdminRequestsOnEveryBroker(t *scenario.T) {
 func testBrokerConfigsOnEveryBroker(t *scenario.T) {
 	t.RunOnEachBroker(func() {
 		for _, b := range t.Brokers() {
-			req := scenario.IncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.NodeID)), scenario.SetConfigOp("log.retention.ms", "777777777"))
+			req := scenario.NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.NodeID)), scenario.NewSetConfigChange("log.retention.ms", "777777777"))
 			req.ValidateOnly = true
 			want := kerr.InvalidRequest
 			if b.NodeID == t.NodeID() {
 				want = nil
 			}
-			got := scenario.RequireSingle(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, 1, req).Resources)
+			got := scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, 1, req).Resources)
 			t.RequireErrorCode(fmt.Sprintf("alter broker %d at broker %d", b.NodeID, t.NodeID()), got.ErrorCode, want)
 		}
 	})
 }
 
 func testAllBrokersDescribeSameCluster(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	quorum := kmsg.NewPtrDescribeQuorumRequest()
 	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
 	view := func() []string {
 		cluster := scenario.RoundTrip[*kmsg.DescribeClusterResponse](t, 0, kmsg.NewPtrDescribeClusterRequest())
 		scenario.RequireEqual(t, "brokers", len(cluster.Brokers), len(t.Brokers()))
-		q := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, 0, quorum).Topics).Partitions)
+		q := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DescribeQuorumResponse](t, 0, quorum).Topics).Partitions)
 		t.RequireNoErrorCode("DescribeQuorum", q.ErrorCode)
 		facts := []string{cluster.ClusterID, fmt.Sprint("quorum leader ", q.LeaderID), scenario.FormatValue(describePartition(t, topic))}
 		for _, b := range cluster.Brokers {
@@ -123,42 +123,42 @@ func brokerHasPartitionLog(t *scenario.T, topic string) bool {
 }
 
 func testReassignmentCopiesRecords(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
+	a, b, c := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
 	var want []string
 	for _, node := range []int32{b, c, a} {
 		want = append(want, t.NodeIDString())
-		t.MustProduce(topic, scenario.BatchOfValues(t.NodeIDString()))
+		t.MustProduce(topic, scenario.NewBatchFromValues(t.NodeIDString()))
 		scenario.RequireEqual(t, "the leader has a log", brokerHasPartitionLog(t, topic), true)
 		t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {node}})
 		t.WaitUntil("the deletion of the old log", func() bool { return !brokerHasPartitionLog(t, topic) })
 		t.RequireErrorCode("fetch from the old replica", t.Fetch(11, topic, 0).ErrorCode, kerr.NotLeaderForPartition)
 		scenario.RequireEqual(t, "leader", singlePartitionMetadata(t, topic).Leader, node)
-		t.UseBroker(node)
+		t.SetCurrentBroker(node)
 		t.WaitForPartitions(topic, 1)
 		scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), want)
 	}
 }
 
 func testReassignmentKeepsLogStart(t *scenario.T) {
-	a, b, _ := requireThreeBrokers(t)
-	topic := t.NewTopic(1)
+	a, b, _ := threeBrokerIDsOrSkip(t)
+	topic := t.CreateUniqueTopic(1)
 	t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {a}})
-	t.MustProduce(topic, scenario.BatchOfValues("a", "b"))
-	t.MustProduce(topic, scenario.BatchOfValues("c", "d", "e"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("a", "b"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("c", "d", "e"))
 	t.RequireNoErrorCode("delete records", t.DeleteRecords(topic, 3).ErrorCode)
-	moveLeadersTo(t, topic, b)
+	moveLeadersToBroker(t, topic, b)
 	scenario.RequireEqual(t, "log start", t.StartOffset(topic), 3)
 	scenario.RequireEqualLists(t, "the batch with the log start", scenario.RecordValues(t.ReadRecords(topic, 3)), []string{"c", "d", "e"})
-	scenario.RequireEqual(t, "next offset", t.MustProduce(topic, scenario.BatchOfValues("f")), 5)
+	scenario.RequireEqual(t, "next offset", t.MustProduce(topic, scenario.NewBatchFromValues("f")), 5)
 }
 
 func testPreferredLeaderElection(t *scenario.T) {
-	a, b, c := requireThreeBrokers(t)
+	a, b, c := threeBrokerIDsOrSkip(t)
 	// The controller's periodic leader rebalancing may elect the preferred leader before
 	// ElectLeaders does. In that case, retry with a new topic.
 	t.WaitUntil("an election by ElectLeaders", func() bool {
-		topic := t.NewTopic(1)
+		topic := t.CreateUniqueTopic(1)
 		t.ReassignPartitionsAndWait(topic, scenario.ReplicaAssignment{0: {b, c, a}})
 		before := singlePartitionMetadata(t, topic)
 		code := t.ElectPreferredLeader(topic, 0)

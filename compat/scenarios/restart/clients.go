@@ -78,15 +78,15 @@ func readAllRecordValues(t *scenario.T, topic string) (all []string) {
 }
 
 func testFranzGoSurvivesBrokerRestart(t *scenario.T) {
-	topic, group := t.NewTopic(1), t.NewGroupID()
-	producer := client.NewFranzGo(t)
-	reader := client.NewFranzGo(t, new(client.AssignmentTracker).ClientOptions(group, topic)...)
+	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
+	producer := client.NewFranzClient(t)
+	reader := client.NewFranzClient(t, new(client.AssignmentTracker).ClientOptions(group, topic)...)
 	ctx := t.Context() // Capture it now: cleanup replaces t's context while the writer may still run.
 	w := startBackgroundProducer(t, topic, func(value string) error {
 		return producer.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr()
 	})
 	w.waitForMoreRecords(100)
-	before := client.FranzPollRecords(t, reader, 50)
+	before := client.PollFranzRecords(t, reader, 50)
 	if err := reader.CommitUncommittedOffsets(t.Context()); err != nil {
 		t.Fatalf("commit: %v", err)
 	}
@@ -94,15 +94,15 @@ func testFranzGoSurvivesBrokerRestart(t *scenario.T) {
 	t.WaitForPartitions(topic, 1)
 	w.waitForMoreRecords(100)
 	n := w.stop()
-	scenario.RequireEqualLists(t, "what was written", readAllRecordValues(t, topic), client.ConsecutiveNumbers(0, n))
+	scenario.RequireEqualLists(t, "what was written", readAllRecordValues(t, topic), client.ConsecutiveNumberStrings(0, n))
 	got := client.FranzRecordValues(before)
 	for len(got) < n { // A poll may return an error while the broker restarts.
-		got = append(got, client.FranzRecordValues(client.FranzPollBriefly(t, reader))...)
+		got = append(got, client.FranzRecordValues(client.PollFranzWithShortTimeout(t, reader))...)
 		if t.Context().Err() != nil {
 			t.Fatalf("%d of %d records came", len(got), n)
 		}
 	}
-	scenario.RequireEqualLists(t, "what was read", got, client.ConsecutiveNumbers(0, n))
+	scenario.RequireEqualLists(t, "what was read", got, client.ConsecutiveNumberStrings(0, n))
 	if err := reader.CommitUncommittedOffsets(t.Context()); err != nil {
 		t.Fatalf("commit after the restart: %v", err)
 	}
@@ -112,7 +112,7 @@ func testFranzGoSurvivesBrokerRestart(t *scenario.T) {
 
 func testSaramaSurvivesBrokerRestart(t *scenario.T) {
 	s := &client.SaramaFixture{T: t, Release: client.SaramaReleases[len(client.SaramaReleases)-1]}
-	topic, group := t.NewTopic(1), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
 	c := s.NewConfig()
 	c.Producer.Idempotent = true
 	c.Producer.Retry.Max, c.Producer.Retry.Backoff = 1000, 50*time.Millisecond
@@ -131,8 +131,8 @@ func testSaramaSurvivesBrokerRestart(t *scenario.T) {
 	t.WaitForPartitions(topic, 1)
 	w.waitForMoreRecords(100)
 	n := w.stop()
-	scenario.RequireEqualLists(t, "what was written", readAllRecordValues(t, topic), client.ConsecutiveNumbers(0, n))
+	scenario.RequireEqualLists(t, "what was written", readAllRecordValues(t, topic), client.ConsecutiveNumberStrings(0, n))
 	reader = s.NewGroupMember(group, topic)
-	scenario.RequireEqualLists(t, "what was read after the commit", client.SaramaRecordValues(s.ReadMemberRecords(reader, n-50)), client.ConsecutiveNumbers(50, n-50))
+	scenario.RequireEqualLists(t, "what was read after the commit", client.SaramaRecordValues(s.ReadMemberRecords(reader, n-50)), client.ConsecutiveNumberStrings(50, n-50))
 	reader.Leave()
 }

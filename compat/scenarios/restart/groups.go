@@ -16,10 +16,10 @@ var groupsScenarios = []scenario.Scenario{
 }
 
 func testOffsetsSurviveRestart(t *scenario.T) {
-	group, topic := t.NewGroupID(), t.NewTopic(3)
+	group, topic := t.NewGroupID(), t.CreateUniqueTopic(3)
 	version := t.NewestAPIVersion(kmsg.OffsetCommit, 8)
 	for partition, metadata := range []*string{new("what it means"), new(""), new("gone")} {
-		t.RequireNoErrorCode("commit", scenario.RequireSingle(t, "partitions", t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Partition: int32(partition), Offset: int64(10 + partition), Metadata: metadata})))
+		t.RequireNoErrorCode("commit", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(version, group, topic, scenario.OffsetToCommit{Partition: int32(partition), Offset: int64(10 + partition), Metadata: metadata})))
 	}
 	top, part := t.DeleteCommittedOffset(group, topic, 2)
 	t.RequireNoErrorCode("delete", top)
@@ -27,7 +27,7 @@ func testOffsetsSurviveRestart(t *scenario.T) {
 	t.RestartBroker()
 	fetch := t.NewestAPIVersion(kmsg.OffsetFetch, 7)
 	t.WaitUntil("the coordinator", func() bool {
-		return !scenario.IsCoordinatorBusy(scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, fetch, t.OffsetFetchRequest(fetch, group, topic, 0)).ErrorCode)
+		return !scenario.IsCoordinatorBusy(scenario.RoundTrip[*kmsg.OffsetFetchResponse](t, fetch, t.NewOffsetFetchRequest(fetch, group, topic, 0)).ErrorCode)
 	})
 	for partition, want := range []string{"10 what it means", "11 ", "-1 "} {
 		got := t.CommittedOffset(fetch, group, topic, int32(partition))
@@ -47,7 +47,7 @@ func testClassicGroupSurvivesRestart(t *scenario.T) {
 		t.WaitUntil("the coordinator", func() bool { // While the coordinator loads, heartbeats return NONE.
 			return !scenario.IsCoordinatorBusy(t.DescribeGroup(t.NewestAPIVersion(kmsg.DescribeGroups, 5), m.Group).ErrorCode)
 		})
-		t.RequireNoErrorCode("heartbeat", m.HeartbeatWithNewestVersion())
+		t.RequireNoErrorCode("heartbeat", m.HeartbeatAtNewestVersion())
 	}
 	g := t.DescribeGroup(t.NewestAPIVersion(kmsg.DescribeGroups, 5), group)
 	scenario.RequireEqual(t, "state", g.State, "Stable")
@@ -68,7 +68,7 @@ func testClassicGroupSurvivesRestart(t *scenario.T) {
 }
 
 func testConsumerGroupSurvivesRestart(t *scenario.T) {
-	topic, group := t.NewTopic(4), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(4), t.NewGroupID()
 	a, b := t.NewConsumerGroupMember(group, "a", topic), t.NewConsumerGroupMember(group, "b", topic)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a}, 4)
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 2, 2)

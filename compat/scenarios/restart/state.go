@@ -23,12 +23,12 @@ var stateScenarios = []scenario.Scenario{
 }
 
 func testRecordsSurviveRestart(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	start := time.Now().UnixMilli()
 	var want []string
 	for turn := range 2 {
 		for codec := range int16(5) {
-			b := scenario.BatchWithTimestamps(codec, start+int64(len(want)), start+int64(len(want))+1)
+			b := scenario.NewBatchFromTimestamps(codec, start+int64(len(want)), start+int64(len(want))+1)
 			for i := range b.Records {
 				b.Records[i].Key = fmt.Append(nil, "key ", len(want))
 				b.Records[i].Value = []byte(strings.Repeat(fmt.Sprint("value ", len(want), " "), 100))
@@ -49,22 +49,22 @@ func testRecordsSurviveRestart(t *scenario.T) {
 }
 
 func testTopicsSurviveRestart(t *scenario.T) {
-	kept, gone, again := t.NewTopic(2, "retention.ms=777777"), t.UniqueName("gone"), t.UniqueName("again")
+	kept, gone, again := t.CreateUniqueTopic(2, "retention.ms=777777"), t.UniqueName("gone"), t.UniqueName("again")
 	t.CreateTopic(gone, 1)
 	t.CreateTopic(again, 1)
 	id, old := t.TopicID(kept), t.TopicID(again)
-	t.MustProduce(again, scenario.BatchOfValues("first life"))
+	t.MustProduce(again, scenario.NewBatchFromValues("first life"))
 	t.RequireNoErrorCode("delete", t.DeleteTopic(gone))
 	t.RequireNoErrorCode("delete", t.DeleteTopic(again))
 	t.WaitUntil("the deletion of a topic", func() bool { return !t.TopicExists(again) })
-	t.ForgetTopicIDs()
+	t.ClearTopicIDCache()
 	t.CreateTopic(again, 1)
 	second := t.TopicID(again)
 	scenario.RequireEqual(t, "a recreated topic has its old id", second == old, false)
-	t.MustProduce(again, scenario.BatchOfValues("second life"))
+	t.MustProduce(again, scenario.NewBatchFromValues("second life"))
 	t.RequireNoErrorCode("partitions", t.CreatePartitions(1, kept, 3, nil).ErrorCode)
 	t.RestartBroker()
-	t.ForgetTopicIDs()
+	t.ClearTopicIDCache()
 	t.WaitForPartitions(kept, 3)
 	t.WaitForPartitions(again, 1)
 	scenario.RequireEqual(t, "id", t.TopicID(kept), id)
@@ -76,42 +76,42 @@ func testTopicsSurviveRestart(t *scenario.T) {
 }
 
 func testLeaderEpochsSurviveRestart(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	epoch := func() int32 { return t.TopicMetadata(9, topic).Partitions[0].LeaderEpoch }
 	first := epoch()
-	t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("a", "b", "c"))
 	t.RestartBroker()
 	t.WaitForPartitions(topic, 1)
 	second := epoch()
 	if second < first {
 		t.Fatalf("the leader epoch was %d and is %d", first, second)
 	}
-	t.MustProduce(topic, scenario.BatchOfValues("d", "e"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("d", "e"))
 	batches := t.DecodeBatches(t.Fetch(11, topic, 0).RecordBatches)
 	scenario.RequireEqualLists(t, "epochs of the batches", []int32{batches[0].LeaderEpoch, batches[len(batches)-1].LeaderEpoch}, []int32{first, second})
 	end := int64(5)
 	if second > first {
 		end = 3
-		t.RequireErrorCode("a fetch with the old epoch", fetchErrorCode(t, topic, first), kerr.FencedLeaderEpoch)
+		t.RequireErrorCode("a fetch with the old epoch", tryFetchWithLeaderEpoch(t, topic, first), kerr.FencedLeaderEpoch)
 	}
 	p := t.OffsetForLeaderEpoch(t.NewestAPIVersion(kmsg.OffsetForLeaderEpoch, 4), topic, 0, -1, first)
 	t.RequireNoErrorCode("end of the first epoch", p.ErrorCode)
 	scenario.RequireEqual(t, "end of the first epoch", [2]int64{int64(p.LeaderEpoch), p.EndOffset}, [2]int64{int64(first), end})
-	t.RequireErrorCode("a fetch with a future epoch", fetchErrorCode(t, topic, second+1), kerr.UnknownLeaderEpoch)
-	t.RequireNoErrorCode("a fetch with the current epoch", fetchErrorCode(t, topic, second))
+	t.RequireErrorCode("a fetch with a future epoch", tryFetchWithLeaderEpoch(t, topic, second+1), kerr.UnknownLeaderEpoch)
+	t.RequireNoErrorCode("a fetch with the current epoch", tryFetchWithLeaderEpoch(t, topic, second))
 }
 
-// fetchErrorCode sends a Fetch request with the given CurrentLeaderEpoch and returns the error
+// tryFetchWithLeaderEpoch sends a Fetch request with the given CurrentLeaderEpoch and returns the error
 // code.
-func fetchErrorCode(t *scenario.T, topic string, epoch int32) int16 {
+func tryFetchWithLeaderEpoch(t *scenario.T, topic string, epoch int32) int16 {
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
-	req := t.FetchRequest(version, topic, scenario.PartitionToFetch{})
+	req := t.NewFetchRequest(version, topic, scenario.PartitionToFetch{})
 	req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch
-	return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions).ErrorCode
+	return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions).ErrorCode
 }
 
 func testProducerStateSurvivesRestart(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	for s := range int32(3) {
 		t.RequireNoErrorCode("produce", t.ProduceIdempotent(topic, id, epoch, 2*s, 2).ErrorCode)
@@ -134,7 +134,7 @@ func testProducerStateSurvivesRestart(t *scenario.T) {
 func testTransactionSurvivesRestart(p *scenario.TxnProducer) {
 	t := p.T
 	for _, commit := range []bool{true, false} {
-		topic := t.NewTopic(1)
+		topic := t.CreateUniqueTopic(1)
 		p.Produce(topic, 2, 0)
 		t.RestartBroker()
 		t.WaitForPartitions(topic, 1)
@@ -150,22 +150,22 @@ func testTransactionSurvivesRestart(p *scenario.TxnProducer) {
 }
 
 func testConfigsSurviveRestart(t *scenario.T) {
-	topic, group := t.NewTopic(1, "retention.ms=111111"), t.NewGroupID()
+	topic, group := t.CreateUniqueTopic(1, "retention.ms=111111"), t.NewGroupID()
 	kind := kmsg.ConfigResourceTypeGroupConfig
-	t.RequireNoErrorCode("alter", t.AlterConfigs(1, kind, group, scenario.SetConfigOp("consumer.session.timeout.ms", "50000")).ErrorCode)
+	t.RequireNoErrorCode("alter", t.AlterConfigs(1, kind, group, scenario.NewSetConfigChange("consumer.session.timeout.ms", "50000")).ErrorCode)
 	t.ResetConfigsOnCleanup(1, kind, group, "consumer.session.timeout.ms")
-	t.AlterTopicConfigs(topic, scenario.SetConfigOp("max.message.bytes", "5555"))
-	t.AlterTopicConfigs(topic, scenario.DeleteConfigOp("retention.ms"))
+	t.AlterTopicConfigs(topic, scenario.NewSetConfigChange("max.message.bytes", "5555"))
+	t.AlterTopicConfigs(topic, scenario.NewDeleteConfigChange("retention.ms"))
 	t.RestartBroker()
 	t.WaitForPartitions(topic, 1)
 	scenario.RequireEqual(t, "max.message.bytes", t.TopicConfigValue(topic, "max.message.bytes"), "5555")
 	scenario.RequireEqual(t, "a deleted config exists", t.TopicConfigValue(topic, "retention.ms") == "111111", false)
 	scenario.RequireEqual(t, "consumer.session.timeout.ms", t.ConfigValue(kind, group, "consumer.session.timeout.ms"), "50000")
-	t.RequireErrorCode("a batch over the limit", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.BatchOfSize(10000).Bytes()).ErrorCode, kerr.MessageTooLarge)
+	t.RequireErrorCode("a batch over the limit", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.NewBatchOfSize(10000).Bytes()).ErrorCode, kerr.MessageTooLarge)
 }
 
 func testRestartDropsFetchSessions(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	s, _ := t.NewFetchSession(11, topic, scenario.PartitionToFetch{})
 	t.RestartBroker()
 	t.WaitForPartitions(topic, 1)

@@ -12,7 +12,7 @@ import (
 var aclScenarios = []scenario.Scenario{
 	{ID: "security.acls.delete", Says: "An ACL that was created twice exists once, and DeleteAcls returns it and ends its effect.", Run: testDeleteACL},
 	{ID: "security.acls.filters", Says: "A MATCH filter finds the literal, prefixed and wildcard ACLs that apply to a name, and other filters compare names exactly.", Refs: []string{"KIP-290"}, Run: testACLFilters},
-	{ID: "security.acls.principal-without-type", Says: "CreateAcls rejects a principal without a type with INVALID_REQUEST and a message.", Refs: []string{"case S15"}, Run: testPrincipalWithoutType},
+	{ID: "security.acls.principal-without-type", Says: "CreateAcls rejects a principal without a type with INVALID_REQUEST and a message.", Refs: []string{"case S15"}, Run: testRejectsPrincipalWithoutType},
 	{ID: "security.acls.overlapping-prefixes", Says: "All prefixes of a name apply, also one of a single character, and a denial wins.", Since: "3.3.1", Refs: []string{"case S09"}, Run: testOverlappingACLPrefixes},
 	{ID: "security.acls.hosts-and-principals", Says: "An ACL for another host does not apply, and an ACL for User:* applies to every user.", Run: testACLHostAndPrincipalMatching},
 	{ID: "security.acls.implied-operations", Says: "Allowing Write also allows Describe, but denying Read does not deny it.", Run: testImpliedACLOperations},
@@ -41,25 +41,25 @@ func toPrefixedACL(a acl) acl {
 	return a
 }
 
-// newUserWithoutRights creates a user. It skips the scenario if the broker has no authorizer.
+// newUserWithoutACLs creates a user. It skips the scenario if the broker has no authorizer.
 // The broker's allow.everyone.if.no.acl.found must be false, which is the default.
-func newUserWithoutRights(t *scenario.T) user {
+func newUserWithoutACLs(t *scenario.T) user {
 	u := newUser(t)
-	findACLs(t, u.newAllowTopicACL(kmsg.ACLOperationAny, "*"))
+	findACLResourceNames(t, u.newAllowTopicACL(kmsg.ACLOperationAny, "*"))
 	return u
 }
 
 func tryCreateACL(t *scenario.T, a acl) kmsg.CreateACLsResponseResult {
 	resp := roundTrip[*kmsg.CreateACLsResponse](t, t.Conn(), &kmsg.CreateACLsRequest{Creations: []acl{a}})
 	t.Cleanup(func() { deleteACL(t, a) })
-	return scenario.RequireSingle(t, "results", resp.Results)
+	return scenario.RequireOneElement(t, "results", resp.Results)
 }
 
 // createACLs creates ACLs and waits until the broker has them.
 func createACLs(t *scenario.T, acls ...acl) {
 	for _, a := range acls {
 		t.RequireNoErrorCode("CreateAcls", tryCreateACL(t, a).ErrorCode)
-		t.WaitUntil("the ACL of "+a.ResourceName, func() bool { return len(findACLs(t, a)) > 0 })
+		t.WaitUntil("the ACL of "+a.ResourceName, func() bool { return len(findACLResourceNames(t, a)) > 0 })
 	}
 }
 
@@ -70,8 +70,8 @@ func describeACLs(t *scenario.T, filter acl) *kmsg.DescribeACLsResponse {
 	})
 }
 
-// findACLs returns the sorted resource names of the ACLs that match a filter.
-func findACLs(t *scenario.T, filter acl) (names []string) {
+// findACLResourceNames returns the sorted resource names of the ACLs that match a filter.
+func findACLResourceNames(t *scenario.T, filter acl) (names []string) {
 	resp := describeACLs(t, filter)
 	if resp.ErrorCode == kerr.SecurityDisabled.Code {
 		t.SkipNotApplicable("the broker has no authorizer")
@@ -89,28 +89,28 @@ func deleteACL(t *scenario.T, a acl) kmsg.DeleteACLsResponseResult {
 		ResourceType: a.ResourceType, ResourceName: &a.ResourceName, ResourcePatternType: a.ResourcePatternType,
 		Principal: &a.Principal, Host: &a.Host, Operation: a.Operation, PermissionType: a.PermissionType,
 	}}}
-	return scenario.RequireSingle(t, "results", roundTrip[*kmsg.DeleteACLsResponse](t, t.Conn(), req).Results)
+	return scenario.RequireOneElement(t, "results", roundTrip[*kmsg.DeleteACLsResponse](t, t.Conn(), req).Results)
 }
 
-// describeTopic returns the metadata of a topic as the user sees it.
-func describeTopic(t *scenario.T, u user, topic string) kmsg.MetadataResponseTopic {
-	req := scenario.MetadataRequest(topic)
+// describeTopicAsUser returns the metadata of a topic as the user sees it.
+func describeTopicAsUser(t *scenario.T, u user, topic string) kmsg.MetadataResponseTopic {
+	req := scenario.NewMetadataRequest(topic)
 	req.IncludeTopicAuthorizedOperations = true
-	return scenario.RequireSingle(t, "topics", roundTrip[*kmsg.MetadataResponse](t, u.conn, req).Topics)
+	return scenario.RequireOneElement(t, "topics", roundTrip[*kmsg.MetadataResponse](t, u.conn, req).Topics)
 }
 
 func testDeleteACL(t *scenario.T) {
-	u, topic := newUserWithoutRights(t), t.NewTopic(1)
+	u, topic := newUserWithoutACLs(t), t.CreateUniqueTopic(1)
 	a := u.newAllowTopicACL(kmsg.ACLOperationDescribe, topic)
 	createACLs(t, a, a)
-	t.RequireNoErrorCode("with the ACL", describeTopic(t, u, topic).ErrorCode)
-	scenario.RequireEqual(t, "resource", scenario.RequireSingle(t, "deleted ACLs", deleteACL(t, a).MatchingACLs).ResourceName, topic)
-	t.WaitUntil("the end of the permission", func() bool { return describeTopic(t, u, topic).ErrorCode == kerr.TopicAuthorizationFailed.Code })
+	t.RequireNoErrorCode("with the ACL", describeTopicAsUser(t, u, topic).ErrorCode)
+	scenario.RequireEqual(t, "resource", scenario.RequireOneElement(t, "deleted ACLs", deleteACL(t, a).MatchingACLs).ResourceName, topic)
+	t.WaitUntil("the end of the permission", func() bool { return describeTopicAsUser(t, u, topic).ErrorCode == kerr.TopicAuthorizationFailed.Code })
 	scenario.RequireEqual(t, "ACLs of the second deletion", len(deleteACL(t, a).MatchingACLs), 0)
 }
 
 func testACLFilters(t *scenario.T) {
-	u, prefix := newUserWithoutRights(t), t.UniqueName("t")
+	u, prefix := newUserWithoutACLs(t), t.UniqueName("t")
 	name := prefix + "-a"
 	read := func(topic string) acl { return u.newAllowTopicACL(kmsg.ACLOperationRead, topic) }
 	createACLs(t, read(name), read(prefix+"-b"), toPrefixedACL(read(prefix)), read("*"))
@@ -122,44 +122,44 @@ func testACLFilters(t *scenario.T) {
 	} {
 		filter := read(name)
 		filter.ResourcePatternType = pattern
-		scenario.RequireEqualLists(t, pattern.String(), findACLs(t, filter), want)
+		scenario.RequireEqualLists(t, pattern.String(), findACLResourceNames(t, filter), want)
 	}
 }
 
-func testPrincipalWithoutType(t *scenario.T) {
-	u := newUserWithoutRights(t)
+func testRejectsPrincipalWithoutType(t *scenario.T) {
+	u := newUserWithoutACLs(t)
 	a := u.newAllowTopicACL(kmsg.ACLOperationRead, t.UniqueName("t"))
 	a.Principal = u.User
 	result := tryCreateACL(t, a)
 	t.RequireErrorCode("CreateAcls", result.ErrorCode, kerr.InvalidRequest)
-	t.RequireContains("the message", result.ErrorMessage, "principal")
+	t.RequireStringContains("the message", result.ErrorMessage, "principal")
 }
 
 func testOverlappingACLPrefixes(t *scenario.T) {
-	u, other, prefix := newUserWithoutRights(t), newUser(t), t.UniqueName("t")
+	u, other, prefix := newUserWithoutACLs(t), newUser(t), t.UniqueName("t")
 	topic := prefix + "-z"
 	t.CreateTopic(topic, 1)
 	const describe = kmsg.ACLOperationDescribe
 	createACLs(t, toPrefixedACL(u.newAllowTopicACL(describe, topic[:1])), toPrefixedACL(other.newAllowTopicACL(describe, prefix)), toPrefixedACL(other.newAllowTopicACL(describe, prefix+"-a")))
-	t.RequireNoErrorCode("the short prefix", describeTopic(t, u, topic).ErrorCode)
+	t.RequireNoErrorCode("the short prefix", describeTopicAsUser(t, u, topic).ErrorCode)
 	createACLs(t, u.newAllowTopicACL(describe, topic), toDenyACL(toPrefixedACL(u.newAllowTopicACL(describe, prefix))))
-	t.RequireErrorCode("the denied prefix", describeTopic(t, u, topic).ErrorCode, kerr.TopicAuthorizationFailed)
-	t.RequireNoErrorCode("the other user", describeTopic(t, other, topic).ErrorCode)
+	t.RequireErrorCode("the denied prefix", describeTopicAsUser(t, u, topic).ErrorCode, kerr.TopicAuthorizationFailed)
+	t.RequireNoErrorCode("the other user", describeTopicAsUser(t, other, topic).ErrorCode)
 }
 
 func testACLHostAndPrincipalMatching(t *scenario.T) {
-	u, topic := newUserWithoutRights(t), t.NewTopic(1)
+	u, topic := newUserWithoutACLs(t), t.CreateUniqueTopic(1)
 	a := u.newAllowTopicACL(kmsg.ACLOperationDescribe, topic)
 	a.Host = "192.0.2.1" // RFC 5737 reserves this address for documentation.
 	createACLs(t, a)
-	t.RequireErrorCode("an ACL for another host", describeTopic(t, u, topic).ErrorCode, kerr.TopicAuthorizationFailed)
+	t.RequireErrorCode("an ACL for another host", describeTopicAsUser(t, u, topic).ErrorCode, kerr.TopicAuthorizationFailed)
 	a.Host, a.Principal = "*", "User:*"
 	createACLs(t, a)
-	t.RequireNoErrorCode("an ACL for all users", describeTopic(t, u, topic).ErrorCode)
+	t.RequireNoErrorCode("an ACL for all users", describeTopicAsUser(t, u, topic).ErrorCode)
 }
 
 func testImpliedACLOperations(t *scenario.T) {
-	u, topic := newUserWithoutRights(t), t.NewTopic(1)
+	u, topic := newUserWithoutACLs(t), t.CreateUniqueTopic(1)
 	createACLs(t, u.newAllowTopicACL(kmsg.ACLOperationWrite, topic), toDenyACL(u.newAllowTopicACL(kmsg.ACLOperationRead, topic)))
-	scenario.RequireEqual(t, "authorized operations", describeTopic(t, u, topic).AuthorizedOperations, 1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationDescribe)
+	scenario.RequireEqual(t, "authorized operations", describeTopicAsUser(t, u, topic).AuthorizedOperations, 1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationDescribe)
 }

@@ -31,10 +31,10 @@ func requireRequestAuthorized(t *scenario.T, u user, request func() int16) {
 }
 
 func testUnauthorizedTopicsAreHidden(t *scenario.T) {
-	u, visible, hidden := newUserWithoutRights(t), t.NewTopic(1), t.NewTopic(1)
+	u, visible, hidden := newUserWithoutACLs(t), t.CreateUniqueTopic(1), t.CreateUniqueTopic(1)
 	createACLs(t, u.newAllowTopicACL(kmsg.ACLOperationDescribe, visible))
 	for _, topic := range []string{hidden, t.UniqueName("missing")} {
-		got := describeTopic(t, u, topic)
+		got := describeTopicAsUser(t, u, topic)
 		t.RequireErrorCode(topic, got.ErrorCode, kerr.TopicAuthorizationFailed)
 		scenario.RequireEqual(t, "topic id", got.TopicID, [16]byte{})
 		scenario.RequireEqual(t, "partitions", len(got.Partitions), 0)
@@ -49,9 +49,9 @@ func testUnauthorizedTopicsAreHidden(t *scenario.T) {
 }
 
 func testProduceAndFetchAuthorization(t *scenario.T) {
-	u, topic := newUserWithoutRights(t), t.NewTopic(1)
+	u, topic := newUserWithoutACLs(t), t.CreateUniqueTopic(1)
 	produce := func() int16 {
-		return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.BatchOfValues("v").Bytes()).ErrorCode
+		return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, scenario.NewBatchFromValues("v").Bytes()).ErrorCode
 	}
 	fetch := func() int16 { return t.Fetch(t.NewestAPIVersion(kmsg.Fetch, 12), topic, 0).ErrorCode }
 	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationWrite, topic), kerr.TopicAuthorizationFailed, produce)
@@ -62,9 +62,9 @@ func testProduceAndFetchAuthorization(t *scenario.T) {
 }
 
 func testOffsetCommitAuthorization(t *scenario.T) {
-	u, topic, group := newUserWithoutRights(t), t.NewTopic(1), t.NewGroupID()
+	u, topic, group := newUserWithoutACLs(t), t.CreateUniqueTopic(1), t.NewGroupID()
 	commit := func() int16 {
-		return scenario.RequireSingle(t, "partitions", t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{}))
+		return scenario.RequireOneElement(t, "partitions", t.CommitOffsets(t.NewestAPIVersion(kmsg.OffsetCommit, 8), group, topic, scenario.OffsetToCommit{}))
 	}
 	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, group), kerr.GroupAuthorizationFailed, commit)
 	requireDeniedThenCreateACL(t, u, u.newAllowTopicACL(kmsg.ACLOperationRead, topic), kerr.TopicAuthorizationFailed, commit)
@@ -72,7 +72,7 @@ func testOffsetCommitAuthorization(t *scenario.T) {
 }
 
 func testTransactionAuthorization(t *scenario.T) {
-	u, topic, group, id := newUserWithoutRights(t), t.NewTopic(1), t.NewGroupID(), t.NewTransactionalID()
+	u, topic, group, id := newUserWithoutACLs(t), t.CreateUniqueTopic(1), t.NewGroupID(), t.NewTransactionalID()
 	find := func() int16 {
 		return scenario.RoundTrip[*kmsg.FindCoordinatorResponse](t, 2, &kmsg.FindCoordinatorRequest{CoordinatorType: 1, CoordinatorKey: id}).ErrorCode
 	}
@@ -81,7 +81,7 @@ func testTransactionAuthorization(t *scenario.T) {
 			TransactionalID: id, Group: group,
 			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{}}}},
 		})
-		return scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
+		return scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
 	}
 	requireDeniedThenCreateACL(t, u, u.newAllowACL(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, id), kerr.TransactionalIDAuthorizationFailed, find)
 	requireRequestAuthorized(t, u, find)
@@ -91,14 +91,14 @@ func testTransactionAuthorization(t *scenario.T) {
 }
 
 func testClusterAuthorization(t *scenario.T) {
-	u := newUserWithoutRights(t)
+	u := newUserWithoutACLs(t)
 	a := u.newAllowTopicACL(kmsg.ACLOperationAll, t.UniqueName("t"))
 	t.RunOnConn(u.conn, func() {
 		denied := kerr.ClusterAuthorizationFailed
 		t.RequireErrorCode("DescribeAcls", describeACLs(t, a).ErrorCode, denied)
 		t.RequireErrorCode("CreateAcls", tryCreateACL(t, a).ErrorCode, denied)
 		t.RequireErrorCode("DeleteAcls", deleteACL(t, a).ErrorCode, denied)
-		t.RequireErrorCode("AlterUserScramCredentials", setCredentials(t, scramCredentialForLogin(t, u.Login)), denied)
+		t.RequireErrorCode("AlterUserScramCredentials", upsertSCRAMCredentials(t, scramCredentialForLogin(t, u.Login)), denied)
 		t.RequireErrorCode("AlterClientQuotas", alterQuota(t, quotaEntity{"user": u.User}, quotaChange{Key: produceRate, Remove: true}), denied)
 	})
 }

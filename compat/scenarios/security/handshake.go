@@ -14,10 +14,10 @@ import (
 
 var handshakeScenarios = []scenario.Scenario{
 	{ID: "security.sasl.api-versions-first", Says: "ApiVersions is served before the login, also after a request in a version that is too new.", Refs: []string{"case S05"}, Run: testAPIVersionsBeforeLogin},
-	{ID: "security.sasl.request-before-handshake", Says: "Metadata or SaslAuthenticate before SaslHandshake closes the connection.", Refs: []string{"case S17"}, Run: testRequestBeforeHandshake},
-	{ID: "security.sasl.request-during-login", Says: "After SaslHandshake, a request other than SaslAuthenticate gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRequestDuringLogin},
-	{ID: "security.sasl.unknown-mechanism", Says: "An unknown mechanism gets UNSUPPORTED_SASL_MECHANISM with the enabled mechanisms, and closes the connection.", Run: testUnknownMechanism},
-	{ID: "security.sasl.second-handshake", Says: "A second SaslHandshake during the login gets ILLEGAL_SASL_STATE and closes the connection.", Run: testSecondHandshake},
+	{ID: "security.sasl.request-before-handshake", Says: "Metadata or SaslAuthenticate before SaslHandshake closes the connection.", Refs: []string{"case S17"}, Run: testRejectsRequestBeforeHandshake},
+	{ID: "security.sasl.request-during-login", Says: "After SaslHandshake, a request other than SaslAuthenticate gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRejectsRequestDuringLogin},
+	{ID: "security.sasl.unknown-mechanism", Says: "An unknown mechanism gets UNSUPPORTED_SASL_MECHANISM with the enabled mechanisms, and closes the connection.", Run: testRejectsUnknownSASLMechanism},
+	{ID: "security.sasl.second-handshake", Says: "A second SaslHandshake during the login gets ILLEGAL_SASL_STATE and closes the connection.", Run: testRejectsSecondHandshake},
 	{ID: "security.sasl.message-after-login", Says: "SaslAuthenticate after the login gets ILLEGAL_SASL_STATE, and the connection stays open.", Run: testSASLAuthenticateAfterLogin},
 	{ID: "security.sasl.raw-frames", Says: "After SaslHandshake v0, SASL messages have no Kafka header, and a failed login closes the connection without a response.", Refs: []string{"KIP-43", "case O05"}, Run: testSASLWithoutKafkaHeaders},
 	{ID: "security.sasl.oversize", Says: "Before the login, the announcement of a request of 16 MiB closes the connection.", Since: "3.3", Refs: []string{"CVE-2022-34917"}, Run: testOversizedRequestBeforeLogin},
@@ -33,30 +33,30 @@ func testAPIVersionsBeforeLogin(t *scenario.T) {
 	sent.Request.SetVersion(0) // The error response has version 0.
 	t.RequireErrorCode("ApiVersions v127", scenario.ReceiveResponse[*kmsg.ApiVersionsResponse](t, c, sent).ErrorCode, kerr.UnsupportedVersion)
 	requireAPIVersionsSucceeds(t, c)
-	requireError(t, "login", tryLogIn(t, c, t.AdminLogin()), nil)
-	requireBrokerAnswers(t, c)
+	requireErrorIs(t, "login", tryLogIn(t, c, t.AdminLogin()), nil)
+	requireMetadataResponse(t, c)
 }
 
-func testRequestBeforeHandshake(t *scenario.T) {
-	requireBrokerDisconnects(t, t.DialWithoutLogin(clientID))
+func testRejectsRequestBeforeHandshake(t *scenario.T) {
+	requireMetadataRequestClosesConn(t, t.DialWithoutLogin(clientID))
 	c := t.DialWithoutLogin(clientID)
 	t.SendRequest(c, 0, kmsg.NewPtrSASLAuthenticateRequest())
 	t.RequireConnClosed(c)
 }
 
-func testRequestDuringLogin(t *scenario.T) {
+func testRejectsRequestDuringLogin(t *scenario.T) {
 	c := dialAndHandshake(t, t.AdminLogin().Mechanism)
 	resp, err := c.RoundTrip(kmsg.NewPtrListGroupsRequest())
 	if errors.Is(err, scenario.ErrClosed) {
 		t.ReportKnownDeviation("request-during-login", "the connection is closed without a response")
 		return
 	}
-	requireError(t, "ListGroups", err, nil)
+	requireErrorIs(t, "ListGroups", err, nil)
 	t.RequireErrorCode("ListGroups", resp.(*kmsg.ListGroupsResponse).ErrorCode, kerr.IllegalSaslState)
 	t.RequireConnClosed(c)
 }
 
-func testUnknownMechanism(t *scenario.T) {
+func testRejectsUnknownSASLMechanism(t *scenario.T) {
 	enabled := t.AdminLogin().Mechanism
 	for _, mechanism := range []string{"NO-SUCH-MECHANISM", strings.ToLower(enabled)} {
 		c := t.DialWithoutLogin(clientID)
@@ -67,7 +67,7 @@ func testUnknownMechanism(t *scenario.T) {
 	}
 }
 
-func testSecondHandshake(t *scenario.T) {
+func testRejectsSecondHandshake(t *scenario.T) {
 	mechanism := t.AdminLogin().Mechanism
 	c := dialAndHandshake(t, mechanism)
 	t.RequireErrorCode("the second handshake", sendSASLHandshake(t, c, mechanism).ErrorCode, kerr.IllegalSaslState)
@@ -76,7 +76,7 @@ func testSecondHandshake(t *scenario.T) {
 
 func testSASLAuthenticateAfterLogin(t *scenario.T) {
 	t.RequireErrorCode("SaslAuthenticate", sendSASLAuthenticate(t, t.Conn(), []byte("again")).ErrorCode, kerr.IllegalSaslState)
-	requireBrokerAnswers(t, t.Conn())
+	requireMetadataResponse(t, t.Conn())
 }
 
 func testSASLWithoutKafkaHeaders(t *scenario.T) {
@@ -84,14 +84,14 @@ func testSASLWithoutKafkaHeaders(t *scenario.T) {
 	for _, l := range []scenario.Login{t.AdminLogin(), newUser(t).Login} {
 		t.SetFailurePrefix(l.Mechanism)
 		c := t.DialWithoutLogin(clientID)
-		requireError(t, "login", c.LogInWithRawFrames(t.Context(), l), nil)
-		requireBrokerAnswers(t, c)
-		requireError(t, "a wrong password", t.DialWithoutLogin(clientID).LogInWithRawFrames(t.Context(), withNewPassword(l)), scenario.ErrClosed)
+		requireErrorIs(t, "login", c.LogInWithHandshakeV0(t.Context(), l), nil)
+		requireMetadataResponse(t, c)
+		requireErrorIs(t, "a wrong password", t.DialWithoutLogin(clientID).LogInWithHandshakeV0(t.Context(), copyWithRandomPassword(l)), scenario.ErrClosed)
 	}
 }
 
 func testOversizedRequestBeforeLogin(t *scenario.T) {
 	c := t.DialWithoutLogin(clientID)
-	requireError(t, "send", c.SendRaw(binary.BigEndian.AppendUint32(nil, 16<<20)), nil)
+	requireErrorIs(t, "send", c.SendRaw(binary.BigEndian.AppendUint32(nil, 16<<20)), nil)
 	t.RequireConnClosed(c)
 }

@@ -45,14 +45,14 @@ func isLoginAccepted(t *scenario.T, c *scenario.Conn, l scenario.Login) bool {
 		t.SkipNotApplicable("%s is not enabled", l.Mechanism)
 	}
 	if err != nil {
-		requireError(t, "login of "+l.User, err, kerr.SaslAuthenticationFailed)
+		requireErrorIs(t, "login of "+l.User, err, kerr.SaslAuthenticationFailed)
 	}
 	return err == nil
 }
 
-// awaitLogin returns an authenticated connection. It retries, because a broker learns new
+// dialUntilLoginSucceeds returns an authenticated connection. It retries, because a broker learns new
 // credentials after the controller has confirmed them.
-func awaitLogin(t *scenario.T, l scenario.Login) (c *scenario.Conn) {
+func dialUntilLoginSucceeds(t *scenario.T, l scenario.Login) (c *scenario.Conn) {
 	t.WaitUntil("a login of "+l.User, func() bool {
 		c = t.DialWithoutLogin(clientID)
 		return isLoginAccepted(t, c, l)
@@ -60,37 +60,37 @@ func awaitLogin(t *scenario.T, l scenario.Login) (c *scenario.Conn) {
 	return c
 }
 
-// awaitLoginRejected waits until the broker rejects credentials that were valid before.
-func awaitLoginRejected(t *scenario.T, l scenario.Login) {
+// dialUntilLoginFails waits until the broker rejects credentials that were valid before.
+func dialUntilLoginFails(t *scenario.T, l scenario.Login) {
 	t.WaitUntil("a failed login of "+l.User, func() bool { return !isLoginAccepted(t, t.DialWithoutLogin(clientID), l) })
 }
 
 // requireLoginRejected checks that a login fails and that the broker serves no request afterwards.
 func requireLoginRejected(t *scenario.T, c *scenario.Conn, l scenario.Login) {
 	scenario.RequireEqual(t, "the login of "+l.User+" is accepted", isLoginAccepted(t, c, l), false)
-	requireBrokerDisconnects(t, c)
+	requireMetadataRequestClosesConn(t, c)
 }
 
-// brokerAnswersRequests reports whether the broker answers a Metadata request instead of closing the connection.
-func brokerAnswersRequests(t *scenario.T, c *scenario.Conn) bool {
-	req := scenario.MetadataRequest()
+// canRequestMetadata reports whether the broker answers a Metadata request instead of closing the connection.
+func canRequestMetadata(t *scenario.T, c *scenario.Conn) bool {
+	req := scenario.NewMetadataRequest()
 	req.Version = t.NewestAPIVersion(kmsg.Metadata, 9)
 	_, err := c.RoundTrip(req)
 	if err != nil {
-		requireError(t, "Metadata", err, scenario.ErrClosed)
+		requireErrorIs(t, "Metadata", err, scenario.ErrClosed)
 	}
 	return err == nil
 }
 
-func requireBrokerAnswers(t *scenario.T, c *scenario.Conn) {
-	scenario.RequireEqual(t, "Metadata is answered", brokerAnswersRequests(t, c), true)
+func requireMetadataResponse(t *scenario.T, c *scenario.Conn) {
+	scenario.RequireEqual(t, "Metadata is answered", canRequestMetadata(t, c), true)
 }
 
-func requireBrokerDisconnects(t *scenario.T, c *scenario.Conn) {
-	scenario.RequireEqual(t, "Metadata is answered", brokerAnswersRequests(t, c), false)
+func requireMetadataRequestClosesConn(t *scenario.T, c *scenario.Conn) {
+	scenario.RequireEqual(t, "Metadata is answered", canRequestMetadata(t, c), false)
 }
 
-func withNewPassword(l scenario.Login) scenario.Login {
+func copyWithRandomPassword(l scenario.Login) scenario.Login {
 	l.Password = rand.Text()
 	return l
 }

@@ -11,44 +11,44 @@ import (
 )
 
 var mechanismScenarios = []scenario.Scenario{
-	{ID: "security.plain.login", Says: "A successful PLAIN login returns bytes that are empty and not null, in every version.", Refs: []string{"case S07", "case S19"}, Run: testPlainLogin},
+	{ID: "security.plain.login", Says: "A successful PLAIN login returns bytes that are empty and not null, in every version.", Refs: []string{"case S07", "case S19"}, Run: testSASLPlainLogin},
 	{ID: "security.plain.rejected", Says: "PLAIN rejects a wrong password and an unknown user with the same message, and closes the connection.", Run: testPlainRejectsBadCredentials},
 	{ID: "security.sasl.malformed-message", Says: "A malformed message of PLAIN or SCRAM gets SASL_AUTHENTICATION_FAILED and closes the connection.", Run: testMalformedSASLMessage},
 	{ID: "security.sasl.authorization-id", Says: "A client may name its own user as authorization id, but no other user.", Run: testSASLAuthorizationID},
 	{ID: "security.scram.wrong-password", Says: "A wrong SCRAM proof gets SASL_AUTHENTICATION_FAILED, and no further request is served.", Refs: []string{"case S01"}, Run: testSCRAMWrongPassword},
 	{ID: "security.scram.unknown-user", Says: "The first SCRAM message of an unknown user gets SASL_AUTHENTICATION_FAILED.", Run: testSCRAMUnknownUser},
-	{ID: "security.scram.replay", Says: "The messages of a successful SCRAM login do not work on another connection.", Run: testSCRAMReplay},
-	{ID: "security.scram.escaped-name", Says: "A user whose name has a comma and an equals sign can log in with SCRAM.", Refs: []string{"RFC 5802"}, Run: testSCRAMEscapedName},
+	{ID: "security.scram.replay", Says: "The messages of a successful SCRAM login do not work on another connection.", Run: testRejectsReplayedSCRAMLogin},
+	{ID: "security.scram.escaped-name", Says: "A user whose name has a comma and an equals sign can log in with SCRAM.", Refs: []string{"RFC 5802"}, Run: testSCRAMEscapedUsername},
 }
 
-// superUserPlainLoginOrSkip returns the super user's login, and skips the scenario if that login does not use
+// plainAdminLoginOrSkip returns the super user's login, and skips the scenario if that login does not use
 // PLAIN. A scenario cannot create its own PLAIN user, because Kafka has no API for that.
-func superUserPlainLoginOrSkip(t *scenario.T) scenario.Login {
+func plainAdminLoginOrSkip(t *scenario.T) scenario.Login {
 	if t.AdminLogin().Mechanism != scenario.Plain {
 		t.SkipNotApplicable("no user for PLAIN was given")
 	}
 	return t.AdminLogin()
 }
 
-func testPlainLogin(t *scenario.T) {
+func testSASLPlainLogin(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.SASLAuthenticate, 0, 2, func(v int16) {
-		_, message, err := superUserPlainLoginOrSkip(t).StartSASLExchange(t.Context())
-		requireError(t, "the first message", err, nil)
+		_, message, err := plainAdminLoginOrSkip(t).StartSASLExchange(t.Context())
+		requireErrorIs(t, "the first message", err, nil)
 		c := dialAndHandshake(t, scenario.Plain)
 		t.SendRequest(c, v, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: message})
 		frame, err := c.ReadFrame()
-		requireError(t, "SaslAuthenticate", err, nil)
+		requireErrorIs(t, "SaslAuthenticate", err, nil)
 		body, resp := frame[4:], &kmsg.SASLAuthenticateResponse{Version: v}
 		if resp.IsFlexible() {
 			body = bytes.TrimPrefix(body, []byte{0}) // The header has no tagged fields.
 		}
-		requireError(t, "decode the response", resp.ReadFrom(body), nil)
+		requireErrorIs(t, "decode the response", resp.ReadFrom(body), nil)
 		t.RequireNoErrorCode("SaslAuthenticate", resp.ErrorCode)
 		// SASLAuthBytes must be empty and not null, because Java's client fails on null. Compare the
 		// encoded bytes, because kmsg decodes null as empty.
 		resp.SASLAuthBytes = []byte{}
 		scenario.RequireEqualLists(t, "the encoded response", body, resp.AppendTo(nil))
-		requireBrokerAnswers(t, c)
+		requireMetadataResponse(t, c)
 	})
 }
 
@@ -64,7 +64,7 @@ func testPlainRejectsBadCredentials(t *scenario.T) {
 	errorFor := func(name string) string {
 		return requireSASLMessageRejected(t, dialAndHandshake(t, scenario.Plain), []byte("\x00"+name+"\x00"+rand.Text()))
 	}
-	scenario.RequireEqual(t, "the message for an unknown user", errorFor(t.UniqueName("u")), errorFor(superUserPlainLoginOrSkip(t).User))
+	scenario.RequireEqual(t, "the message for an unknown user", errorFor(t.UniqueName("u")), errorFor(plainAdminLoginOrSkip(t).User))
 }
 
 func testMalformedSASLMessage(t *scenario.T) {
@@ -78,31 +78,31 @@ func testSASLAuthorizationID(t *scenario.T) {
 	logins := []scenario.Login{t.AdminLogin(), newUser(t).Login}
 	for i, l := range logins {
 		l.AuthorizationID = l.User
-		requireError(t, "login of "+l.User, tryLogIn(t, t.DialWithoutLogin(clientID), l), nil)
+		requireErrorIs(t, "login of "+l.User, tryLogIn(t, t.DialWithoutLogin(clientID), l), nil)
 		l.AuthorizationID = logins[1-i].User
 		requireLoginRejected(t, t.DialWithoutLogin(clientID), l)
 	}
 }
 
 func testSCRAMWrongPassword(t *scenario.T) {
-	requireLoginRejected(t, t.DialWithoutLogin(clientID), withNewPassword(newUser(t).Login))
+	requireLoginRejected(t, t.DialWithoutLogin(clientID), copyWithRandomPassword(newUser(t).Login))
 }
 
 func testSCRAMUnknownUser(t *scenario.T) {
-	l := newLogin(t)
+	l := newRandomSCRAMLogin(t)
 	requireLoginRejected(t, t.DialWithoutLogin(clientID), l)
 	if sendSASLAuthenticate(t, dialAndHandshake(t, l.Mechanism), []byte("n,,n="+l.User+",r=nonce")).ErrorCode == 0 {
 		t.ReportKnownDeviation("scram-unknown-user", "only the second message fails")
 	}
 }
 
-func testSCRAMReplay(t *scenario.T) {
+func testRejectsReplayedSCRAMLogin(t *scenario.T) {
 	u := newUser(t)
 	session, first, err := u.StartSASLExchange(t.Context())
-	requireError(t, "the first message", err, nil)
+	requireErrorIs(t, "the first message", err, nil)
 	c := dialAndHandshake(t, u.Mechanism)
 	_, final, err := session.Challenge(sendSASLAuthenticate(t, c, first).SASLAuthBytes)
-	requireError(t, "the broker's challenge", err, nil)
+	requireErrorIs(t, "the broker's challenge", err, nil)
 	t.RequireNoErrorCode("the final message", sendSASLAuthenticate(t, c, final).ErrorCode)
 
 	attacker := dialAndHandshake(t, u.Mechanism)
@@ -110,8 +110,8 @@ func testSCRAMReplay(t *scenario.T) {
 	requireSASLMessageRejected(t, attacker, final)
 }
 
-func testSCRAMEscapedName(t *scenario.T) {
-	l := newLogin(t)
+func testSCRAMEscapedUsername(t *scenario.T) {
+	l := newRandomSCRAMLogin(t)
 	l.User += ",a=b"
-	requireBrokerAnswers(t, createUser(t, l).conn)
+	requireMetadataResponse(t, createUser(t, l).conn)
 }

@@ -37,7 +37,7 @@ func alterQuota(t *scenario.T, e quotaEntity, change quotaChange) int16 {
 		entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: kind, Name: &name})
 	}
 	req := &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}}
-	return scenario.RequireSingle(t, "entries", roundTrip[*kmsg.AlterClientQuotasResponse](t, t.Conn(), req).Entries).ErrorCode
+	return scenario.RequireOneElement(t, "entries", roundTrip[*kmsg.AlterClientQuotasResponse](t, t.Conn(), req).Entries).ErrorCode
 }
 
 func describeQuotas(t *scenario.T, e quotaEntity) []kmsg.DescribeClientQuotasResponseEntry {
@@ -58,9 +58,9 @@ func setQuota(t *scenario.T, e quotaEntity, key string, value float64) {
 	t.WaitUntil("the quota "+key, func() bool { return len(describeQuotas(t, e)) > 0 })
 }
 
-// newUserWithTopic creates a topic, and a user with all rights on the names that begin with the topic's name.
-func newUserWithTopic(t *scenario.T) (u user, topic string) {
-	u, topic = newUser(t), t.NewTopic(1)
+// newUserAndTopic creates a topic, and a user with all rights on the names that begin with the topic's name.
+func newUserAndTopic(t *scenario.T) (u user, topic string) {
+	u, topic = newUser(t), t.CreateUniqueTopic(1)
 	if a := toPrefixedACL(u.newAllowTopicACL(kmsg.ACLOperationAll, topic)); describeACLs(t, a).ErrorCode != kerr.SecurityDisabled.Code {
 		createACLs(t, a)
 	}
@@ -70,16 +70,16 @@ func newUserWithTopic(t *scenario.T) (u user, topic string) {
 // isProduceThrottled produces one batch, which must succeed, and reports whether the response has a throttle time.
 func isProduceThrottled(t *scenario.T, c *scenario.Conn, topic string) bool {
 	v := t.NewestAPIVersion(kmsg.Produce, 9)
-	req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Records: scenario.BatchOfSize(batchBytes).Bytes()})
+	req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Records: scenario.NewBatchOfSize(batchBytes).Bytes()})
 	resp := scenario.RoundTripOnConn[*kmsg.ProduceResponse](t, c, v, req)
-	t.RequireNoErrorCode("Produce", scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode)
+	t.RequireNoErrorCode("Produce", scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode)
 	return resp.ThrottleMillis > 0
 }
 
 func testDescribeQuota(t *scenario.T) {
 	e := quotaEntity{"user": t.UniqueName("u")}
 	setQuota(t, e, produceRate, lowByteRate)
-	got := scenario.RequireSingle(t, "values", scenario.RequireSingle(t, "entries", describeQuotas(t, e)).Values)
+	got := scenario.RequireOneElement(t, "values", scenario.RequireOneElement(t, "entries", describeQuotas(t, e)).Values)
 	scenario.RequireEqual(t, "key", got.Key, produceRate)
 	scenario.RequireEqual(t, "value", got.Value, lowByteRate)
 	t.RequireNoErrorCode("remove", alterQuota(t, e, quotaChange{Key: produceRate, Remove: true}))
@@ -95,20 +95,20 @@ func testInvalidQuotas(t *scenario.T) {
 }
 
 func testProduceQuota(t *scenario.T) {
-	u, topic := newUserWithTopic(t)
+	u, topic := newUserAndTopic(t)
 	setQuota(t, quotaEntity{"user": u.User}, produceRate, lowByteRate)
 	t.WaitUntil("a throttle time", func() bool { return isProduceThrottled(t, u.conn, topic) })
 	scenario.RequireEqual(t, "another user is throttled", isProduceThrottled(t, t.Conn(), topic), false)
 }
 
 func testFetchQuota(t *scenario.T) {
-	u, topic := newUserWithTopic(t)
-	t.MustProduce(topic, scenario.BatchOfSize(batchBytes))
+	u, topic := newUserAndTopic(t)
+	t.MustProduce(topic, scenario.NewBatchOfSize(batchBytes))
 	setQuota(t, quotaEntity{"user": u.User}, "consumer_byte_rate", lowByteRate)
 	v := t.NewestAPIVersion(kmsg.Fetch, 12)
 	var resp *kmsg.FetchResponse
 	t.WaitUntil("a throttle time", func() bool {
-		resp = scenario.RoundTripOnConn[*kmsg.FetchResponse](t, u.conn, v, t.FetchRequest(v, topic, scenario.PartitionToFetch{}))
+		resp = scenario.RoundTripOnConn[*kmsg.FetchResponse](t, u.conn, v, t.NewFetchRequest(v, topic, scenario.PartitionToFetch{}))
 		return resp.ThrottleMillis > 0
 	})
 	if len(resp.Topics) > 0 {
@@ -117,25 +117,25 @@ func testFetchQuota(t *scenario.T) {
 }
 
 func testQuotaPrecedence(t *scenario.T) {
-	u, topic := newUserWithTopic(t)
+	u, topic := newUserAndTopic(t)
 	setQuota(t, quotaEntity{"user": u.User, "client-id": "fast"}, produceRate, 1e9)
 	setQuota(t, quotaEntity{"user": u.User}, produceRate, lowByteRate)
 	t.WaitUntil("a throttle time", func() bool { return isProduceThrottled(t, u.conn, topic) })
 	fast := t.DialWithoutLogin("fast")
-	requireError(t, "login", tryLogIn(t, fast, u.Login), nil)
+	requireErrorIs(t, "login", tryLogIn(t, fast, u.Login), nil)
 	scenario.RequireEqual(t, "the client with its own quota is throttled", isProduceThrottled(t, fast, topic), false)
 }
 
 func testControllerMutationQuota(t *scenario.T) {
-	u, prefix := newUserWithTopic(t)
+	u, prefix := newUserAndTopic(t)
 	setQuota(t, quotaEntity{"user": u.User}, "controller_mutation_rate", 0.01)
 	var resp *kmsg.CreateTopicsResponse
 	t.WaitUntil("THROTTLING_QUOTA_EXCEEDED", func() bool {
 		name := prefix + t.UniqueName("t")
 		t.DeleteTopicOnCleanup(name)
 		// Each attempt has its own connection, because a broker stops reading from a throttled one.
-		resp = scenario.RoundTripOnConn[*kmsg.CreateTopicsResponse](t, awaitLogin(t, u.Login), 6, scenario.CreateTopicRequest(name, 1))
-		return scenario.RequireSingle(t, "topics", resp.Topics).ErrorCode == kerr.ThrottlingQuotaExceeded.Code
+		resp = scenario.RoundTripOnConn[*kmsg.CreateTopicsResponse](t, dialUntilLoginSucceeds(t, u.Login), 6, scenario.NewCreateTopicsRequest(name, 1))
+		return scenario.RequireOneElement(t, "topics", resp.Topics).ErrorCode == kerr.ThrottlingQuotaExceeded.Code
 	})
 	scenario.RequireEqual(t, "the response has a throttle time", resp.ThrottleMillis > 0, true)
 }

@@ -15,14 +15,14 @@ var sessionScenarios = []scenario.Scenario{
 	{ID: "security.reauth.other-user", Says: "Re-authentication as another user fails and closes the connection.", Run: testReauthenticateAsOtherUser},
 	{ID: "security.reauth.other-mechanism", Says: "Re-authentication with another mechanism closes the connection without an error code.", Run: testReauthenticateWithOtherMechanism},
 	{ID: "security.reauth.changed-password", Says: "Re-authentication fails if the password has changed since the first login.", Run: testReauthenticateWithOldPassword},
-	{ID: "security.reauth.expired-session", Says: "The session of a delegation token ends with the token, and the next request closes the connection.", Slow: true, Run: testExpiredSession},
+	{ID: "security.reauth.expired-session", Says: "The session of a delegation token ends with the token, and the next request closes the connection.", Slow: true, Run: testExpiredSessionClosesConnection},
 }
 
-// openExpiringSession logs in. It skips the scenario if the session has no lifetime.
-func openExpiringSession(t *scenario.T, l scenario.Login) *scenario.Conn {
+// openExpiringSASLSession logs in. It skips the scenario if the session has no lifetime.
+func openExpiringSASLSession(t *scenario.T, l scenario.Login) *scenario.Conn {
 	c := t.DialWithoutLogin(clientID)
 	resp, err := c.LogIn(t.Context(), l, t.NewestAPIVersion(kmsg.SASLAuthenticate, 2))
-	requireError(t, "the first login", err, nil)
+	requireErrorIs(t, "the first login", err, nil)
 	if resp.SessionLifetimeMillis == 0 {
 		t.SkipNotApplicable("connections.max.reauth.ms is not set")
 	}
@@ -31,48 +31,48 @@ func openExpiringSession(t *scenario.T, l scenario.Login) *scenario.Conn {
 
 func testReauthenticate(t *scenario.T) {
 	for _, l := range []scenario.Login{t.AdminLogin(), newUser(t).Login} {
-		c := openExpiringSession(t, l)
+		c := openExpiringSASLSession(t, l)
 		resp, err := c.LogIn(t.Context(), l, 1)
-		requireError(t, "the second login", err, nil)
+		requireErrorIs(t, "the second login", err, nil)
 		scenario.RequireEqual(t, "the new session has a lifetime", resp.SessionLifetimeMillis > 0, true)
-		requireBrokerAnswers(t, c)
+		requireMetadataResponse(t, c)
 	}
 }
 
 func testReauthenticateAsOtherUser(t *scenario.T) {
-	requireLoginRejected(t, openExpiringSession(t, newUser(t).Login), newUser(t).Login)
+	requireLoginRejected(t, openExpiringSASLSession(t, newUser(t).Login), newUser(t).Login)
 }
 
 func testReauthenticateWithOtherMechanism(t *scenario.T) {
 	l := newUser(t).Login
-	c := openExpiringSession(t, l)
+	c := openExpiringSASLSession(t, l)
 	l.Mechanism = scenario.SCRAM512
 	createUser(t, l)
 	if err := tryLogIn(t, c, l); errors.Is(err, kerr.SaslAuthenticationFailed) {
 		t.ReportKnownDeviation("reauthentication-errors", "the client gets SASL_AUTHENTICATION_FAILED first")
 	} else {
-		requireError(t, "the second login", err, scenario.ErrClosed)
+		requireErrorIs(t, "the second login", err, scenario.ErrClosed)
 	}
-	requireBrokerDisconnects(t, c)
+	requireMetadataRequestClosesConn(t, c)
 }
 
 func testReauthenticateWithOldPassword(t *scenario.T) {
 	old := newUser(t).Login
-	c := openExpiringSession(t, old)
-	createUser(t, withNewPassword(old))
-	requireBrokerAnswers(t, c)
+	c := openExpiringSASLSession(t, old)
+	createUser(t, copyWithRandomPassword(old))
+	requireMetadataResponse(t, c)
 	requireLoginRejected(t, c, old)
 }
 
-func testExpiredSession(t *scenario.T) {
+func testExpiredSessionClosesConnection(t *scenario.T) {
 	owner := newUser(t)
-	openExpiringSession(t, owner.Login)
+	openExpiringSASLSession(t, owner.Login)
 	// On a busy machine a token can expire before its first use. The next token then lives longer.
 	for lifetime := time.Second; ; lifetime *= 2 {
 		token := createToken(t, owner, &kmsg.CreateDelegationTokenRequest{MaxLifetimeMillis: lifetime.Milliseconds()})
 		t.Sleep(lifetime / 4) // The broker learns the token after the controller has confirmed it.
-		if c := t.DialWithoutLogin(clientID); isLoginAccepted(t, c, tokenLogin(token)) && brokerAnswersRequests(t, c) {
-			t.WaitUntil("the end of the session", func() bool { return !brokerAnswersRequests(t, c) })
+		if c := t.DialWithoutLogin(clientID); isLoginAccepted(t, c, newLoginFromToken(token)) && canRequestMetadata(t, c) {
+			t.WaitUntil("the end of the session", func() bool { return !canRequestMetadata(t, c) })
 			return
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 var tlsScenarios = []scenario.Scenario{
 	{ID: "security.tls.versions", Says: "A TLS listener serves TLS 1.2 and TLS 1.3.", Since: "2.6", Refs: []string{"KIP-573"}, Run: testTLSVersions},
-	{ID: "security.tls.old-versions", Says: "A TLS listener rejects TLS 1.0 and TLS 1.1.", Since: "2.5", Refs: []string{"KIP-553"}, Run: testOldTLSVersions},
+	{ID: "security.tls.old-versions", Says: "A TLS listener rejects TLS 1.0 and TLS 1.1.", Since: "2.5", Refs: []string{"KIP-553"}, Run: testRejectsOldTLSVersions},
 	{ID: "security.tls.plaintext-client", Says: "A TLS listener does not answer a request that is not encrypted.", Run: testTLSRejectsPlaintextClient},
 	{ID: "security.tls.large-batch", Says: "A batch that fills many TLS records is produced and fetched unchanged.", Run: testLargeBatchOverTLS},
 }
@@ -22,12 +22,12 @@ func testTLSVersions(t *scenario.T) {
 		config := t.TLSConfig()
 		config.MinVersion, config.MaxVersion = version, version
 		c, err := t.TryDialTLS(config)
-		requireError(t, tls.VersionName(version), err, nil)
+		requireErrorIs(t, tls.VersionName(version), err, nil)
 		requireAPIVersionsSucceeds(t, c)
 	}
 }
 
-func testOldTLSVersions(t *scenario.T) {
+func testRejectsOldTLSVersions(t *scenario.T) {
 	config := t.TLSConfig()
 	config.MinVersion, config.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
 	if _, err := t.TryDialTLS(config); err == nil || t.Context().Err() != nil {
@@ -38,7 +38,7 @@ func testOldTLSVersions(t *scenario.T) {
 func testTLSRejectsPlaintextClient(t *scenario.T) {
 	t.TLSConfig() // Skips the scenario without TLS.
 	c, err := t.TryDialTLS(nil)
-	requireError(t, "connect", err, nil)
+	requireErrorIs(t, "connect", err, nil)
 	t.SendRequest(c, 0, kmsg.NewPtrApiVersionsRequest())
 	// The broker may send a TLS alert before it closes the connection. An alert is not a valid frame.
 	if _, err := c.ReadFrame(); err == nil {
@@ -49,7 +49,7 @@ func testTLSRejectsPlaintextClient(t *scenario.T) {
 
 func testLargeBatchOverTLS(t *scenario.T) {
 	t.TLSConfig() // Skips the scenario without TLS.
-	topic, value := t.NewTopic(1), strings.Repeat(rand.Text(), 20_000)
-	t.MustProduce(topic, scenario.BatchOfValues(value))
+	topic, value := t.CreateUniqueTopic(1), strings.Repeat(rand.Text(), 20_000)
+	t.MustProduce(topic, scenario.NewBatchFromValues(value))
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{value})
 }

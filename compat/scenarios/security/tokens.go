@@ -29,7 +29,7 @@ func createToken(t *scenario.T, owner user, req *kmsg.CreateDelegationTokenReque
 		t.SkipNotApplicable("delegation.token.secret.key is not set")
 	}
 	t.RequireNoErrorCode("CreateDelegationToken", token.ErrorCode)
-	t.Cleanup(func() { removeToken(t, awaitLogin(t, owner.Login), token) })
+	t.Cleanup(func() { expireTokenNow(t, dialUntilLoginSucceeds(t, owner.Login), token) })
 	return token
 }
 
@@ -40,11 +40,11 @@ func createTokenAndLogIn(t *scenario.T, owner user, renewers ...user) (token *de
 		req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: u.User})
 	}
 	token = createToken(t, owner, req)
-	l := tokenLogin(token)
-	return token, user{l, awaitLogin(t, l)}
+	l := newLoginFromToken(token)
+	return token, user{l, dialUntilLoginSucceeds(t, l)}
 }
 
-func tokenLogin(token *delegationToken) scenario.Login {
+func newLoginFromToken(token *delegationToken) scenario.Login {
 	return scenario.Login{Mechanism: scenario.SCRAM256, User: token.TokenID, Password: base64.StdEncoding.EncodeToString(token.HMAC), IsToken: true}
 }
 
@@ -52,17 +52,17 @@ func renewToken(t *scenario.T, u user, token *delegationToken) *kmsg.RenewDelega
 	return roundTrip[*kmsg.RenewDelegationTokenResponse](t, u.conn, &kmsg.RenewDelegationTokenRequest{HMAC: token.HMAC, RenewTimeMillis: 2 * hourMs})
 }
 
-func removeToken(t *scenario.T, c *scenario.Conn, token *delegationToken) int16 {
+func expireTokenNow(t *scenario.T, c *scenario.Conn, token *delegationToken) int16 {
 	return roundTrip[*kmsg.ExpireDelegationTokenResponse](t, c, &kmsg.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryPeriodMillis: -1}).ErrorCode
 }
 
 func testTokenLogin(t *scenario.T) {
-	owner, topic := newUserWithoutRights(t), t.NewTopic(1)
+	owner, topic := newUserWithoutACLs(t), t.CreateUniqueTopic(1)
 	_, holder := createTokenAndLogIn(t, owner)
-	t.RequireErrorCode("without an ACL", describeTopic(t, holder, topic).ErrorCode, kerr.TopicAuthorizationFailed)
+	t.RequireErrorCode("without an ACL", describeTopicAsUser(t, holder, topic).ErrorCode, kerr.TopicAuthorizationFailed)
 	createACLs(t, owner.newAllowTopicACL(kmsg.ACLOperationDescribe, topic))
-	t.RequireNoErrorCode("with an ACL for the owner", describeTopic(t, holder, topic).ErrorCode)
-	requireLoginRejected(t, t.DialWithoutLogin(clientID), withNewPassword(holder.Login))
+	t.RequireNoErrorCode("with an ACL for the owner", describeTopicAsUser(t, holder, topic).ErrorCode)
+	requireLoginRejected(t, t.DialWithoutLogin(clientID), copyWithRandomPassword(holder.Login))
 	holder.IsToken = false
 	requireLoginRejected(t, t.DialWithoutLogin(clientID), holder.Login)
 }
@@ -89,9 +89,9 @@ func testRenewToken(t *scenario.T) {
 func testExpireToken(t *scenario.T) {
 	owner := newUser(t)
 	token, holder := createTokenAndLogIn(t, owner)
-	t.RequireErrorCode("another user removes", removeToken(t, newUser(t).conn, token), kerr.DelegationTokenOwnerMismatch)
-	t.RequireNoErrorCode("the owner removes", removeToken(t, owner.conn, token))
-	awaitLoginRejected(t, holder.Login)
+	t.RequireErrorCode("another user removes", expireTokenNow(t, newUser(t).conn, token), kerr.DelegationTokenOwnerMismatch)
+	t.RequireNoErrorCode("the owner removes", expireTokenNow(t, owner.conn, token))
+	dialUntilLoginFails(t, holder.Login)
 	t.RequireErrorCode("renew", renewToken(t, owner, token).ErrorCode, kerr.DelegationTokenNotFound)
 }
 
@@ -101,9 +101,9 @@ func testDescribeTokens(t *scenario.T) {
 		t.RequireNoErrorCode("DescribeDelegationToken", resp.ErrorCode)
 		return resp.TokenDetails
 	}
-	owner := newUserWithoutRights(t)
+	owner := newUserWithoutACLs(t)
 	token, _ := createTokenAndLogIn(t, owner)
-	got := scenario.RequireSingle(t, "tokens of the owner", describe(owner))
+	got := scenario.RequireOneElement(t, "tokens of the owner", describe(owner))
 	scenario.RequireEqual(t, "token id", got.TokenID, token.TokenID)
 	scenario.RequireEqual(t, "owner", got.PrincipalName, owner.User)
 	scenario.RequireEqual(t, "the HMAC is the same", bytes.Equal(got.HMAC, token.HMAC), true)

@@ -14,10 +14,10 @@ import (
 )
 
 var userScenarios = []scenario.Scenario{
-	{ID: "security.users.mechanisms", Says: "A user has a separate credential for each SCRAM mechanism.", Refs: []string{"KIP-554", "case S03"}, Run: testCredentialPerMechanism},
-	{ID: "security.users.describe", Says: "DescribeUserScramCredentials returns mechanism and iterations, and errors for unknown and repeated names.", Run: testDescribeUsers},
+	{ID: "security.users.mechanisms", Says: "A user has a separate credential for each SCRAM mechanism.", Refs: []string{"KIP-554", "case S03"}, Run: testOneCredentialPerSCRAMMechanism},
+	{ID: "security.users.describe", Says: "DescribeUserScramCredentials returns mechanism and iterations, and errors for unknown and repeated names.", Run: testDescribeSCRAMCredentials},
 	{ID: "security.users.delete", Says: "A deleted user cannot log in, but its open connections continue.", Run: testDeleteUser},
-	{ID: "security.users.invalid", Says: "AlterUserScramCredentials rejects an empty name, an unknown mechanism, too few or too many iterations and a repeated user.", Run: testInvalidCredentials},
+	{ID: "security.users.invalid", Says: "AlterUserScramCredentials rejects an empty name, an unknown mechanism, too few or too many iterations and a repeated user.", Run: testRejectsInvalidSCRAMCredentials},
 }
 
 // iterations is the lowest number that Kafka accepts for SCRAM.
@@ -36,61 +36,61 @@ type user struct {
 	conn *scenario.Conn
 }
 
-// newLogin returns the login of a user that does not exist yet.
-func newLogin(t *scenario.T) scenario.Login {
+// newRandomSCRAMLogin returns the login of a user that does not exist yet.
+func newRandomSCRAMLogin(t *scenario.T) scenario.Login {
 	return scenario.Login{Mechanism: scenario.SCRAM256, User: t.UniqueName("u"), Password: rand.Text()}
 }
 
-func newUser(t *scenario.T) user { return createUser(t, newLogin(t)) }
+func newUser(t *scenario.T) user { return createUser(t, newRandomSCRAMLogin(t)) }
 
 // createUser creates or replaces a credential, and logs in with it.
 func createUser(t *scenario.T, l scenario.Login) user {
-	t.RequireNoErrorCode("create "+l.User, setCredentials(t, scramCredentialForLogin(t, l)))
-	t.Cleanup(func() { deleteCredential(t, l) })
-	return user{l, awaitLogin(t, l)}
+	t.RequireNoErrorCode("create "+l.User, upsertSCRAMCredentials(t, scramCredentialForLogin(t, l)))
+	t.Cleanup(func() { deleteSCRAMCredential(t, l) })
+	return user{l, dialUntilLoginSucceeds(t, l)}
 }
 
 func scramCredentialForLogin(t *scenario.T, l scenario.Login) scramCredential {
 	m, salt := scramMechanisms[l.Mechanism], []byte(rand.Text())
 	salted, err := pbkdf2.Key(m.hash, l.Password, salt, iterations, m.hash().Size())
-	requireError(t, "salt the password", err, nil)
+	requireErrorIs(t, "salt the password", err, nil)
 	return scramCredential{Name: l.User, Mechanism: m.code, Iterations: iterations, Salt: salt, SaltedPassword: salted}
 }
 
 func alterSCRAMCredentials(t *scenario.T, req *kmsg.AlterUserSCRAMCredentialsRequest) int16 {
-	return scenario.RequireSingle(t, "results", roundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](t, t.Conn(), req).Results).ErrorCode
+	return scenario.RequireOneElement(t, "results", roundTrip[*kmsg.AlterUserSCRAMCredentialsResponse](t, t.Conn(), req).Results).ErrorCode
 }
 
-func setCredentials(t *scenario.T, credentials ...scramCredential) int16 {
+func upsertSCRAMCredentials(t *scenario.T, credentials ...scramCredential) int16 {
 	return alterSCRAMCredentials(t, &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: credentials})
 }
 
-func deleteCredential(t *scenario.T, l scenario.Login) int16 {
+func deleteSCRAMCredential(t *scenario.T, l scenario.Login) int16 {
 	return alterSCRAMCredentials(t, &kmsg.AlterUserSCRAMCredentialsRequest{
 		Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: l.User, Mechanism: scramMechanisms[l.Mechanism].code}},
 	})
 }
 
-func testCredentialPerMechanism(t *scenario.T) {
-	with256 := newLogin(t)
+func testOneCredentialPerSCRAMMechanism(t *scenario.T) {
+	with256 := newRandomSCRAMLogin(t)
 	with512 := with256
 	with512.Mechanism = scenario.SCRAM512
 	createUser(t, with512)
 	requireLoginRejected(t, t.DialWithoutLogin(clientID), with256)
-	createUser(t, withNewPassword(with256))
-	requireBrokerAnswers(t, awaitLogin(t, with512))
+	createUser(t, copyWithRandomPassword(with256))
+	requireMetadataResponse(t, dialUntilLoginSucceeds(t, with512))
 }
 
-func testDescribeUsers(t *scenario.T) {
+func testDescribeSCRAMCredentials(t *scenario.T) {
 	describe := func(names ...string) kmsg.DescribeUserSCRAMCredentialsResponseResult {
 		req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 		for _, name := range names {
 			req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
 		}
-		return scenario.RequireSingle(t, "results", roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](t, t.Conn(), req).Results)
+		return scenario.RequireOneElement(t, "results", roundTrip[*kmsg.DescribeUserSCRAMCredentialsResponse](t, t.Conn(), req).Results)
 	}
 	u := newUser(t)
-	info := scenario.RequireSingle(t, "credentials", describe(u.User).CredentialInfos)
+	info := scenario.RequireOneElement(t, "credentials", describe(u.User).CredentialInfos)
 	scenario.RequireEqual(t, "mechanism", info.Mechanism, scramMechanisms[u.Mechanism].code)
 	scenario.RequireEqual(t, "iterations", info.Iterations, iterations)
 	t.RequireErrorCode("an unknown user", describe(t.UniqueName("u")).ErrorCode, kerr.ResourceNotFound)
@@ -99,24 +99,24 @@ func testDescribeUsers(t *scenario.T) {
 
 func testDeleteUser(t *scenario.T) {
 	u := newUser(t)
-	t.RequireNoErrorCode("delete", deleteCredential(t, u.Login))
-	awaitLoginRejected(t, u.Login)
-	requireBrokerAnswers(t, u.conn)
-	t.RequireErrorCode("delete again", deleteCredential(t, u.Login), kerr.ResourceNotFound)
+	t.RequireNoErrorCode("delete", deleteSCRAMCredential(t, u.Login))
+	dialUntilLoginFails(t, u.Login)
+	requireMetadataResponse(t, u.conn)
+	t.RequireErrorCode("delete again", deleteSCRAMCredential(t, u.Login), kerr.ResourceNotFound)
 }
 
-func testInvalidCredentials(t *scenario.T) {
-	l := newLogin(t)
+func testRejectsInvalidSCRAMCredentials(t *scenario.T) {
+	l := newRandomSCRAMLogin(t)
 	valid := scramCredentialForLogin(t, l)
-	t.Cleanup(func() { deleteCredential(t, l) })
+	t.Cleanup(func() { deleteSCRAMCredential(t, l) })
 	setChanged := func(change func(*scramCredential)) int16 {
 		c := valid
 		change(&c)
-		return setCredentials(t, c)
+		return upsertSCRAMCredentials(t, c)
 	}
 	t.RequireErrorCode("an empty name", setChanged(func(c *scramCredential) { c.Name = "" }), kerr.UnacceptableCredential)
 	t.RequireErrorCode("mechanism 3", setChanged(func(c *scramCredential) { c.Mechanism = 3 }), kerr.UnsupportedSaslMechanism)
 	t.RequireErrorCode("4095 iterations", setChanged(func(c *scramCredential) { c.Iterations = 4095 }), kerr.UnacceptableCredential)
 	t.RequireErrorCode("16385 iterations", setChanged(func(c *scramCredential) { c.Iterations = 16385 }), kerr.UnacceptableCredential)
-	t.RequireErrorCode("a repeated user", setCredentials(t, valid, valid), kerr.DuplicateResource)
+	t.RequireErrorCode("a repeated user", upsertSCRAMCredentials(t, valid, valid), kerr.DuplicateResource)
 }

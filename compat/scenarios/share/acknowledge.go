@@ -7,9 +7,9 @@ import (
 )
 
 var acknowledgeScenarios = []scenario.Scenario{
-	{ID: "share.acknowledge.final-types", Says: "Records that are accepted, rejected or reported as a gap are finished.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testFinalAcknowledgementTypes},
-	{ID: "share.acknowledge.release", Says: "Released records come again with a higher delivery count, before new records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testReleasedRecordsComeFirst},
-	{ID: "share.acknowledge.per-offset", Says: "One acknowledgement can have a different type for each offset.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testTypeForEachOffset},
+	{ID: "share.acknowledge.final-types", Says: "Records that are accepted, rejected or reported as a gap are finished.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testTerminalAcksPreventRedelivery},
+	{ID: "share.acknowledge.release", Says: "Released records come again with a higher delivery count, before new records.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testReleasedRecordsAreDeliveredFirst},
+	{ID: "share.acknowledge.per-offset", Says: "One acknowledgement can have a different type for each offset.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeTypePerOffset},
 	{ID: "share.acknowledge.out-of-order", Says: "The start offset stays at the first unfinished record.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeOutOfOrder},
 	{ID: "share.acknowledge.across-fetches", Says: "One acknowledgement can cover parts of several fetches.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeAcrossFetches},
 	{ID: "share.acknowledge.in-fetch", Says: "ShareFetch acknowledges records and acquires new ones.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeInFetch},
@@ -23,128 +23,128 @@ var acknowledgeScenarios = []scenario.Scenario{
 	{ID: "share.acknowledge.unknown-partition", Says: "An acknowledgement for an unknown topic id or partition gets an error for that partition.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAcknowledgeUnknownPartition},
 }
 
-func testFinalAcknowledgementTypes(t *scenario.T) {
-	m := newMemberWithRecords(t, 3)
-	m.acknowledge(ack(0, 0, accept), ack(1, 1, reject), ack(2, 2, gap))
+func testTerminalAcksPreventRedelivery(t *scenario.T) {
+	m := newMemberWithAcquiredRecords(t, 3)
+	m.acknowledge(newAcknowledgement(0, 0, accept), newAcknowledgement(1, 1, reject), newAcknowledgement(2, 2, gap))
 	m.waitForLag(0)
 	m.fetch(withSessionEpoch(finalEpoch))
 	m.requireNothingToAcquire()
 }
 
-func testReleasedRecordsComeFirst(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
+func testReleasedRecordsAreDeliveredFirst(t *scenario.T) {
+	m := newMemberWithAcquiredRecords(t, 2)
 	m.produce(2)
-	m.acknowledge(ack(0, 1, release))
-	m.newMember().acquire("0-1#2 2-3#1")
+	m.acknowledge(newAcknowledgement(0, 1, release))
+	m.newMember().requireAcquiredRanges("0-1#2 2-3#1")
 }
 
-func testTypeForEachOffset(t *scenario.T) {
-	m := newMemberWithRecords(t, 6)
-	m.acknowledge(ack(0, 4, accept, release, reject, release, gap))
-	m.acquire("1#2 3#2")
-	m.acknowledge(ack(3, 3, release), ack(5, 5, release))
-	m.acquire("3#3 5#2")
+func testAcknowledgeTypePerOffset(t *scenario.T) {
+	m := newMemberWithAcquiredRecords(t, 6)
+	m.acknowledge(newAcknowledgement(0, 4, accept, release, reject, release, gap))
+	m.requireAcquiredRanges("1#2 3#2")
+	m.acknowledge(newAcknowledgement(3, 3, release), newAcknowledgement(5, 5, release))
+	m.requireAcquiredRanges("3#3 5#2")
 }
 
 func testAcknowledgeOutOfOrder(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
+	m := newMemberWithAcquiredRecords(t, 2)
 	m.produce(2)
-	m.acquire("2-3#1")
-	m.acknowledge(ack(2, 3, accept))
+	m.requireAcquiredRanges("2-3#1")
+	m.acknowledge(newAcknowledgement(2, 3, accept))
 	m.waitForLag(2)
 	m.waitForStartOffset(0)
-	m.acknowledge(ack(0, 1, accept))
-	m.requireAllRecordsFinished()
+	m.acknowledge(newAcknowledgement(0, 1, accept))
+	m.requireStartOffsetAtLogEnd()
 }
 
 func testAcknowledgeAcrossFetches(t *scenario.T) {
-	m := newMemberWithRecords(t, 3)
+	m := newMemberWithAcquiredRecords(t, 3)
 	m.produce(3)
-	m.acquire("3-5#1")
-	m.acknowledge(ack(1, 4, release))
-	m.acquire("1-4#2")
+	m.requireAcquiredRanges("3-5#1")
+	m.acknowledge(newAcknowledgement(1, 4, release))
+	m.requireAcquiredRanges("1-4#2")
 }
 
 func testAcknowledgeInFetch(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
+	m := newMemberWithAcquiredRecords(t, 2)
 	m.produce(1)
-	t.RequireNoErrorCode("the acknowledgement", m.acquire("2#1", withAcknowledgement(ack(0, 1, accept))).AcknowledgeErrorCode)
+	t.RequireNoErrorCode("the acknowledgement", m.requireAcquiredRanges("2#1", withAcknowledgement(newAcknowledgement(0, 1, accept))).AcknowledgeErrorCode)
 	m.waitForLag(1)
 }
 
 func testFailedAcknowledgementInFetch(t *scenario.T) {
-	m := newMemberWithRecords(t, 1)
+	m := newMemberWithAcquiredRecords(t, 1)
 	m.produce(1)
-	t.RequireErrorCode("the acknowledgement", m.acquire("1#1", withAcknowledgement(ack(0, 0, 9))).AcknowledgeErrorCode, kerr.InvalidRequest)
+	t.RequireErrorCode("the acknowledgement", m.requireAcquiredRanges("1#1", withAcknowledgement(newAcknowledgement(0, 0, 9))).AcknowledgeErrorCode, kerr.InvalidRequest)
 }
 
 func testAcknowledgeRecordsOfOtherMember(t *scenario.T) {
-	owner := newMemberWithRecords(t, 2)
+	owner := newMemberWithAcquiredRecords(t, 2)
 	other := owner.newMember()
 	other.requireNothingToAcquire()
 	for _, kind := range []int8{accept, release, reject, renew} {
-		other.requireAcknowledgeError(kerr.InvalidRecordState, ack(0, 1, kind))
+		other.requireAcknowledgeError(kerr.InvalidRecordState, newAcknowledgement(0, 1, kind))
 	}
-	owner.acknowledge(ack(0, 1, accept))
+	owner.acknowledge(newAcknowledgement(0, 1, accept))
 }
 
 func testAcknowledgeTwice(t *scenario.T) {
-	m := newMemberWithRecords(t, 3)
-	m.acknowledge(ack(1, 2, accept, release))
-	m.requireAcknowledgeError(kerr.InvalidRecordState, ack(1, 1, accept))
-	m.requireAcknowledgeError(kerr.InvalidRecordState, ack(2, 2, accept))
+	m := newMemberWithAcquiredRecords(t, 3)
+	m.acknowledge(newAcknowledgement(1, 2, accept, release))
+	m.requireAcknowledgeError(kerr.InvalidRecordState, newAcknowledgement(1, 1, accept))
+	m.requireAcknowledgeError(kerr.InvalidRecordState, newAcknowledgement(2, 2, accept))
 }
 
 func testAcknowledgeBelowStartOffset(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
-	m.acknowledge(ack(0, 1, accept))
+	m := newMemberWithAcquiredRecords(t, 2)
+	m.acknowledge(newAcknowledgement(0, 1, accept))
 	m.produce(1)
-	m.acquire("2#1")
-	m.acknowledge(ack(0, 1, release))
+	m.requireAcquiredRanges("2#1")
+	m.acknowledge(newAcknowledgement(0, 1, release))
 	m.requireNothingToAcquire()
 }
 
 func testAcknowledgeBeyondFetchedRecords(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
+	m := newMemberWithAcquiredRecords(t, 2)
 	m.produce(2)
-	m.requireAcknowledgeError(kerr.InvalidRequest, ack(2, 3, accept))
-	m.requireAcknowledgeError(kerr.InvalidRequest, ack(0, 1<<62, accept))
-	m.acknowledge(ack(0, 1, accept))
-	m.requireAcknowledgeError(kerr.InvalidRecordState, ack(2, 3, accept))
-	m.acquire("2-3#1")
+	m.requireAcknowledgeError(kerr.InvalidRequest, newAcknowledgement(2, 3, accept))
+	m.requireAcknowledgeError(kerr.InvalidRequest, newAcknowledgement(0, 1<<62, accept))
+	m.acknowledge(newAcknowledgement(0, 1, accept))
+	m.requireAcknowledgeError(kerr.InvalidRecordState, newAcknowledgement(2, 3, accept))
+	m.requireAcquiredRanges("2-3#1")
 }
 
 func testAcknowledgementsAreAtomic(t *scenario.T) {
-	m := newMemberWithRecords(t, 3)
-	m.acknowledge(ack(2, 2, accept))
-	m.requireAcknowledgeError(kerr.InvalidRecordState, ack(0, 1, accept), ack(2, 2, accept))
-	m.acknowledge(ack(0, 1, release))
-	m.acquire("0-1#2")
+	m := newMemberWithAcquiredRecords(t, 3)
+	m.acknowledge(newAcknowledgement(2, 2, accept))
+	m.requireAcknowledgeError(kerr.InvalidRecordState, newAcknowledgement(0, 1, accept), newAcknowledgement(2, 2, accept))
+	m.acknowledge(newAcknowledgement(0, 1, release))
+	m.requireAcquiredRanges("0-1#2")
 }
 
 func testMalformedAcknowledgements(t *scenario.T) {
-	m := newMemberWithRecords(t, 4)
+	m := newMemberWithAcquiredRecords(t, 4)
 	for _, batches := range [][]acknowledgement{
-		{ack(1, 0, accept)},
-		{ack(2, 3, accept), ack(0, 1, accept)},
-		{ack(0, 2, accept), ack(1, 3, accept)},
-		{ack(0, 0, renew+1)},
-		{ack(0, 0, -1)},
-		{ack(0, 0)},
-		{ack(0, 2, accept, accept)},
+		{newAcknowledgement(1, 0, accept)},
+		{newAcknowledgement(2, 3, accept), newAcknowledgement(0, 1, accept)},
+		{newAcknowledgement(0, 2, accept), newAcknowledgement(1, 3, accept)},
+		{newAcknowledgement(0, 0, renew+1)},
+		{newAcknowledgement(0, 0, -1)},
+		{newAcknowledgement(0, 0)},
+		{newAcknowledgement(0, 2, accept, accept)},
 	} {
 		m.requireAcknowledgeError(kerr.InvalidRequest, batches...)
 	}
-	m.acknowledge(ack(0, 3, release))
-	m.acquire("0-3#2")
+	m.acknowledge(newAcknowledgement(0, 3, release))
+	m.requireAcquiredRanges("0-3#2")
 }
 
 func testAcknowledgeUnknownPartition(t *scenario.T) {
-	m := newMemberWithRecords(t, 1)
-	req := m.acknowledgeRequest(ack(0, 0, accept))
+	m := newMemberWithAcquiredRecords(t, 1)
+	req := m.newAcknowledgeRequest(newAcknowledgement(0, 0, accept))
 	req.Topics[0].TopicID[0]++
-	t.RequireErrorCode("an unknown topic", m.acknowledgeErrorCode(req), kerr.UnknownTopicID)
-	req = m.acknowledgeRequest(ack(0, 0, accept))
+	t.RequireErrorCode("an unknown topic", m.sendAcknowledgeRequest(req), kerr.UnknownTopicID)
+	req = m.newAcknowledgeRequest(newAcknowledgement(0, 0, accept))
 	req.Topics[0].Partitions[0].Partition = 7
-	t.RequireErrorCode("an unknown partition", m.acknowledgeErrorCode(req), kerr.UnknownTopicOrPartition)
+	t.RequireErrorCode("an unknown partition", m.sendAcknowledgeRequest(req), kerr.UnknownTopicOrPartition)
 }

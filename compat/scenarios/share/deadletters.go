@@ -13,8 +13,8 @@ var deadLetterScenarios = []scenario.Scenario{
 	{ID: "share.dead-letter.reject", Says: "Only a rejected record gets a dead letter, which names its origin and has no key or value.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testRejectWritesDeadLetter},
 	{ID: "share.dead-letter.delivery-limit", Says: "A record that reaches the delivery limit gets a dead letter.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeliveryLimitWritesDeadLetter},
 	{ID: "share.dead-letter.copy", Says: "If the group asks for copies, dead letters have the keys and values of the records, also of compressed ones.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeadLetterCopiesRecord},
-	{ID: "share.dead-letter.partition", Says: "The partition of a dead letter is that of the record, modulo the number of partitions.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeadLetterPartition},
-	{ID: "share.dead-letter.unsuitable-topic", Says: "A topic gets no dead letters unless it allows them and has the configured prefix, and the group still goes on.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testUnsuitableDeadLetterTopic},
+	{ID: "share.dead-letter.partition", Says: "The partition of a dead letter is that of the record, modulo the number of partitions.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testDeadLetterPartitionSelection},
+	{ID: "share.dead-letter.unsuitable-topic", Says: "A topic gets no dead letters unless it allows them and has the configured prefix, and the group still goes on.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testInvalidDeadLetterTopicIsNotUsed},
 	{ID: "share.dead-letter.missing-topic", Says: "By default, the broker does not create a missing dead-letter topic, and the group still goes on.", Since: "4.4", Refs: []string{"KIP-1191"}, Run: testMissingDeadLetterTopic},
 }
 
@@ -32,7 +32,7 @@ func newDeadLetterTopic(t *scenario.T, partitions int32, settings ...string) str
 
 func waitForDeadLetters(t *scenario.T, topic string, partition int32, count int) (letters []scenario.DecodedRecord) {
 	t.WaitUntil("dead letters", func() bool {
-		letters = t.ReadPartition(topic, partition, 0)
+		letters = t.ReadPartitionRecords(topic, partition, 0)
 		return len(letters) >= count
 	})
 	scenario.RequireEqual(t, "dead letters", len(letters), count)
@@ -40,7 +40,7 @@ func waitForDeadLetters(t *scenario.T, topic string, partition int32, count int)
 }
 
 // requireDeadLetterHeaders checks all headers of a dead letter from partition 0.
-func (q *queue) requireDeadLetterHeaders(letter scenario.DecodedRecord, offset, deliveryCount int, message string) {
+func (q *groupFixture) requireDeadLetterHeaders(letter scenario.DecodedRecord, offset, deliveryCount int, message string) {
 	var got []string
 	for _, header := range letter.Headers {
 		got = append(got, header.Key+"="+string(header.Value))
@@ -53,8 +53,8 @@ func (q *queue) requireDeadLetterHeaders(letter scenario.DecodedRecord, offset, 
 
 func testRejectWritesDeadLetter(t *scenario.T) {
 	topic := newDeadLetterTopic(t, 1, acceptsDeadLetters)
-	m := newMemberWithRecords(t, 3, deadLetterTopicSetting+topic)
-	m.acknowledge(ack(0, 2, accept, reject, gap))
+	m := newMemberWithAcquiredRecords(t, 3, deadLetterTopicSetting+topic)
+	m.acknowledge(newAcknowledgement(0, 2, accept, reject, gap))
 	m.waitForLag(0)
 	letter := waitForDeadLetters(t, topic, 0, 1)[0]
 	m.requireDeadLetterHeaders(letter, 1, 1, "Offset rejected by client.")
@@ -63,43 +63,43 @@ func testRejectWritesDeadLetter(t *scenario.T) {
 
 func testDeliveryLimitWritesDeadLetter(t *scenario.T) {
 	topic := newDeadLetterTopic(t, 1, acceptsDeadLetters)
-	m := newMemberWithRecords(t, 1, deadLetterTopicSetting+topic, "share.delivery.count.limit=2")
-	m.acknowledge(ack(0, 0, release))
-	m.acquire("0#2")
-	m.acknowledge(ack(0, 0, release))
+	m := newMemberWithAcquiredRecords(t, 1, deadLetterTopicSetting+topic, "share.delivery.count.limit=2")
+	m.acknowledge(newAcknowledgement(0, 0, release))
+	m.requireAcquiredRanges("0#2")
+	m.acknowledge(newAcknowledgement(0, 0, release))
 	m.requireDeadLetterHeaders(waitForDeadLetters(t, topic, 0, 1)[0], 0, 2, "Offset delivery count exceeded the threshold.")
 	m.requireNothingToAcquire()
 }
 
 func testDeadLetterCopiesRecord(t *scenario.T) {
 	topic := newDeadLetterTopic(t, 1, acceptsDeadLetters)
-	m := newQueue(t, 1, deadLetterTopicSetting+topic, "errors.deadletterqueue.copy.record.enable=true").join()
-	batch := scenario.BatchOfValues("a", "b")
+	m := newGroupFixture(t, 1, deadLetterTopicSetting+topic, "errors.deadletterqueue.copy.record.enable=true").joinNewMember()
+	batch := scenario.NewBatchFromValues("a", "b")
 	batch.Codec = scenario.CodecGzip
 	t.MustProduce(m.topic, batch)
-	m.acquire("0-1#1")
-	m.acknowledge(ack(0, 1, reject))
+	m.requireAcquiredRanges("0-1#1")
+	m.acknowledge(newAcknowledgement(0, 1, reject))
 	letters := waitForDeadLetters(t, topic, 0, 2)
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(letters), []string{"a", "b"})
 	scenario.RequireEqual(t, "key", string(letters[1].Key), "k1")
 }
 
-func testDeadLetterPartition(t *scenario.T) {
+func testDeadLetterPartitionSelection(t *scenario.T) {
 	topic := newDeadLetterTopic(t, 2, acceptsDeadLetters)
-	t.MoveLeaders(topic, slices.Max(t.DefaultReplicas())) // In a cluster, the dead letter may have to go to another broker.
-	m := newQueue(t, 4, deadLetterTopicSetting+topic).join()
+	t.MovePartitionLeaders(topic, slices.Max(t.DefaultReplicaIDs())) // In a cluster, the dead letter may have to go to another broker.
+	m := newGroupFixture(t, 4, deadLetterTopicSetting+topic).joinNewMember()
 	m.produceToPartition(3, 1)
-	m.acquire("0#1")
-	req := m.acknowledgeRequest(ack(0, 0, reject))
+	m.requireAcquiredRanges("0#1")
+	req := m.newAcknowledgeRequest(newAcknowledgement(0, 0, reject))
 	req.Topics[0].Partitions[0].Partition = 3
-	t.RequireNoErrorCode("reject", m.acknowledgeErrorCode(req))
-	t.RunOnBroker(slices.Max(t.DefaultReplicas()), func() { waitForDeadLetters(t, topic, 1, 1) })
+	t.RequireNoErrorCode("reject", m.sendAcknowledgeRequest(req))
+	t.RunOnBroker(slices.Max(t.DefaultReplicaIDs()), func() { waitForDeadLetters(t, topic, 1, 1) })
 }
 
-func testUnsuitableDeadLetterTopic(t *scenario.T) {
-	for _, topic := range []string{newDeadLetterTopic(t, 1), t.NewTopic(1, acceptsDeadLetters)} {
-		m := newMemberWithRecords(t, 1, deadLetterTopicSetting+topic)
-		m.acknowledge(ack(0, 0, reject))
+func testInvalidDeadLetterTopicIsNotUsed(t *scenario.T) {
+	for _, topic := range []string{newDeadLetterTopic(t, 1), t.CreateUniqueTopic(1, acceptsDeadLetters)} {
+		m := newMemberWithAcquiredRecords(t, 1, deadLetterTopicSetting+topic)
+		m.acknowledge(newAcknowledgement(0, 0, reject))
 		m.waitForLag(0)
 		scenario.RequireEqual(t, "records in "+topic, t.EndOffset(topic), 0)
 	}
@@ -107,8 +107,8 @@ func testUnsuitableDeadLetterTopic(t *scenario.T) {
 
 func testMissingDeadLetterTopic(t *scenario.T) {
 	topic := "dlq." + t.UniqueName("t")
-	m := newMemberWithRecords(t, 1, deadLetterTopicSetting+topic)
-	m.acknowledge(ack(0, 0, reject))
+	m := newMemberWithAcquiredRecords(t, 1, deadLetterTopicSetting+topic)
+	m.acknowledge(newAcknowledgement(0, 0, reject))
 	m.waitForLag(0)
 	scenario.RequireEqual(t, "the topic exists", t.TopicExists(topic), false)
 }

@@ -18,16 +18,16 @@ var groupScenarios = []scenario.Scenario{
 	{ID: "share.group.invalid", Says: "Heartbeats with blank or overlong ids, without topics or with a bad epoch are invalid.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testInvalidHeartbeats},
 	{ID: "share.group.unknown", Says: "Only a join creates a group or a member.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testUnknownGroupAndMember},
 	{ID: "share.group.epochs", Says: "A member may use its current or previous epoch, or join again; other epochs are fenced.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testMemberEpochs},
-	{ID: "share.group.spread", Says: "With fewer members than partitions, each partition has one member.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testPartitionsAreSpread},
-	{ID: "share.group.shared", Says: "Members share a partition if there are not enough partitions.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testPartitionsAreShared},
+	{ID: "share.group.spread", Says: "With fewer members than partitions, each partition has one member.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testPartitionsAreAssignedEvenly},
+	{ID: "share.group.shared", Says: "Members share a partition if there are not enough partitions.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testMembersShareOnePartition},
 	{ID: "share.group.subscription", Says: "A member that changes its subscription gets only the new topic.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testChangedSubscription},
-	{ID: "share.group.topic-changes", Says: "The assignment follows a topic that is created, extended and deleted.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAssignmentFollowsTopic},
+	{ID: "share.group.topic-changes", Says: "The assignment follows a topic that is created, extended and deleted.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testTopicChangeUpdatesAssignment},
 	{ID: "share.group.interval", Says: "A new assignment waits for the group's assignment interval.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testAssignmentInterval},
 	{ID: "share.group.heartbeat-interval", Says: "A group can have its own heartbeat interval.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testGroupHeartbeatInterval},
 	{ID: "share.group.describe", Says: "ShareGroupDescribe shows the state, the assignor and the members.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDescribeGroup},
 	{ID: "share.group.list", Says: "ListGroups shows share groups with their type and state.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testListGroups},
-	{ID: "share.group.other-requests", Says: "Requests for other types of groups cannot use the id of a share group.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOtherRequestsOnShareGroup},
-	{ID: "share.group.other-type", Says: "Requests for share groups cannot use the id of another group, even an empty one.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testShareRequestsOnOtherGroup},
+	{ID: "share.group.other-requests", Says: "Requests for other types of groups cannot use the id of a share group.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testNonShareRequestsOnShareGroup},
+	{ID: "share.group.other-type", Says: "Requests for share groups cannot use the id of another group, even an empty one.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testShareRequestsOnNonShareGroup},
 	{ID: "share.group.delete", Says: "DeleteGroups deletes an empty share group together with its offsets.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDeleteGroup},
 	{ID: "share.group.restart", Says: "Members keep their epochs and assignments over a restart.", Since: "4.2", Refs: []string{"KIP-932"}, Restarts: true, Run: testMembersSurviveRestart},
 }
@@ -45,7 +45,7 @@ func (m *member) tryHeartbeat(change func(*heartbeatRequest)) *kmsg.ShareGroupHe
 func (m *member) requireHeartbeatError(epoch int32, want *kerr.Error, message string) {
 	resp := m.tryHeartbeat(func(r *heartbeatRequest) { r.MemberEpoch = epoch })
 	m.t.RequireErrorCode(fmt.Sprint("heartbeat with epoch ", epoch), resp.ErrorCode, want)
-	m.t.RequireContains("message", resp.ErrorMessage, message)
+	m.t.RequireStringContains("message", resp.ErrorMessage, message)
 }
 
 // subscribe sends a heartbeat that subscribes to one topic. It returns all partition numbers in the
@@ -66,32 +66,32 @@ func (m *member) waitForPartitions(topic string, want ...int32) {
 	m.t.WaitUntil(fmt.Sprint("the partitions ", want), func() bool { return slices.Equal(m.subscribe(topic), want) })
 }
 
-func (q *queue) describe() kmsg.ShareGroupDescribeResponseGroup {
+func (q *groupFixture) describeGroup() kmsg.ShareGroupDescribeResponseGroup {
 	req := &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{q.group}}
 	return scenario.RetryWhileCoordinatorBusy(q.t, 1, req, func(r *kmsg.ShareGroupDescribeResponse) []int16 {
-		return []int16{scenario.RequireSingle(q.t, "groups", r.Groups).ErrorCode}
+		return []int16{scenario.RequireOneElement(q.t, "groups", r.Groups).ErrorCode}
 	}).Groups[0]
 }
 
-func (q *queue) deleteGroup() int16 {
+func (q *groupFixture) deleteGroup() int16 {
 	resp := scenario.RoundTrip[*kmsg.DeleteGroupsResponse](q.t, 2, &kmsg.DeleteGroupsRequest{Groups: []string{q.group}})
-	return scenario.RequireSingle(q.t, "groups", resp.Groups).ErrorCode
+	return scenario.RequireOneElement(q.t, "groups", resp.Groups).ErrorCode
 }
 
 func testFirstJoin(t *scenario.T) {
-	m := newQueue(t, 2).newMember()
+	m := newGroupFixture(t, 2).newMember()
 	t.Cleanup(m.leave)
 	scenario.RequireEqualLists(t, "first partitions", m.subscribe(m.topic), nil)
 	scenario.RequireEqual(t, "first epoch", m.epoch, 2)
 	m.waitForPartitions(m.topic, 0, 1)
 	scenario.RequireEqual(t, "second epoch", m.epoch, 3)
 	m.leave()
-	g := m.describe()
+	g := m.describeGroup()
 	scenario.RequireEqualLists(t, "epochs of the member, the group and the assignment", []int32{m.epoch, g.GroupEpoch, g.AssignmentEpoch}, []int32{-1, 4, 4})
 }
 
 func testAssignmentIsSentOnce(t *scenario.T) {
-	m := newQueue(t, 1).join()
+	m := newGroupFixture(t, 1).joinNewMember()
 	epoch, resp := m.epoch, m.heartbeat()
 	t.RequireStringEqual("member id", resp.MemberID, m.id)
 	scenario.RequireEqual(t, "assignment", resp.Assignment, nil)
@@ -100,7 +100,7 @@ func testAssignmentIsSentOnce(t *scenario.T) {
 }
 
 func testInvalidHeartbeats(t *scenario.T) {
-	m := newQueue(t, 1).newMember()
+	m := newGroupFixture(t, 1).newMember()
 	for name, change := range map[string]func(*heartbeatRequest){
 		"no member id":          func(r *heartbeatRequest) { r.MemberID = "" },
 		"a blank member id":     func(r *heartbeatRequest) { r.MemberID = " " },
@@ -113,22 +113,22 @@ func testInvalidHeartbeats(t *scenario.T) {
 	} {
 		t.RequireErrorCode(name, m.tryHeartbeat(change).ErrorCode, kerr.InvalidRequest)
 	}
-	t.RequireErrorCode("describe", m.describe().ErrorCode, kerr.GroupIDNotFound)
+	t.RequireErrorCode("describe", m.describeGroup().ErrorCode, kerr.GroupIDNotFound)
 }
 
 func testUnknownGroupAndMember(t *scenario.T) {
-	m := newQueue(t, 1).newMember()
+	m := newGroupFixture(t, 1).newMember()
 	m.requireHeartbeatError(1, kerr.GroupIDNotFound, "Share group "+m.group+" not found.")
 	m.requireHeartbeatError(-1, kerr.GroupIDNotFound, "Group "+m.group+" not found.")
-	m.join()
+	m.joinNewMember()
 	m.requireHeartbeatError(1, kerr.UnknownMemberID, "is not a member of group")
 	m.requireHeartbeatError(-1, kerr.UnknownMemberID, "is not a member of group")
 }
 
 func testMemberEpochs(t *scenario.T) {
-	m := newQueue(t, 1).join()
+	m := newGroupFixture(t, 1).joinNewMember()
 	previous := m.epoch
-	m.join()
+	m.joinNewMember()
 	current := m.heartbeat().MemberEpoch
 	m.requireHeartbeatError(current+1, kerr.FencedMemberEpoch, "greater member epoch")
 	m.requireHeartbeatError(previous-1, kerr.FencedMemberEpoch, "does not match the previous member epoch")
@@ -151,28 +151,28 @@ func requireAssignments(t *scenario.T, members []*member, wantCounts []int, want
 	scenario.RequireEqualLists(t, "assigned partitions", slices.Sorted(slices.Values(all)), wantPartitions)
 }
 
-func testPartitionsAreSpread(t *scenario.T) {
-	q := newQueue(t, 5)
-	members := []*member{q.join(), q.join(), q.join()}
+func testPartitionsAreAssignedEvenly(t *scenario.T) {
+	q := newGroupFixture(t, 5)
+	members := []*member{q.joinNewMember(), q.joinNewMember(), q.joinNewMember()}
 	requireAssignments(t, members, []int{1, 2, 2}, 0, 1, 2, 3, 4)
 	members[0].leave()
 	requireAssignments(t, members[1:], []int{2, 3}, 0, 1, 2, 3, 4)
 }
 
-func testPartitionsAreShared(t *scenario.T) {
-	q := newQueue(t, 1)
-	requireAssignments(t, []*member{q.join(), q.join(), q.join()}, []int{1, 1, 1}, 0, 0, 0)
+func testMembersShareOnePartition(t *scenario.T) {
+	q := newGroupFixture(t, 1)
+	requireAssignments(t, []*member{q.joinNewMember(), q.joinNewMember(), q.joinNewMember()}, []int{1, 1, 1}, 0, 0, 0)
 }
 
 func testChangedSubscription(t *scenario.T) {
-	q := newQueue(t, 2)
-	stays, moves := q.join(), q.join()
-	moves.waitForPartitions(t.NewTopic(3), 0, 1, 2)
+	q := newGroupFixture(t, 2)
+	stays, moves := q.joinNewMember(), q.joinNewMember()
+	moves.waitForPartitions(t.CreateUniqueTopic(3), 0, 1, 2)
 	scenario.RequireEqualLists(t, "partitions of the other member", stays.subscribe(q.topic), []int32{0, 1})
 }
 
-func testAssignmentFollowsTopic(t *scenario.T) {
-	m, topic := newQueue(t, 1).join(), t.UniqueName("topic")
+func testTopicChangeUpdatesAssignment(t *scenario.T) {
+	m, topic := newGroupFixture(t, 1).joinNewMember(), t.UniqueName("topic")
 	scenario.RequireEqualLists(t, "partitions of a missing topic", m.subscribe(topic), nil)
 	t.CreateTopic(topic, 1)
 	m.waitForPartitions(topic, 0)
@@ -184,41 +184,41 @@ func testAssignmentFollowsTopic(t *scenario.T) {
 
 func testAssignmentInterval(t *scenario.T) {
 	const interval = 15 * time.Second
-	q, began := newQueue(t, 1), time.Now()
-	first, second := q.join(), q.newMember()
+	q, began := newGroupFixture(t, 1), time.Now()
+	first, second := q.joinNewMember(), q.newMember()
 	t.Cleanup(second.leave)
-	q.configure(fmt.Sprint("share.assignment.interval.ms=", interval.Milliseconds()))
+	q.setGroupConfigs(fmt.Sprint("share.assignment.interval.ms=", interval.Milliseconds()))
 	if partitions := second.subscribe(q.topic); time.Since(began) < interval { // On a slow machine, the interval may be over.
 		scenario.RequireEqualLists(t, "partitions within the interval", partitions, nil)
 		scenario.RequireEqual(t, "epoch within the interval", second.epoch, first.epoch)
 	}
-	q.configure("share.assignment.interval.ms=0")
+	q.setGroupConfigs("share.assignment.interval.ms=0")
 	second.waitForPartitions(q.topic, 0)
 }
 
 func testGroupHeartbeatInterval(t *scenario.T) {
-	m := newQueue(t, 1, "share.heartbeat.interval.ms=7000").join()
+	m := newGroupFixture(t, 1, "share.heartbeat.interval.ms=7000").joinNewMember()
 	scenario.RequireEqual(t, "interval", m.heartbeat().HeartbeatIntervalMillis, 7000)
 }
 
 func testDescribeGroup(t *scenario.T) {
-	m := newQueue(t, 1).join()
+	m := newGroupFixture(t, 1).joinNewMember()
 	m.tryHeartbeat(func(r *heartbeatRequest) { r.RackID = new("east") })
 	m.heartbeat() // A null rack does not remove the rack.
-	g := m.describe()
-	described := scenario.RequireSingle(t, "members", g.Members)
-	assigned := scenario.RequireSingle(t, "topics", described.Assignment.TopicPartitions)
+	g := m.describeGroup()
+	described := scenario.RequireOneElement(t, "members", g.Members)
+	assigned := scenario.RequireOneElement(t, "topics", described.Assignment.TopicPartitions)
 	scenario.RequireEqualLists(t, "names", []string{g.GroupState, g.Assignor, described.MemberID, described.ClientID, assigned.Topic},
 		[]string{"Stable", "simple", m.id, "moldau-compat", m.topic})
 	scenario.RequireEqualLists(t, "epochs", []int32{g.GroupEpoch, g.AssignmentEpoch, described.MemberEpoch}, []int32{m.epoch, m.epoch, m.epoch})
 	scenario.RequireEqualLists(t, "subscription", described.SubscribedTopicNames, []string{m.topic})
 	scenario.RequireEqualLists(t, "partitions", assigned.Partitions, []int32{0})
 	t.RequireStringEqual("rack", described.RackID, "east")
-	t.RequireErrorCode("an empty group id", (&queue{t: t}).describe().ErrorCode, kerr.InvalidGroupID)
+	t.RequireErrorCode("an empty group id", (&groupFixture{t: t}).describeGroup().ErrorCode, kerr.InvalidGroupID)
 }
 
 func testListGroups(t *scenario.T) {
-	m := newQueue(t, 1).join()
+	m := newGroupFixture(t, 1).joinNewMember()
 	list := func(groupType string) string {
 		req := &kmsg.ListGroupsRequest{TypesFilter: []string{groupType}}
 		for _, g := range scenario.RetryWhileCoordinatorBusy(t, 5, req, func(r *kmsg.ListGroupsResponse) []int16 { return []int16{r.ErrorCode} }).Groups {
@@ -234,9 +234,9 @@ func testListGroups(t *scenario.T) {
 	scenario.RequireEqual(t, "without members", list("share"), "share share Empty")
 }
 
-func testOtherRequestsOnShareGroup(t *scenario.T) {
-	q := newQueue(t, 1)
-	q.join().leave()
+func testNonShareRequestsOnShareGroup(t *scenario.T) {
+	q := newGroupFixture(t, 1)
+	q.joinNewMember().leave()
 	t.RequireErrorCode("JoinGroup", t.NewClassicGroupMember(q.group, "range").TryJoin(5).ErrorCode, kerr.InconsistentGroupProtocol)
 	t.NewConsumerGroupMember(q.group, "member", q.topic).RequireHeartbeatError("ConsumerGroupHeartbeat", kerr.GroupIDNotFound, nil)
 	t.RequireErrorCode("DescribeGroups", t.DescribeGroup(6, q.group).ErrorCode, kerr.GroupIDNotFound)
@@ -245,30 +245,30 @@ func testOtherRequestsOnShareGroup(t *scenario.T) {
 	t.RequireErrorCode("OffsetDelete", code, kerr.GroupIDNotFound)
 }
 
-func testShareRequestsOnOtherGroup(t *scenario.T) {
-	q := newQueue(t, 1)
+func testShareRequestsOnNonShareGroup(t *scenario.T) {
+	q := newGroupFixture(t, 1)
 	t.RequireNoErrorCode("OffsetCommit", t.CommitOffsets(9, q.group, q.topic, scenario.OffsetToCommit{})[0])
 	q.newMember().requireHeartbeatError(0, kerr.GroupIDNotFound, "is not a share group")
-	t.RequireContains("ShareGroupDescribe", q.describe().ErrorMessage, "is not a share group")
+	t.RequireStringContains("ShareGroupDescribe", q.describeGroup().ErrorMessage, "is not a share group")
 	t.RequireErrorCode("AlterShareGroupOffsets", q.tryAlterOffset(q.topic, 0, 0).ErrorCode, kerr.GroupIDNotFound)
 	t.RequireErrorCode("DeleteShareGroupOffsets", q.tryDeleteOffsets(q.topic).ErrorCode, kerr.GroupIDNotFound)
 }
 
 func testDeleteGroup(t *scenario.T) {
-	q := newQueue(t, 1).produce(3)
+	q := newGroupFixture(t, 1).produce(3)
 	q.alterOffset(1)
-	m := q.join()
+	m := q.joinNewMember()
 	t.RequireErrorCode("delete with a member", q.deleteGroup(), kerr.NonEmptyGroup)
 	q.requireOffsets("0: start 1 lag 2", q.topic, 0)
 	m.leave()
 	t.RequireNoErrorCode("delete", q.deleteGroup())
 	q.requireOffsets("0: start -1 lag -1", q.topic, 0)
 	t.RequireErrorCode("delete again", q.deleteGroup(), kerr.GroupIDNotFound)
-	q.join()
+	q.joinNewMember()
 }
 
 func testMembersSurviveRestart(t *scenario.T) {
-	m := newQueue(t, 2).join()
+	m := newGroupFixture(t, 2).joinNewMember()
 	epoch := m.epoch
 	m.restartBroker()
 	scenario.RequireEqualLists(t, "partitions", m.subscribe(m.topic), []int32{0, 1})

@@ -13,17 +13,17 @@ import (
 
 var lockScenarios = []scenario.Scenario{
 	{ID: "share.lock.expires", Says: "When a lock expires, a waiting member gets the unacknowledged record, and the first member cannot acknowledge it.", Since: "4.2", Refs: []string{"KIP-932"}, Slow: true, Limit: slowLimit, Run: testLockExpires},
-	{ID: "share.lock.last-delivery", Says: "A record is finished without any request when the lock of its last delivery expires.", Since: "4.3", Refs: []string{"KIP-932"}, Slow: true, Limit: slowLimit, Run: testLockOfLastDeliveryExpires},
-	{ID: "share.renew.extends-lock", Says: "A renewal starts the lock again, and does not count as a delivery.", Since: "4.2", Refs: []string{"KIP-1222"}, Slow: true, Limit: slowLimit, Run: testRenewalExtendsLock},
-	{ID: "share.renew.with-other-types", Says: "A renewal can be mixed with other types, and the response has the duration of the lock.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testRenewalWithOtherTypes},
-	{ID: "share.renew.in-fetch", Says: "A ShareFetch that renews locks must have all limits at zero, and acquires nothing.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testRenewalInFetch},
-	{ID: "share.renew.needs-flag", Says: "A renewal is invalid without IsRenewAck, and therefore in version 1.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testRenewalNeedsFlag},
-	{ID: "share.renew.disabled", Says: "A group can forbid renewals.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testRenewalDisabled},
+	{ID: "share.lock.last-delivery", Says: "A record is finished without any request when the lock of its last delivery expires.", Since: "4.3", Refs: []string{"KIP-932"}, Slow: true, Limit: slowLimit, Run: testLockExpiryAtDeliveryLimit},
+	{ID: "share.renew.extends-lock", Says: "A renewal starts the lock again, and does not count as a delivery.", Since: "4.2", Refs: []string{"KIP-1222"}, Slow: true, Limit: slowLimit, Run: testLockRenewalDelaysExpiry},
+	{ID: "share.renew.with-other-types", Says: "A renewal can be mixed with other types, and the response has the duration of the lock.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testLockRenewalWithAcceptAndRelease},
+	{ID: "share.renew.in-fetch", Says: "A ShareFetch that renews locks must have all limits at zero, and acquires nothing.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testLockRenewalInFetch},
+	{ID: "share.renew.needs-flag", Says: "A renewal is invalid without IsRenewAck, and therefore in version 1.", Since: "4.2", Refs: []string{"KIP-1222"}, Run: testLockRenewalRequiresRenewFlag},
+	{ID: "share.renew.disabled", Says: "A group can forbid renewals.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testLockRenewalDisabled},
 }
 
-// shortLockDuration returns a short lock duration that the broker allows, and the group setting for it.
+// shortLockDurationAndConfig returns a short lock duration that the broker allows, and the group setting for it.
 // The lock is long enough that a slow machine can answer a request before it expires.
-func shortLockDuration(t *scenario.T) (time.Duration, string) {
+func shortLockDurationAndConfig(t *scenario.T) (time.Duration, string) {
 	millis, err := strconv.Atoi(t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "group.share.min.record.lock.duration.ms"))
 	if err != nil {
 		millis = 15_000 // Kafka's default.
@@ -33,66 +33,66 @@ func shortLockDuration(t *scenario.T) (time.Duration, string) {
 }
 
 func testLockExpires(t *scenario.T) {
-	duration, setting := shortLockDuration(t)
-	first := newQueue(t, 1, setting).produce(3).join()
+	duration, setting := shortLockDurationAndConfig(t)
+	first := newGroupFixture(t, 1, setting).produce(3).joinNewMember()
 	began, second := time.Now(), first.newMember()
-	first.acquire("0-2#1")
-	first.acknowledge(ack(0, 0, accept), ack(2, 2, reject))
-	second.acquireByWaitingFetch("1#2", func() {})
-	requireElapsed(t, began, duration)
-	first.requireAcknowledgeError(kerr.InvalidRecordState, ack(1, 1, accept))
-	second.acknowledge(ack(1, 1, accept))
+	first.requireAcquiredRanges("0-2#1")
+	first.acknowledge(newAcknowledgement(0, 0, accept), newAcknowledgement(2, 2, reject))
+	second.requireEventWakesFetch("1#2", func() {})
+	requireMinElapsedTime(t, began, duration)
+	first.requireAcknowledgeError(kerr.InvalidRecordState, newAcknowledgement(1, 1, accept))
+	second.acknowledge(newAcknowledgement(1, 1, accept))
 }
 
-func testLockOfLastDeliveryExpires(t *scenario.T) {
-	_, setting := shortLockDuration(t)
-	m := newMemberWithRecords(t, 1, setting, "share.delivery.count.limit=2")
-	m.acknowledge(ack(0, 0, release))
-	m.acquire("0#2")
+func testLockExpiryAtDeliveryLimit(t *scenario.T) {
+	_, setting := shortLockDurationAndConfig(t)
+	m := newMemberWithAcquiredRecords(t, 1, setting, "share.delivery.count.limit=2")
+	m.acknowledge(newAcknowledgement(0, 0, release))
+	m.requireAcquiredRanges("0#2")
 	m.waitForLag(0)
 	m.requireNothingToAcquire()
 }
 
-func testRenewalExtendsLock(t *scenario.T) {
-	duration, setting := shortLockDuration(t)
-	m := newMemberWithRecords(t, 1, setting)
+func testLockRenewalDelaysExpiry(t *scenario.T) {
+	duration, setting := shortLockDurationAndConfig(t)
+	m := newMemberWithAcquiredRecords(t, 1, setting)
 	t.Sleep(500 * time.Millisecond)
 	renewed := time.Now()
-	m.acknowledge(ack(0, 0, renew))
-	m.newMember().acquire("0#2")
-	requireElapsed(t, renewed, duration)
+	m.acknowledge(newAcknowledgement(0, 0, renew))
+	m.newMember().requireAcquiredRanges("0#2")
+	requireMinElapsedTime(t, renewed, duration)
 }
 
-func testRenewalWithOtherTypes(t *scenario.T) {
-	m := newMemberWithRecords(t, 3, "share.record.lock.duration.ms=45000")
-	scenario.RequireEqual(t, "lock duration", m.tryAcknowledge(m.acknowledgeRequest(ack(0, 2, accept, renew, release))).AcquisitionLockTimeoutMillis, 45000)
-	m.newMember().acquire("2#2")
-	m.acknowledge(ack(1, 1, accept))
+func testLockRenewalWithAcceptAndRelease(t *scenario.T) {
+	m := newMemberWithAcquiredRecords(t, 3, "share.record.lock.duration.ms=45000")
+	scenario.RequireEqual(t, "lock duration", m.tryAcknowledge(m.newAcknowledgeRequest(newAcknowledgement(0, 2, accept, renew, release))).AcquisitionLockTimeoutMillis, 45000)
+	m.newMember().requireAcquiredRanges("2#2")
+	m.acknowledge(newAcknowledgement(1, 1, accept))
 }
 
-func testRenewalInFetch(t *scenario.T) {
-	m := newMemberWithRecords(t, 1)
+func testLockRenewalInFetch(t *scenario.T) {
+	m := newMemberWithAcquiredRecords(t, 1)
 	m.produce(1)
 	renewal := func(r *kmsg.ShareFetchRequest) {
-		withAcknowledgement(ack(0, 0, renew))(r)
+		withAcknowledgement(newAcknowledgement(0, 0, renew))(r)
 		r.IsRenewAck, r.MaxWaitMillis, r.MinBytes, r.MaxBytes, r.MaxRecords = true, 0, 0, 0, 0
 	}
 	t.RequireErrorCode("a renewal with MaxRecords", m.tryFetch(renewal, withMaxRecords(1)).ErrorCode, kerr.InvalidRequest)
 	t.RequireNoErrorCode("the renewal", m.fetchOnePartition(renewal).AcknowledgeErrorCode)
-	m.acquire("1#1")
+	m.requireAcquiredRanges("1#1")
 }
 
-func testRenewalNeedsFlag(t *scenario.T) {
-	m := newMemberWithRecords(t, 1)
+func testLockRenewalRequiresRenewFlag(t *scenario.T) {
+	m := newMemberWithAcquiredRecords(t, 1)
 	t.ForEachAPIVersion(kmsg.ShareAcknowledge, 1, 2, func(version int16) {
-		req := m.acknowledgeRequest(ack(0, 0, renew))
+		req := m.newAcknowledgeRequest(newAcknowledgement(0, 0, renew))
 		m.version, req.IsRenewAck = version, false
-		t.RequireErrorCode("the renewal", m.acknowledgeErrorCode(req), kerr.InvalidRequest)
+		t.RequireErrorCode("the renewal", m.sendAcknowledgeRequest(req), kerr.InvalidRequest)
 	})
 }
 
-func testRenewalDisabled(t *scenario.T) {
-	m := newMemberWithRecords(t, 1, "share.renew.acknowledge.enable=false")
-	m.requireAcknowledgeError(kerr.InvalidRecordState, ack(0, 0, renew))
-	m.acknowledge(ack(0, 0, accept))
+func testLockRenewalDisabled(t *scenario.T) {
+	m := newMemberWithAcquiredRecords(t, 1, "share.renew.acknowledge.enable=false")
+	m.requireAcknowledgeError(kerr.InvalidRecordState, newAcknowledgement(0, 0, renew))
+	m.acknowledge(newAcknowledgement(0, 0, accept))
 }

@@ -32,14 +32,14 @@ type (
 	fetchOption      = func(*kmsg.ShareFetchRequest)
 )
 
-// ack acknowledges a range of offsets with one type, or with one type for each offset.
-func ack(first, last int64, types ...int8) acknowledgement {
+// newAcknowledgement acknowledges a range of offsets with one type, or with one type for each offset.
+func newAcknowledgement(first, last int64, types ...int8) acknowledgement {
 	return acknowledgement{FirstOffset: first, LastOffset: last, AcknowledgeTypes: types}
 }
 
 // member is a share consumer. Its share session has a connection of its own.
 type member struct {
-	*queue
+	*groupFixture
 	id           string
 	epoch        int32
 	conn         *scenario.Conn
@@ -49,15 +49,15 @@ type member struct {
 
 // newMember returns a consumer that has not joined the group. It can still fetch, because
 // partition leaders do not check membership.
-func (q *queue) newMember() *member {
+func (q *groupFixture) newMember() *member {
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // It never fails.
-	return &member{queue: q, id: base64.RawURLEncoding.EncodeToString(id[:]), conn: q.t.Dial(), version: 2}
+	return &member{groupFixture: q, id: base64.RawURLEncoding.EncodeToString(id[:]), conn: q.t.Dial(), version: 2}
 }
 
-// join adds a member to the group, and waits until it has an assignment. By that time, the broker
+// joinNewMember adds a member to the group, and waits until it has an assignment. By that time, the broker
 // has initialized the share state of the assigned partitions.
-func (q *queue) join() *member {
+func (q *groupFixture) joinNewMember() *member {
 	m := q.newMember()
 	q.t.Cleanup(m.leave)
 	q.t.WaitUntil("an assignment", func() bool {
@@ -86,8 +86,8 @@ func (m *member) leave() {
 	m.heartbeat()
 }
 
-// fetchRequest returns a request for all partitions, which waits only briefly.
-func (m *member) fetchRequest(options ...fetchOption) *kmsg.ShareFetchRequest {
+// newFetchRequest returns a request for all partitions, which waits only briefly.
+func (m *member) newFetchRequest(options ...fetchOption) *kmsg.ShareFetchRequest {
 	topic := kmsg.ShareFetchRequestTopic{TopicID: m.t.TopicID(m.topic)}
 	for p := range m.partitions {
 		topic.Partitions = append(topic.Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p})
@@ -126,7 +126,7 @@ func withoutTopics(r *kmsg.ShareFetchRequest) { r.Topics = nil }
 
 // tryFetch sends one ShareFetch request. The response may have an error.
 func (m *member) tryFetch(options ...fetchOption) *kmsg.ShareFetchResponse {
-	req := m.fetchRequest(options...)
+	req := m.newFetchRequest(options...)
 	resp := scenario.RoundTripOnConn[*kmsg.ShareFetchResponse](m.t, m.conn, m.version, req)
 	if resp.ErrorCode == 0 {
 		m.sessionEpoch = req.ShareSessionEpoch + 1
@@ -136,10 +136,10 @@ func (m *member) tryFetch(options ...fetchOption) *kmsg.ShareFetchResponse {
 
 // fetch sends one ShareFetch request and returns the partitions of the response.
 func (m *member) fetch(options ...fetchOption) []fetchedPartition {
-	return m.partitionsOf(m.tryFetch(options...))
+	return m.partitionsFromResponse(m.tryFetch(options...))
 }
 
-func (m *member) partitionsOf(resp *kmsg.ShareFetchResponse) (all []fetchedPartition) {
+func (m *member) partitionsFromResponse(resp *kmsg.ShareFetchResponse) (all []fetchedPartition) {
 	m.t.RequireNoErrorCode("ShareFetch", resp.ErrorCode)
 	for _, topic := range resp.Topics {
 		all = append(all, topic.Partitions...)
@@ -149,7 +149,7 @@ func (m *member) partitionsOf(resp *kmsg.ShareFetchResponse) (all []fetchedParti
 
 // fetchOnePartition is like fetch for a response that must have exactly one partition.
 func (m *member) fetchOnePartition(options ...fetchOption) fetchedPartition {
-	return scenario.RequireSingle(m.t, "partitions", m.fetch(options...))
+	return scenario.RequireOneElement(m.t, "partitions", m.fetch(options...))
 }
 
 // fetchUntilAcquired returns the first partition with acquired records. A leader may answer without
@@ -169,10 +169,10 @@ func (m *member) fetchUntilAcquired(options ...fetchOption) (found fetchedPartit
 	return found
 }
 
-// acquire requires that the next records that the member acquires are exactly the wanted ones.
-func (m *member) acquire(want string, options ...fetchOption) fetchedPartition {
+// requireAcquiredRanges requires that the next records that the member acquires are exactly the wanted ones.
+func (m *member) requireAcquiredRanges(want string, options ...fetchOption) fetchedPartition {
 	p := m.fetchUntilAcquired(options...)
-	scenario.RequireEqual(m.t, "acquired records", formatAcquired(p.AcquiredRecords), want)
+	scenario.RequireEqual(m.t, "acquired records", formatAcquiredRanges(p.AcquiredRecords), want)
 	return p
 }
 
@@ -189,7 +189,7 @@ func (m *member) acquireUpToOffset(offset int64) (sum fetchedPartition) {
 func (m *member) requireNothingToAcquire(options ...fetchOption) {
 	for _, p := range m.fetch(options...) {
 		m.t.RequireNoErrorCode("the partition of ShareFetch", p.ErrorCode)
-		scenario.RequireEqual(m.t, "acquired records", formatAcquired(p.AcquiredRecords), "")
+		scenario.RequireEqual(m.t, "acquired records", formatAcquiredRanges(p.AcquiredRecords), "")
 	}
 }
 
@@ -197,9 +197,9 @@ func containsOffset(ranges []acquiredRange, offset int64) bool {
 	return slices.ContainsFunc(ranges, func(r acquiredRange) bool { return r.FirstOffset <= offset && offset <= r.LastOffset })
 }
 
-// formatAcquired returns text such as "0-2#1 5#2". It joins adjacent ranges with the same delivery
+// formatAcquiredRanges returns text such as "0-2#1 5#2". It joins adjacent ranges with the same delivery
 // count, because their boundaries depend on the broker's data structures.
-func formatAcquired(ranges []acquiredRange) string {
+func formatAcquiredRanges(ranges []acquiredRange) string {
 	var words []string
 	for i := 0; i < len(ranges); i++ {
 		r := ranges[i]
@@ -215,8 +215,8 @@ func formatAcquired(ranges []acquiredRange) string {
 	return strings.Join(words, " ")
 }
 
-// acknowledgeRequest returns a request for partition 0.
-func (m *member) acknowledgeRequest(batches ...acknowledgement) *kmsg.ShareAcknowledgeRequest {
+// newAcknowledgeRequest returns a request for partition 0.
+func (m *member) newAcknowledgeRequest(batches ...acknowledgement) *kmsg.ShareAcknowledgeRequest {
 	return &kmsg.ShareAcknowledgeRequest{
 		GroupID: &m.group, MemberID: &m.id, ShareSessionEpoch: m.sessionEpoch,
 		IsRenewAck: slices.ContainsFunc(batches, func(a acknowledgement) bool { return slices.Contains(a.AcknowledgeTypes, renew) }),
@@ -234,23 +234,23 @@ func (m *member) tryAcknowledge(req *kmsg.ShareAcknowledgeRequest) *kmsg.ShareAc
 	return resp
 }
 
-// acknowledgeErrorCode sends the request and returns the error code of its only partition.
-func (m *member) acknowledgeErrorCode(req *kmsg.ShareAcknowledgeRequest) int16 {
+// sendAcknowledgeRequest sends the request and returns the error code of its only partition.
+func (m *member) sendAcknowledgeRequest(req *kmsg.ShareAcknowledgeRequest) int16 {
 	resp := m.tryAcknowledge(req)
 	m.t.RequireNoErrorCode("ShareAcknowledge", resp.ErrorCode)
-	return scenario.RequireSingle(m.t, "partitions", scenario.RequireSingle(m.t, "topics", resp.Topics).Partitions).ErrorCode
+	return scenario.RequireOneElement(m.t, "partitions", scenario.RequireOneElement(m.t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
 func (m *member) acknowledge(batches ...acknowledgement) { m.requireAcknowledgeError(nil, batches...) }
 
 func (m *member) requireAcknowledgeError(want *kerr.Error, batches ...acknowledgement) {
-	m.t.RequireErrorCode("acknowledge "+scenario.FormatValue(batches), m.acknowledgeErrorCode(m.acknowledgeRequest(batches...)), want)
+	m.t.RequireErrorCode("acknowledge "+scenario.FormatValue(batches), m.sendAcknowledgeRequest(m.newAcknowledgeRequest(batches...)), want)
 }
 
-// newMemberWithRecords creates a topic and a share group with one member, and returns that member.
+// newMemberWithAcquiredRecords creates a topic and a share group with one member, and returns that member.
 // The member has already acquired one batch with the given number of records.
-func newMemberWithRecords(t *scenario.T, count int, groupSettings ...string) *member {
-	m := newQueue(t, 1, groupSettings...).produce(count).join()
-	m.acquire(formatAcquired([]acquiredRange{{LastOffset: int64(count) - 1, DeliveryCount: 1}}))
+func newMemberWithAcquiredRecords(t *scenario.T, count int, groupSettings ...string) *member {
+	m := newGroupFixture(t, 1, groupSettings...).produce(count).joinNewMember()
+	m.requireAcquiredRanges(formatAcquiredRanges([]acquiredRange{{LastOffset: int64(count) - 1, DeliveryCount: 1}}))
 	return m
 }

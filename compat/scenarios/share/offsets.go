@@ -13,20 +13,20 @@ import (
 
 var offsetScenarios = []scenario.Scenario{
 	{ID: "share.offsets.unknown", Says: "Partitions without a state, and topics that do not exist, have the start offset -1 and no error.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDescribeUnknownOffsets},
-	{ID: "share.offsets.alter", Says: "AlterShareGroupOffsets creates a missing group, and the lag counts from the new start offset.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAlterCreatesGroup},
-	{ID: "share.offsets.alter-unknown", Says: "AlterShareGroupOffsets reports topics and partitions that do not exist.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAlterUnknownPartition},
-	{ID: "share.offsets.not-empty", Says: "Offsets cannot be altered or deleted while the group has members.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOffsetsOfActiveGroup},
-	{ID: "share.offsets.invalid-group", Says: "Offsets cannot be altered or deleted for an empty group id, or deleted for a missing group.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOffsetsOfInvalidGroup},
-	{ID: "share.offsets.rewind", Says: "After AlterShareGroupOffsets, accepted records are delivered again as new.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRewindGroup},
+	{ID: "share.offsets.alter", Says: "AlterShareGroupOffsets creates a missing group, and the lag counts from the new start offset.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAlterOffsetsCreatesGroup},
+	{ID: "share.offsets.alter-unknown", Says: "AlterShareGroupOffsets reports topics and partitions that do not exist.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testAlterOffsetsOfUnknownPartition},
+	{ID: "share.offsets.not-empty", Says: "Offsets cannot be altered or deleted while the group has members.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testActiveGroupRejectsOffsetChanges},
+	{ID: "share.offsets.invalid-group", Says: "Offsets cannot be altered or deleted for an empty group id, or deleted for a missing group.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testInvalidGroupRejectsOffsetChanges},
+	{ID: "share.offsets.rewind", Says: "After AlterShareGroupOffsets, accepted records are delivered again as new.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRewindOffsetRedeliversRecords},
 	{ID: "share.offsets.new-partition", Says: "A partition that is added to a consumed topic starts at offset 0.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testAddedPartitionStartsAtZero},
 	{ID: "share.offsets.delete", Says: "DeleteShareGroupOffsets deletes the state of a topic and keeps the group.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testDeleteOffsets},
-	{ID: "share.offsets.topic-recreated", Says: "A group has no offsets for a topic that was deleted and created again.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOffsetsOfRecreatedTopic},
+	{ID: "share.offsets.topic-recreated", Says: "A group has no offsets for a topic that was deleted and created again.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRecreatedTopicHasNoOffsets},
 }
 
 // describeOffsets returns text such as "0: start 1 lag 2". Without topics it describes all of the group's.
-func (q *queue) describeOffsets(topics ...kmsg.DescribeShareGroupOffsetsRequestGroupTopic) string {
+func (q *groupFixture) describeOffsets(topics ...kmsg.DescribeShareGroupOffsetsRequestGroupTopic) string {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: q.group, Topics: topics}}}
-	g := scenario.RequireSingle(q.t, "groups", scenario.RoundTrip[*kmsg.DescribeShareGroupOffsetsResponse](q.t, 1, req).Groups)
+	g := scenario.RequireOneElement(q.t, "groups", scenario.RoundTrip[*kmsg.DescribeShareGroupOffsetsResponse](q.t, 1, req).Groups)
 	q.t.RequireNoErrorCode("DescribeShareGroupOffsets", g.ErrorCode)
 	var lines []string
 	for _, topic := range g.Topics {
@@ -39,76 +39,76 @@ func (q *queue) describeOffsets(topics ...kmsg.DescribeShareGroupOffsetsRequestG
 	return strings.Join(lines, ", ")
 }
 
-func (q *queue) requireOffsets(want, topic string, partitions ...int32) {
+func (q *groupFixture) requireOffsets(want, topic string, partitions ...int32) {
 	scenario.RequireEqual(q.t, "offsets", q.describeOffsets(kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: topic, Partitions: partitions}), want)
 }
 
-func (q *queue) tryAlterOffset(topic string, partition int32, offset int64) *kmsg.AlterShareGroupOffsetsResponse {
+func (q *groupFixture) tryAlterOffset(topic string, partition int32, offset int64) *kmsg.AlterShareGroupOffsetsResponse {
 	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: q.group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
 		Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition, StartOffset: offset}},
 	}}}
 	return scenario.RetryWhileCoordinatorBusy(q.t, 0, req, func(r *kmsg.AlterShareGroupOffsetsResponse) []int16 { return []int16{r.ErrorCode} })
 }
 
-func (q *queue) requireAlterResult(resp *kmsg.AlterShareGroupOffsetsResponse, want *kerr.Error) {
+func (q *groupFixture) requireAlterOffsetResult(resp *kmsg.AlterShareGroupOffsetsResponse, want *kerr.Error) {
 	q.t.RequireNoErrorCode("AlterShareGroupOffsets", resp.ErrorCode)
-	p := scenario.RequireSingle(q.t, "partitions", scenario.RequireSingle(q.t, "topics", resp.Topics).Partitions)
+	p := scenario.RequireOneElement(q.t, "partitions", scenario.RequireOneElement(q.t, "topics", resp.Topics).Partitions)
 	q.t.RequireErrorCode("the altered partition", p.ErrorCode, want)
 }
 
 // alterOffset sets the group's start offset for partition 0. It then waits until the offset is
 // visible, because Kafka responds before it adds the partition to the group.
-func (q *queue) alterOffset(offset int64) {
-	q.requireAlterResult(q.tryAlterOffset(q.topic, 0, offset), nil)
+func (q *groupFixture) alterOffset(offset int64) {
+	q.requireAlterOffsetResult(q.tryAlterOffset(q.topic, 0, offset), nil)
 	q.t.WaitUntil("the partition in the group", func() bool { return q.describeOffsets() != "" })
 }
 
-func (q *queue) tryDeleteOffsets(topic string) *kmsg.DeleteShareGroupOffsetsResponse {
+func (q *groupFixture) tryDeleteOffsets(topic string) *kmsg.DeleteShareGroupOffsetsResponse {
 	req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: q.group, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}}
 	return scenario.RetryWhileCoordinatorBusy(q.t, 0, req, func(r *kmsg.DeleteShareGroupOffsetsResponse) []int16 { return []int16{r.ErrorCode} })
 }
 
 func testDescribeUnknownOffsets(t *scenario.T) {
-	q := newQueue(t, 1)
+	q := newGroupFixture(t, 1)
 	q.requireOffsets("0: start -1 lag -1", q.topic, 0)
 	q.requireOffsets("7: start -1 lag -1", t.UniqueName("topic"), 7)
 	scenario.RequireEqual(t, "all offsets of a missing group", q.describeOffsets(), "")
-	q.join()
+	q.joinNewMember()
 	scenario.RequireEqual(t, "all offsets before the first fetch", q.describeOffsets(), "0: start -1 lag -1")
 }
 
-func testAlterCreatesGroup(t *scenario.T) {
-	q := newQueue(t, 2).produce(5)
+func testAlterOffsetsCreatesGroup(t *scenario.T) {
+	q := newGroupFixture(t, 2).produce(5)
 	q.alterOffset(2)
-	scenario.RequireEqual(t, "state", q.describe().GroupState, "Empty")
+	scenario.RequireEqual(t, "state", q.describeGroup().GroupState, "Empty")
 	scenario.RequireEqual(t, "all offsets", q.describeOffsets(), "0: start 2 lag 3")
-	q.join().waitForPartitions(q.topic, 0, 1)
+	q.joinNewMember().waitForPartitions(q.topic, 0, 1)
 	q.produce(1).requireOffsets("0: start 2 lag 4", q.topic, 0)
 }
 
-func testAlterUnknownPartition(t *scenario.T) {
-	q := newQueue(t, 1)
-	q.requireAlterResult(q.tryAlterOffset(t.UniqueName("topic"), 0, 0), kerr.UnknownTopicOrPartition)
-	t.RequireErrorCode("describe", q.describe().ErrorCode, kerr.GroupIDNotFound)
-	q.requireAlterResult(q.tryAlterOffset(q.topic, 1, 0), kerr.UnknownTopicOrPartition)
+func testAlterOffsetsOfUnknownPartition(t *scenario.T) {
+	q := newGroupFixture(t, 1)
+	q.requireAlterOffsetResult(q.tryAlterOffset(t.UniqueName("topic"), 0, 0), kerr.UnknownTopicOrPartition)
+	t.RequireErrorCode("describe", q.describeGroup().ErrorCode, kerr.GroupIDNotFound)
+	q.requireAlterOffsetResult(q.tryAlterOffset(q.topic, 1, 0), kerr.UnknownTopicOrPartition)
 }
 
-func testOffsetsOfActiveGroup(t *scenario.T) {
-	m := newQueue(t, 1).join()
+func testActiveGroupRejectsOffsetChanges(t *scenario.T) {
+	m := newGroupFixture(t, 1).joinNewMember()
 	t.RequireErrorCode("alter", m.tryAlterOffset(m.topic, 0, 0).ErrorCode, kerr.NonEmptyGroup)
 	t.RequireErrorCode("delete", m.tryDeleteOffsets(m.topic).ErrorCode, kerr.NonEmptyGroup)
 }
 
-func testOffsetsOfInvalidGroup(t *scenario.T) {
-	q, unnamed := newQueue(t, 1), &queue{t: t}
+func testInvalidGroupRejectsOffsetChanges(t *scenario.T) {
+	q, unnamed := newGroupFixture(t, 1), &groupFixture{t: t}
 	t.RequireErrorCode("alter", unnamed.tryAlterOffset(q.topic, 0, 0).ErrorCode, kerr.InvalidGroupID)
 	t.RequireErrorCode("delete", unnamed.tryDeleteOffsets(q.topic).ErrorCode, kerr.InvalidGroupID)
 	t.RequireErrorCode("delete for a missing group", q.tryDeleteOffsets(q.topic).ErrorCode, kerr.GroupIDNotFound)
 }
 
-func testRewindGroup(t *scenario.T) {
-	m := newMemberWithRecords(t, 3)
-	m.acknowledge(ack(0, 2, accept))
+func testRewindOffsetRedeliversRecords(t *scenario.T) {
+	m := newMemberWithAcquiredRecords(t, 3)
+	m.acknowledge(newAcknowledgement(0, 2, accept))
 	_ = m.conn.Close() // The leader keeps the old state in memory until the last member has disconnected.
 	m.conn = t.Dial()
 	t.WaitUntil("the end of the session", func() bool {
@@ -117,11 +117,11 @@ func testRewindGroup(t *scenario.T) {
 	})
 	m.leave()
 	m.alterOffset(1)
-	m.join().acquire("1-2#1")
+	m.joinNewMember().requireAcquiredRanges("1-2#1")
 }
 
 func testAddedPartitionStartsAtZero(t *scenario.T) {
-	m := newQueue(t, 1, "share.auto.offset.reset=latest").join()
+	m := newGroupFixture(t, 1, "share.auto.offset.reset=latest").joinNewMember()
 	t.RequireNoErrorCode("CreatePartitions", t.CreatePartitions(1, m.topic, 2, nil).ErrorCode)
 	t.WaitForPartitions(m.topic, 2)
 	m.waitForPartitions(m.topic, 0, 1)
@@ -129,24 +129,24 @@ func testAddedPartitionStartsAtZero(t *scenario.T) {
 }
 
 func testDeleteOffsets(t *scenario.T) {
-	q := newQueue(t, 1)
+	q := newGroupFixture(t, 1)
 	q.alterOffset(0)
-	deleted := scenario.RequireSingle(t, "topics", q.tryDeleteOffsets(q.topic).Topics)
+	deleted := scenario.RequireOneElement(t, "topics", q.tryDeleteOffsets(q.topic).Topics)
 	t.RequireNoErrorCode("delete", deleted.ErrorCode)
 	scenario.RequireEqual(t, "topic id", deleted.TopicID, t.TopicID(q.topic))
 	q.requireOffsets("0: start -1 lag -1", q.topic, 0)
-	again := scenario.RequireSingle(t, "topics", q.tryDeleteOffsets(q.topic).Topics)
+	again := scenario.RequireOneElement(t, "topics", q.tryDeleteOffsets(q.topic).Topics)
 	t.RequireErrorCode("delete again", again.ErrorCode, kerr.UnknownTopicOrPartition)
 	t.RequireStringEqual("message", again.ErrorMessage, "There is no offset information to delete.")
-	q.join()
+	q.joinNewMember()
 }
 
-func testOffsetsOfRecreatedTopic(t *scenario.T) {
-	q := newQueue(t, 1)
+func testRecreatedTopicHasNoOffsets(t *scenario.T) {
+	q := newGroupFixture(t, 1)
 	q.alterOffset(0)
 	t.RequireNoErrorCode("DeleteTopics", t.DeleteTopic(q.topic))
 	t.WaitUntil("the deletion", func() bool { return !t.TopicExists(q.topic) })
-	t.ForgetTopicIDs()
+	t.ClearTopicIDCache()
 	t.CreateTopic(q.topic, 1)
 	scenario.RequireEqual(t, "all offsets", q.describeOffsets(), "")
 	q.requireOffsets("0: start -1 lag -1", q.topic, 0)

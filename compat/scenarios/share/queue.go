@@ -13,87 +13,87 @@ import (
 // slowLimit is the time limit of scenarios that wait for locks or for the log cleaner.
 const slowLimit = 2 * time.Minute
 
-// queue is a share group together with the topic that it consumes.
-type queue struct {
+// groupFixture is a share group together with the topic that it consumes.
+type groupFixture struct {
 	t            *scenario.T
 	group, topic string
 	partitions   int32
 }
 
-// newQueue creates a topic and configures a new share group with settings of the form NAME=VALUE.
+// newGroupFixture creates a topic and configures a new share group with settings of the form NAME=VALUE.
 // Unless a setting says otherwise, the group starts at the earliest offset.
-func newQueue(t *scenario.T, partitions int32, groupSettings ...string) *queue {
-	return newQueueOnTopic(t, t.NewTopic(partitions), groupSettings...)
+func newGroupFixture(t *scenario.T, partitions int32, groupSettings ...string) *groupFixture {
+	return newGroupFixtureForTopic(t, t.CreateUniqueTopic(partitions), groupSettings...)
 }
 
-// newQueueOnTopic is like newQueue for a topic that exists.
-func newQueueOnTopic(t *scenario.T, topic string, groupSettings ...string) *queue {
+// newGroupFixtureForTopic is like newGroupFixture for a topic that exists.
+func newGroupFixtureForTopic(t *scenario.T, topic string, groupSettings ...string) *groupFixture {
 	for _, key := range []kmsg.Key{kmsg.ShareGroupHeartbeat, kmsg.ShareFetch} {
 		t.NewestAPIVersion(key, 2) // It skips the scenario if the broker has no share groups.
 	}
-	q := &queue{t: t, group: t.NewGroupID(), topic: topic, partitions: int32(len(t.PartitionMetadata(topic)))}
+	q := &groupFixture{t: t, group: t.NewGroupID(), topic: topic, partitions: int32(len(t.PartitionMetadata(topic)))}
 	defaults := []string{"share.auto.offset.reset=earliest"}
-	if q.readGroupSetting("share.assignment.interval.ms") != "" { // Newer releases wait a second between two assignments.
+	if q.readGroupConfig("share.assignment.interval.ms") != "" { // Newer releases wait a second between two assignments.
 		defaults = append(defaults, "share.assignment.interval.ms=0")
 	}
-	q.configure(append(defaults, groupSettings...)...)
+	q.setGroupConfigs(append(defaults, groupSettings...)...)
 	return q
 }
 
-func (q *queue) readGroupSetting(name string) string {
+func (q *groupFixture) readGroupConfig(name string) string {
 	return q.t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, q.group, name)
 }
 
-// configure changes settings of the group until the scenario ends. The last value for a name counts.
-func (q *queue) configure(settings ...string) {
+// setGroupConfigs changes settings of the group until the scenario ends. The last value for a name counts.
+func (q *groupFixture) setGroupConfigs(settings ...string) {
 	q.t.SetConfigsAndWait(kmsg.ConfigResourceTypeGroupConfig, q.group, settings...)
 }
 
 // produce appends one batch to partition 0 for each of the record counts.
-func (q *queue) produce(recordCounts ...int) *queue {
+func (q *groupFixture) produce(recordCounts ...int) *groupFixture {
 	for _, count := range recordCounts {
 		q.produceToPartition(0, count)
 	}
 	return q
 }
 
-func (q *queue) produceToPartition(partition int32, recordCount int) {
-	batch := scenario.BatchOfValues(slices.Repeat([]string{"v"}, recordCount)...)
-	req := q.t.ProduceRequest(9, -1, q.topic, scenario.PartitionToProduce{Partition: partition, Records: batch.Bytes()})
-	topic := scenario.RequireSingle(q.t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](q.t, 9, req).Topics)
-	q.t.RequireNoErrorCode("produce", scenario.RequireSingle(q.t, "partitions", topic.Partitions).ErrorCode)
+func (q *groupFixture) produceToPartition(partition int32, recordCount int) {
+	batch := scenario.NewBatchFromValues(slices.Repeat([]string{"v"}, recordCount)...)
+	req := q.t.NewProduceRequest(9, -1, q.topic, scenario.PartitionToProduce{Partition: partition, Records: batch.Bytes()})
+	topic := scenario.RequireOneElement(q.t, "topics", scenario.RoundTrip[*kmsg.ProduceResponse](q.t, 9, req).Topics)
+	q.t.RequireNoErrorCode("produce", scenario.RequireOneElement(q.t, "partitions", topic.Partitions).ErrorCode)
 }
 
 // waitForStartOffset waits until the stored start offset of partition 0 has the given value.
 // Kafka stores a new start offset only with the next acknowledgement after the one that moved it.
-func (q *queue) waitForStartOffset(want int64) {
-	q.waitForProgress(fmt.Sprintf("the start offset %d", want), func(startOffset, _ int64) bool { return startOffset == want })
+func (q *groupFixture) waitForStartOffset(want int64) {
+	q.waitForStartOffsetAndLag(fmt.Sprintf("the start offset %d", want), func(startOffset, _ int64) bool { return startOffset == want })
 }
 
 // waitForLag waits until partition 0 has the given number of unfinished records.
-func (q *queue) waitForLag(want int64) {
-	q.waitForProgress(fmt.Sprintf("a lag of %d", want), func(_, lag int64) bool { return lag == want })
+func (q *groupFixture) waitForLag(want int64) {
+	q.waitForStartOffsetAndLag(fmt.Sprintf("a lag of %d", want), func(_, lag int64) bool { return lag == want })
 }
 
-// requireAllRecordsFinished checks that the start offset has reached the end of partition 0. It
+// requireStartOffsetAtLogEnd checks that the start offset has reached the end of partition 0. It
 // produces and releases one more record, so that the broker stores the start offset.
-func (q *queue) requireAllRecordsFinished() {
-	offset, m := q.t.MustProduce(q.topic, scenario.BatchOfValues("v")), q.newMember()
-	m.acquire(fmt.Sprintf("%d#1", offset))
-	m.acknowledge(ack(offset, offset, release))
+func (q *groupFixture) requireStartOffsetAtLogEnd() {
+	offset, m := q.t.MustProduce(q.topic, scenario.NewBatchFromValues("v")), q.newMember()
+	m.requireAcquiredRanges(fmt.Sprintf("%d#1", offset))
+	m.acknowledge(newAcknowledgement(offset, offset, release))
 	q.waitForStartOffset(offset)
 }
 
-func (q *queue) waitForProgress(what string, isReached func(startOffset, lag int64) bool) {
+func (q *groupFixture) waitForStartOffsetAndLag(what string, isReached func(startOffset, lag int64) bool) {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{
 		GroupID: q.group, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: q.topic, Partitions: []int32{0}}},
 	}}}
 	q.t.WaitUntil(what, func() bool {
-		group := scenario.RequireSingle(q.t, "groups", scenario.RoundTrip[*kmsg.DescribeShareGroupOffsetsResponse](q.t, 1, req).Groups)
+		group := scenario.RequireOneElement(q.t, "groups", scenario.RoundTrip[*kmsg.DescribeShareGroupOffsetsResponse](q.t, 1, req).Groups)
 		if scenario.IsCoordinatorBusy(group.ErrorCode) {
 			return false
 		}
-		p := scenario.RequireSingle(q.t, "partitions", scenario.RequireSingle(q.t, "topics", group.Topics).Partitions)
+		p := scenario.RequireOneElement(q.t, "partitions", scenario.RequireOneElement(q.t, "topics", group.Topics).Partitions)
 		return p.ErrorCode == 0 && isReached(p.StartOffset, p.Lag)
 	})
 }

@@ -25,105 +25,105 @@ var sessionScenarios = []scenario.Scenario{
 }
 
 func testSessionNotFound(t *scenario.T) {
-	m := newQueue(t, 1).newMember()
+	m := newGroupFixture(t, 1).newMember()
 	for _, m.sessionEpoch = range []int32{1, finalEpoch} {
 		t.RequireErrorCode("ShareFetch", m.tryFetch().ErrorCode, kerr.ShareSessionNotFound)
-		t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.acknowledgeRequest()).ErrorCode, kerr.ShareSessionNotFound)
+		t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.newAcknowledgeRequest()).ErrorCode, kerr.ShareSessionNotFound)
 	}
 }
 
 func testWrongSessionEpoch(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
-	m.acknowledge(ack(0, 0, accept))
+	m := newMemberWithAcquiredRecords(t, 2)
+	m.acknowledge(newAcknowledgement(0, 0, accept))
 	next := m.sessionEpoch
 	for _, m.sessionEpoch = range []int32{next - 1, next + 1, -2} {
 		t.RequireErrorCode("ShareFetch", m.tryFetch().ErrorCode, kerr.InvalidShareSessionEpoch)
-		t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.acknowledgeRequest(ack(1, 1, accept))).ErrorCode, kerr.InvalidShareSessionEpoch)
+		t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.newAcknowledgeRequest(newAcknowledgement(1, 1, accept))).ErrorCode, kerr.InvalidShareSessionEpoch)
 	}
 	m.sessionEpoch = next
-	m.acknowledge(ack(1, 1, release))
-	m.acquire("1#2")
+	m.acknowledge(newAcknowledgement(1, 1, release))
+	m.requireAcquiredRanges("1#2")
 }
 
 func testOpenSessionWithAcknowledgements(t *scenario.T) {
-	m := newQueue(t, 1).newMember()
-	t.RequireErrorCode("ShareFetch", m.tryFetch(withAcknowledgement(ack(0, 0, accept))).ErrorCode, kerr.InvalidRequest)
-	t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.acknowledgeRequest(ack(0, 0, accept))).ErrorCode, kerr.InvalidShareSessionEpoch)
+	m := newGroupFixture(t, 1).newMember()
+	t.RequireErrorCode("ShareFetch", m.tryFetch(withAcknowledgement(newAcknowledgement(0, 0, accept))).ErrorCode, kerr.InvalidRequest)
+	t.RequireErrorCode("ShareAcknowledge", m.tryAcknowledge(m.newAcknowledgeRequest(newAcknowledgement(0, 0, accept))).ErrorCode, kerr.InvalidShareSessionEpoch)
 }
 
 func testInvalidSessionIDs(t *scenario.T) {
-	m := newQueue(t, 1).newMember()
+	m := newGroupFixture(t, 1).newMember()
 	t.RequireErrorCode("a null group id", m.tryFetch(func(r *kmsg.ShareFetchRequest) { r.GroupID = nil }).ErrorCode, kerr.InvalidRequest)
 	for _, m.id = range []string{"", strings.Repeat("m", 37)} {
 		t.RequireErrorCode("ShareFetch of "+m.id, m.tryFetch().ErrorCode, kerr.InvalidRequest)
-		t.RequireErrorCode("ShareAcknowledge of "+m.id, m.tryAcknowledge(m.acknowledgeRequest()).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("ShareAcknowledge of "+m.id, m.tryAcknowledge(m.newAcknowledgeRequest()).ErrorCode, kerr.InvalidRequest)
 	}
 	m.id = strings.Repeat("m", 36)
 	m.fetch(withoutTopics)
 }
 
 func testSessionRemembersPartitions(t *scenario.T) {
-	m := newMemberWithRecords(t, 1)
+	m := newMemberWithAcquiredRecords(t, 1)
 	scenario.RequireEqual(t, "partitions without news", len(m.fetch(withoutTopics)), 0)
 	m.produce(1)
-	m.acquire("1#1", withoutTopics)
+	m.requireAcquiredRanges("1#1", withoutTopics)
 }
 
 func testForgetPartition(t *scenario.T) {
-	m := newMemberWithRecords(t, 1)
+	m := newMemberWithAcquiredRecords(t, 1)
 	m.produce(1)
 	m.requireNothingToAcquire(withoutTopics, func(r *kmsg.ShareFetchRequest) {
 		r.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: t.TopicID(m.topic), Partitions: []int32{0}}}
 	})
 	m.requireNothingToAcquire(withoutTopics)
-	m.acquire("1#1")
-	m.acknowledge(ack(0, 1, accept))
+	m.requireAcquiredRanges("1#1")
+	m.acknowledge(newAcknowledgement(0, 1, accept))
 }
 
 func testReopenSession(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
+	m := newMemberWithAcquiredRecords(t, 2)
 	m.requireNothingToAcquire(withSessionEpoch(0))
-	m.acknowledge(ack(0, 1, accept))
+	m.acknowledge(newAcknowledgement(0, 1, accept))
 	m.waitForLag(0)
 }
 
 func testCloseSessionByAcknowledge(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
+	m := newMemberWithAcquiredRecords(t, 2)
 	m.sessionEpoch = finalEpoch
-	m.acknowledge(ack(0, 0, accept))
-	m.newMember().acquire("1#2")
+	m.acknowledge(newAcknowledgement(0, 0, accept))
+	m.newMember().requireAcquiredRanges("1#2")
 	t.RequireErrorCode("ShareFetch", m.tryFetch(withSessionEpoch(1)).ErrorCode, kerr.ShareSessionNotFound)
 }
 
 func testCloseSessionByFetch(t *scenario.T) {
-	m := newMemberWithRecords(t, 2)
+	m := newMemberWithAcquiredRecords(t, 2)
 	m.produce(1)
-	m.requireNothingToAcquire(withSessionEpoch(finalEpoch), withAcknowledgement(ack(0, 1, accept)))
-	m.newMember().acquire("2#1")
+	m.requireNothingToAcquire(withSessionEpoch(finalEpoch), withAcknowledgement(newAcknowledgement(0, 1, accept)))
+	m.newMember().requireAcquiredRanges("2#1")
 	m.waitForLag(1)
 }
 
 func testDisconnectReleasesRecords(t *scenario.T) {
-	m := newMemberWithRecords(t, 3)
+	m := newMemberWithAcquiredRecords(t, 3)
 	// Without a second session, Kafka unloads the partition and may load it again before the release is stored.
 	other := m.newMember()
 	other.requireNothingToAcquire()
 	_ = m.conn.Close()
-	other.acquire("0-2#2")
+	other.requireAcquiredRanges("0-2#2")
 	m.conn = t.Dial()
 	t.RequireErrorCode("ShareFetch", m.tryFetch().ErrorCode, kerr.ShareSessionNotFound)
 }
 
 func testSessionOnOtherConnection(t *scenario.T) {
-	m := newMemberWithRecords(t, 1)
+	m := newMemberWithAcquiredRecords(t, 1)
 	m.conn = t.Dial()
-	m.acknowledge(ack(0, 0, release))
-	m.acquire("0#2")
+	m.acknowledge(newAcknowledgement(0, 0, release))
+	m.requireAcquiredRanges("0#2")
 }
 
 func testSessionOutlivesMembership(t *scenario.T) {
-	m := newMemberWithRecords(t, 1)
+	m := newMemberWithAcquiredRecords(t, 1)
 	m.leave()
-	m.acknowledge(ack(0, 0, accept))
+	m.acknowledge(newAcknowledgement(0, 0, accept))
 	m.waitForLag(0)
 }

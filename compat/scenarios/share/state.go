@@ -14,11 +14,11 @@ import (
 var stateScenarios = []scenario.Scenario{
 	{ID: "share.state.find", Says: "FindCoordinator for share partitions needs version 6 and a key of the form GROUP:TOPIC_ID:PARTITION.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testFindShareCoordinator},
 	{ID: "share.state.topic", Says: "__share_group_state is an internal topic that is neither compacted nor deleted by age.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testShareStateTopic},
-	{ID: "share.state.life", Says: "A state can be read and written only between its initialization and its deletion.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testLifeOfState},
-	{ID: "share.state.merge", Says: "If written ranges overlap, the higher delivery count wins, and then the higher delivery state.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testWrittenRangesAreMerged},
-	{ID: "share.state.start-offset", Says: "A higher start offset removes ranges, and a lower one is ignored.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testStartOffsetOnlyRises},
-	{ID: "share.state.leader-epoch", Says: "A read with a higher leader epoch fences the previous leader.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testLeaderEpochFences},
-	{ID: "share.state.state-epoch", Says: "An initialization replaces the state and fences lower state epochs.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testStateEpochFences},
+	{ID: "share.state.life", Says: "A state can be read and written only between its initialization and its deletion.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testInitializeAndDeleteState},
+	{ID: "share.state.merge", Says: "If written ranges overlap, the higher delivery count wins, and then the higher delivery state.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testWriteStateMergesRanges},
+	{ID: "share.state.start-offset", Says: "A higher start offset removes ranges, and a lower one is ignored.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testStartOffsetNeverDecreases},
+	{ID: "share.state.leader-epoch", Says: "A read with a higher leader epoch fences the previous leader.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testStaleLeaderEpochIsFenced},
+	{ID: "share.state.state-epoch", Says: "An initialization replaces the state and fences lower state epochs.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testOldStateEpochIsFenced},
 	{ID: "share.state.invalid", Says: "Negative epochs are invalid, and the topic must exist.", Since: "4.4", Refs: []string{"KIP-932"}, Run: testInvalidStateRequests},
 }
 
@@ -37,95 +37,95 @@ type (
 	stateRange = kmsg.WriteShareGroupStateRequestTopicPartitionStateBatch
 )
 
-func newStateRange(first, last int64, deliveries int16, state int8) stateRange {
+func newDeliveryStateRange(first, last int64, deliveries int16, state int8) stateRange {
 	return stateRange{FirstOffset: first, LastOffset: last, DeliveryCount: deliveries, DeliveryState: state}
 }
 
-// stateClient acts as a broker that calls the share coordinator of partition 0 of a topic.
-type stateClient struct {
+// shareCoordinatorClient acts as a broker that calls the share coordinator of partition 0 of a topic.
+type shareCoordinatorClient struct {
 	t       *scenario.T
 	group   string
 	topicID [16]byte
 	conn    *scenario.Conn
 }
 
-func newStateClient(t *scenario.T, topicID [16]byte) *stateClient {
+func newShareCoordinatorClient(t *scenario.T, topicID [16]byte) *shareCoordinatorClient {
 	t.NewestAPIVersion(kmsg.ReadShareGroupState, 0) // It skips the scenario if the broker has no share coordinator.
-	s := &stateClient{t: t, group: t.UniqueName("group") + ":with:colons", topicID: topicID}
+	s := &shareCoordinatorClient{t: t, group: t.UniqueName("group") + ":with:colons", topicID: topicID}
 	found := findShareCoordinator(t, 6, s.coordinatorKey())
 	t.RequireNoErrorCode("FindCoordinator", found.ErrorCode)
 	t.RunOnBroker(found.NodeID, func() { s.conn = t.Dial() })
-	t.WaitUntil("the share coordinator", func() bool { return !scenario.IsCoordinatorBusy(s.readSummary().ErrorCode) })
+	t.WaitUntil("the share coordinator", func() bool { return !scenario.IsCoordinatorBusy(s.readStateSummary().ErrorCode) })
 	return s
 }
 
-// newInitializedState initializes the share group state of a new partition, with epochs and start
+// setUpInitializedShareState initializes the share group state of a new partition, with epochs and start
 // offset 0. It returns a client for that state.
-func newInitializedState(t *scenario.T) *stateClient {
-	s := newStateClient(t, t.TopicID(t.NewTopic(1)))
-	t.WaitUntil("the topic at the share coordinator", func() bool { return s.readSummary().ErrorCode == 0 })
-	t.RequireNoErrorCode("initialize", s.initialize(0, 0))
+func setUpInitializedShareState(t *scenario.T) *shareCoordinatorClient {
+	s := newShareCoordinatorClient(t, t.TopicID(t.CreateUniqueTopic(1)))
+	t.WaitUntil("the topic at the share coordinator", func() bool { return s.readStateSummary().ErrorCode == 0 })
+	t.RequireNoErrorCode("initialize", s.initializeState(0, 0))
 	return s
 }
 
-func (s *stateClient) coordinatorKey() string {
+func (s *shareCoordinatorClient) coordinatorKey() string {
 	return s.group + ":" + base64.RawURLEncoding.EncodeToString(s.topicID[:]) + ":0"
 }
 
 func findShareCoordinator(t *scenario.T, version int16, key string) kmsg.FindCoordinatorResponseCoordinator {
 	req := &kmsg.FindCoordinatorRequest{CoordinatorType: shareCoordinatorType, CoordinatorKeys: []string{key}}
 	return scenario.RetryWhileCoordinatorBusy(t, version, req, func(r *kmsg.FindCoordinatorResponse) []int16 {
-		return []int16{scenario.RequireSingle(t, "coordinators", r.Coordinators).ErrorCode}
+		return []int16{scenario.RequireOneElement(t, "coordinators", r.Coordinators).ErrorCode}
 	}).Coordinators[0]
 }
 
-func (s *stateClient) initialize(stateEpoch int32, start int64) int16 {
+func (s *shareCoordinatorClient) initializeState(stateEpoch int32, start int64) int16 {
 	req := &kmsg.InitializeShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
 		TopicID: s.topicID, Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{StateEpoch: stateEpoch, StartOffset: start}},
 	}}}
 	resp := scenario.RoundTripOnConn[*kmsg.InitializeShareGroupStateResponse](s.t, s.conn, 0, req)
-	return scenario.RequireSingle(s.t, "partitions", scenario.RequireSingle(s.t, "topics", resp.Topics).Partitions).ErrorCode
+	return scenario.RequireOneElement(s.t, "partitions", scenario.RequireOneElement(s.t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-func (s *stateClient) read(leaderEpoch int32) kmsg.ReadShareGroupStateResponseTopicPartition {
+func (s *shareCoordinatorClient) readState(leaderEpoch int32) kmsg.ReadShareGroupStateResponseTopicPartition {
 	req := &kmsg.ReadShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.ReadShareGroupStateRequestTopic{{
 		TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: leaderEpoch}},
 	}}}
 	resp := scenario.RoundTripOnConn[*kmsg.ReadShareGroupStateResponse](s.t, s.conn, 0, req)
-	return scenario.RequireSingle(s.t, "partitions", scenario.RequireSingle(s.t, "topics", resp.Topics).Partitions)
+	return scenario.RequireOneElement(s.t, "partitions", scenario.RequireOneElement(s.t, "topics", resp.Topics).Partitions)
 }
 
-func (s *stateClient) readSummary() kmsg.ReadShareGroupStateSummaryResponseTopicPartition {
+func (s *shareCoordinatorClient) readStateSummary() kmsg.ReadShareGroupStateSummaryResponseTopicPartition {
 	req := &kmsg.ReadShareGroupStateSummaryRequest{GroupID: s.group, Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
 		TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{}},
 	}}}
 	resp := scenario.RoundTripOnConn[*kmsg.ReadShareGroupStateSummaryResponse](s.t, s.conn, 1, req)
-	return scenario.RequireSingle(s.t, "partitions", scenario.RequireSingle(s.t, "topics", resp.Topics).Partitions)
+	return scenario.RequireOneElement(s.t, "partitions", scenario.RequireOneElement(s.t, "topics", resp.Topics).Partitions)
 }
 
-func (s *stateClient) tryWrite(w stateWrite) int16 {
+func (s *shareCoordinatorClient) tryWriteState(w stateWrite) int16 {
 	req := &kmsg.WriteShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.WriteShareGroupStateRequestTopic{{
 		TopicID: s.topicID, Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{w},
 	}}}
 	resp := scenario.RoundTripOnConn[*kmsg.WriteShareGroupStateResponse](s.t, s.conn, 1, req)
-	return scenario.RequireSingle(s.t, "partitions", scenario.RequireSingle(s.t, "topics", resp.Topics).Partitions).ErrorCode
+	return scenario.RequireOneElement(s.t, "partitions", scenario.RequireOneElement(s.t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-func (s *stateClient) deleteState() int16 {
+func (s *shareCoordinatorClient) deleteState() int16 {
 	req := &kmsg.DeleteShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.DeleteShareGroupStateRequestTopic{{
 		TopicID: s.topicID, Partitions: []kmsg.DeleteShareGroupStateRequestTopicPartition{{}},
 	}}}
 	resp := scenario.RoundTripOnConn[*kmsg.DeleteShareGroupStateResponse](s.t, s.conn, 0, req)
-	return scenario.RequireSingle(s.t, "partitions", scenario.RequireSingle(s.t, "topics", resp.Topics).Partitions).ErrorCode
+	return scenario.RequireOneElement(s.t, "partitions", scenario.RequireOneElement(s.t, "topics", resp.Topics).Partitions).ErrorCode
 }
 
-func (s *stateClient) write(start int64, completed int32, ranges ...stateRange) {
-	s.t.RequireNoErrorCode("write", s.tryWrite(stateWrite{StartOffset: start, DeliveryCompleteCount: completed, StateBatches: ranges}))
+func (s *shareCoordinatorClient) writeState(start int64, completed int32, ranges ...stateRange) {
+	s.t.RequireNoErrorCode("write", s.tryWriteState(stateWrite{StartOffset: start, DeliveryCompleteCount: completed, StateBatches: ranges}))
 }
 
 // requireState compares the state with text such as "start 0, 3-4#1 state 2".
-func (s *stateClient) requireState(want string) {
-	state := s.read(0)
+func (s *shareCoordinatorClient) requireState(want string) {
+	state := s.readState(0)
 	s.t.RequireNoErrorCode("read", state.ErrorCode)
 	parts := []string{fmt.Sprint("start ", state.StartOffset)}
 	for _, b := range state.StateBatches {
@@ -135,7 +135,7 @@ func (s *stateClient) requireState(want string) {
 }
 
 func testFindShareCoordinator(t *scenario.T) {
-	s := newStateClient(t, [16]byte{1})
+	s := newShareCoordinatorClient(t, [16]byte{1})
 	key := s.coordinatorKey()
 	t.RequireErrorCode("version 5", findShareCoordinator(t, 5, key).ErrorCode, kerr.InvalidRequest)
 	for _, invalid := range []string{"", "group", "group:topic:0", key + "x", strings.TrimPrefix(key, s.group)} {
@@ -145,70 +145,70 @@ func testFindShareCoordinator(t *scenario.T) {
 
 func testShareStateTopic(t *scenario.T) {
 	const topic = "__share_group_state"
-	newStateClient(t, [16]byte{1})
+	newShareCoordinatorClient(t, [16]byte{1})
 	scenario.RequireEqual(t, "internal", t.TopicMetadata(9, topic).IsInternal, true)
 	scenario.RequireEqual(t, "cleanup.policy", t.TopicConfigValue(topic, "cleanup.policy"), "delete")
 	scenario.RequireEqual(t, "retention.ms", t.TopicConfigValue(topic, "retention.ms"), "-1")
 }
 
-func testLifeOfState(t *scenario.T) {
-	s := newInitializedState(t)
+func testInitializeAndDeleteState(t *scenario.T) {
+	s := setUpInitializedShareState(t)
 	s.requireState("start 0")
 	for range 2 {
 		t.RequireNoErrorCode("delete", s.deleteState())
 	}
-	t.RequireErrorCode("read", s.read(0).ErrorCode, kerr.InvalidRequest)
-	t.RequireErrorCode("write", s.tryWrite(stateWrite{}), kerr.InvalidRequest)
-	scenario.RequireEqual(t, "start offset in the summary", s.readSummary().StartOffset, -1)
-	t.RequireNoErrorCode("initialize", s.initialize(0, -1))
+	t.RequireErrorCode("read", s.readState(0).ErrorCode, kerr.InvalidRequest)
+	t.RequireErrorCode("write", s.tryWriteState(stateWrite{}), kerr.InvalidRequest)
+	scenario.RequireEqual(t, "start offset in the summary", s.readStateSummary().StartOffset, -1)
+	t.RequireNoErrorCode("initialize", s.initializeState(0, -1))
 	s.requireState("start -1")
-	scenario.RequireEqual(t, "completed deliveries", s.readSummary().DeliveryCompleteCount, -1)
+	scenario.RequireEqual(t, "completed deliveries", s.readStateSummary().DeliveryCompleteCount, -1)
 }
 
-func testWrittenRangesAreMerged(t *scenario.T) {
-	s := newInitializedState(t)
-	s.write(0, 0, newStateRange(5, 9, 2, stateAvailable), newStateRange(0, 4, 2, stateAvailable))
+func testWriteStateMergesRanges(t *scenario.T) {
+	s := setUpInitializedShareState(t)
+	s.writeState(0, 0, newDeliveryStateRange(5, 9, 2, stateAvailable), newDeliveryStateRange(0, 4, 2, stateAvailable))
 	s.requireState("start 0, 0-9#2 state 0")
-	s.write(0, 0, newStateRange(2, 3, 2, stateArchived), newStateRange(8, 11, 1, stateAcknowledged))
-	s.write(0, 0, newStateRange(3, 4, 2, stateArchiving))
+	s.writeState(0, 0, newDeliveryStateRange(2, 3, 2, stateArchived), newDeliveryStateRange(8, 11, 1, stateAcknowledged))
+	s.writeState(0, 0, newDeliveryStateRange(3, 4, 2, stateArchiving))
 	s.requireState("start 0, 0-1#2 state 0, 2-3#2 state 4, 4-4#2 state 3, 5-9#2 state 0, 10-11#1 state 2")
 }
 
-func testStartOffsetOnlyRises(t *scenario.T) {
-	s := newInitializedState(t)
-	s.write(0, 7, newStateRange(1, 2, 1, stateArchived), newStateRange(4, 8, 1, stateAcknowledged))
-	s.write(6, 3)
-	s.write(2, 9, newStateRange(3, 3, 1, stateAvailable))
-	s.write(6, 1)
+func testStartOffsetNeverDecreases(t *scenario.T) {
+	s := setUpInitializedShareState(t)
+	s.writeState(0, 7, newDeliveryStateRange(1, 2, 1, stateArchived), newDeliveryStateRange(4, 8, 1, stateAcknowledged))
+	s.writeState(6, 3)
+	s.writeState(2, 9, newDeliveryStateRange(3, 3, 1, stateAvailable))
+	s.writeState(6, 1)
 	s.requireState("start 6, 6-8#1 state 2")
-	scenario.RequireEqual(t, "completed deliveries", s.readSummary().DeliveryCompleteCount, 3)
+	scenario.RequireEqual(t, "completed deliveries", s.readStateSummary().DeliveryCompleteCount, 3)
 }
 
-func testLeaderEpochFences(t *scenario.T) {
-	s := newInitializedState(t)
-	t.RequireNoErrorCode("read of the new leader", s.read(3).ErrorCode)
-	t.RequireErrorCode("read of the old leader", s.read(2).ErrorCode, kerr.FencedLeaderEpoch)
-	t.RequireErrorCode("write of the old leader", s.tryWrite(stateWrite{LeaderEpoch: 2}), kerr.FencedLeaderEpoch)
-	t.RequireNoErrorCode("write of the new leader", s.tryWrite(stateWrite{LeaderEpoch: 3}))
-	scenario.RequireEqual(t, "leader epoch in the summary", s.readSummary().LeaderEpoch, 3)
+func testStaleLeaderEpochIsFenced(t *scenario.T) {
+	s := setUpInitializedShareState(t)
+	t.RequireNoErrorCode("read of the new leader", s.readState(3).ErrorCode)
+	t.RequireErrorCode("read of the old leader", s.readState(2).ErrorCode, kerr.FencedLeaderEpoch)
+	t.RequireErrorCode("write of the old leader", s.tryWriteState(stateWrite{LeaderEpoch: 2}), kerr.FencedLeaderEpoch)
+	t.RequireNoErrorCode("write of the new leader", s.tryWriteState(stateWrite{LeaderEpoch: 3}))
+	scenario.RequireEqual(t, "leader epoch in the summary", s.readStateSummary().LeaderEpoch, 3)
 }
 
-func testStateEpochFences(t *scenario.T) {
-	s := newInitializedState(t)
-	s.write(5, 1, newStateRange(7, 7, 1, stateArchived))
-	t.RequireNoErrorCode("initialize again", s.initialize(4, 2))
-	t.RequireErrorCode("an older initialization", s.initialize(3, 9), kerr.FencedStateEpoch)
-	t.RequireErrorCode("an older write", s.tryWrite(stateWrite{StateEpoch: 3, StartOffset: 9}), kerr.FencedStateEpoch)
+func testOldStateEpochIsFenced(t *scenario.T) {
+	s := setUpInitializedShareState(t)
+	s.writeState(5, 1, newDeliveryStateRange(7, 7, 1, stateArchived))
+	t.RequireNoErrorCode("initialize again", s.initializeState(4, 2))
+	t.RequireErrorCode("an older initialization", s.initializeState(3, 9), kerr.FencedStateEpoch)
+	t.RequireErrorCode("an older write", s.tryWriteState(stateWrite{StateEpoch: 3, StartOffset: 9}), kerr.FencedStateEpoch)
 	s.requireState("start 2")
-	scenario.RequireEqual(t, "state epoch", s.read(0).StateEpoch, 4)
+	scenario.RequireEqual(t, "state epoch", s.readState(0).StateEpoch, 4)
 }
 
 func testInvalidStateRequests(t *scenario.T) {
-	s := newInitializedState(t)
-	t.RequireErrorCode("a negative state epoch", s.initialize(-1, 0), kerr.InvalidRequest)
-	t.RequireErrorCode("a negative leader epoch", s.read(-1).ErrorCode, kerr.InvalidRequest)
-	missing := newStateClient(t, [16]byte{1})
-	t.RequireErrorCode("initialize", missing.initialize(0, 0), kerr.UnknownTopicOrPartition)
-	t.RequireErrorCode("summary", missing.readSummary().ErrorCode, kerr.UnknownTopicOrPartition)
+	s := setUpInitializedShareState(t)
+	t.RequireErrorCode("a negative state epoch", s.initializeState(-1, 0), kerr.InvalidRequest)
+	t.RequireErrorCode("a negative leader epoch", s.readState(-1).ErrorCode, kerr.InvalidRequest)
+	missing := newShareCoordinatorClient(t, [16]byte{1})
+	t.RequireErrorCode("initialize", missing.initializeState(0, 0), kerr.UnknownTopicOrPartition)
+	t.RequireErrorCode("summary", missing.readStateSummary().ErrorCode, kerr.UnknownTopicOrPartition)
 	t.RequireErrorCode("delete", missing.deleteState(), kerr.UnknownTopicOrPartition)
 }

@@ -14,26 +14,26 @@ var All = []scenario.Scenario{
 	{ID: "storage.delete-to-end-again", Says: "DeleteRecords can delete all records of a log repeatedly, also of several segments.", Refs: []string{"redpanda#7758", "redpanda#6956", "case ST15"}, Run: testDeleteAllRecordsRepeatedly},
 	{ID: "storage.segments", Says: "Fetch reads across many small segments from any offset.", Run: testReadAcrossSegments},
 	{ID: "storage.segment-ms", Says: "Rolling segments by time leaves no gap in the offsets.", Refs: []string{"redpanda#11403", "case ST11"}, Run: testSegmentsRollByTime},
-	{ID: "storage.delete-records.middle", Says: "After a deletion to the middle of a batch a fetch from there returns the whole batch.", Run: testDeleteToMiddleOfBatch},
+	{ID: "storage.delete-records.middle", Says: "After a deletion to the middle of a batch a fetch from there returns the whole batch.", Run: testDeleteRecordsInsideBatch},
 	{ID: "storage.times-across-segments", Says: "ListOffsets finds a record by timestamp in any segment.", Run: testTimestampLookupAcrossSegments},
 }
 
 func testDeleteAllRecordsThenProduce(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 10 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, -1).LowWatermark, 10)
-	scenario.RequireEqual(t, "base offset", t.MustProduce(topic, scenario.BatchOfValues("b")), 10)
+	scenario.RequireEqual(t, "base offset", t.MustProduce(topic, scenario.NewBatchFromValues("b")), 10)
 	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(topic, 10)), []string{"b"})
 	scenario.RequireEqual(t, "log start", t.StartOffset(topic), 10)
 }
 
 func testDeleteAllRecordsRepeatedly(t *scenario.T) {
-	topic := t.NewTopic(1, "segment.bytes=1048576")
+	topic := t.CreateUniqueTopic(1, "segment.bytes=1048576")
 	for round := range int64(4) {
 		for range 3 {
-			t.MustProduce(topic, scenario.BatchOfSize(700_000))
+			t.MustProduce(topic, scenario.NewBatchOfSize(700_000))
 		}
 		end := (round + 1) * 3
 		scenario.RequireEqual(t, "end", t.EndOffset(topic), end)
@@ -46,10 +46,10 @@ func testDeleteAllRecordsRepeatedly(t *scenario.T) {
 }
 
 func testReadAcrossSegments(t *scenario.T) {
-	topic := t.NewTopic(1, "segment.bytes=1048576")
+	topic := t.CreateUniqueTopic(1, "segment.bytes=1048576")
 	const n = 12
 	for range n {
-		t.MustProduce(topic, scenario.BatchOfSize(400_000))
+		t.MustProduce(topic, scenario.NewBatchOfSize(400_000))
 	}
 	for from := range int64(n) {
 		at := from
@@ -67,9 +67,9 @@ func testReadAcrossSegments(t *scenario.T) {
 }
 
 func testSegmentsRollByTime(t *scenario.T) {
-	topic := t.NewTopic(1, "segment.ms=50")
+	topic := t.CreateUniqueTopic(1, "segment.ms=50")
 	for want := range int64(5) {
-		scenario.RequireEqual(t, "base offset", t.MustProduce(topic, scenario.BatchOfValues("a")), want)
+		scenario.RequireEqual(t, "base offset", t.MustProduce(topic, scenario.NewBatchFromValues("a")), want)
 		t.Sleep(80 * time.Millisecond)
 	}
 	var seen []int64
@@ -79,18 +79,18 @@ func testSegmentsRollByTime(t *scenario.T) {
 	scenario.RequireEqualLists(t, "offsets", seen, []int64{0, 1, 2, 3, 4})
 }
 
-func testDeleteToMiddleOfBatch(t *scenario.T) {
-	topic := t.NewTopic(1)
-	t.MustProduce(topic, scenario.BatchOfValues("a", "b", "c", "d"))
+func testDeleteRecordsInsideBatch(t *scenario.T) {
+	topic := t.CreateUniqueTopic(1)
+	t.MustProduce(topic, scenario.NewBatchFromValues("a", "b", "c", "d"))
 	scenario.RequireEqual(t, "low watermark", t.DeleteRecords(topic, 2).LowWatermark, 2)
 	scenario.RequireEqual(t, "start", t.StartOffset(topic), 2)
 	scenario.RequireEqualLists(t, "offsets", scenario.RecordOffsets(t.ReadRecords(topic, 2)), []int64{0, 1, 2, 3})
 }
 
 func testTimestampLookupAcrossSegments(t *scenario.T) {
-	topic := t.NewUnlimitedRetentionTopic("segment.bytes=1048576")
+	topic := t.CreateUnlimitedRetentionTopic("segment.bytes=1048576")
 	for i := range int64(6) {
-		b := scenario.BatchOfSize(500_000)
+		b := scenario.NewBatchOfSize(500_000)
 		b.Records[0].At = 1000 * (i + 1)
 		t.MustProduce(topic, b)
 	}

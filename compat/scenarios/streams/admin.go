@@ -19,10 +19,10 @@ var adminScenarios = []scenario.Scenario{
 }
 
 func testDescribeResponse(t *scenario.T) {
-	app := newApplication(t, 2)
-	repartition, changelog := app.addRepartitionStage(1), app.addChangelog()
+	app := newApplicationFixture(t, 2)
+	repartition, changelog := app.addRepartitionSubtopology(1), app.addChangelog()
 	changelog.Configs = []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}
-	m := app.start("a")
+	m := app.startMember("a")
 	m.RackID, m.UserEndpoint = new("rack"), &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "host", Port: 80}
 	m.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "east"}}
 	m.TaskOffsets, m.TaskEndOffsets = []kmsg.TaskOffset{{SubtopologyID: "1", Offset: 4}}, []kmsg.TaskOffset{{SubtopologyID: "1", Offset: 6}}
@@ -40,7 +40,7 @@ func testDescribeResponse(t *scenario.T) {
 		}},
 		Members: []kmsg.StreamsGroupDescribeResponseGroupMember{{
 			MemberID: "a", MemberEpoch: m.MemberEpoch, RackID: m.RackID, ProcessID: "process-a",
-			ClientID: "thread-1", ClientHost: scenario.RequireSingle(t, "members", app.describe().Members).ClientHost,
+			ClientID: "thread-1", ClientHost: scenario.RequireOneElement(t, "members", app.mustDescribeGroup().Members).ClientHost,
 			UserEndpoint: &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: "host", Port: 80},
 			ClientTags:   []kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{{Key: "zone", Value: "east"}},
 			TaskOffsets:  m.TaskOffsets, TaskEndOffsets: m.TaskEndOffsets, Assignment: tasks, TargetAssignment: tasks,
@@ -50,25 +50,25 @@ func testDescribeResponse(t *scenario.T) {
 		got := scenario.RoundTrip[*kmsg.StreamsGroupDescribeResponse](t, v, &kmsg.StreamsGroupDescribeRequest{Groups: []string{app.group}})
 		scenario.RequireEqualFields(t, "description", got, &kmsg.StreamsGroupDescribeResponse{Groups: []kmsg.StreamsGroupDescribeResponseGroup{want}})
 	})
-	scenario.RequireEqual(t, "READ is an authorized operation", app.describe().AuthorizedOperations>>kmsg.ACLOperationRead&1, 1)
+	scenario.RequireEqual(t, "READ is an authorized operation", app.mustDescribeGroup().AuthorizedOperations>>kmsg.ACLOperationRead&1, 1)
 }
 
 func testDescribeErrors(t *scenario.T) {
-	app := newApplication(t, 1)
+	app := newApplicationFixture(t, 1)
 	t.RequireErrorCode("empty id", describeGroup(t, "").ErrorCode, kerr.InvalidGroupID)
 	t.RequireStringEqual("unknown group", describeGroup(t, app.group).ErrorMessage, "Group "+app.group+" not found.")
-	t.RequireNoErrorCode("commit", app.commitAsTool(1))
+	t.RequireNoErrorCode("commit", app.commitAsAdminClient(1))
 	t.RequireStringEqual("classic group", describeGroup(t, app.group).ErrorMessage, "Group "+app.group+" is not a streams group.")
-	app.start("a")
+	app.startMember("a")
 	t.RequireErrorCode("DescribeGroups", t.DescribeGroup(6, app.group).ErrorCode, kerr.GroupIDNotFound)
 }
 
 func testTopologyDescription(t *scenario.T) {
 	const notStored, available = 1, 3
 	t.NewestAPIVersion(kmsg.StreamsGroupTopologyDescriptionUpdate, 0)
-	app := newApplication(t, 1)
+	app := newApplicationFixture(t, 1)
 	required := app.newMember("a").heartbeat().TopologyDescriptionRequired
-	scenario.RequireEqual(t, "status before the upload", app.describe().TopologyDescriptionStatus, notStored)
+	scenario.RequireEqual(t, "status before the upload", app.mustDescribeGroup().TopologyDescriptionStatus, notStored)
 	upload := func(id string, epoch int32, nodeType int8) int16 {
 		req := &kmsg.StreamsGroupTopologyDescriptionUpdateRequest{Group: app.group, MemberID: id, TopologyEpoch: epoch}
 		req.TopologyDescription.Subtopologies = []kmsg.TopologyDescriptionSubtopology{
@@ -87,14 +87,14 @@ func testTopologyDescription(t *scenario.T) {
 	t.RequireErrorCode("wrong topology epoch", upload("a", 1, 1), kerr.InvalidRequest)
 	t.RequireErrorCode("unknown node type", upload("a", 0, 9), kerr.InvalidRequest)
 	t.RequireNoErrorCode("upload", upload("a", 0, 1))
-	g := app.describe()
+	g := app.mustDescribeGroup()
 	scenario.RequireEqual(t, "status after the upload", g.TopologyDescriptionStatus, available)
-	nodes := scenario.RequireSingle(t, "subtopologies", g.TopologyDescription.Subtopologies).Nodes
-	scenario.RequireEqualLists(t, "topics of the source node", scenario.RequireSingle(t, "nodes", nodes).SourceTopics, []string{app.input})
+	nodes := scenario.RequireOneElement(t, "subtopologies", g.TopologyDescription.Subtopologies).Nodes
+	scenario.RequireEqualLists(t, "topics of the source node", scenario.RequireOneElement(t, "nodes", nodes).SourceTopics, []string{app.input})
 }
 
 func testListGroups(t *scenario.T) {
-	app := newApplication(t, 1)
+	app := newApplicationFixture(t, 1)
 	app.subtopologies[0].SourceTopics = []string{t.UniqueName("missing")}
 	app.newMember("a").heartbeat()
 	list := func(groupType, state string) string {
@@ -112,26 +112,26 @@ func testListGroups(t *scenario.T) {
 }
 
 func testDeleteGroup(t *scenario.T) {
-	app := newApplication(t, 1)
+	app := newApplicationFixture(t, 1)
 	changelog := app.addChangelog()
-	m := app.start("a")
-	t.RequireNoErrorCode("commit", m.commit(9, app.input, 0, m.MemberEpoch))
+	m := app.startMember("a")
+	t.RequireNoErrorCode("commit", m.commitOffset(9, app.input, 0, m.MemberEpoch))
 	deleteGroup := func() int16 {
-		return scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, 2, &kmsg.DeleteGroupsRequest{Groups: []string{app.group}}).Groups).ErrorCode
+		return scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.DeleteGroupsResponse](t, 2, &kmsg.DeleteGroupsRequest{Groups: []string{app.group}}).Groups).ErrorCode
 	}
 	t.RequireErrorCode("running group", deleteGroup(), kerr.NonEmptyGroup)
 	m.leave()
 	t.RequireNoErrorCode("empty group", deleteGroup())
 	t.RequireErrorCode("deleted group", deleteGroup(), kerr.GroupIDNotFound)
-	app.requireOffset(-1)
+	app.requireCommittedOffset(-1)
 	scenario.RequireEqual(t, "the changelog exists", t.TopicExists(changelog.Topic), true)
 	app.subtopologies[0].StateChangelogTopics = nil
-	scenario.RequireEqual(t, "epoch of a new group with another topology", app.start("b").MemberEpoch, 2)
+	scenario.RequireEqual(t, "epoch of a new group with another topology", app.startMember("b").MemberEpoch, 2)
 }
 
 func testRestartDuringRevocation(t *scenario.T) {
-	app := newApplication(t, 2)
-	a, b := app.start("a"), app.newMember("b")
+	app := newApplicationFixture(t, 2)
+	a, b := app.startMember("a"), app.newMember("b")
 	epoch := b.heartbeat().MemberEpoch
 	a.heartbeat()
 	t.RestartBroker()

@@ -30,47 +30,47 @@ const (
 	missingClientTags
 )
 
-// application is a streams group and its topology.
-type application struct {
+// applicationFixture is a streams group and its topology.
+type applicationFixture struct {
 	t             *scenario.T
 	group, input  string
 	subtopologies []subtopology
 }
 
-// newApplication returns an application with the subtopology "0", which reads a new topic. Its group
+// newApplicationFixture returns an application with the subtopology "0", which reads a new topic. Its group
 // assigns tasks without delay, unless the settings say otherwise.
-func newApplication(t *scenario.T, partitions int32, settings ...string) *application {
+func newApplicationFixture(t *scenario.T, partitions int32, settings ...string) *applicationFixture {
 	t.NewestAPIVersion(kmsg.StreamsGroupHeartbeat, 1) // It skips the scenario if the broker has no streams groups.
-	a := &application{t: t, group: t.NewGroupID()}
+	a := &applicationFixture{t: t, group: t.NewGroupID()}
 	defaults := []string{"streams.initial.rebalance.delay.ms=0"}
 	if t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, a.group, "streams.assignment.interval.ms") != "" {
 		defaults = append(defaults, "streams.assignment.interval.ms=0")
 	}
-	a.configure(append(defaults, settings...)...)
-	a.input = t.NewTopic(partitions)
+	a.setGroupConfigs(append(defaults, settings...)...)
+	a.input = t.CreateUniqueTopic(partitions)
 	a.subtopologies = []subtopology{{SubtopologyID: "0", SourceTopics: []string{a.input}}}
 	return a
 }
 
-func (a *application) configure(settings ...string) {
+func (a *applicationFixture) setGroupConfigs(settings ...string) {
 	a.t.SetConfigsAndWait(kmsg.ConfigResourceTypeGroupConfig, a.group, settings...)
 }
 
-func (a *application) newInternalTopicList(partitions int32) []kmsg.TopicInfo {
+func (a *applicationFixture) newInternalTopicList(partitions int32) []kmsg.TopicInfo {
 	name := a.t.UniqueName("internal")
 	a.t.DeleteTopicOnCleanup(name)
 	return []kmsg.TopicInfo{{Topic: name, NumPartitions: partitions}}
 }
 
 // addChangelog makes the last subtopology stateful.
-func (a *application) addChangelog() *kmsg.TopicInfo {
+func (a *applicationFixture) addChangelog() *kmsg.TopicInfo {
 	topics := a.newInternalTopicList(0)
 	a.subtopologies[len(a.subtopologies)-1].StateChangelogTopics = topics
 	return &topics[0]
 }
 
-// addRepartitionStage adds a subtopology that reads the output of the last one. It returns the topic between them.
-func (a *application) addRepartitionStage(partitions int32) string {
+// addRepartitionSubtopology adds a subtopology that reads the output of the last one. It returns the topic between them.
+func (a *applicationFixture) addRepartitionSubtopology(partitions int32) string {
 	topics, n := a.newInternalTopicList(partitions), len(a.subtopologies)
 	a.subtopologies[n-1].RepartitionSinkTopics = []string{topics[0].Topic}
 	a.subtopologies = append(a.subtopologies, subtopology{SubtopologyID: strconv.Itoa(n), RepartitionSourceTopics: topics})
@@ -79,26 +79,26 @@ func (a *application) addRepartitionStage(partitions int32) string {
 
 func describeGroup(t *scenario.T, group string) kmsg.StreamsGroupDescribeResponseGroup {
 	req := &kmsg.StreamsGroupDescribeRequest{Groups: []string{group}, IncludeTopologyDescription: true, IncludeAuthorizedOperations: true}
-	return scenario.RequireSingle(t, "groups", scenario.RoundTrip[*kmsg.StreamsGroupDescribeResponse](t, t.NewestAPIVersion(kmsg.StreamsGroupDescribe, 1), req).Groups)
+	return scenario.RequireOneElement(t, "groups", scenario.RoundTrip[*kmsg.StreamsGroupDescribeResponse](t, t.NewestAPIVersion(kmsg.StreamsGroupDescribe, 1), req).Groups)
 }
 
-func (a *application) describe() kmsg.StreamsGroupDescribeResponseGroup {
+func (a *applicationFixture) mustDescribeGroup() kmsg.StreamsGroupDescribeResponseGroup {
 	g := describeGroup(a.t, a.group)
 	a.t.RequireNoErrorCode("StreamsGroupDescribe", g.ErrorCode)
 	return g
 }
 
-func (a *application) requireState(want string) {
-	scenario.RequireEqual(a.t, "state", a.describe().State, want)
+func (a *applicationFixture) requireGroupState(want string) {
+	scenario.RequireEqual(a.t, "state", a.mustDescribeGroup().State, want)
 }
 
 // heartbeatUntilStable sends heartbeats until all members of the group have their target assignment.
-func (a *application) heartbeatUntilStable(members ...*member) {
+func (a *applicationFixture) heartbeatUntilStable(members ...*member) {
 	a.t.WaitUntil("a stable group", func() bool {
 		for _, m := range members {
 			m.heartbeat()
 		}
-		return a.describe().State == "Stable"
+		return a.mustDescribeGroup().State == "Stable"
 	})
 }
 
@@ -110,26 +110,26 @@ type member struct {
 }
 
 // newMember returns a member in a process of its own. It has not joined yet.
-func (a *application) newMember(id string) *member {
+func (a *applicationFixture) newMember(id string) *member {
 	m := &member{t: a.t, heartbeatRequest: heartbeatRequest{
 		Version: a.t.NewestAPIVersion(kmsg.StreamsGroupHeartbeat, 1),
 		Group:   a.group, MemberID: id, ProcessID: new("process-" + id), RebalanceTimeoutMillis: 300_000,
 		Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: slices.Clone(a.subtopologies)},
 	}}
-	m.reset()
-	a.t.Cleanup(func() { a.t.RunOnConn(a.t.Dial(), func() { m.send(withEpoch(-1)) }) })
+	m.resetEpochAndTasks()
+	a.t.Cleanup(func() { a.t.RunOnConn(a.t.Dial(), func() { m.sendRawHeartbeat(withEpoch(-1)) }) })
 	return m
 }
 
-// start adds a member to a group that has the given members, and waits until the group is stable.
-func (a *application) start(id string, others ...*member) *member {
+// startMember adds a member to a group that has the given members, and waits until the group is stable.
+func (a *applicationFixture) startMember(id string, others ...*member) *member {
 	m := a.newMember(id)
 	a.heartbeatUntilStable(append(others, m)...)
 	return m
 }
 
-// reset drops the member's tasks, so that its next heartbeat joins the group.
-func (m *member) reset() {
+// resetEpochAndTasks drops the member's tasks, so that its next heartbeat joins the group.
+func (m *member) resetEpochAndTasks() {
 	m.MemberEpoch, m.ActiveTasks, m.StandbyTasks, m.WarmupTasks = 0, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
 }
 
@@ -139,8 +139,8 @@ func withEpoch(epoch int32) func(*heartbeatRequest) {
 
 func withoutTasks(r *heartbeatRequest) { r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = nil, nil, nil }
 
-// send sends a heartbeat and returns the response, without updating the member's state.
-func (m *member) send(changes ...func(*heartbeatRequest)) *heartbeatResponse {
+// sendRawHeartbeat sends a heartbeat and returns the response, without updating the member's state.
+func (m *member) sendRawHeartbeat(changes ...func(*heartbeatRequest)) *heartbeatResponse {
 	req := m.heartbeatRequest
 	if req.MemberEpoch != 0 {
 		req.Topology = nil
@@ -153,7 +153,7 @@ func (m *member) send(changes ...func(*heartbeatRequest)) *heartbeatResponse {
 
 // heartbeat sends a heartbeat that must succeed. The member accepts the epochs and tasks in the response.
 func (m *member) heartbeat(changes ...func(*heartbeatRequest)) *heartbeatResponse {
-	resp := m.send(changes...)
+	resp := m.sendRawHeartbeat(changes...)
 	m.t.RequireNoErrorCode("heartbeat of "+m.MemberID, resp.ErrorCode)
 	m.MemberEpoch, m.EndpointInformationEpoch = resp.MemberEpoch, resp.EndpointInformationEpoch
 	if resp.ActiveTasks != nil {
@@ -164,14 +164,14 @@ func (m *member) heartbeat(changes ...func(*heartbeatRequest)) *heartbeatRespons
 
 func (m *member) leave() { m.heartbeat(withEpoch(-1)) }
 
-func (m *member) requireError(want *kerr.Error, message string, changes ...func(*heartbeatRequest)) {
-	resp := m.send(changes...)
+func (m *member) requireHeartbeatError(want *kerr.Error, message string, changes ...func(*heartbeatRequest)) {
+	resp := m.sendRawHeartbeat(changes...)
 	m.t.RequireErrorCode("heartbeat that should fail with: "+message, resp.ErrorCode, want)
-	m.t.RequireContains("error message", resp.ErrorMessage, message)
+	m.t.RequireStringContains("error message", resp.ErrorMessage, message)
 }
 
-// waitForStatus sends heartbeats until a response has a status that contains the text.
-func (m *member) waitForStatus(code int8, text string) {
+// waitForHeartbeatStatus sends heartbeats until a response has a status that contains the text.
+func (m *member) waitForHeartbeatStatus(code int8, text string) {
 	m.t.WaitUntil(fmt.Sprintf("status %d with %q", code, text), func() bool {
 		return slices.ContainsFunc(m.heartbeat().Status, func(s kmsg.StreamsGroupHeartbeatResponseStatus) bool {
 			return s.StatusCode == code && strings.Contains(s.StatusDetail, text)

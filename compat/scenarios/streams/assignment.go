@@ -11,28 +11,28 @@ import (
 )
 
 var assignmentScenarios = []scenario.Scenario{
-	{ID: "streams.assign.revoke-first", Says: "A member gets an active task only after its last owner has reported that it gave the task up.", Refs: refs, Since: "4.2", Run: testRevocationComesFirst},
+	{ID: "streams.assign.revoke-first", Says: "A member gets an active task only after its last owner has reported that it gave the task up.", Refs: refs, Since: "4.2", Run: testTaskIsRevokedBeforeReassignment},
 	{ID: "streams.assign.sticky", Says: "When a member joins, it gets an equal share, and no task moves between the other members.", Refs: refs, Since: "4.2", Run: testStickyAssignment},
-	{ID: "streams.assign.spread", Says: "Each member gets tasks of each subtopology.", Refs: refs, Since: "4.2", Run: testSubtopologiesAreSpread},
-	{ID: "streams.assign.initial-delay", Says: "During the initial delay a member has epoch 1, no tasks and the status ASSIGNMENT_DELAYED.", Refs: refs, Since: "4.2", Run: testInitialDelay},
+	{ID: "streams.assign.spread", Says: "Each member gets tasks of each subtopology.", Refs: refs, Since: "4.2", Run: testSubtopologiesSpreadAcrossMembers},
+	{ID: "streams.assign.initial-delay", Says: "During the initial delay a member has epoch 1, no tasks and the status ASSIGNMENT_DELAYED.", Refs: refs, Since: "4.2", Run: testInitialRebalanceDelay},
 	{ID: "streams.assign.interval", Says: "A new assignment waits until streams.assignment.interval.ms has passed since the last one.", Refs: refs, Since: "4.3", Run: testAssignmentInterval},
-	{ID: "streams.assign.state-on-disk", Says: "A task without an owner goes to the member that reports the highest offset for it.", Refs: refs, Since: "4.4", Run: testStateOnDiskAttractsTask},
+	{ID: "streams.assign.state-on-disk", Says: "A task without an owner goes to the member that reports the highest offset for it.", Refs: refs, Since: "4.4", Run: testAssignorPrefersLocalState},
 	{ID: "streams.assign.no-warm-up", Says: "A stateful task moves without a warm-up task, even if the new owner is far behind.", Refs: refs, Since: "4.4", Run: testNoWarmupTasks},
 	{ID: "streams.assign.client-tags", Says: "From version 1 on, a member without the tags in streams.rack.aware.assignment.tags gets the status MISSING_CLIENT_TAGS.", Refs: refs, Since: "4.4", Run: testMissingClientTags},
-	{ID: "streams.standby.stateful-only", Says: "Only tasks with a changelog get a standby copy.", Refs: refs, Since: "4.2", Run: testStandbysOfStatefulTasks},
+	{ID: "streams.standby.stateful-only", Says: "Only tasks with a changelog get a standby copy.", Refs: refs, Since: "4.2", Run: testOnlyStatefulTasksGetStandbys},
 	{ID: "streams.standby.other-process", Says: "A standby task is never in the process of its active task.", Refs: refs, Since: "4.2", Run: testStandbyNeedsAnotherProcess},
 	{ID: "streams.standby.promotion", Says: "When the owner of a task leaves, the standby copy becomes active in one step.", Refs: refs, Since: "4.4", Run: testStandbyIsPromoted},
 	{ID: "streams.standby.demotion", Says: "A member that gives up an active task gets its standby copy in the same response.", Refs: refs, Since: "4.4", Run: testActiveTaskIsDemoted},
 	{ID: "streams.standby.config-change", Says: "A change of streams.num.standby.replicas gives a running group a new assignment.", Refs: refs, Since: "4.2", Run: testStandbyConfigChange},
-	{ID: "streams.endpoints.partitions", Says: "When a member sets an endpoint, each other member learns once which active and standby partitions it serves.", Refs: refs, Since: "4.4", Run: testEndpointPartitions},
-	{ID: "streams.endpoints.follow-tasks", Says: "The members get the endpoints again when the tasks of a member with an endpoint change.", Refs: refs, Since: "4.4", Run: testEndpointsFollowTasks},
+	{ID: "streams.endpoints.partitions", Says: "When a member sets an endpoint, each other member learns once which active and standby partitions it serves.", Refs: refs, Since: "4.4", Run: testPartitionsByUserEndpoint},
+	{ID: "streams.endpoints.follow-tasks", Says: "The members get the endpoints again when the tasks of a member with an endpoint change.", Refs: refs, Since: "4.4", Run: testTaskMoveUpdatesEndpoints},
 }
 
 const oneStandby = "streams.num.standby.replicas=1"
 
-func testRevocationComesFirst(t *scenario.T) {
-	app := newApplication(t, 2)
-	a, b := app.start("a"), app.newMember("b")
+func testTaskIsRevokedBeforeReassignment(t *scenario.T) {
+	app := newApplicationFixture(t, 2)
+	a, b := app.startMember("a"), app.newMember("b")
 	epoch := a.MemberEpoch
 	scenario.RequireEqual(t, "epoch of the new member", b.heartbeat().MemberEpoch, epoch+1)
 	a.heartbeat()
@@ -40,68 +40,68 @@ func testRevocationComesFirst(t *scenario.T) {
 	scenario.RequireEqual(t, "epoch without a report", a.heartbeat(withoutTasks).MemberEpoch, epoch)
 	b.heartbeat()
 	b.requireTaskCounts(0, 0)
-	app.requireState("Reconciling")
+	app.requireGroupState("Reconciling")
 	scenario.RequireEqual(t, "epoch after the report", a.heartbeat().MemberEpoch, epoch+1)
 	b.heartbeat()
 	scenario.RequireEqualLists(t, "all tasks", taskNames(a.ActiveTasks, b.ActiveTasks), []string{"0_0", "0_1"})
 }
 
 func testStickyAssignment(t *scenario.T) {
-	app := newApplication(t, 6)
-	a := app.start("a")
-	b := app.start("b", a)
+	app := newApplicationFixture(t, 6)
+	a := app.startMember("a")
+	b := app.startMember("b", a)
 	before := map[*member][]string{a: taskNames(a.ActiveTasks), b: taskNames(b.ActiveTasks)}
-	app.start("c", a, b).requireTaskCounts(2, 0)
+	app.startMember("c", a, b).requireTaskCounts(2, 0)
 	for m, tasks := range before {
 		scenario.RequireEqualLists(t, "tasks of "+m.MemberID, taskNames(m.ActiveTasks), tasks[:2])
 	}
 }
 
-func testSubtopologiesAreSpread(t *scenario.T) {
-	app := newApplication(t, 2)
-	app.addRepartitionStage(0)
-	scenario.RequireEqualLists(t, "tasks of the second member", taskNames(app.start("b", app.start("a")).ActiveTasks), []string{"0_1", "1_1"})
+func testSubtopologiesSpreadAcrossMembers(t *scenario.T) {
+	app := newApplicationFixture(t, 2)
+	app.addRepartitionSubtopology(0)
+	scenario.RequireEqualLists(t, "tasks of the second member", taskNames(app.startMember("b", app.startMember("a")).ActiveTasks), []string{"0_1", "1_1"})
 }
 
-func testInitialDelay(t *scenario.T) {
-	app := newApplication(t, 1, "streams.initial.rebalance.delay.ms=300")
+func testInitialRebalanceDelay(t *scenario.T) {
+	app := newApplicationFixture(t, 1, "streams.initial.rebalance.delay.ms=300")
 	m := app.newMember("a")
-	m.waitForStatus(assignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
+	m.waitForHeartbeatStatus(assignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
 	scenario.RequireEqual(t, "epoch", m.MemberEpoch, 1)
 	m.requireTaskCounts(0, 0)
 	m.waitForActiveTasks("0_0")
 }
 
 func testAssignmentInterval(t *scenario.T) {
-	app := newApplication(t, 2, "streams.assignment.interval.ms=15000")
+	app := newApplicationFixture(t, 2, "streams.assignment.interval.ms=15000")
 	a, b := app.newMember("a"), app.newMember("b")
 	a.heartbeat()
-	b.waitForStatus(assignmentDelayed, "Assignment delayed due to the configured assignment interval.")
+	b.waitForHeartbeatStatus(assignmentDelayed, "Assignment delayed due to the configured assignment interval.")
 	scenario.RequireEqual(t, "epoch of the new member", b.MemberEpoch, a.MemberEpoch)
-	app.configure("streams.assignment.interval.ms=100")
+	app.setGroupConfigs("streams.assignment.interval.ms=100")
 	app.heartbeatUntilStable(a, b)
 	b.requireTaskCounts(1, 0)
 }
 
-func testStateOnDiskAttractsTask(t *scenario.T) {
-	app := newApplication(t, 1)
+func testAssignorPrefersLocalState(t *scenario.T) {
+	app := newApplicationFixture(t, 1)
 	app.addChangelog()
-	a := app.start("a")
-	b := app.start("b", a)
-	c := app.start("c", a, b)
+	a := app.startMember("a")
+	b := app.startMember("b", a)
+	c := app.startMember("c", a, b)
 	b.TaskOffsets, c.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "0", Offset: 5}}, []kmsg.TaskOffset{{SubtopologyID: "0", Offset: 9}}
 	app.heartbeatUntilStable(a, b, c)
 	a.leave()
 	app.heartbeatUntilStable(b, c)
 	c.requireTaskCounts(1, 0)
 	c.TaskOffsets = slices.Repeat(c.TaskOffsets, 2)
-	c.requireError(kerr.InvalidRequest, "duplicate entry for subtopology 0 and partition 0")
+	c.requireHeartbeatError(kerr.InvalidRequest, "duplicate entry for subtopology 0 and partition 0")
 }
 
 func testNoWarmupTasks(t *scenario.T) {
-	app := newApplication(t, 2)
+	app := newApplicationFixture(t, 2)
 	app.addChangelog()
-	a, b := app.start("a"), app.newMember("b")
+	a, b := app.startMember("a"), app.newMember("b")
 	a.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "0", Offset: 1e9}, {SubtopologyID: "0", Partition: 1, Offset: 1e9}}
 	a.TaskEndOffsets = a.TaskOffsets
 	app.heartbeatUntilStable(a, b)
@@ -109,46 +109,46 @@ func testNoWarmupTasks(t *scenario.T) {
 }
 
 func testMissingClientTags(t *scenario.T) {
-	m := newApplication(t, 1, "streams.rack.aware.assignment.tags=zone,cluster,room").start("a")
+	m := newApplicationFixture(t, 1, "streams.rack.aware.assignment.tags=zone,cluster,room").startMember("a")
 	m.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "cluster", Value: "1"}}
-	m.waitForStatus(missingClientTags, "[zone, room]")
+	m.waitForHeartbeatStatus(missingClientTags, "[zone, room]")
 	m.Version = 0
 	scenario.RequireEqual(t, "statuses in version 0", len(m.heartbeat().Status), 0)
 }
 
-func testStandbysOfStatefulTasks(t *scenario.T) {
-	app := newApplication(t, 2, oneStandby)
-	app.addRepartitionStage(0)
+func testOnlyStatefulTasksGetStandbys(t *scenario.T) {
+	app := newApplicationFixture(t, 2, oneStandby)
+	app.addRepartitionSubtopology(0)
 	app.addChangelog()
-	a := app.start("a")
-	b := app.start("b", a)
+	a := app.startMember("a")
+	b := app.startMember("b", a)
 	scenario.RequireEqualLists(t, "standby tasks", taskNames(a.StandbyTasks, b.StandbyTasks), []string{"1_0", "1_1"})
 }
 
 func testStandbyNeedsAnotherProcess(t *scenario.T) {
-	app := newApplication(t, 1, "streams.num.standby.replicas=2")
+	app := newApplicationFixture(t, 1, "streams.num.standby.replicas=2")
 	app.addChangelog()
-	a, sibling := app.start("a"), app.newMember("b")
+	a, sibling := app.startMember("a"), app.newMember("b")
 	sibling.ProcessID = a.ProcessID
-	app.start("c", a, sibling).requireTaskCounts(0, 1)
+	app.startMember("c", a, sibling).requireTaskCounts(0, 1)
 	sibling.requireTaskCounts(0, 0)
 }
 
 func testStandbyIsPromoted(t *scenario.T) {
-	app := newApplication(t, 1, oneStandby)
+	app := newApplicationFixture(t, 1, oneStandby)
 	app.addChangelog()
-	a := app.start("a")
-	standby := app.start("c", a)
-	app.start("b", a, standby)
+	a := app.startMember("a")
+	standby := app.startMember("c", a)
+	app.startMember("b", a, standby)
 	a.leave()
 	standby.heartbeat()
 	standby.requireTaskCounts(1, 0)
 }
 
 func testActiveTaskIsDemoted(t *scenario.T) {
-	app := newApplication(t, 2, oneStandby)
+	app := newApplicationFixture(t, 2, oneStandby)
 	app.addChangelog()
-	a, b := app.start("a"), app.newMember("b")
+	a, b := app.startMember("a"), app.newMember("b")
 	b.heartbeat()
 	a.heartbeat()
 	a.requireTaskCounts(1, 1)
@@ -157,11 +157,11 @@ func testActiveTaskIsDemoted(t *scenario.T) {
 }
 
 func testStandbyConfigChange(t *scenario.T) {
-	app := newApplication(t, 1)
+	app := newApplicationFixture(t, 1)
 	app.addChangelog()
-	b := app.start("b", app.start("a"))
+	b := app.startMember("b", app.startMember("a"))
 	b.requireTaskCounts(0, 0)
-	app.configure(oneStandby)
+	app.setGroupConfigs(oneStandby)
 	t.WaitUntil("a standby task", func() bool { return len(b.heartbeat().StandbyTasks) == 1 })
 }
 
@@ -178,13 +178,13 @@ func formatEndpoints(resp *heartbeatResponse) (lines []string) {
 	return lines
 }
 
-func testEndpointPartitions(t *scenario.T) {
-	app := newApplication(t, 2, oneStandby)
-	small := t.NewTopic(1)
+func testPartitionsByUserEndpoint(t *scenario.T) {
+	app := newApplicationFixture(t, 2, oneStandby)
+	small := t.CreateUniqueTopic(1)
 	app.subtopologies[0].SourceTopics = []string{app.input, small}
 	app.addChangelog()
-	a := app.start("a")
-	b := app.start("b", a)
+	a := app.startMember("a")
+	b := app.startMember("b", a)
 	a.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a", Port: 60000}
 	a.heartbeat()
 	scenario.RequireEqualLists(t, "endpoints", formatEndpoints(b.heartbeat()),
@@ -192,10 +192,10 @@ func testEndpointPartitions(t *scenario.T) {
 	scenario.RequireEqual(t, "unchanged endpoints are null", b.heartbeat().PartitionsByUserEndpoint == nil, true)
 }
 
-func testEndpointsFollowTasks(t *scenario.T) {
-	app := newApplication(t, 2)
-	a := app.start("a")
+func testTaskMoveUpdatesEndpoints(t *scenario.T) {
+	app := newApplicationFixture(t, 2)
+	a := app.startMember("a")
 	a.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a", Port: 1}
-	app.start("b", a).leave()
+	app.startMember("b", a).leave()
 	scenario.RequireEqualLists(t, "endpoints", formatEndpoints(a.heartbeat()), []string{"a:1 active [0 1] " + app.input})
 }

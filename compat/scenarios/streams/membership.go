@@ -15,7 +15,7 @@ var membershipScenarios = []scenario.Scenario{
 	{ID: "streams.member.invalid-join", Says: "A join without member id, rebalance timeout, topology or empty task lists returns INVALID_REQUEST and creates no group.", Refs: refs, Since: "4.2", Run: testInvalidJoin},
 	{ID: "streams.member.invalid-heartbeat", Says: "A later heartbeat returns INVALID_REQUEST if it has a topology, only some of the task lists, or an epoch below -1 without an instance id.", Refs: refs, Since: "4.2", Run: testInvalidHeartbeat},
 	{ID: "streams.member.overlong-id", Says: "A member id of more than 32,767 bytes closes the connection and does not disturb the group.", Refs: refs, Since: "4.2", Run: testOverlongMemberID},
-	{ID: "streams.member.unknown-tasks", Says: "A heartbeat that reports a task outside the topology returns INVALID_REQUEST.", Refs: refs, Since: "4.2", Run: testUnknownTasks},
+	{ID: "streams.member.unknown-tasks", Says: "A heartbeat that reports a task outside the topology returns INVALID_REQUEST.", Refs: refs, Since: "4.2", Run: testUnknownTasksAreRejected},
 	{ID: "streams.member.unknown", Says: "Only a join creates a group or a member; other heartbeats return GROUP_ID_NOT_FOUND or UNKNOWN_MEMBER_ID.", Refs: refs, Since: "4.2", Run: testUnknownGroupAndMember},
 	{ID: "streams.member.epochs", Says: "A wrong epoch returns FENCED_MEMBER_EPOCH, except the previous epoch of a member that reports only tasks of its assignment.", Refs: refs, Since: "4.2", Run: testEpochFencing},
 	{ID: "streams.member.metadata-change", Says: "A change of a member's metadata raises the group's epoch; omitted fields change nothing.", Refs: refs, Since: "4.2", Run: testMemberMetadataChange},
@@ -23,7 +23,7 @@ var membershipScenarios = []scenario.Scenario{
 	{ID: "streams.member.rebalance-timeout", Says: "A member that does not confirm a revocation within its rebalance timeout is removed.", Refs: refs, Since: "4.2", Run: testRebalanceTimeout},
 	{ID: "streams.member.session-expires", Says: "A member that sends no heartbeat within the session timeout is removed.", Refs: refs, Since: "4.2", Slow: true, Limit: 90 * time.Second, Run: testSessionExpires},
 	{ID: "streams.shutdown.request", Says: "After a member asks for a shutdown, all members get the status SHUTDOWN_APPLICATION until the group is empty.", Refs: refs, Since: "4.2", Run: testShutdownRequest},
-	{ID: "streams.shutdown.while-leaving", Says: "A member can ask for a shutdown in the heartbeat with which it leaves.", Refs: refs, Since: "4.2", Run: testShutdownWhileLeaving},
+	{ID: "streams.shutdown.while-leaving", Says: "A member can ask for a shutdown in the heartbeat with which it leaves.", Refs: refs, Since: "4.2", Run: testLeavingMemberRequestsShutdown},
 	{ID: "streams.static.rejoin", Says: "A static member that leaves with epoch -2 keeps its tasks for its successor, and the group keeps its epoch.", Refs: refs, Since: "4.4", Run: testStaticMemberRejoins},
 	{ID: "streams.static.new-process", Says: "A static member that comes back in another process raises the group's epoch.", Refs: refs, Since: "4.4", Run: testStaticMemberInNewProcess},
 	{ID: "streams.static.unreleased", Says: "While a static member is in the group, no other member can join or leave with its instance id.", Refs: refs, Since: "4.4", Run: testInstanceIDInUse},
@@ -32,7 +32,7 @@ var membershipScenarios = []scenario.Scenario{
 
 func testHeartbeatResponses(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.StreamsGroupHeartbeat, 0, 1, func(v int16) {
-		m := newApplication(t, 2, "streams.heartbeat.interval.ms=7000", "streams.task.offset.interval.ms=20000", "streams.acceptable.recovery.lag=5").start("a")
+		m := newApplicationFixture(t, 2, "streams.heartbeat.interval.ms=7000", "streams.task.offset.interval.ms=20000", "streams.acceptable.recovery.lag=5").startMember("a")
 		noStatus := []kmsg.StreamsGroupHeartbeatResponseStatus{}
 		want := &heartbeatResponse{
 			MemberID: "a", MemberEpoch: m.MemberEpoch, Status: noStatus,
@@ -44,19 +44,19 @@ func testHeartbeatResponses(t *scenario.T) {
 		}
 		m.Version = v
 		check("regular heartbeat", m.heartbeat())
-		m.reset()
+		m.resetEpochAndTasks()
 		want.ActiveTasks, want.StandbyTasks, want.WarmupTasks = newTaskList("0", 0, 1), []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
 		check("join", m.heartbeat())
 		want = &heartbeatResponse{MemberID: "a", MemberEpoch: -1, Status: noStatus, AcceptableRecoveryLag: -1}
-		check("leave", m.send(withEpoch(-1)))
+		check("leave", m.sendRawHeartbeat(withEpoch(-1)))
 		want.MemberID, want.MemberEpoch = "", 0
 		want.ErrorCode, want.ErrorMessage = kerr.UnknownMemberID.Code, new("Member a is not a member of group "+m.Group+".")
-		check("error", m.send())
+		check("error", m.sendRawHeartbeat())
 	})
 }
 
 func testInvalidJoin(t *scenario.T) {
-	m := newApplication(t, 1).newMember("a")
+	m := newApplicationFixture(t, 1).newMember("a")
 	for message, change := range map[string]func(*heartbeatRequest){
 		"MemberId can't be empty.":            func(r *heartbeatRequest) { r.MemberID = " " },
 		"RackId can't be empty.":              func(r *heartbeatRequest) { r.RackID = new("") },
@@ -65,21 +65,21 @@ func testInvalidJoin(t *scenario.T) {
 		"StandbyTasks must be empty":          func(r *heartbeatRequest) { r.StandbyTasks = newTaskList("0", 0) },
 		"Topology must be non-null":           withEpoch(0),
 	} {
-		m.requireError(kerr.InvalidRequest, message, change)
+		m.requireHeartbeatError(kerr.InvalidRequest, message, change)
 	}
 	t.RequireErrorCode("describe", describeGroup(t, m.Group).ErrorCode, kerr.GroupIDNotFound)
 }
 
 func testInvalidHeartbeat(t *scenario.T) {
-	m := newApplication(t, 1).start("a")
-	m.requireError(kerr.InvalidRequest, "Topology can only be provided", func(r *heartbeatRequest) { r.Topology = m.Topology })
-	m.requireError(kerr.InvalidRequest, "all must be non-null", func(r *heartbeatRequest) { r.StandbyTasks = nil })
-	m.requireError(kerr.InvalidRequest, "InstanceId can't be null.", withEpoch(-2))
-	m.requireError(kerr.InvalidRequest, "MemberEpoch is -3", withEpoch(-3))
+	m := newApplicationFixture(t, 1).startMember("a")
+	m.requireHeartbeatError(kerr.InvalidRequest, "Topology can only be provided", func(r *heartbeatRequest) { r.Topology = m.Topology })
+	m.requireHeartbeatError(kerr.InvalidRequest, "all must be non-null", func(r *heartbeatRequest) { r.StandbyTasks = nil })
+	m.requireHeartbeatError(kerr.InvalidRequest, "InstanceId can't be null.", withEpoch(-2))
+	m.requireHeartbeatError(kerr.InvalidRequest, "MemberEpoch is -3", withEpoch(-3))
 }
 
 func testOverlongMemberID(t *scenario.T) {
-	m, conn := newApplication(t, 1).newMember("a"), t.Dial()
+	m, conn := newApplicationFixture(t, 1).newMember("a"), t.Dial()
 	req := m.heartbeatRequest
 	req.MemberID = strings.Repeat("x", 1<<15)
 	t.SendRequest(conn, m.Version, &req)
@@ -87,38 +87,38 @@ func testOverlongMemberID(t *scenario.T) {
 	m.waitForActiveTasks("0_0")
 }
 
-func testUnknownTasks(t *scenario.T) {
-	m := newApplication(t, 2).start("a")
+func testUnknownTasksAreRejected(t *scenario.T) {
+	m := newApplicationFixture(t, 2).startMember("a")
 	m.ActiveTasks = newTaskList("7", 0)
-	m.requireError(kerr.InvalidRequest, "Subtopology 7 does not exist in the topology.")
+	m.requireHeartbeatError(kerr.InvalidRequest, "Subtopology 7 does not exist in the topology.")
 	m.ActiveTasks = newTaskList("0", 2)
-	m.requireError(kerr.InvalidRequest, "Task 2 for subtopology 0 is invalid. Number of tasks for this subtopology: 2")
+	m.requireHeartbeatError(kerr.InvalidRequest, "Task 2 for subtopology 0 is invalid. Number of tasks for this subtopology: 2")
 }
 
 func testUnknownGroupAndMember(t *scenario.T) {
-	app := newApplication(t, 1)
+	app := newApplicationFixture(t, 1)
 	stranger := app.newMember("stranger")
-	stranger.requireError(kerr.GroupIDNotFound, "Streams group "+app.group+" not found.", withEpoch(1))
-	stranger.requireError(kerr.GroupIDNotFound, "Group "+app.group+" not found.", withEpoch(-1))
-	app.start("a")
-	stranger.requireError(kerr.UnknownMemberID, "is not a member", withEpoch(1))
-	stranger.requireError(kerr.UnknownMemberID, "is not a member", withEpoch(-1))
+	stranger.requireHeartbeatError(kerr.GroupIDNotFound, "Streams group "+app.group+" not found.", withEpoch(1))
+	stranger.requireHeartbeatError(kerr.GroupIDNotFound, "Group "+app.group+" not found.", withEpoch(-1))
+	app.startMember("a")
+	stranger.requireHeartbeatError(kerr.UnknownMemberID, "is not a member", withEpoch(1))
+	stranger.requireHeartbeatError(kerr.UnknownMemberID, "is not a member", withEpoch(-1))
 }
 
 func testEpochFencing(t *scenario.T) {
-	app := newApplication(t, 2)
-	a := app.start("a")
+	app := newApplicationFixture(t, 2)
+	a := app.startMember("a")
 	previous := withEpoch(a.MemberEpoch)
-	app.start("b", a)
-	a.requireError(kerr.FencedMemberEpoch, "greater", withEpoch(a.MemberEpoch+1))
-	a.requireError(kerr.FencedMemberEpoch, "smaller", withEpoch(1))
-	a.requireError(kerr.FencedMemberEpoch, "smaller", previous, withoutTasks)
-	a.requireError(kerr.FencedMemberEpoch, "smaller", previous, func(r *heartbeatRequest) { r.ActiveTasks = newTaskList("0", 0, 1) })
-	scenario.RequireEqual(t, "epoch in the response", a.send(previous).MemberEpoch, a.MemberEpoch)
+	app.startMember("b", a)
+	a.requireHeartbeatError(kerr.FencedMemberEpoch, "greater", withEpoch(a.MemberEpoch+1))
+	a.requireHeartbeatError(kerr.FencedMemberEpoch, "smaller", withEpoch(1))
+	a.requireHeartbeatError(kerr.FencedMemberEpoch, "smaller", previous, withoutTasks)
+	a.requireHeartbeatError(kerr.FencedMemberEpoch, "smaller", previous, func(r *heartbeatRequest) { r.ActiveTasks = newTaskList("0", 0, 1) })
+	scenario.RequireEqual(t, "epoch in the response", a.sendRawHeartbeat(previous).MemberEpoch, a.MemberEpoch)
 }
 
 func testMemberMetadataChange(t *scenario.T) {
-	m := newApplication(t, 1).start("a")
+	m := newApplicationFixture(t, 1).startMember("a")
 	epoch := m.MemberEpoch
 	m.RackID = new("rack")
 	scenario.RequireEqual(t, "epoch with a rack", m.heartbeat().MemberEpoch, epoch+1)
@@ -127,57 +127,57 @@ func testMemberMetadataChange(t *scenario.T) {
 }
 
 func testLeave(t *scenario.T) {
-	app := newApplication(t, 4)
-	a := app.start("a")
-	app.start("b", a).leave()
-	app.requireState("Assigning")
+	app := newApplicationFixture(t, 4)
+	a := app.startMember("a")
+	app.startMember("b", a).leave()
+	app.requireGroupState("Assigning")
 	a.heartbeat()
 	a.requireTaskCounts(4, 0)
 	a.leave()
-	app.requireState("Empty")
+	app.requireGroupState("Empty")
 }
 
 func testRebalanceTimeout(t *scenario.T) {
-	app := newApplication(t, 2)
+	app := newApplicationFixture(t, 2)
 	a, b := app.newMember("a"), app.newMember("b")
 	a.RebalanceTimeoutMillis = 200
 	app.heartbeatUntilStable(a)
 	b.heartbeat()
 	a.heartbeat()
 	b.waitForActiveTasks("0_0", "0_1")
-	a.requireError(kerr.UnknownMemberID, "is not a member")
+	a.requireHeartbeatError(kerr.UnknownMemberID, "is not a member")
 }
 
 func testSessionExpires(t *scenario.T) {
-	app := newApplication(t, 2)
-	a := app.start("a")
-	app.start("b", a).waitForActiveTasks("0_0", "0_1")
-	a.requireError(kerr.UnknownMemberID, "is not a member")
+	app := newApplicationFixture(t, 2)
+	a := app.startMember("a")
+	app.startMember("b", a).waitForActiveTasks("0_0", "0_1")
+	a.requireHeartbeatError(kerr.UnknownMemberID, "is not a member")
 }
 
 func testShutdownRequest(t *scenario.T) {
-	app := newApplication(t, 1)
-	a, b := app.start("a"), app.newMember("b")
+	app := newApplicationFixture(t, 1)
+	a, b := app.startMember("a"), app.newMember("b")
 	a.ShutdownApplication = true
-	a.waitForStatus(shutdownApplication, "Streams group member a encountered a fatal error")
-	b.waitForStatus(shutdownApplication, "member a ")
+	a.waitForHeartbeatStatus(shutdownApplication, "Streams group member a encountered a fatal error")
+	b.waitForHeartbeatStatus(shutdownApplication, "member a ")
 	a.leave()
-	b.waitForStatus(shutdownApplication, "member a ")
+	b.waitForHeartbeatStatus(shutdownApplication, "member a ")
 	b.leave()
-	scenario.RequireEqual(t, "statuses after a new start", len(app.start("c").heartbeat().Status), 0)
+	scenario.RequireEqual(t, "statuses after a new start", len(app.startMember("c").heartbeat().Status), 0)
 }
 
-func testShutdownWhileLeaving(t *scenario.T) {
-	app := newApplication(t, 1)
-	a := app.start("a")
-	b := app.start("b", a)
+func testLeavingMemberRequestsShutdown(t *scenario.T) {
+	app := newApplicationFixture(t, 1)
+	a := app.startMember("a")
+	b := app.startMember("b", a)
 	b.ShutdownApplication = true
 	b.leave()
-	a.waitForStatus(shutdownApplication, "member b ")
+	a.waitForHeartbeatStatus(shutdownApplication, "member b ")
 }
 
 // startStaticMember returns a running static member, and a successor with the same instance id and process.
-func startStaticMember(app *application) (running, successor *member) {
+func startStaticMember(app *applicationFixture) (running, successor *member) {
 	running, successor = app.newMember("old"), app.newMember("new")
 	running.InstanceID, successor.InstanceID, successor.ProcessID = new("instance"), new("instance"), running.ProcessID
 	app.heartbeatUntilStable(running)
@@ -185,20 +185,20 @@ func startStaticMember(app *application) (running, successor *member) {
 }
 
 func testStaticMemberRejoins(t *scenario.T) {
-	app := newApplication(t, 4)
+	app := newApplicationFixture(t, 4)
 	old, successor := startStaticMember(app)
-	other := app.start("other", old)
+	other := app.startMember("other", old)
 	scenario.RequireEqual(t, "epoch after leaving", old.heartbeat(withEpoch(-2)).MemberEpoch, -2)
 	other.heartbeat()
 	other.requireTaskCounts(2, 0)
 	successor.RebalanceTimeoutMillis++
 	scenario.RequireEqual(t, "epoch of the successor", successor.heartbeat().MemberEpoch, other.MemberEpoch)
 	scenario.RequireEqualLists(t, "tasks of the successor", taskNames(successor.ActiveTasks), taskNames(old.ActiveTasks))
-	old.requireError(kerr.FencedInstanceID, "was fenced by member new", withEpoch(other.MemberEpoch))
+	old.requireHeartbeatError(kerr.FencedInstanceID, "was fenced by member new", withEpoch(other.MemberEpoch))
 }
 
 func testStaticMemberInNewProcess(t *scenario.T) {
-	old, successor := startStaticMember(newApplication(t, 1))
+	old, successor := startStaticMember(newApplicationFixture(t, 1))
 	epoch := old.MemberEpoch
 	old.heartbeat(withEpoch(-2))
 	successor.ProcessID = new("another")
@@ -206,15 +206,15 @@ func testStaticMemberInNewProcess(t *scenario.T) {
 }
 
 func testInstanceIDInUse(t *scenario.T) {
-	_, successor := startStaticMember(newApplication(t, 1))
-	successor.requireError(kerr.UnreleasedInstanceID, "is owned by")
-	successor.requireError(kerr.FencedInstanceID, "was fenced by member old", withEpoch(-2))
+	_, successor := startStaticMember(newApplicationFixture(t, 1))
+	successor.requireHeartbeatError(kerr.UnreleasedInstanceID, "is owned by")
+	successor.requireHeartbeatError(kerr.FencedInstanceID, "was fenced by member old", withEpoch(-2))
 }
 
 func testStaticMemberLeaves(t *scenario.T) {
-	app := newApplication(t, 1)
+	app := newApplicationFixture(t, 1)
 	old, _ := startStaticMember(app)
 	old.leave()
-	app.requireState("Empty")
-	old.requireError(kerr.UnknownMemberID, "Instance id instance is unknown.", withEpoch(2))
+	app.requireGroupState("Empty")
+	old.requireHeartbeatError(kerr.UnknownMemberID, "Instance id instance is unknown.", withEpoch(2))
 }

@@ -18,7 +18,7 @@ import (
 var All = []scenario.Scenario{
 	{ID: "telemetry.instance.new-id", Says: "The broker gives each new client an instance id, and tells it how to push.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testNewInstanceID},
 	{ID: "telemetry.instance.own-id", Says: "A client keeps an instance id that the broker has not seen before.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testClientChosenInstanceID},
-	{ID: "telemetry.instance.throttled", Says: "A client that asks for its subscription twice within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testSubscribeTooEarly},
+	{ID: "telemetry.instance.throttled", Says: "A client that asks for its subscription twice within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testEarlyGetSubscriptionIsThrottled},
 	{ID: "telemetry.push.throttled", Says: "The first push may come at any time, but a second one within the interval is throttled.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testPushTooEarly},
 	{ID: "telemetry.push.terminating", Says: "The final push of a client is not throttled, and no push may follow it.", Since: "3.7", Refs: []string{"KIP-714"}, Alone: true, Run: testTerminatingPush},
 	{ID: "telemetry.push.no-instance-id", Says: "A push without an instance id is invalid.", Since: "3.7", Refs: []string{"KIP-714"}, Run: testPushWithoutInstanceID},
@@ -46,18 +46,18 @@ func getSubscription(t *scenario.T, conn *scenario.Conn, id [16]byte) *kmsg.GetT
 	return scenario.RoundTripOnConn[*kmsg.GetTelemetrySubscriptionsResponse](t, conn, 0, &kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: id})
 }
 
-func newInstance(t *scenario.T, conn *scenario.Conn) *clientInstance {
+func newClientInstance(t *scenario.T, conn *scenario.Conn) *clientInstance {
 	in := &clientInstance{t, conn, getSubscription(t, conn, [16]byte{})}
 	t.RequireNoErrorCode("GetTelemetrySubscriptions", in.subscription.ErrorCode)
 	return in
 }
 
-func (in *clientInstance) subscribeAgain() *kmsg.GetTelemetrySubscriptionsResponse {
+func (in *clientInstance) getSubscriptionAgain() *kmsg.GetTelemetrySubscriptionsResponse {
 	return getSubscription(in.t, in.conn, in.subscription.ClientInstanceID)
 }
 
-// push sends metrics and returns the error code.
-func (in *clientInstance) push(changes ...func(*kmsg.PushTelemetryRequest)) int16 {
+// pushMetrics sends metrics and returns the error code.
+func (in *clientInstance) pushMetrics(changes ...func(*kmsg.PushTelemetryRequest)) int16 {
 	req := &kmsg.PushTelemetryRequest{ClientInstanceID: in.subscription.ClientInstanceID, SubscriptionID: in.subscription.SubscriptionID, Metrics: emptyMetrics}
 	for _, change := range changes {
 		change(req)
@@ -76,14 +76,14 @@ func addSubscription(t *scenario.T, clientIDPattern string, settings ...string) 
 func waitForRequestedMetrics(t *scenario.T, clientID string, prefixes ...string) (in *clientInstance) {
 	conn := t.DialWithClientID(clientID)
 	t.WaitUntil(fmt.Sprintf("a subscription to %v", prefixes), func() bool {
-		in = newInstance(t, conn)
+		in = newClientInstance(t, conn)
 		return slices.Equal(slices.Sorted(slices.Values(in.subscription.RequestedMetrics)), prefixes)
 	})
 	return in
 }
 
 func testNewInstanceID(t *scenario.T) {
-	first, second := newInstance(t, t.Conn()).subscription, newInstance(t, t.Dial()).subscription
+	first, second := newClientInstance(t, t.Conn()).subscription, newClientInstance(t, t.Dial()).subscription
 	scenario.RequireEqual(t, "two clients have the same id", first.ClientInstanceID == second.ClientInstanceID, false)
 	scenario.RequireEqual(t, "delta temporality", first.DeltaTemporality, true)
 	scenario.RequireEqualLists(t, "compression types", first.AcceptedCompressionTypes, []int8{scenario.CodecZstd, scenario.CodecLz4, scenario.CodecGzip, scenario.CodecSnappy})
@@ -96,31 +96,31 @@ func testClientChosenInstanceID(t *scenario.T) {
 	scenario.RequireEqual(t, "instance id", resp.ClientInstanceID, id)
 }
 
-func testSubscribeTooEarly(t *scenario.T) {
-	t.RequireErrorCode("the second request", newInstance(t, t.Conn()).subscribeAgain().ErrorCode, kerr.ThrottlingQuotaExceeded)
+func testEarlyGetSubscriptionIsThrottled(t *scenario.T) {
+	t.RequireErrorCode("the second request", newClientInstance(t, t.Conn()).getSubscriptionAgain().ErrorCode, kerr.ThrottlingQuotaExceeded)
 }
 
 func testPushTooEarly(t *scenario.T) {
-	in := newInstance(t, t.Conn())
-	t.RequireNoErrorCode("the first push", in.push())
-	t.RequireErrorCode("the second push", in.push(), kerr.ThrottlingQuotaExceeded)
+	in := newClientInstance(t, t.Conn())
+	t.RequireNoErrorCode("the first push", in.pushMetrics())
+	t.RequireErrorCode("the second push", in.pushMetrics(), kerr.ThrottlingQuotaExceeded)
 }
 
 func testTerminatingPush(t *scenario.T) {
-	in, terminating := newInstance(t, t.Conn()), func(r *kmsg.PushTelemetryRequest) { r.Terminating = true }
-	t.RequireNoErrorCode("the first push", in.push())
-	t.RequireNoErrorCode("the final push", in.push(terminating))
-	t.RequireErrorCode("another push", in.push(terminating), kerr.InvalidRequest)
+	in, terminating := newClientInstance(t, t.Conn()), func(r *kmsg.PushTelemetryRequest) { r.Terminating = true }
+	t.RequireNoErrorCode("the first push", in.pushMetrics())
+	t.RequireNoErrorCode("the final push", in.pushMetrics(terminating))
+	t.RequireErrorCode("another push", in.pushMetrics(terminating), kerr.InvalidRequest)
 }
 
 func testPushWithoutInstanceID(t *scenario.T) {
-	t.RequireErrorCode("push", newInstance(t, t.Conn()).push(func(r *kmsg.PushTelemetryRequest) { r.ClientInstanceID = [16]byte{} }), kerr.InvalidRequest)
+	t.RequireErrorCode("push", newClientInstance(t, t.Conn()).pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.ClientInstanceID = [16]byte{} }), kerr.InvalidRequest)
 }
 
 func testPushWithUnknownSubscription(t *scenario.T) {
-	in := newInstance(t, t.Conn())
-	t.RequireErrorCode("push", in.push(func(r *kmsg.PushTelemetryRequest) { r.SubscriptionID++ }), kerr.UnknownSubscriptionID)
-	scenario.RequireEqual(t, "subscription id", in.subscribeAgain().SubscriptionID, in.subscription.SubscriptionID)
+	in := newClientInstance(t, t.Conn())
+	t.RequireErrorCode("push", in.pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.SubscriptionID++ }), kerr.UnknownSubscriptionID)
+	scenario.RequireEqual(t, "subscription id", in.getSubscriptionAgain().SubscriptionID, in.subscription.SubscriptionID)
 }
 
 func testCompressedPush(t *scenario.T) {
@@ -130,20 +130,20 @@ func testCompressedPush(t *scenario.T) {
 			t.Fatalf("BUG: %v", err)
 		}
 		data, kind := compressor.Compress(new(bytes.Buffer), bytes.Repeat(emptyMetrics, 100))
-		code := newInstance(t, t.Dial()).push(func(r *kmsg.PushTelemetryRequest) { r.CompressionType, r.Metrics = int8(kind), data })
+		code := newClientInstance(t, t.Dial()).pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.CompressionType, r.Metrics = int8(kind), data })
 		t.RequireNoErrorCode(fmt.Sprintf("compression type %d", kind), code)
 	}
 }
 
 func testPushWithBadCompression(t *scenario.T) {
 	for kind, want := range map[int8]*kerr.Error{5: kerr.UnsupportedCompressionType, scenario.CodecGzip: kerr.InvalidRecord} {
-		t.RequireErrorCode("push", newInstance(t, t.Dial()).push(func(r *kmsg.PushTelemetryRequest) { r.CompressionType = kind }), want)
+		t.RequireErrorCode("push", newClientInstance(t, t.Dial()).pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.CompressionType = kind }), want)
 	}
 }
 
 func testPushTooLarge(t *scenario.T) {
-	in := newInstance(t, t.Conn())
-	t.RequireErrorCode("push", in.push(func(r *kmsg.PushTelemetryRequest) { r.Metrics = make([]byte, in.subscription.TelemetryMaxBytes+1) }), kerr.TelemetryTooLarge)
+	in := newClientInstance(t, t.Conn())
+	t.RequireErrorCode("push", in.pushMetrics(func(r *kmsg.PushTelemetryRequest) { r.Metrics = make([]byte, in.subscription.TelemetryMaxBytes+1) }), kerr.TelemetryTooLarge)
 }
 
 func testSubscriptionMatchesWholeClientID(t *scenario.T) {
@@ -167,18 +167,18 @@ func testSubscriptionChanges(t *scenario.T) {
 	in := waitForRequestedMetrics(t, client)
 	addSubscription(t, client, "metrics=a.")
 	waitForRequestedMetrics(t, client, "a.")
-	t.RequireErrorCode("push", in.push(), kerr.UnknownSubscriptionID)
-	scenario.RequireEqualLists(t, "metrics", in.subscribeAgain().RequestedMetrics, []string{"a."})
+	t.RequireErrorCode("push", in.pushMetrics(), kerr.UnknownSubscriptionID)
+	scenario.RequireEqualLists(t, "metrics", in.getSubscriptionAgain().RequestedMetrics, []string{"a."})
 }
 
 func testPushAfterInterval(t *scenario.T) {
 	client := t.UniqueName("client")
 	addSubscription(t, client, "metrics=a.", "interval.ms=100")
 	in := waitForRequestedMetrics(t, client, "a.")
-	t.RequireNoErrorCode("the first push", in.push())
+	t.RequireNoErrorCode("the first push", in.pushMetrics())
 	t.Sleep(110 * time.Millisecond)
 	t.RunOnEachBroker(func() {
 		in.conn = waitForRequestedMetrics(t, client, "a.").conn
-		t.RequireNoErrorCode("push to broker "+t.NodeIDString(), in.push())
+		t.RequireNoErrorCode("push to broker "+t.NodeIDString(), in.pushMetrics())
 	})
 }

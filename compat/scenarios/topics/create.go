@@ -18,7 +18,7 @@ var createScenarios = []scenario.Scenario{
 	{ID: "topics.create.defaults", Says: "For -1 partitions or replicas CreateTopics uses the broker's defaults.", Refs: []string{"KIP-464", "kop#591", "case A05"}, Run: testCreateUsesBrokerDefaults},
 	{ID: "topics.create.assignment", Says: "CreateTopics uses a manual assignment.", Run: testCreateWithManualAssignment},
 	{ID: "topics.create.assignment.invalid", Says: "CreateTopics returns INVALID_REPLICA_ASSIGNMENT for an assignment with gaps, without brokers or with unknown ones.", Refs: []string{"KAFKA-14129", "case A15"}, Run: testCreateWithInvalidAssignment},
-	{ID: "topics.create.assignment.and-counts", Says: "CreateTopics returns INVALID_REQUEST for an assignment together with a number of partitions or replicas.", Run: testCreateWithAssignmentAndCounts},
+	{ID: "topics.create.assignment.and-counts", Says: "CreateTopics returns INVALID_REQUEST for an assignment together with a number of partitions or replicas.", Run: testCreateRejectsAssignmentWithCounts},
 	{ID: "topics.create.partial", Says: "An invalid topic in CreateTopics does not affect the others.", Run: testCreatePartialFailure},
 	{ID: "topics.create.nothing", Says: "CreateTopics without topics returns no topics.", Run: testCreateWithoutTopics},
 	{ID: "topics.create.whole-answer", Says: "In every version CreateTopics returns a result for each topic: id, partitions and configs, or a code and a message.", Refs: []string{"KIP-525"}, Run: testCreateTopicsResponseFields},
@@ -27,7 +27,7 @@ var createScenarios = []scenario.Scenario{
 func testCreateTopicsInAllVersions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.UniqueName("t")
-		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(name, 3, "retention.ms=12345", "cleanup.policy=compact,delete"))
+		got := t.TryCreateTopic(v, scenario.NewCreateTopicsRequest(name, 3, "retention.ms=12345", "cleanup.policy=compact,delete"))
 		t.DeleteTopicOnCleanup(name)
 		t.RequireNoErrorCode("create", got.ErrorCode)
 		if got.ErrorMessage != nil {
@@ -68,7 +68,7 @@ func checkCreatedTopicDetails(t *scenario.T, v int16, got kmsg.CreateTopicsRespo
 func testCreateValidateOnly(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 1, 7, func(v int16) {
 		name := t.UniqueName("t")
-		req := scenario.CreateTopicRequest(name, 4, "retention.ms=12345")
+		req := scenario.NewCreateTopicsRequest(name, 4, "retention.ms=12345")
 		req.ValidateOnly = true
 		got := t.TryCreateTopic(v, req)
 		t.RequireNoErrorCode("validate", got.ErrorCode)
@@ -80,7 +80,7 @@ func testCreateValidateOnly(t *scenario.T) {
 func testCreateUsesBrokerDefaults(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 4, 7, func(v int16) {
 		name := t.UniqueName("t")
-		req := scenario.CreateTopicRequest(name, -1)
+		req := scenario.NewCreateTopicsRequest(name, -1)
 		req.Topics[0].ReplicationFactor = -1
 		got := t.TryCreateTopic(v, req)
 		t.DeleteTopicOnCleanup(name)
@@ -94,10 +94,10 @@ func testCreateUsesBrokerDefaults(t *scenario.T) {
 	})
 }
 
-// manualAssignmentRequest returns a request for a topic with a manual assignment. replicas maps partitions to
+// newManualAssignmentRequest returns a request for a topic with a manual assignment. replicas maps partitions to
 // brokers.
-func manualAssignmentRequest(name string, replicas map[int32][]int32) *kmsg.CreateTopicsRequest {
-	req := scenario.CreateTopicRequest(name, -1)
+func newManualAssignmentRequest(name string, replicas map[int32][]int32) *kmsg.CreateTopicsRequest {
+	req := scenario.NewCreateTopicsRequest(name, -1)
 	req.Topics[0].ReplicationFactor = -1
 	for p := range int32(10) {
 		if rs, ok := replicas[p]; ok {
@@ -113,7 +113,7 @@ func testCreateWithManualAssignment(t *scenario.T) {
 	node := t.NodeID()
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name := t.UniqueName("t")
-		got := t.TryCreateTopic(v, manualAssignmentRequest(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
+		got := t.TryCreateTopic(v, newManualAssignmentRequest(name, map[int32][]int32{0: {node}, 1: {node}, 2: {node}}))
 		t.DeleteTopicOnCleanup(name)
 		t.RequireNoErrorCode("create", got.ErrorCode)
 		t.WaitForPartitions(name, 3)
@@ -136,18 +136,18 @@ func testCreateWithInvalidAssignment(t *scenario.T) {
 			"a negative broker":            {0: {-1}},
 			"a partition without replicas": {0: {node}, 1: {}},
 		} {
-			got := t.TryCreateTopic(v, manualAssignmentRequest(t.UniqueName("t"), a))
+			got := t.TryCreateTopic(v, newManualAssignmentRequest(t.UniqueName("t"), a))
 			t.RequireErrorCode(what, got.ErrorCode, kerr.InvalidReplicaAssignment)
 		}
 	})
 }
 
-func testCreateWithAssignmentAndCounts(t *scenario.T) {
+func testCreateRejectsAssignmentWithCounts(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
-		req := manualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
+		req := newManualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
 		req.Topics[0].NumPartitions = 1
 		t.RequireErrorCode("with partitions", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
-		req = manualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
+		req = newManualAssignmentRequest(t.UniqueName("t"), map[int32][]int32{0: {t.NodeID()}})
 		req.Topics[0].ReplicationFactor = 1
 		t.RequireErrorCode("with replicas", t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidRequest)
 	})
@@ -156,8 +156,8 @@ func testCreateWithAssignmentAndCounts(t *scenario.T) {
 func testCreatePartialFailure(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		good, bad := t.UniqueName("t"), t.UniqueName("t")
-		req := scenario.CreateTopicRequest(bad, 0)
-		req.Topics = append(req.Topics, scenario.CreateTopicRequest(good, 1).Topics[0])
+		req := scenario.NewCreateTopicsRequest(bad, 0)
+		req.Topics = append(req.Topics, scenario.NewCreateTopicsRequest(good, 1).Topics[0])
 		t.DeleteTopicOnCleanup(good)
 		got := map[string]int16{}
 		for _, rt := range scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, req).Topics {
@@ -181,27 +181,27 @@ func testCreateTopicsResponseFields(t *scenario.T) {
 	version := t.NewestAPIVersion(kmsg.DescribeConfigs, 2)
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name, twice := t.UniqueName("t"), t.UniqueName("none")
-		req := scenario.CreateTopicRequest(name, 2, "retention.ms=12345")
-		req.Topics = append(req.Topics, scenario.CreateTopicRequest(twice, 0).Topics...)
+		req := scenario.NewCreateTopicsRequest(name, 2, "retention.ms=12345")
+		req.Topics = append(req.Topics, scenario.NewCreateTopicsRequest(twice, 0).Topics...)
 		got := scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, req)
 		t.DeleteTopicOnCleanup(name)
 		t.WaitForPartitions(name, 2)
 		slices.SortFunc(got.Topics, func(a, b kmsg.CreateTopicsResponseTopic) int { return -strings.Compare(a.Topic, b.Topic) })
 		described := scenario.ConfigsByName(t.DescribeConfigs(version, kmsg.ConfigResourceTypeTopic, name, nil, nil).Configs)
-		made := scenario.BuildMessage(func(rt *kmsg.CreateTopicsResponseTopic) {
+		made := scenario.BuildKafkaStruct(func(rt *kmsg.CreateTopicsResponseTopic) {
 			rt.Topic, rt.TopicID, rt.NumPartitions, rt.ReplicationFactor = name, t.TopicID(name), 2, 1
 			for _, c := range described {
 				rt.Configs = append(rt.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source), IsSensitive: c.IsSensitive})
 			}
 		})
-		refused := scenario.BuildMessage(func(rt *kmsg.CreateTopicsResponseTopic) {
+		refused := scenario.BuildKafkaStruct(func(rt *kmsg.CreateTopicsResponseTopic) {
 			rt.Topic, rt.ErrorCode, rt.ErrorMessage = twice, kerr.InvalidPartitions.Code, new("Number of partitions was set to an invalid non-positive value.")
 			rt.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		})
 		for _, rt := range []*kmsg.CreateTopicsResponseTopic{&made, &got.Topics[0]} {
 			slices.SortFunc(rt.Configs, func(a, b kmsg.CreateTopicsResponseTopicConfig) int { return strings.Compare(a.Name, b.Name) })
 		}
-		scenario.RequireEqualFields(t, "CreateTopics", got, scenario.BuildMessagePtr(func(r *kmsg.CreateTopicsResponse) {
+		scenario.RequireEqualFields(t, "CreateTopics", got, scenario.BuildKafkaStructPtr(func(r *kmsg.CreateTopicsResponse) {
 			r.Topics = []kmsg.CreateTopicsResponseTopic{made, refused}
 			slices.SortFunc(r.Topics, func(a, b kmsg.CreateTopicsResponseTopic) int { return -strings.Compare(a.Topic, b.Topic) })
 		}))

@@ -21,7 +21,7 @@ var deleteScenarios = []scenario.Scenario{
 
 func testDeleteTopics(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
-		name := t.NewTopic(1)
+		name := t.CreateUniqueTopic(1)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames = []string{name}
 		req.TimeoutMillis = 5000
@@ -30,19 +30,19 @@ func testDeleteTopics(t *scenario.T) {
 			rt.Topic = &name
 			req.Topics = append(req.Topics, rt)
 		}
-		got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
+		got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
 		t.RequireNoErrorCode("delete", got.ErrorCode)
 		t.RequireStringEqual("topic", got.Topic, name)
 		t.WaitUntil("the topic to be deleted", func() bool { return !t.TopicExists(name) })
 	})
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
-		name := t.NewTopic(1)
+		name := t.CreateUniqueTopic(1)
 		rt := kmsg.NewDeleteTopicsRequestTopic()
 		rt.TopicID = t.TopicID(name)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.Topics = append(req.Topics, rt)
 		req.TimeoutMillis = 5000
-		got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
+		got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
 		t.RequireNoErrorCode("delete by id", got.ErrorCode)
 		t.RequireStringEqual("topic", got.Topic, name)
 		scenario.RequireEqual(t, "id", got.TopicID, rt.TopicID)
@@ -55,7 +55,7 @@ func testDeleteUnknownTopic(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 5, func(v int16) {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames = []string{name}
-		t.RequireErrorCode("delete", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics).ErrorCode, kerr.UnknownTopicOrPartition)
+		t.RequireErrorCode("delete", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics).ErrorCode, kerr.UnknownTopicOrPartition)
 	})
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		byName, byID := kmsg.NewDeleteTopicsRequestTopic(), kmsg.NewDeleteTopicsRequestTopic()
@@ -63,7 +63,7 @@ func testDeleteUnknownTopic(t *scenario.T) {
 		for want, rt := range map[*kerr.Error]kmsg.DeleteTopicsRequestTopic{kerr.UnknownTopicOrPartition: byName, kerr.UnknownTopicID: byID} {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.Topics = append(req.Topics, rt)
-			got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
+			got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
 			t.RequireErrorCode("delete", got.ErrorCode, want)
 			if got.ErrorMessage == nil {
 				t.Fatalf("there is no error message")
@@ -73,7 +73,7 @@ func testDeleteUnknownTopic(t *scenario.T) {
 }
 
 func testDeleteWithBothNameAndID(t *scenario.T) {
-	name := t.NewTopic(1)
+	name := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 6, 6, func(v int16) {
 		try := func(what string, topics ...kmsg.DeleteTopicsRequestTopic) {
 			req := kmsg.NewPtrDeleteTopicsRequest()
@@ -98,29 +98,29 @@ func testDeleteWithBothNameAndID(t *scenario.T) {
 }
 
 func testDeleteAndRecreate(t *scenario.T) {
-	name := t.NewTopic(1)
-	t.MustProduce(name, scenario.BatchOfValues("old"))
+	name := t.CreateUniqueTopic(1)
+	t.MustProduce(name, scenario.NewBatchFromValues("old"))
 	old := t.TopicID(name)
 	t.RequireNoErrorCode("delete", t.DeleteTopic(name))
 	t.WaitUntil("the topic to be deleted", func() bool {
-		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.CreateTopicRequest(name, 1))
+		got := t.TryCreateTopic(t.NewestAPIVersion(kmsg.CreateTopics, 5), scenario.NewCreateTopicsRequest(name, 1))
 		if got.ErrorCode == kerr.TopicAlreadyExists.Code {
 			return false
 		}
 		t.RequireNoErrorCode("create", got.ErrorCode)
 		return true
 	})
-	t.ForgetTopicIDs()
+	t.ClearTopicIDCache()
 	t.WaitForPartitions(name, 1)
-	t.WaitUntil("the new topic", func() bool { t.ForgetTopicIDs(); return t.TopicExists(name) && t.TopicID(name) != old })
+	t.WaitUntil("the new topic", func() bool { t.ClearTopicIDCache(); return t.TopicExists(name) && t.TopicID(name) != old })
 	t.WaitUntil("its log", func() bool { return t.EndOffset(name) == 0 })
-	scenario.RequireEqual(t, "base offset", t.MustProduce(name, scenario.BatchOfValues("new")), 0)
+	scenario.RequireEqual(t, "base offset", t.MustProduce(name, scenario.NewBatchFromValues("new")), 0)
 	scenario.RequireEqualLists(t, "records", scenario.RecordValues(t.ReadRecords(name, 0)), []string{"new"})
 }
 
 func testDeleteTopicsResponseFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
-		name, missing := t.NewTopic(1), t.UniqueName("missing")
+		name, missing := t.CreateUniqueTopic(1), t.UniqueName("missing")
 		id := t.TopicID(name)
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.TopicNames, req.TimeoutMillis = []string{name, missing}, 5000
@@ -130,7 +130,7 @@ func testDeleteTopicsResponseFields(t *scenario.T) {
 			return strings.Compare(scenario.ValueOrDefault(a.Topic, ""), scenario.ValueOrDefault(b.Topic, ""))
 		})
 		answered := func(name *string, id [16]byte, e *kerr.Error) kmsg.DeleteTopicsResponseTopic {
-			return scenario.BuildMessage(func(rt *kmsg.DeleteTopicsResponseTopic) {
+			return scenario.BuildKafkaStruct(func(rt *kmsg.DeleteTopicsResponseTopic) {
 				if rt.Topic, rt.TopicID = name, id; e != nil {
 					rt.ErrorCode, rt.ErrorMessage = e.Code, &e.Description
 				}
@@ -140,6 +140,6 @@ func testDeleteTopicsResponseFields(t *scenario.T) {
 		if v >= 6 {
 			want = slices.Insert(want, 0, answered(nil, [16]byte{8}, kerr.UnknownTopicID))
 		}
-		scenario.RequireEqualFields(t, "DeleteTopics", got, scenario.BuildMessagePtr(func(r *kmsg.DeleteTopicsResponse) { r.Topics = want }))
+		scenario.RequireEqualFields(t, "DeleteTopics", got, scenario.BuildKafkaStructPtr(func(r *kmsg.DeleteTopicsResponse) { r.Topics = want }))
 	})
 }

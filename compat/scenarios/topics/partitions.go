@@ -23,7 +23,7 @@ var partitionsScenarios = []scenario.Scenario{
 
 func testCreatePartitionsSetsCount(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
-		topic := t.NewTopic(3)
+		topic := t.CreateUniqueTopic(3)
 		t.RequireNoErrorCode("3 to 5", t.CreatePartitions(v, topic, 5, nil).ErrorCode)
 		t.WaitForPartitions(topic, 5)
 		scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(t.NewestAPIVersion(kmsg.Metadata, 8), topic).Partitions), 5)
@@ -38,7 +38,7 @@ func testCreatePartitionsSetsCount(t *scenario.T) {
 }
 
 func testNewPartitionsGetNextIDs(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	t.RequireNoErrorCode("2 to 5", t.CreatePartitions(t.NewestAPIVersion(kmsg.CreatePartitions, 1), topic, 5, nil).ErrorCode)
 	t.WaitForPartitions(topic, 5)
 	seen := map[int32]bool{}
@@ -48,11 +48,11 @@ func testNewPartitionsGetNextIDs(t *scenario.T) {
 	for p := range int32(5) {
 		scenario.RequireEqual(t, fmt.Sprintf("partition %d exists", p), seen[p], true)
 	}
-	t.MustProduceToPartition(topic, 4, scenario.BatchOfValues("a"))
+	t.MustProduceToPartition(topic, 4, scenario.NewBatchFromValues("a"))
 }
 
 func testCreatePartitionsValidateOnly(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		validate := func(r *kmsg.CreatePartitionsRequest) { r.ValidateOnly = true }
 		t.RequireNoErrorCode("validate", t.CreatePartitions(v, topic, 3, validate).ErrorCode)
@@ -62,7 +62,7 @@ func testCreatePartitionsValidateOnly(t *scenario.T) {
 }
 
 func testCreatePartitionsErrors(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	node := t.NodeID()
 	assign := func(replicas ...[]int32) func(*kmsg.CreatePartitionsRequest) {
 		return func(r *kmsg.CreatePartitionsRequest) {
@@ -75,15 +75,15 @@ func testCreatePartitionsErrors(t *scenario.T) {
 	}
 	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
 		t.RequireErrorCode("unknown", t.CreatePartitions(v, t.UniqueName("missing"), 3, nil).ErrorCode, kerr.UnknownTopicOrPartition)
-		t.RequireErrorCode("too few assignments", t.CreatePartitions(v, topic, 3, assign(t.DefaultReplicas())).ErrorCode, kerr.InvalidReplicaAssignment)
-		t.RequireErrorCode("too many", t.CreatePartitions(v, topic, 2, assign(t.DefaultReplicas(), t.DefaultReplicas())).ErrorCode, kerr.InvalidReplicaAssignment)
+		t.RequireErrorCode("too few assignments", t.CreatePartitions(v, topic, 3, assign(t.DefaultReplicaIDs())).ErrorCode, kerr.InvalidReplicaAssignment)
+		t.RequireErrorCode("too many", t.CreatePartitions(v, topic, 2, assign(t.DefaultReplicaIDs(), t.DefaultReplicaIDs())).ErrorCode, kerr.InvalidReplicaAssignment)
 		t.RequireErrorCode("no such broker", t.CreatePartitions(v, topic, 2, assign([]int32{node + 1000})).ErrorCode, kerr.InvalidReplicaAssignment)
 		t.RequireErrorCode("other replication factor", t.CreatePartitions(v, topic, 2, assign([]int32{node, node + 1000})).ErrorCode, kerr.InvalidReplicaAssignment)
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		rt := kmsg.NewCreatePartitionsRequestTopic()
 		rt.Topic, rt.Count = topic, 3
 		req.Topics = append(req.Topics, rt, rt)
-		got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.CreatePartitionsResponse](t, v, req).Topics)
+		got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.CreatePartitionsResponse](t, v, req).Topics)
 		scenario.RequireEqual(t, "topic", got.Topic, topic)
 		t.RequireErrorCode("twice", got.ErrorCode, kerr.InvalidRequest)
 	})
@@ -92,7 +92,7 @@ func testCreatePartitionsErrors(t *scenario.T) {
 
 func testCreatePartitionsResponseFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreatePartitions, 0, 3, func(v int16) {
-		name, same, missing := t.NewTopic(1), t.NewTopic(2), t.UniqueName("missing")
+		name, same, missing := t.CreateUniqueTopic(1), t.CreateUniqueTopic(2), t.UniqueName("missing")
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis = 5000
 		for topic, count := range map[string]int32{name: 2, same: 2, missing: 2} {
@@ -113,7 +113,7 @@ func testCreatePartitionsResponseFields(t *scenario.T) {
 }
 
 func testDescribeCursorAtUnknownTopic(t *scenario.T) {
-	topic := t.NewTopic(2)
+	topic := t.CreateUniqueTopic(2)
 	missing := topic + "-missing" // Sorted directly after topic.
 	req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 	req.ResponsePartitionLimit = 2
@@ -123,7 +123,7 @@ func testDescribeCursorAtUnknownTopic(t *scenario.T) {
 		req.Topics = append(req.Topics, rt)
 	}
 	resp := scenario.RoundTrip[*kmsg.DescribeTopicPartitionsResponse](t, 0, req)
-	got := scenario.RequireSingle(t, "topics", resp.Topics)
+	got := scenario.RequireOneElement(t, "topics", resp.Topics)
 	scenario.RequireEqual(t, "partitions", len(got.Partitions), 2)
 	if resp.NextCursor == nil {
 		t.Fatalf("there is no cursor")

@@ -21,9 +21,9 @@ var recordsScenarios = []scenario.Scenario{
 }
 
 func testDeleteRecordsOffsetBounds(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 10 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		for _, offset := range []int64{11, -2, 1 << 40} {
@@ -41,8 +41,8 @@ func testDeleteRecordsOffsetBounds(t *scenario.T) {
 
 func testDeleteRecordsErrors(t *scenario.T) {
 	t.NewGroupID() // This creates __consumer_offsets.
-	topic, compacted, both := t.NewTopic(1), t.NewTopic(1, "cleanup.policy=compact"), t.NewTopic(1, "cleanup.policy=compact,delete")
-	t.MustProduce(both, scenario.BatchOfValues("a"))
+	topic, compacted, both := t.CreateUniqueTopic(1), t.CreateUniqueTopic(1, "cleanup.policy=compact"), t.CreateUniqueTopic(1, "cleanup.policy=compact,delete")
+	t.MustProduce(both, scenario.NewBatchFromValues("a"))
 	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
 		t.RequireErrorCode("unknown partition", t.DeletePartitionRecords(v, topic, 3, 0).ErrorCode, kerr.UnknownTopicOrPartition)
 		t.RequireErrorCode("unknown topic", t.DeletePartitionRecords(v, t.UniqueName("missing"), 0, 0).ErrorCode, kerr.UnknownTopicOrPartition)
@@ -54,9 +54,9 @@ func testDeleteRecordsErrors(t *scenario.T) {
 
 func testDeleteRecordsDuplicatePartition(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
-		topic := t.NewTopic(2)
+		topic := t.CreateUniqueTopic(2)
 		for range 5 {
-			t.MustProduce(topic, scenario.BatchOfValues("a"))
+			t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 		}
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 5000
@@ -64,7 +64,7 @@ func testDeleteRecordsDuplicatePartition(t *scenario.T) {
 			req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: topic, Partitions: named})
 		}
 		req.Topics = append(req.Topics, kmsg.DeleteRecordsRequestTopic{Topic: t.UniqueName("nothing")})
-		rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteRecordsResponse](t, v, req).Topics)
+		rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DeleteRecordsResponse](t, v, req).Topics)
 		scenario.RequireEqual(t, "topic", rt.Topic, topic)
 		low := map[int32]int64{}
 		for _, p := range rt.Partitions {
@@ -79,9 +79,9 @@ func testDeleteRecordsDuplicatePartition(t *scenario.T) {
 }
 
 func testDeleteRecordsInAllVersions(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	for range 10 {
-		t.MustProduce(topic, scenario.BatchOfValues("a"))
+		t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	}
 	start := int64(0)
 	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
@@ -97,8 +97,8 @@ func testDeleteRecordsInAllVersions(t *scenario.T) {
 
 func testDeleteRecordsResponseFields(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.DeleteRecords, 0, 2, func(v int16) {
-		name, missing := t.NewTopic(2), t.UniqueName("missing")
-		t.MustProduce(name, scenario.BatchOfValues("a", "b", "c"))
+		name, missing := t.CreateUniqueTopic(2), t.UniqueName("missing")
+		t.MustProduce(name, scenario.NewBatchFromValues("a", "b", "c"))
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.TimeoutMillis = 5000
 		req.Topics = []kmsg.DeleteRecordsRequestTopic{

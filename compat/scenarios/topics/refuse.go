@@ -38,7 +38,7 @@ var badSettings = []string{
 }
 
 func parseTopicConfigs(settings ...string) []kmsg.CreateTopicsRequestTopicConfig {
-	return scenario.CreateTopicRequest("", 1, settings...).Topics[0].Configs
+	return scenario.NewCreateTopicsRequest("", 1, settings...).Topics[0].Configs
 }
 
 // expectCreateRejected returns a scenario function that tries to create n invalid topics with every
@@ -49,7 +49,7 @@ func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n
 		t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 			for i := range n {
 				name := t.UniqueName("refused")
-				req := scenario.CreateTopicRequest(name, 1)
+				req := scenario.NewCreateTopicsRequest(name, 1)
 				spoil(&req.Topics[0], i)
 				got := t.TryCreateTopic(v, req)
 				if got.ErrorCode == 0 {
@@ -74,21 +74,21 @@ func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n
 func testCreateWithInvalidConfigs(t *scenario.T) {
 	version := t.NewestAPIVersion(kmsg.CreateTopics, 7)
 	for _, s := range badSettings {
-		got := t.TryCreateTopic(version, scenario.CreateTopicRequest(t.UniqueName("refused"), 1, s))
+		got := t.TryCreateTopic(version, scenario.NewCreateTopicsRequest(t.UniqueName("refused"), 1, s))
 		t.RequireErrorCode(s, got.ErrorCode, kerr.InvalidConfig)
 	}
 	expectCreateRejected(func(r *kmsg.CreateTopicsRequestTopic, _ int) { r.Configs = parseTopicConfigs("retention.ms=abc") }, 1, kerr.InvalidConfig)(t)
 }
 
 func testCreateExistingTopic(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
-		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(topic, 1))
+		got := t.TryCreateTopic(v, scenario.NewCreateTopicsRequest(topic, 1))
 		t.RequireErrorCode("create", got.ErrorCode, kerr.TopicAlreadyExists)
 		if v >= 1 {
-			t.RequireContains("message", got.ErrorMessage, topic)
+			t.RequireStringContains("message", got.ErrorMessage, topic)
 		}
-		req := scenario.CreateTopicRequest(topic, 1)
+		req := scenario.NewCreateTopicsRequest(topic, 1)
 		req.ValidateOnly = v >= 1
 		t.RequireErrorCode("validate", t.TryCreateTopic(v, req).ErrorCode, kerr.TopicAlreadyExists)
 	})
@@ -97,7 +97,7 @@ func testCreateExistingTopic(t *scenario.T) {
 func testCreateWithInvalidNames(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for _, name := range []string{"", ".", "..", "a b", "a/b", "ä", "a\x00b", strings.Repeat("x", 250)} {
-			req := scenario.CreateTopicRequest(name, 1)
+			req := scenario.NewCreateTopicsRequest(name, 1)
 			t.RequireErrorCode(fmt.Sprintf("%q", name), t.TryCreateTopic(v, req).ErrorCode, kerr.InvalidTopicException)
 		}
 	})
@@ -110,7 +110,7 @@ func testCreateWithCollidingName(t *scenario.T) {
 	a := t.UniqueName("a.b")
 	t.CreateTopic(a, 1)
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
-		got := t.TryCreateTopic(v, scenario.CreateTopicRequest(strings.ReplaceAll(a, ".", "_"), 1))
+		got := t.TryCreateTopic(v, scenario.NewCreateTopicsRequest(strings.ReplaceAll(a, ".", "_"), 1))
 		t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidTopicException)
 	})
 }
@@ -118,7 +118,7 @@ func testCreateWithCollidingName(t *scenario.T) {
 func testCreateWithTooManyPartitions(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		for _, n := range []int32{2_000_000_000, 10_001} {
-			got := t.TryCreateTopic(v, scenario.CreateTopicRequest(t.UniqueName("t"), n))
+			got := t.TryCreateTopic(v, scenario.NewCreateTopicsRequest(t.UniqueName("t"), n))
 			if got.ErrorCode != kerr.PolicyViolation.Code && got.ErrorCode != kerr.InvalidPartitions.Code {
 				t.Fatalf("%d partitions: got error %s, want POLICY_VIOLATION or INVALID_PARTITIONS", n, scenario.ErrorCodeName(got.ErrorCode))
 			}
@@ -129,8 +129,8 @@ func testCreateWithTooManyPartitions(t *scenario.T) {
 func testCreateRejectsDuplicateNames(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
 		name, other := t.UniqueName("t"), t.UniqueName("t")
-		req := scenario.CreateTopicRequest(name, 1)
-		req.Topics = append(req.Topics, scenario.CreateTopicRequest(name, 1).Topics[0], scenario.CreateTopicRequest(other, 1).Topics[0])
+		req := scenario.NewCreateTopicsRequest(name, 1)
+		req.Topics = append(req.Topics, scenario.NewCreateTopicsRequest(name, 1).Topics[0], scenario.NewCreateTopicsRequest(other, 1).Topics[0])
 		t.DeleteTopicOnCleanup(other)
 		got := map[string]int16{}
 		for _, rt := range scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, req).Topics {
@@ -145,14 +145,14 @@ func testCreateRejectsDuplicateNames(t *scenario.T) {
 
 func testCannotCreateMetadataTopic(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {
-		t.RequireErrorCode("create", t.TryCreateTopic(v, scenario.CreateTopicRequest("__cluster_metadata", 1)).ErrorCode, kerr.InvalidRequest)
+		t.RequireErrorCode("create", t.TryCreateTopic(v, scenario.NewCreateTopicsRequest("__cluster_metadata", 1)).ErrorCode, kerr.InvalidRequest)
 	})
 }
 
 func testRejectedTopicHasEmptyConfigs(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.CreateTopics, 5, 7, func(v int16) {
-		resp := scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, scenario.CreateTopicRequest("not/a/name", 1))
-		got := scenario.RequireSingle(t, "topics", resp.Topics)
+		resp := scenario.RoundTrip[*kmsg.CreateTopicsResponse](t, v, scenario.NewCreateTopicsRequest("not/a/name", 1))
+		got := scenario.RequireOneElement(t, "topics", resp.Topics)
 		t.RequireErrorCode("create", got.ErrorCode, kerr.InvalidTopicException)
 		if got.Configs == nil {
 			t.Fatalf("the configs are null")

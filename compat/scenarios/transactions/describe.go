@@ -17,11 +17,11 @@ var describeScenarios = []scenario.Scenario{
 }
 
 func testListAndDescribeTransactions(p *scenario.TxnProducer) {
-	t, topic := p.T, p.T.NewTopic(1)
+	t, topic := p.T, p.T.CreateUniqueTopic(1)
 	describe := func() kmsg.DescribeTransactionsResponseTransactionState {
 		req := kmsg.NewPtrDescribeTransactionsRequest()
 		req.TransactionalIDs = []string{p.TxnID}
-		return scenario.RequireSingle(t, "transactions", scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, req).TransactionStates)
+		return scenario.RequireOneElement(t, "transactions", scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, req).TransactionStates)
 	}
 	listed := func(states ...string) []string {
 		req := kmsg.NewPtrListTransactionsRequest()
@@ -39,7 +39,7 @@ func testListAndDescribeTransactions(p *scenario.TxnProducer) {
 	scenario.RequireEqualLists(t, "open ones before the first", listed("Ongoing"), nil)
 	scenario.RequireEqual(t, "state before the first", describe().State, "Empty")
 
-	t.MustProduce(topic, scenario.BatchOfValues("plain"))
+	t.MustProduce(topic, scenario.NewBatchFromValues("plain"))
 	p.Produce(topic, 2, 0)
 	scenario.RequireEqualLists(t, "open ones", listed("Ongoing"), []string{p.TxnID + " Ongoing"})
 	got := describe()
@@ -49,7 +49,7 @@ func testListAndDescribeTransactions(p *scenario.TxnProducer) {
 	scenario.RequireEqual(t, "epoch", got.ProducerEpoch, p.Epoch)
 	scenario.RequireEqual(t, "timeout", got.TimeoutMillis, 60000)
 	scenario.RequireEqual(t, "start time is set", got.StartTimestamp > 0, true)
-	scenario.RequireEqual(t, "its topic", scenario.RequireSingle(t, "topics", got.Topics).Topic, topic)
+	scenario.RequireEqual(t, "its topic", scenario.RequireOneElement(t, "topics", got.Topics).Topic, topic)
 
 	req := kmsg.NewPtrDescribeProducersRequest()
 	rt := kmsg.NewDescribeProducersRequestTopic()
@@ -57,9 +57,9 @@ func testListAndDescribeTransactions(p *scenario.TxnProducer) {
 	req.Topics = append(req.Topics, rt)
 	producer := func() kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
 		resp := scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req)
-		described := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions)
+		described := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions)
 		t.RequireNoErrorCode("describe", described.ErrorCode)
-		return scenario.RequireSingle(t, "producers", described.ActiveProducers)
+		return scenario.RequireOneElement(t, "producers", described.ActiveProducers)
 	}
 	active := producer()
 	scenario.RequireEqual(t, "producer id", active.ProducerID, p.ID)
@@ -73,7 +73,7 @@ func testListAndDescribeTransactions(p *scenario.TxnProducer) {
 }
 
 func testDescribeTransactionsResponseFields(t *scenario.T) {
-	topic, unknownID := t.NewTopic(2), t.NewTransactionalID()
+	topic, unknownID := t.CreateUniqueTopic(2), t.NewTransactionalID()
 	p := t.NewTxnV1Producer()
 	p.Produce(topic, 3, 0, 1)
 
@@ -88,12 +88,12 @@ func testDescribeTransactionsResponseFields(t *scenario.T) {
 	t.RequireRecentTimestamp("start", state.StartTimestamp)
 	want := kmsg.NewPtrDescribeTransactionsResponse()
 	want.TransactionStates = []kmsg.DescribeTransactionsResponseTransactionState{
-		scenario.BuildMessage(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
+		scenario.BuildKafkaStruct(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
 			s.TransactionalID, s.State, s.TimeoutMillis, s.StartTimestamp = p.TxnID, "Ongoing", 60000, state.StartTimestamp
 			s.ProducerID, s.ProducerEpoch = p.ID, p.Epoch
 			s.Topics = []kmsg.DescribeTransactionsResponseTransactionStateTopic{{Topic: topic, Partitions: []int32{0, 1}}}
 		}),
-		scenario.BuildMessage(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
+		scenario.BuildKafkaStruct(func(s *kmsg.DescribeTransactionsResponseTransactionState) {
 			s.TransactionalID, s.ErrorCode = unknownID, kerr.TransactionalIDNotFound.Code
 		}),
 	}
@@ -117,9 +117,9 @@ func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 	rt.Topic = topic
 	for i := range int32(2) {
 		at := found.Topics[0].Partitions[i].ActiveProducers[0].LastTimestamp
-		rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
+		rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
 			rp.Partition = i
-			rp.ActiveProducers = []kmsg.DescribeProducersResponseTopicPartitionActiveProducer{scenario.BuildMessage(func(a *kmsg.DescribeProducersResponseTopicPartitionActiveProducer) {
+			rp.ActiveProducers = []kmsg.DescribeProducersResponseTopicPartitionActiveProducer{scenario.BuildKafkaStruct(func(a *kmsg.DescribeProducersResponseTopicPartitionActiveProducer) {
 				a.ProducerID, a.ProducerEpoch, a.LastSequence, a.LastTimestamp = p.ID, int32(p.Epoch), 2, at
 				a.CoordinatorEpoch, a.CurrentTxnStartOffset = -1, 0
 			})}
@@ -127,7 +127,7 @@ func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 		t.RequireRecentTimestamp("last timestamp", at)
 	}
 	refused := func(n int32, e *kerr.Error, message *string) kmsg.DescribeProducersResponseTopicPartition {
-		return scenario.BuildMessage(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
+		return scenario.BuildKafkaStruct(func(rp *kmsg.DescribeProducersResponseTopicPartition) {
 			rp.Partition, rp.ErrorCode, rp.ErrorMessage = n, e.Code, message
 		})
 	}
@@ -148,7 +148,7 @@ func checkListTransactions(p *scenario.TxnProducer) {
 		list.StateFilters, list.ProducerIDFilters, list.DurationFilterMillis = []string{"Ongoing", "NoSuchState"}, []int64{p.ID}, -1
 		wanted := kmsg.NewPtrListTransactionsResponse()
 		wanted.UnknownStateFilters = []string{"NoSuchState"}
-		wanted.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{scenario.BuildMessage(func(s *kmsg.ListTransactionsResponseTransactionState) {
+		wanted.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{scenario.BuildKafkaStruct(func(s *kmsg.ListTransactionsResponseTransactionState) {
 			s.TransactionalID, s.ProducerID, s.TransactionState = p.TxnID, p.ID, "Ongoing"
 		})}
 		scenario.RequireEqualFields(t, "ListTransactions", scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, list), wanted)
@@ -178,6 +178,6 @@ func testUnknownStateFilterReportedOnce(t *scenario.T) {
 		req.StateFilters = []string{"Odd", "Odd"}
 		resp := scenario.RoundTrip[*kmsg.ListTransactionsResponse](t, v, req)
 		t.RequireNoErrorCode("list", resp.ErrorCode)
-		scenario.RequireEqual(t, "state", scenario.RequireSingle(t, "unknown states", resp.UnknownStateFilters), "Odd")
+		scenario.RequireEqual(t, "state", scenario.RequireOneElement(t, "unknown states", resp.UnknownStateFilters), "Odd")
 	})
 }

@@ -24,7 +24,7 @@ var endScenarios = []scenario.Scenario{
 func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 	t := p.T
 	for commit, kind := range map[bool]int16{false: 0, true: 1} {
-		topic := t.NewTopic(1)
+		topic := t.CreateUniqueTopic(1)
 		before := time.Now().Add(-time.Hour).UnixMilli()
 		p.Produce(topic, 2, 0)
 		id, epoch := p.ID, p.Epoch
@@ -34,7 +34,7 @@ func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 		marker := bs[1]
 		// Clients do not see the transaction marker as a record, but a fetch at the marker's
 		// offset still returns its batch.
-		scenario.RequireEqual(t, "base offset of a fetch from the marker", scenario.RequireSingle(t, "batches", t.DecodeBatches(t.Fetch(11, topic, 2).RecordBatches)).Base, 2)
+		scenario.RequireEqual(t, "base offset of a fetch from the marker", scenario.RequireOneElement(t, "batches", t.DecodeBatches(t.Fetch(11, topic, 2).RecordBatches)).Base, 2)
 		behind := t.Fetch(11, topic, 3)
 		t.RequireNoErrorCode("a fetch after the marker", behind.ErrorCode)
 		scenario.RequireEqual(t, "bytes after the marker", len(behind.RecordBatches), 0)
@@ -49,7 +49,7 @@ func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 			scenario.RequireEqual(t, "epoch", marker.Epoch, epoch)
 		}
 		scenario.RequireEqual(t, "sequence", marker.Sequence, -1)
-		r := scenario.RequireSingle(t, "records", marker.Records)
+		r := scenario.RequireOneElement(t, "records", marker.Records)
 		scenario.RequireEqual(t, "headers", len(r.Headers), 0)
 		scenario.RequireEqual(t, "the timestamp is current", r.At > before, true)
 		scenario.RequireEqual(t, "length of the key", len(r.Key), 4)
@@ -64,7 +64,7 @@ func testEndTxnWritesControlRecord(p *scenario.TxnProducer) {
 }
 
 func testEndTxnResponseFields(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	t.ForEachAPIVersion(kmsg.EndTxn, 0, 5, func(v int16) {
 		p := &scenario.TxnProducer{T: t, Modern: v >= 5, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
@@ -104,13 +104,13 @@ func testWriteTxnMarkersResponseFields(t *scenario.T) {
 	missing := t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.WriteTxnMarkers, 1, 2, func(v int16) {
 		for _, commit := range []bool{false, true} {
-			topic, other := t.NewTopic(2), t.NewTopic(1)
+			topic, other := t.CreateUniqueTopic(2), t.CreateUniqueTopic(1)
 			p, q := t.NewTxnV1Producer(), t.NewTxnV1Producer()
 			p.InitProducerID() // This raises the epoch above 0.
 			p.Produce(topic, 2, 0, 1)
 			q.Produce(other, 1, 0)
 			marker := func(of *scenario.TxnProducer, topics ...kmsg.WriteTxnMarkersRequestMarkerTopic) kmsg.WriteTxnMarkersRequestMarker {
-				return scenario.BuildMessage(func(m *kmsg.WriteTxnMarkersRequestMarker) {
+				return scenario.BuildKafkaStruct(func(m *kmsg.WriteTxnMarkersRequestMarker) {
 					m.ProducerID, m.ProducerEpoch, m.Committed, m.CoordinatorEpoch, m.Topics = of.ID, of.Epoch, commit, 7, topics
 				})
 			}
@@ -118,7 +118,7 @@ func testWriteTxnMarkersResponseFields(t *scenario.T) {
 				return kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: topic, Partitions: partitions}
 			}
 			answer := func(of *scenario.TxnProducer, entries ...topicErrorCodes) kmsg.WriteTxnMarkersResponseMarker {
-				return scenario.BuildMessage(func(m *kmsg.WriteTxnMarkersResponseMarker) {
+				return scenario.BuildKafkaStruct(func(m *kmsg.WriteTxnMarkersResponseMarker) {
 					m.ProducerID = of.ID
 					for _, e := range entries {
 						rt := kmsg.NewWriteTxnMarkersResponseMarkerTopic()
@@ -133,7 +133,7 @@ func testWriteTxnMarkersResponseFields(t *scenario.T) {
 			write := func(what string, markers []kmsg.WriteTxnMarkersRequestMarker, want ...kmsg.WriteTxnMarkersResponseMarker) {
 				req, resp := kmsg.NewPtrWriteTxnMarkersRequest(), kmsg.NewPtrWriteTxnMarkersResponse()
 				req.Markers, resp.Markers = markers, want
-				scenario.RequireEqualFields(t, what, sortMarkersResponse(scenario.RoundTrip[*kmsg.WriteTxnMarkersResponse](t, v, req)), sortMarkersResponse(resp))
+				scenario.RequireEqualFields(t, what, sortWriteTxnMarkersResponse(scenario.RoundTrip[*kmsg.WriteTxnMarkersResponse](t, v, req)), sortWriteTxnMarkersResponse(resp))
 			}
 			list := func(all ...kmsg.WriteTxnMarkersRequestMarker) []kmsg.WriteTxnMarkersRequestMarker { return all }
 			unknown := kerr.UnknownTopicOrPartition.Code
@@ -152,7 +152,7 @@ func testWriteTxnMarkersResponseFields(t *scenario.T) {
 				scenario.RequireEqual(t, "aborted transactions of "+name, len(got.AbortedTransactions) == 0, commit)
 				bs := t.DecodeBatches(got.RecordBatches)
 				last := bs[len(bs)-1]
-				scenario.RequireEqualLists(t, "key and value of the marker", slices.Concat(scenario.RequireSingle(t, "records", last.Records).Key, last.Records[0].Value),
+				scenario.RequireEqualLists(t, "key and value of the marker", slices.Concat(scenario.RequireOneElement(t, "records", last.Records).Key, last.Records[0].Value),
 					[]byte{0, 0, 0, byte(boolToInt(commit)), 0, 0, 0, 0, 0, 7})
 				producers := describeActiveProducers(t, name)
 				scenario.RequireEqual(t, "transaction of the producer", producers[0].CurrentTxnStartOffset, -1)
@@ -172,7 +172,7 @@ func boolToInt(b bool) int {
 	return 0
 }
 
-func sortMarkersResponse(resp *kmsg.WriteTxnMarkersResponse) *kmsg.WriteTxnMarkersResponse {
+func sortWriteTxnMarkersResponse(resp *kmsg.WriteTxnMarkersResponse) *kmsg.WriteTxnMarkersResponse {
 	slices.SortFunc(resp.Markers, func(a, b kmsg.WriteTxnMarkersResponseMarker) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
 	for _, m := range resp.Markers {
 		slices.SortFunc(m.Topics, func(a, b kmsg.WriteTxnMarkersResponseMarkerTopic) int { return cmp.Compare(a.Topic, b.Topic) })
@@ -190,7 +190,7 @@ func sortMarkersResponse(resp *kmsg.WriteTxnMarkersResponse) *kmsg.WriteTxnMarke
 func describeActiveProducers(t *scenario.T, topic string) []kmsg.DescribeProducersResponseTopicPartitionActiveProducer {
 	req := kmsg.NewPtrDescribeProducersRequest()
 	req.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}}
-	got := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req).Topics).Partitions)
+	got := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DescribeProducersResponse](t, 0, req).Topics).Partitions)
 	t.RequireNoErrorCode("DescribeProducers", got.ErrorCode)
 	return got.ActiveProducers
 }
@@ -198,7 +198,7 @@ func describeActiveProducers(t *scenario.T, topic string) []kmsg.DescribeProduce
 func testMarkerUsesTopicTimestampType(p *scenario.TxnProducer) {
 	t := p.T
 	for settings, stamped := range map[string]int16{"CreateTime": 0, "LogAppendTime": scenario.AttrLogAppendTime} {
-		topic := t.NewTopic(1, "message.timestamp.type="+settings)
+		topic := t.CreateUniqueTopic(1, "message.timestamp.type="+settings)
 		before := time.Now().Add(-time.Hour).UnixMilli()
 		p.Produce(topic, 1, 0)
 		p.EndTransaction(true, topic)
@@ -206,6 +206,6 @@ func testMarkerUsesTopicTimestampType(p *scenario.TxnProducer) {
 		scenario.RequireEqual(t, "batches", len(bs), 2)
 		marker := bs[1]
 		scenario.RequireEqual(t, "attributes of the marker", marker.Attrs, scenario.AttrControl|scenario.AttrTransactional|stamped)
-		scenario.RequireEqual(t, "the timestamp of its record is current", scenario.RequireSingle(t, "records", marker.Records).At > before, true)
+		scenario.RequireEqual(t, "the timestamp of its record is current", scenario.RequireOneElement(t, "records", marker.Records).At > before, true)
 	}
 }

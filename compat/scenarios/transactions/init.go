@@ -31,14 +31,14 @@ func testInvalidTransactionTimeout(t *scenario.T) {
 }
 
 func testUnknownTransactionalID(t *scenario.T) {
-	topic := t.NewTopic(1)
+	topic := t.CreateUniqueTopic(1)
 	id, epoch := t.NewProducerID()
 	p := &scenario.TxnProducer{T: t, TxnID: t.NewTransactionalID(), ID: id, Epoch: epoch}
 	t.ForEachAPIVersion(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
 		var code int16
 		t.WaitUntil("an answer of the coordinator", func() bool {
-			resp := scenario.RoundTrip[*kmsg.AddPartitionsToTxnResponse](t, v, p.AddPartitionsRequest(topic, 0))
-			code = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", resp.Topics).Partitions).ErrorCode
+			resp := scenario.RoundTrip[*kmsg.AddPartitionsToTxnResponse](t, v, p.NewAddPartitionsRequest(topic, 0))
+			code = scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", resp.Topics).Partitions).ErrorCode
 			return !scenario.IsCoordinatorBusy(code)
 		})
 		t.RequireErrorCode("AddPartitionsToTxn", code, kerr.InvalidProducerIDMapping)

@@ -21,12 +21,12 @@ var offsetsScenarios = []scenario.Scenario{
 	{ID: "transactions.commit-offsets.refused", Says: "TxnOffsetCommit rejects empty group ids, unknown and fenced producers, and unknown members.", Refs: []string{"KIP-447"}, Run: testTxnOffsetCommitErrors},
 	// This scenario must not run in parallel with others, because Kafka answers all concurrent
 	// requests with the result of the first request.
-	{ID: "transactions.commit-offsets.not-added", Says: "TxnOffsetCommit returns INVALID_TXN_STATE for a group that the transaction does not have, and TRANSACTION_ABORTABLE in version 4.", Refs: []string{"KIP-890"}, Alone: true, Run: testCommitOffsetsWithoutAddingGroup},
+	{ID: "transactions.commit-offsets.not-added", Says: "TxnOffsetCommit returns INVALID_TXN_STATE for a group that the transaction does not have, and TRANSACTION_ABORTABLE in version 4.", Refs: []string{"KIP-890"}, Alone: true, Run: testTxnOffsetCommitRequiresAddOffsets},
 	{ID: "transactions.commit-offsets.topic-ids", Says: "TxnOffsetCommit 6 takes topic ids, and returns UNKNOWN_TOPIC_ID, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.", Refs: []string{"KIP-1319"}, Since: "4.4", Run: testTxnOffsetCommitByTopicID},
 }
 
 func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
-	t, topic, group := p.T, p.T.NewTopic(2), p.T.NewGroupID()
+	t, topic, group := p.T, p.T.CreateUniqueTopic(2), p.T.NewGroupID()
 	version := int16(5)
 	if !p.Modern {
 		version = t.NewestAPIVersion(kmsg.TxnOffsetCommit, 3)
@@ -55,7 +55,7 @@ func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
 	t.WaitUntil("an answer of the group's coordinator", func() bool {
 		resp := scenario.RoundTrip[*kmsg.TxnOffsetCommitResponse](t, version, req)
 		clear(codes)
-		for _, rp := range scenario.RequireSingle(t, "topics", resp.Topics).Partitions {
+		for _, rp := range scenario.RequireOneElement(t, "topics", resp.Topics).Partitions {
 			codes[rp.Partition] = rp.ErrorCode
 		}
 		return !scenario.IsCoordinatorBusy(codes[1])
@@ -63,7 +63,7 @@ func testTxnOffsetMetadataTooLarge(p *scenario.TxnProducer) {
 	t.RequireErrorCode("too much metadata", codes[0], kerr.OffsetMetadataTooLarge)
 	t.RequireNoErrorCode("some metadata", codes[1])
 
-	fetch := t.OffsetFetchRequest(8, group, topic, 0, 1)
+	fetch := t.NewOffsetFetchRequest(8, group, topic, 0, 1)
 	fetch.RequireStable = true
 	stable := func() map[int32]kmsg.OffsetFetchResponseTopicPartition {
 		got := map[int32]kmsg.OffsetFetchResponseTopicPartition{}
@@ -97,11 +97,11 @@ func testAddOffsetsResponseFields(t *scenario.T) {
 		scenario.RequireEqualFields(t, "a group", sendAddOffsetsToTxn(p, v, group), &kmsg.AddOffsetsToTxnResponse{})
 		described := kmsg.NewPtrDescribeTransactionsRequest()
 		described.TransactionalIDs = []string{p.TxnID}
-		state := scenario.RequireSingle(t, "transactions", scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, described).TransactionStates)
+		state := scenario.RequireOneElement(t, "transactions", scenario.RoundTrip[*kmsg.DescribeTransactionsResponse](t, 0, described).TransactionStates)
 		scenario.RequireEqual(t, "state", state.State, "Ongoing")
-		in := scenario.RequireSingle(t, "topics", state.Topics)
+		in := scenario.RequireOneElement(t, "topics", state.Topics)
 		scenario.RequireEqual(t, "topic in the transaction", in.Topic, "__consumer_offsets")
-		scenario.RequireSingle(t, "partitions", in.Partitions)
+		scenario.RequireOneElement(t, "partitions", in.Partitions)
 		scenario.RequireEqualFields(t, "the group again", sendAddOffsetsToTxn(p, v, group), &kmsg.AddOffsetsToTxnResponse{})
 		p.Epoch++
 		scenario.RequireEqualFields(t, "a future epoch", sendAddOffsetsToTxn(p, v, group), &kmsg.AddOffsetsToTxnResponse{ErrorCode: producerFencedErrorCode(v, 2)})
@@ -119,7 +119,7 @@ func newTxnOffsetCommitRequest(p *scenario.TxnProducer, group, topic string, par
 	rt := kmsg.NewTxnOffsetCommitRequestTopic()
 	rt.Topic = topic
 	for _, n := range partitions {
-		rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.TxnOffsetCommitRequestTopicPartition) {
+		rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.TxnOffsetCommitRequestTopicPartition) {
 			rp.Partition, rp.Offset, rp.LeaderEpoch = n, 10+int64(n), 0
 			if n > 0 {
 				rp.Metadata = new("of " + strconv.Itoa(int(n)))
@@ -164,7 +164,7 @@ func expectedTxnOffsetCommitResponse(entries ...topicErrorCodes) *kmsg.TxnOffset
 }
 
 func testTxnOffsetCommitResponseFields(t *scenario.T) {
-	topic, missing := t.NewTopic(2), t.UniqueName("missing")
+	topic, missing := t.CreateUniqueTopic(2), t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.TxnOffsetCommit, 0, 5, func(v int16) {
 		group, p := t.NewGroupID(), &scenario.TxnProducer{T: t, Modern: v >= 5, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
@@ -196,8 +196,8 @@ func testTxnOffsetCommitResponseFields(t *scenario.T) {
 }
 
 func testTxnOffsetCommitErrors(t *scenario.T) {
-	topic, joined := t.NewTopic(1), t.NewGroupID()
-	m := t.NewStableGroupMember(joined)
+	topic, joined := t.CreateUniqueTopic(1), t.NewGroupID()
+	m := t.JoinSingleMemberGroup(joined)
 	t.ForEachAPIVersion(kmsg.TxnOffsetCommit, 0, 5, func(v int16) {
 		group, p := t.NewGroupID(), &scenario.TxnProducer{T: t, Modern: v >= 5, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
@@ -238,8 +238,8 @@ func testTxnOffsetCommitErrors(t *scenario.T) {
 	})
 }
 
-func testCommitOffsetsWithoutAddingGroup(t *scenario.T) {
-	topic, group := t.NewTopic(1), t.NewGroupID()
+func testTxnOffsetCommitRequiresAddOffsets(t *scenario.T) {
+	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
 	t.ForEachAPIVersion(kmsg.TxnOffsetCommit, 0, 4, func(v int16) {
 		want := kerr.InvalidTxnState.Code
 		if v == 4 {
@@ -252,15 +252,15 @@ func testCommitOffsetsWithoutAddingGroup(t *scenario.T) {
 
 func testTxnOffsetCommitByTopicID(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.TxnOffsetCommit, 6, 6, func(v int16) {
-		topic, group, p := t.NewTopic(1), t.NewGroupID(), t.NewTxnV1Producer()
+		topic, group, p := t.CreateUniqueTopic(1), t.NewGroupID(), t.NewTxnV1Producer()
 		m := t.NewConsumerGroupMember(group, "a", topic)
 		commit := func(id [16]byte, epoch int32) int16 {
 			req := newTxnOffsetCommitRequest(p, group, "", 0)
 			req.Topics[0].TopicID, req.MemberID, req.Generation = id, m.ID, epoch
 			codes := func(r *kmsg.TxnOffsetCommitResponse) []int16 {
-				rt := scenario.RequireSingle(t, "topics", r.Topics)
+				rt := scenario.RequireOneElement(t, "topics", r.Topics)
 				scenario.RequireEqual(t, "topic id", rt.TopicID, id)
-				return []int16{scenario.RequireSingle(t, "partitions", rt.Partitions).ErrorCode}
+				return []int16{scenario.RequireOneElement(t, "partitions", rt.Partitions).ErrorCode}
 			}
 			return codes(scenario.RetryWhileCoordinatorBusy(t, v, req, codes))[0]
 		}

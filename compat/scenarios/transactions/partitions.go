@@ -22,7 +22,7 @@ var partitionsScenarios = []scenario.Scenario{
 
 func testTopicDeletedInTransaction(p *scenario.TxnProducer) {
 	t := p.T
-	kept, gone := t.NewTopic(1), t.UniqueName("gone")
+	kept, gone := t.CreateUniqueTopic(1), t.UniqueName("gone")
 	t.CreateTopic(gone, 1)
 	p.Produce(kept, 1, 0)
 	next := p.Next
@@ -40,7 +40,7 @@ func testTopicDeletedInTransaction(p *scenario.TxnProducer) {
 }
 
 func testInitProducerIDResetsSequences(p *scenario.TxnProducer) {
-	t, topic := p.T, p.T.NewTopic(3)
+	t, topic := p.T, p.T.CreateUniqueTopic(3)
 	all := []int32{0, 1, 2}
 	id := p.ID
 	for round := range int64(3) {
@@ -57,9 +57,9 @@ func testInitProducerIDResetsSequences(p *scenario.TxnProducer) {
 }
 
 func testNonTxnBatchDuringTransaction(p *scenario.TxnProducer) {
-	t, topic := p.T, p.T.NewTopic(1)
+	t, topic := p.T, p.T.CreateUniqueTopic(1)
 	p.Produce(topic, 1, 0)
-	b := scenario.IdempotentBatch(p.ID, p.Epoch, 1, 1)
+	b := scenario.NewIdempotentBatch(p.ID, p.Epoch, 1, 1)
 	t.RequireErrorCode("a plain batch", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, b.Bytes()).ErrorCode, kerr.InvalidTxnState)
 	p.EndTransaction(false, topic)
 	scenario.RequireEqual(t, "end of the log", t.EndOffset(topic), 2)
@@ -79,7 +79,7 @@ func expectedAddPartitionsResponse(entries ...topicErrorCodes) *kmsg.AddPartitio
 		rt := kmsg.NewAddPartitionsToTxnResponseTopic()
 		rt.Topic = e.topic
 		for p, code := range e.codes {
-			rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.AddPartitionsToTxnResponseTopicPartition) {
+			rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.AddPartitionsToTxnResponseTopicPartition) {
 				rp.Partition, rp.ErrorCode = p, code
 			}))
 		}
@@ -111,11 +111,11 @@ func sortAddPartitionsResponse(resp *kmsg.AddPartitionsToTxnResponse) *kmsg.AddP
 }
 
 func testAddPartitionsResponseFields(t *scenario.T) {
-	topic, other, missing := t.NewTopic(2), t.NewTopic(1), t.UniqueName("missing")
+	topic, other, missing := t.CreateUniqueTopic(2), t.CreateUniqueTopic(1), t.UniqueName("missing")
 	t.ForEachAPIVersion(kmsg.AddPartitionsToTxn, 0, 3, func(v int16) {
 		p := t.NewTxnV1Producer()
 		add := func(what string, want *kmsg.AddPartitionsToTxnResponse, topics ...kmsg.AddPartitionsToTxnRequestTopic) {
-			req := p.AddPartitionsRequest(topic)
+			req := p.NewAddPartitionsRequest(topic)
 			req.Topics = topics
 			scenario.RequireEqualFields(t, what, sortAddPartitionsResponse(scenario.RetryWhileCoordinatorBusy(t, v, req, func(r *kmsg.AddPartitionsToTxnResponse) (codes []int16) {
 				for _, rt := range r.Topics {
@@ -153,23 +153,23 @@ func testAddPartitionsResponseFields(t *scenario.T) {
 }
 
 func testAddPartitionsBatched(t *scenario.T) {
-	topic := t.NewTopic(3)
+	topic := t.CreateUniqueTopic(3)
 	t.ForEachAPIVersion(kmsg.AddPartitionsToTxn, 4, 5, func(v int16) {
 		p, q := t.NewTxnV1Producer(), t.NewTxnV1Producer()
 		p.AddPartitions(topic, 0)
 		transaction := func(of *scenario.TxnProducer, verify bool, partitions ...int32) kmsg.AddPartitionsToTxnRequestTransaction {
-			return scenario.BuildMessage(func(x *kmsg.AddPartitionsToTxnRequestTransaction) {
+			return scenario.BuildKafkaStruct(func(x *kmsg.AddPartitionsToTxnRequestTransaction) {
 				x.TransactionalID, x.ProducerID, x.ProducerEpoch, x.VerifyOnly = of.TxnID, of.ID, of.Epoch, verify
 				x.Topics = []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: topic, Partitions: partitions}}
 			})
 		}
 		answered := func(of *scenario.TxnProducer, codes ...int16) kmsg.AddPartitionsToTxnResponseTransaction {
-			return scenario.BuildMessage(func(x *kmsg.AddPartitionsToTxnResponseTransaction) {
+			return scenario.BuildKafkaStruct(func(x *kmsg.AddPartitionsToTxnResponseTransaction) {
 				x.TransactionalID = of.TxnID
 				rt := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
 				rt.Topic = topic
 				for i, code := range codes {
-					rt.Partitions = append(rt.Partitions, scenario.BuildMessage(func(rp *kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) {
+					rt.Partitions = append(rt.Partitions, scenario.BuildKafkaStruct(func(rp *kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) {
 						rp.Partition, rp.ErrorCode = int32(i), code
 					}))
 				}
@@ -215,21 +215,21 @@ func testPartitionVerificationDisabled(t *scenario.T) {
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Op: op, Value: new("false")}},
 		}}
 		resp := scenario.RoundTripOnConn[*kmsg.IncrementalAlterConfigsResponse](t, c, 1, req)
-		t.RequireNoErrorCode("set "+key, scenario.RequireSingle(t, "resources", resp.Resources).ErrorCode)
+		t.RequireNoErrorCode("set "+key, scenario.RequireOneElement(t, "resources", resp.Resources).ErrorCode)
 	}
 	set(t.Conn(), 0)
 	t.Cleanup(func() { set(t.Dial(), 1) })
 	t.WaitUntil("the setting", func() bool { return t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), key) == "false" })
 	t.ForEachAPIVersion(kmsg.Produce, 3, 11, func(v int16) {
-		topic, p := t.NewTopic(1), t.NewTxnV1Producer()
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
+		topic, p := t.CreateUniqueTopic(1), t.NewTxnV1Producer()
+		req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
 		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
 	})
 	t.ForEachAPIVersion(kmsg.Produce, 12, 13, func(v int16) { // In these versions the leader still adds the partition to the transaction.
-		topic, p := t.NewTopic(1), &scenario.TxnProducer{T: t, Modern: true, TxnID: t.NewTransactionalID()}
+		topic, p := t.CreateUniqueTopic(1), &scenario.TxnProducer{T: t, Modern: true, TxnID: t.NewTransactionalID()}
 		p.InitProducerID()
-		req := t.ProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
+		req := t.NewProduceRequest(v, -1, topic, scenario.PartitionToProduce{Partition: 0, Records: p.NextBatch(0, 1).Bytes()})
 		req.TransactionID = &p.TxnID
 		scenario.RequireEqualFields(t, "Produce", t.ProduceWithRetries(v, req), t.ExpectedProduceResponse(map[string][]kmsg.ProduceResponseTopicPartition{topic: {scenario.ExpectedProduceSuccess(0, 0, 0)}}, ""))
 		p.EndTransaction(true, topic)

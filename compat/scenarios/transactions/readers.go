@@ -13,29 +13,29 @@ var readersScenarios = []scenario.Scenario{
 }
 
 func testFetchWithReadCommitted(p *scenario.TxnProducer) {
-	t, topic := p.T, p.T.NewTopic(1)
+	t, topic := p.T, p.T.CreateUniqueTopic(1)
 	p.Produce(topic, 5, 0)
-	scenario.RequireEqual(t, "offset of a plain record", t.MustProduce(topic, scenario.BatchOfValues("plain")), 5)
+	scenario.RequireEqual(t, "offset of a plain record", t.MustProduce(topic, scenario.NewBatchFromValues("plain")), 5)
 	got := t.FetchReadCommitted(topic, 0)
 	scenario.RequireEqual(t, "committed records during the transaction", len(t.DecodeRecords(got.RecordBatches)), 0)
 	scenario.RequireEqual(t, "stable offset", got.LastStableOffset, 0)
 	scenario.RequireEqual(t, "high watermark", got.HighWatermark, 6)
 	scenario.RequireEqual(t, "aborted transactions", len(got.AbortedTransactions), 0)
 	scenario.RequireEqual(t, "uncommitted records", len(t.ReadRecords(topic, 0)), 6)
-	debugging := t.FetchRequest(12, topic, scenario.PartitionToFetch{})
+	debugging := t.NewFetchRequest(12, topic, scenario.PartitionToFetch{})
 	debugging.ReplicaID, debugging.IsolationLevel = -2, 1
-	got = scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, 12, debugging).Topics).Partitions)
+	got = scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, 12, debugging).Topics).Partitions)
 	scenario.RequireEqual(t, "committed bytes for the replica id -2", len(got.RecordBatches), 0)
-	req := scenario.ListOffsetsRequest(topic, 0, -1, -1)
+	req := scenario.NewListOffsetsRequest(topic, 0, -1, -1)
 	req.IsolationLevel = 1
-	listed := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestAPIVersion(kmsg.ListOffsets, 8), req).Topics).Partitions)
+	listed := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.ListOffsetsResponse](t, t.NewestAPIVersion(kmsg.ListOffsets, 8), req).Topics).Partitions)
 	scenario.RequireEqual(t, "latest committed offset", listed.Offset, 0)
 
 	id, epoch := p.ID, p.Epoch
 	p.EndTransaction(false, topic)
 	got = t.FetchReadCommitted(topic, 0)
 	scenario.RequireEqual(t, "stable offset", got.LastStableOffset, 7)
-	aborted := scenario.RequireSingle(t, "aborted transactions", got.AbortedTransactions)
+	aborted := scenario.RequireOneElement(t, "aborted transactions", got.AbortedTransactions)
 	scenario.RequireEqual(t, "aborted producer", aborted.ProducerID, id)
 	scenario.RequireEqual(t, "first aborted offset", aborted.FirstOffset, 0)
 	var visible []int64 // The offsets that a read_committed consumer sees.
@@ -58,16 +58,16 @@ func testFetchWithReadCommitted(p *scenario.TxnProducer) {
 
 func testAbortedTxnWithoutRecords(p *scenario.TxnProducer) {
 	t := p.T
-	topic := t.NewTopic(2)
-	t.MustProduceToPartition(topic, 1, scenario.BatchOfValues("a"))
+	topic := t.CreateUniqueTopic(2)
+	t.MustProduceToPartition(topic, 1, scenario.NewBatchFromValues("a"))
 	id := p.ID
 	p.Produce(topic, 2, 0)
 	p.EndTransaction(false, topic)
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for offset, want := range []int{1, 1, 1, 0} {
-			req := t.FetchRequest(v, topic, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 0, Offset: int64(offset)})
+			req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 0, Offset: int64(offset)})
 			req.MaxBytes, req.IsolationLevel = 1, 1
-			got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions
+			got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions
 			scenario.RequireEqual(t, "partitions", len(got), 2)
 			second := got[0]
 			if second.Partition != 0 {

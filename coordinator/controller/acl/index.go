@@ -13,14 +13,14 @@ import (
 // original.
 type Index struct {
 	// Both arrays are indexed by resource type. The keys of their trees are resource names.
-	literal, prefixed [kmsg.ACLResourceTypeUser + 1]*radixTree[rulesByPrincipal]
+	literal, prefixed [kmsg.ACLResourceTypeUser + 1]*radixTree[bindingsByPrincipal]
 }
 
-// rulesByPrincipal holds the ACLs of one resource pattern.
-type rulesByPrincipal = *radixTree[[]bindingWithParsedHost]
+// bindingsByPrincipal holds the ACLs of one resource pattern.
+type bindingsByPrincipal = *radixTree[[]parsedBinding]
 
-// bindingWithParsedHost is an ACL with its host parsed.
-type bindingWithParsedHost struct {
+// parsedBinding is an ACL with its host parsed.
+type parsedBinding struct {
 	*Binding
 	addresses netip.Prefix
 }
@@ -42,24 +42,24 @@ func parseHost(host string) netip.Prefix {
 
 // Add adds an ACL, which must not change afterwards.
 func (x *Index) Add(b *Binding) {
-	x.setRules(b, append(slices.Clip(x.rulesForPatternAndPrincipal(b)), bindingWithParsedHost{b, parseHost(b.Host)}))
+	x.setBindings(b, append(slices.Clip(x.bindingsForPatternAndPrincipal(b)), parsedBinding{b, parseHost(b.Host)}))
 }
 
 // Remove removes an ACL that was added before.
 func (x *Index) Remove(b *Binding) {
-	x.setRules(b, slices.DeleteFunc(slices.Clone(x.rulesForPatternAndPrincipal(b)), func(r bindingWithParsedHost) bool { return r.ID == b.ID }))
+	x.setBindings(b, slices.DeleteFunc(slices.Clone(x.bindingsForPatternAndPrincipal(b)), func(r parsedBinding) bool { return r.ID == b.ID }))
 }
 
 // Contains reports whether the index has an ACL that equals b in all fields except the id.
 func (x *Index) Contains(b *Binding) bool {
-	return slices.ContainsFunc(x.rulesForPatternAndPrincipal(b), func(r bindingWithParsedHost) bool {
+	return slices.ContainsFunc(x.bindingsForPatternAndPrincipal(b), func(r parsedBinding) bool {
 		return r.Host == b.Host && r.Operation == b.Operation && r.PermissionType == b.PermissionType
 	})
 }
 
 // treeForBinding returns the tree for the resource type and pattern type of b. ACLs with an unknown
 // resource type go into a separate tree, and do not affect authorization.
-func (x *Index) treeForBinding(b *Binding) **radixTree[rulesByPrincipal] {
+func (x *Index) treeForBinding(b *Binding) **radixTree[bindingsByPrincipal] {
 	kind := int(b.ResourceType)
 	if kind < 0 || kind >= len(x.literal) {
 		kind = int(kmsg.ACLResourceTypeUnknown)
@@ -70,21 +70,21 @@ func (x *Index) treeForBinding(b *Binding) **radixTree[rulesByPrincipal] {
 	return &x.literal[kind]
 }
 
-// rulesForPatternAndPrincipal returns the ACL rules that have the same resource pattern and principal as the given
+// bindingsForPatternAndPrincipal returns the ACL rules that have the same resource pattern and principal as the given
 // ACL.
-func (x *Index) rulesForPatternAndPrincipal(b *Binding) []bindingWithParsedHost {
+func (x *Index) bindingsForPatternAndPrincipal(b *Binding) []parsedBinding {
 	return (*x.treeForBinding(b)).get(b.ResourceName).get(b.Principal)
 }
 
-// setRules replaces the rules that have the same resource pattern and principal as b.
-func (x *Index) setRules(b *Binding, rules []bindingWithParsedHost) {
+// setBindings replaces the rules that have the same resource pattern and principal as b.
+func (x *Index) setBindings(b *Binding, rules []parsedBinding) {
 	resources := x.treeForBinding(b)
-	principals := (*resources).get(b.ResourceName).copyWithKeyUpdated(b.Principal, rules, len(rules) > 0)
-	*resources = (*resources).copyWithKeyUpdated(b.ResourceName, principals, principals != nil)
+	principals := (*resources).get(b.ResourceName).copyAndUpdateKey(b.Principal, rules, len(rules) > 0)
+	*resources = (*resources).copyAndUpdateKey(b.ResourceName, principals, principals != nil)
 }
 
-// Action is what a client wants to do with a resource.
-type Action struct {
+// AccessRequest is what a client wants to do with a resource.
+type AccessRequest struct {
 	Principal    string     // Such as User:alice.
 	Host         netip.Addr // Without a zone, and not an IPv4 address mapped to IPv6.
 	Operation    kmsg.ACLOperation
@@ -105,7 +105,7 @@ const (
 
 // Authorize applies the ACLs to an action on the named resource. It does not allocate, and its
 // time depends on the lengths of the names, not on the number of resources or principals.
-func (x *Index) Authorize(a *Action, name string) Decision {
+func (x *Index) Authorize(a *AccessRequest, name string) Decision {
 	literal := x.literal[a.ResourceType]
 	d := max(a.evaluateACLs(literal.get(name)), a.evaluateACLs(literal.get(wildcard)))
 	for t, rest := x.prefixed[a.ResourceType], name; t != nil; t, rest = t.findChildForKey(rest) {
@@ -114,7 +114,7 @@ func (x *Index) Authorize(a *Action, name string) Decision {
 	return d
 }
 
-func (a *Action) evaluateACLs(rules rulesByPrincipal) Decision {
+func (a *AccessRequest) evaluateACLs(rules bindingsByPrincipal) Decision {
 	if rules == nil {
 		return NoACLs
 	}
@@ -138,8 +138,8 @@ const UnusedName = "\x00"
 
 // AllowsAnyResource reports whether an ACL allows the action on at least one resource (KIP-679).
 // It may visit every resource pattern of the action's type.
-func (x *Index) AllowsAnyResource(a *Action) bool {
-	allows := func(resources *radixTree[rulesByPrincipal], suffix string) bool {
+func (x *Index) AllowsAnyResource(a *AccessRequest) bool {
+	allows := func(resources *radixTree[bindingsByPrincipal], suffix string) bool {
 		for rules := range resources.values {
 			if a.evaluateACLs(rules) == Allowed && x.Authorize(a, rules.valueOfSmallestKey()[0].ResourceName+suffix) == Allowed {
 				return true
@@ -156,7 +156,7 @@ func (x *Index) MatchingBindings(f *Filter) iter.Seq[*Binding] {
 		for _, resources := range slices.Concat(x.literal[:], x.prefixed[:]) {
 			candidates := resources.values
 			if f.ResourceName != nil && f.ResourcePatternType != kmsg.ACLResourcePatternTypeMatch {
-				candidates = slices.Values([]rulesByPrincipal{resources.get(*f.ResourceName)})
+				candidates = slices.Values([]bindingsByPrincipal{resources.get(*f.ResourceName)})
 			}
 			for principals := range candidates {
 				for rules := range principals.values {

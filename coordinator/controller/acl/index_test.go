@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func newAction(principal string, op kmsg.ACLOperation) *Action {
-	return &Action{Principal: principal, Host: netip.MustParseAddr("10.0.0.1"), Operation: op, ResourceType: topicType}
+func newAction(principal string, op kmsg.ACLOperation) *AccessRequest {
+	return &AccessRequest{Principal: principal, Host: netip.MustParseAddr("10.0.0.1"), Operation: op, ResourceType: topicType}
 }
 
 func allowReading(principal, topic string) *Binding {
@@ -98,7 +98,7 @@ func TestDecideDoesNotAllocate(t *testing.T) {
 // BenchmarkDecide uses all of 10,000 ACLs in a scattered order.
 func BenchmarkDecide(b *testing.B) {
 	const size = 10_000
-	x, actions, names := exampleIndex(size), make([]Action, size), make([]string, size)
+	x, actions, names := exampleIndex(size), make([]AccessRequest, size), make([]string, size)
 	for i := range size {
 		binding := exampleBinding(i * 7919 % size)
 		actions[i], names[i] = *newAction(binding.Principal, read), binding.ResourceName

@@ -36,7 +36,7 @@ func coversName(b *Binding, name string) bool {
 	return b.ResourceName == name || b.ResourceName == "*"
 }
 
-func (l naiveList) decide(a *Action, name string) Decision {
+func (l naiveList) decide(a *AccessRequest, name string) Decision {
 	d := NoACLs
 	for _, b := range l {
 		switch op := kmsg.ACLOperation(b.Operation); {
@@ -138,7 +138,7 @@ func compareDecisions(t *rapid.T, x *Index, list naiveList) {
 	}
 	// Like Kafka, the authorizer first asks for a name that only the wildcard covers.
 	if got := x.Authorize(a, UnusedName) == Allowed || x.AllowsAnyResource(a); got != wantAny {
-		t.Fatalf("AllowsAny(%+v) is %v", a, got)
+		t.Fatalf("AllowsAnyResource(%+v) is %v", a, got)
 	}
 }
 

@@ -118,9 +118,9 @@ const (
 func AssignorByName(name string) (Assignor, bool) {
 	switch name {
 	case UniformName:
-		return Uniform, true
+		return UniformAssignor, true
 	case RangeName:
-		return Range, true
+		return RangeAssignor, true
 	}
 	return nil, false
 }

@@ -83,7 +83,7 @@ func TestUniform(t *testing.T) {
 		"mixed: unsubscribed goes": {groupOf("1=2 2=2", "a 1: 1/0 2/0", "b 1 2: 1/1 2/1"), "a: 1/0 1/1; b: 2/0 2/1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := show(Uniform(tc.group)); got != tc.want {
+			if got := show(UniformAssignor(tc.group)); got != tc.want {
 				t.Errorf("assigned %s\nwant     %s", got, tc.want)
 			}
 		})
@@ -103,7 +103,7 @@ func TestRange(t *testing.T) {
 		"fewer than members":     {groupOf("1=1", "a 1", "b 1"), "a: 1/0; b:"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := show(Range(tc.group)); got != tc.want {
+			if got := show(RangeAssignor(tc.group)); got != tc.want {
 				t.Errorf("assigned %s\nwant     %s", got, tc.want)
 			}
 		})
@@ -136,7 +136,7 @@ func drawGroup(t *rapid.T) Group {
 // TestAssignors: each subscribed partition goes to exactly one subscriber, and nothing else
 // is assigned. The order of the members does not matter. A second run changes nothing.
 func TestAssignors(t *testing.T) {
-	for name, assignor := range map[string]Assignor{UniformName: Uniform, RangeName: Range} {
+	for name, assignor := range map[string]Assignor{UniformName: UniformAssignor, RangeName: RangeAssignor} {
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
 			g := drawGroup(t)
 			out := assignor(g)
@@ -207,13 +207,13 @@ func TestSticky(t *testing.T) {
 		for i := range rapid.IntRange(1, 6).Draw(t, "members") {
 			g.Members = append(g.Members, Member{ID: fmt.Sprint(i), Topics: []TopicID{topic(0)}})
 		}
-		before := Uniform(g)
+		before := UniformAssignor(g)
 		for i := range g.Members {
 			g.Members[i].Assigned = before[g.Members[i].ID]
 		}
 		g.Members = append(g.Members, Member{ID: "new", Topics: []TopicID{topic(0)}})
 		moved := 0
-		after := Uniform(g)
+		after := UniformAssignor(g)
 		for id, had := range before {
 			moved += had.Len()
 			for _, n := range had[topic(0)] {
@@ -245,7 +245,7 @@ func BenchmarkUniform(b *testing.B) {
 				g.Members = append(g.Members, m)
 			}
 			for b.Loop() {
-				Uniform(g)
+				UniformAssignor(g)
 			}
 		})
 	}

@@ -63,7 +63,7 @@ func newMixedSubscriptionAssignor(g Group) *mixedSubscriptionAssignor {
 		b.owners[topic] = slices.Repeat([]int{nobody}, int(b.counts[topic]))
 	}
 	for i, m := range b.members {
-		topics := topicSet(m.Topics)
+		topics := newTopicIDSet(m.Topics)
 		for topic, list := range m.Assigned {
 			owners := b.owners[topic]
 			for _, n := range list {

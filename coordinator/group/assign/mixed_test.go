@@ -5,7 +5,7 @@ import "testing"
 // The expected assignment is the one that Apache Kafka 4.4 computes.
 func TestUniformTieGoesToMemberThatBeganWithFewer(t *testing.T) {
 	onlyA, onlyB, shared := TopicID{1}, TopicID{2}, TopicID{3}
-	got := Uniform(Group{
+	got := UniformAssignor(Group{
 		Counts: map[TopicID]int32{onlyA: 3, onlyB: 2, shared: 2},
 		Members: []Member{
 			{ID: "a", Topics: []TopicID{onlyA, shared}, Assigned: PartitionSet{onlyA: {0, 1, 2}}},

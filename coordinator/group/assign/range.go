@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// Range gives each member consecutive partitions of each topic. If topics have the same
+// RangeAssignor gives each member consecutive partitions of each topic. If topics have the same
 // number of partitions and the same subscribers, a member gets the same partition numbers
 // of all of them. Static members come first, sorted by instance id, so that they keep
 // their partitions when they come back with another member id.
-func Range(g Group) map[string]PartitionSet {
+func RangeAssignor(g Group) map[string]PartitionSet {
 	members := slices.Clone(g.Members)
 	slices.SortFunc(members, func(a, b Member) int {
 		switch {
@@ -24,7 +24,7 @@ func Range(g Group) map[string]PartitionSet {
 	})
 	readers := make(map[TopicID]int32)
 	for _, m := range members {
-		for topic := range topicSet(m.Topics) {
+		for topic := range newTopicIDSet(m.Topics) {
 			readers[topic]++
 		}
 	}

@@ -5,13 +5,13 @@ import "slices"
 // SimpleName is the name of the assignor of share groups.
 const SimpleName = "simple"
 
-// Simple assigns partitions to the members of a share group (KIP-932), in which several members may
+// SimpleAssignor assigns partitions to the members of a share group (KIP-932), in which several members may
 // read the same partition. It assigns only the given partitions, and does not use Group.Counts.
 //
 // All partitions get the same number of members: the smallest number that leaves no member idle. The
 // members' numbers of partitions differ by at most one, and members keep their partitions as far as
 // these rules allow. If the subscriptions differ, the rules hold for each topic by itself.
-func Simple(g Group, assignable PartitionSet) map[string]PartitionSet {
+func SimpleAssignor(g Group, assignable PartitionSet) map[string]PartitionSet {
 	members, target := g.membersSortedByID(), map[string]PartitionSet{}
 	subscribers, subscribed := map[TopicID][]Member{}, PartitionSet{}
 	for _, m := range members {
@@ -39,11 +39,11 @@ type shareAssignmentBuilder struct {
 	partitions          PartitionSet
 	topics              []TopicID // The topics of partitions, sorted.
 	membersPerPartition int
-	readers             map[sharedPartition][]int // Indexes into members.
-	loads               []int                     // The number of partitions of each member.
+	readers             map[topicPartition][]int // Indexes into members.
+	loads               []int                    // The number of partitions of each member.
 }
 
-type sharedPartition struct {
+type topicPartition struct {
 	topic  TopicID
 	number int32
 }
@@ -55,7 +55,7 @@ func assignSharedPartitions(members []Member, partitions PartitionSet, target ma
 	s := shareAssignmentBuilder{
 		members: members, partitions: partitions, topics: partitions.Topics(),
 		membersPerPartition: (len(members) + count - 1) / count,
-		readers:             map[sharedPartition][]int{}, loads: make([]int, len(members)),
+		readers:             map[topicPartition][]int{}, loads: make([]int, len(members)),
 	}
 	total := count * s.membersPerPartition
 	minLoad, extras := total/len(members), total%len(members)
@@ -69,9 +69,9 @@ func assignSharedPartitions(members []Member, partitions PartitionSet, target ma
 	}
 	for _, topic := range s.topics {
 		for _, n := range partitions[topic] {
-			p := sharedPartition{topic, n}
+			p := topicPartition{topic, n}
 			for len(s.readers[p]) < s.membersPerPartition {
-				s.addReader(p, s.findLeastLoadedMember(s.readers[p]))
+				s.assignToMember(p, s.findLeastLoadedMember(s.readers[p]))
 			}
 			for _, i := range s.readers[p] {
 				target[members[i].ID].Add(topic, n)
@@ -80,7 +80,7 @@ func assignSharedPartitions(members []Member, partitions PartitionSet, target ma
 	}
 }
 
-func (s *shareAssignmentBuilder) addReader(p sharedPartition, member int) {
+func (s *shareAssignmentBuilder) assignToMember(p topicPartition, member int) {
 	s.readers[p] = append(s.readers[p], member)
 	s.loads[member]++
 }
@@ -89,10 +89,10 @@ func (s *shareAssignmentBuilder) addReader(p sharedPartition, member int) {
 func (s *shareAssignmentBuilder) keepPreviousPartitions(member, maxLoad int) {
 	for _, topic := range s.topics {
 		for _, n := range s.members[member].Assigned[topic] {
-			p := sharedPartition{topic, n}
+			p := topicPartition{topic, n}
 			if s.loads[member] < maxLoad && s.partitions.Has(topic, n) &&
 				len(s.readers[p]) < s.membersPerPartition && !slices.Contains(s.readers[p], member) {
-				s.addReader(p, member)
+				s.assignToMember(p, member)
 			}
 		}
 	}

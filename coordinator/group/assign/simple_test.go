@@ -25,7 +25,7 @@ func TestSimpleIsBalancedAndStable(t *testing.T) {
 				for _, id := range ids {
 					g.Members = append(g.Members, Member{ID: strconv.Itoa(id), Topics: topics, Assigned: target[strconv.Itoa(id)]})
 				}
-				return Simple(g, partitions)
+				return SimpleAssignor(g, partitions)
 			}
 			target = assignAgain()
 			var loads []int

@@ -1,9 +1,9 @@
 package assign
 
-// Uniform distributes the partitions evenly and moves as few as possible. If all members
+// UniformAssignor distributes the partitions evenly and moves as few as possible. If all members
 // subscribe to the same topics, their numbers of partitions differ by at most one.
 // Otherwise the result is as even as the subscriptions allow.
-func Uniform(g Group) map[string]PartitionSet {
+func UniformAssignor(g Group) map[string]PartitionSet {
 	if len(g.Members) == 0 {
 		return nil
 	}
@@ -43,7 +43,7 @@ func assignUniformSameSubscription(g Group) map[string]PartitionSet {
 		return a.out
 	}
 	for i, m := range members {
-		a.keepOwnedPartitions(m, g.Counts, topicSet(topics), len(members)-i)
+		a.keepOwnedPartitions(m, g.Counts, newTopicIDSet(topics), len(members)-i)
 	}
 	a.assignRemainingPartitions(topics, g.Counts)
 	return a.out
@@ -117,7 +117,7 @@ func (a *sameSubscriptionAssignor) assignRemainingPartitions(topics []TopicID, c
 	}
 }
 
-func topicSet(topics []TopicID) map[TopicID]bool {
+func newTopicIDSet(topics []TopicID) map[TopicID]bool {
 	set := make(map[TopicID]bool, len(topics))
 	for _, id := range topics {
 		set[id] = true

@@ -31,16 +31,16 @@ const (
 	settingAssignmentInterval = "share.assignment.interval.ms"
 )
 
-// Groups holds the share groups of one shard. It implements group.Type, and only that shard calls it.
-type Groups struct {
+// Manager holds the share groups of one shard. It implements group.ProtocolPlugin, and only that shard calls it.
+type Manager struct {
 	cfg    Config
 	groups map[string]*shareGroup
 }
 
 // New returns an empty set of share groups.
-func New(cfg Config) *Groups { return &Groups{cfg: cfg, groups: map[string]*shareGroup{}} }
+func New(cfg Config) *Manager { return &Manager{cfg: cfg, groups: map[string]*shareGroup{}} }
 
-// shareGroup is one share group. It implements group.TypedGroup.
+// shareGroup is one share group. It implements group.PluginGroup.
 type shareGroup struct {
 	id string
 	// epoch increases when the group needs a new assignment. assignmentEpoch is the epoch for which
@@ -50,7 +50,7 @@ type shareGroup struct {
 	topicsHash             int64
 	members                map[string]member
 	target                 map[string]assign.PartitionSet // By member id.
-	partitions             partitionsWithState
+	partitions             statePartitionMetadata
 
 	// The remaining fields are not in the log.
 
@@ -77,17 +77,17 @@ type member struct {
 func newShareGroup(id string) *shareGroup {
 	return &shareGroup{
 		id: id, epoch: 1, assignmentEpoch: 1, members: map[string]member{}, target: map[string]assign.PartitionSet{},
-		partitions: partitionsWithState{}, calls: map[assign.TopicID]shareCoordinatorCall{},
+		partitions: statePartitionMetadata{}, calls: map[assign.TopicID]shareCoordinatorCall{},
 	}
 }
 
-// IsEmpty implements group.TypedGroup.
+// IsEmpty implements group.PluginGroup.
 func (g *shareGroup) IsEmpty() bool { return len(g.members) == 0 }
 
 // MemberCount returns the number of members, for metrics.
 func (g *shareGroup) MemberCount() int { return len(g.members) }
 
-// State implements group.TypedGroup.
+// State implements group.PluginGroup.
 func (g *shareGroup) State() string {
 	if g.IsEmpty() {
 		return "Empty"
@@ -115,11 +115,11 @@ func (g *shareGroup) cloneForUpdate() *shareGroup {
 	return &draft
 }
 
-// Name implements group.Type.
-func (*Groups) Name() string { return "share" }
+// Name implements group.ProtocolPlugin.
+func (*Manager) Name() string { return "share" }
 
-// Group implements group.Type.
-func (gs *Groups) Group(id string) group.TypedGroup {
+// Group implements group.ProtocolPlugin.
+func (gs *Manager) Group(id string) group.PluginGroup {
 	if g := gs.groups[id]; g != nil {
 		return g
 	}
@@ -128,23 +128,23 @@ func (gs *Groups) Group(id string) group.TypedGroup {
 
 // createGroup adds a group to memory before its first records are applied, so that the caller can
 // set fields that no record stores. The caller must write at least one record.
-func (gs *Groups) createGroup(c group.Call, id string) *shareGroup {
+func (gs *Manager) createGroup(c group.PluginContext, id string) *shareGroup {
 	gs.groups[id] = newShareGroup(id)
-	c.OnRejected(func(int16) { delete(gs.groups, id) })
+	c.OnAppendRejected(func(int16) { delete(gs.groups, id) })
 	return gs.groups[id]
 }
 
-// explainMissingGroup returns Kafka's message for an id that is not a share group.
-func explainMissingGroup(c group.Call, id string) string {
+// groupNotFoundMessage returns Kafka's message for an id that is not a share group.
+func groupNotFoundMessage(c group.PluginContext, id string) string {
 	if c.HasGroup(id) {
 		return "Group " + id + " is not a share group."
 	}
 	return "Group " + id + " not found."
 }
 
-// Handle implements group.Type.
-func (gs *Groups) Handle(c group.Call, t coordinator.RequestID, in any) bool {
-	rq, isRequest := in.(group.Request)
+// Handle implements group.ProtocolPlugin.
+func (gs *Manager) Handle(c group.PluginContext, t coordinator.RequestID, in any) bool {
+	rq, isRequest := in.(group.ClientRequest)
 	if isRequest {
 		in = rq.Body
 	}
@@ -156,48 +156,48 @@ func (gs *Groups) Handle(c group.Call, t coordinator.RequestID, in any) bool {
 	case *kmsg.ShareGroupDescribeRequest:
 		reply = gs.describeGroups(c, in)
 	case *kmsg.AlterShareGroupOffsetsRequest:
-		reply = gs.beginOffsetsAlteration(c, in)
+		reply = gs.beginAlterOffsets(c, in)
 	case *kmsg.DeleteShareGroupOffsetsRequest:
-		reply = gs.beginOffsetsDeletion(c, in)
-	case GroupDeletionRequest:
+		reply = gs.beginDeleteOffsets(c, in)
+	case StatesToDeleteRequest:
 		reply = gs.beginGroupDeletion(c, in.Group)
 	case InitializedPartitionsRequest:
 		reply = gs.listInitializedPartitions(in.Group)
-	case InitializationResult:
-		reply = gs.finishInitialization(c, in)
-	case DeletionResult:
-		gs.finishDeletion(c, in)
+	case InitializeStateResult:
+		reply = gs.finishInitializeState(c, in)
+	case DeleteStateResult:
+		gs.finishDeleteState(c, in)
 	default:
 		return false
 	}
-	c.Reply(t, reply)
+	c.QueueReply(t, reply)
 	return true
 }
 
 // sessionTimerKey is the key of the timer that removes a silent member.
 type sessionTimerKey struct{ group, member string }
 
-func (gs *Groups) restartSession(c group.Call, groupID, memberID string) {
+func (gs *Manager) resetSessionTimer(c group.PluginContext, groupID, memberID string) {
 	c.SetTimer(sessionTimerKey{groupID, memberID}, gs.cfg.GroupSetting(groupID, settingSessionTimeout))
 }
 
-// OnTimer implements group.Type. Only members have timers.
-func (gs *Groups) OnTimer(c group.Call, key any) {
+// OnTimer implements group.ProtocolPlugin. Only members have timers.
+func (gs *Manager) OnTimer(c group.PluginContext, key any) {
 	k := key.(sessionTimerKey)
 	c.Logger().Info("member's session expired", slog.String("group", k.group), slog.String("member", k.member))
 	gs.groups[k.group].removeMember(c, k.member)
 }
 
-// OnLoaded implements group.Type.
-func (gs *Groups) OnLoaded(c group.Call) {
+// OnLoaded implements group.ProtocolPlugin.
+func (gs *Manager) OnLoaded(c group.PluginContext) {
 	for _, id := range slices.Sorted(maps.Keys(gs.groups)) {
 		g := gs.groups[id]
 		for _, memberID := range g.sortedMemberIDs() {
-			gs.restartSession(c, id, memberID)
+			gs.resetSessionTimer(c, id, memberID)
 		}
 		for topicID, topic := range g.partitions {
 			if topic.deleting { // The previous coordinator may still be deleting, and no epoch fences that.
-				gs.markStateCallRunning(c, g, topicID)
+				gs.markCoordinatorCallInFlight(c, g, topicID)
 			}
 		}
 	}

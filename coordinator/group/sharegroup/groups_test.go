@@ -52,11 +52,11 @@ func (c testCluster) findTopic(wanted func(group.Topic) bool) (group.Topic, bool
 type testCoordinator struct {
 	*coordtest.ShardSimulator
 
-	groups          *Groups // Of the newest shard.
+	groups          *Manager // Of the newest shard.
 	groupID         string
 	cluster         testCluster
 	records         []coordinator.Record
-	initializations []Initialization
+	initializations []InitializeStateRequest
 }
 
 func newTestCoordinator() *testCoordinator {
@@ -64,18 +64,18 @@ func newTestCoordinator() *testCoordinator {
 		{ID: assign.TopicID{1}, Name: "t", Partitions: 1}, {ID: assign.TopicID{2}, Name: "u", Partitions: 2},
 	}}}
 	cfg := group.DefaultConfig()
-	cfg.NewTypes = func() []group.Type {
+	cfg.NewTypes = func() []group.ProtocolPlugin {
 		c.groups = New(Config{MaxSize: 3, RetryInterval: testRetryInterval, GroupSetting: func(_, name string) time.Duration {
 			if name == settingSessionTimeout {
 				return testSession
 			}
 			return time.Second
 		}})
-		return []group.Type{c.groups}
+		return []group.ProtocolPlugin{c.groups}
 	}
 	c.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return group.New(cfg) }, 1)
 	c.OnEvent = func(e coordtest.ShardEvent) {
-		if in, ok := e.Send.(Initialization); ok {
+		if in, ok := e.Send.(InitializeStateRequest); ok {
 			c.initializations = append(c.initializations, in)
 		} else if e.Record != nil {
 			c.records = append(c.records, *e.Record)
@@ -87,7 +87,7 @@ func newTestCoordinator() *testCoordinator {
 // submit returns the reply to an input, or nil if the log has rejected its records.
 func (c *testCoordinator) submit(in any) any {
 	if body, ok := in.(kmsg.Request); ok {
-		in = group.Request{ClientID: "moldau-compat", ClientHost: "/127.0.0.1", Cluster: c.cluster, Body: body}
+		in = group.ClientRequest{ClientID: "moldau-compat", ClientHost: "/127.0.0.1", Cluster: c.cluster, Body: body}
 	}
 	reply, _ := c.SubmitAndGetReply(in)
 	return reply.Body
@@ -99,11 +99,11 @@ func (c *testCoordinator) heartbeat(memberID string, epoch int32, topics ...stri
 	return resp
 }
 
-func (c *testCoordinator) beginAlteration(topic string) Initialization {
+func (c *testCoordinator) beginAlteration(topic string) InitializeStateRequest {
 	alteration, _ := c.submit(&kmsg.AlterShareGroupOffsetsRequest{GroupID: c.groupID, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
 		Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 1}},
-	}}}).(OffsetsAlteration)
-	return alteration.Initialization
+	}}}).(AlterOffsetsPlan)
+	return alteration.InitializeStateRequest
 }
 
 func TestRecordsEqualKafkas(t *testing.T) {
@@ -112,10 +112,10 @@ func TestRecordsEqualKafkas(t *testing.T) {
 	c := newTestCoordinator()
 	c.groupID, c.cluster.topics = "compat-my2tsj5e-2.g2", []group.Topic{{ID: assign.TopicID(want[0].Value[3:]), Name: topic, Partitions: 1}}
 	c.ShiftWallClock(time.UnixMilli(0x01a2acaa9a0a).Sub(c.Now()))
-	c.submit(InitializationResult{Initialization: c.beginAlteration(topic)})
+	c.submit(InitializeStateResult{InitializeStateRequest: c.beginAlteration(topic)})
 	c.heartbeat(memberID, c.heartbeat(memberID, epochJoins, topic).MemberEpoch)
 	c.heartbeat(memberID, epochLeaves)
-	c.submit(GroupDeletionRequest{c.groupID})
+	c.submit(StatesToDeleteRequest{c.groupID})
 	c.submit(&kmsg.DeleteGroupsRequest{Groups: []string{c.groupID}})
 	if diff := cmp.Diff(want, c.records); diff != "" {
 		t.Error(diff)
@@ -152,7 +152,7 @@ func TestInitializationIsRepeated(t *testing.T) {
 		"after a failover":         func(c *testCoordinator) { c.Failover() },
 		"after the retry interval": func(c *testCoordinator) { c.AdvanceClock(testRetryInterval) },
 		"after an error": func(c *testCoordinator) {
-			c.submit(InitializationResult{c.initializations[0], map[assign.TopicID]int16{{1}: kerr.NotCoordinator.Code}})
+			c.submit(InitializeStateResult{c.initializations[0], map[assign.TopicID]int16{{1}: kerr.NotCoordinator.Code}})
 		},
 	} {
 		c := newTestCoordinator()
@@ -161,7 +161,7 @@ func TestInitializationIsRepeated(t *testing.T) {
 		interrupt(c)
 		c.heartbeat("a", 2)
 		offsets := StartOffsets{{1}: {0: share.Unknown}}
-		if diff := cmp.Diff([]Initialization{{"g", 2, offsets}, {"g", 3, offsets}}, c.initializations); diff != "" {
+		if diff := cmp.Diff([]InitializeStateRequest{{"g", 2, offsets}, {"g", 3, offsets}}, c.initializations); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
 	}
@@ -171,7 +171,7 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 	c := newTestCoordinator()
 	c.heartbeat("a", epochJoins, "t", "u")
 	c.submit(group.TopicsDeletedEvent{Names: []string{"t"}, IDs: [][16]byte{{1}}})
-	c.submit(InitializationResult{Initialization: c.initializations[0]})
+	c.submit(InitializeStateResult{InitializeStateRequest: c.initializations[0]})
 	if diff := cmp.Diff(assign.PartitionSet{{2}: {0, 1}}, c.submit(InitializedPartitionsRequest{"g"})); diff != "" {
 		t.Error(diff)
 	}
@@ -180,7 +180,7 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 func TestGroupDeletionEndsIfTheGroupHasMembers(t *testing.T) {
 	c := newTestCoordinator()
 	c.heartbeat("a", epochJoins, "t")
-	if diff := cmp.Diff(Deletion{ErrorCode: kerr.NonEmptyGroup.Code}, c.submit(GroupDeletionRequest{"g"})); diff != "" {
+	if diff := cmp.Diff(DeleteStateRequest{ErrorCode: kerr.NonEmptyGroup.Code}, c.submit(StatesToDeleteRequest{"g"})); diff != "" {
 		t.Error(diff)
 	}
 }

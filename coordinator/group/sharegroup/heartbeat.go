@@ -22,7 +22,7 @@ const (
 )
 
 // handleHeartbeat handles ShareGroupHeartbeat (76), version 1.
-func (gs *Groups) handleHeartbeat(c group.Call, rq group.Request, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+func (gs *Manager) handleHeartbeat(c group.PluginContext, rq group.ClientRequest, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
 	if rejection := validateHeartbeatFields(req); rejection != nil {
 		return rejection
 	}
@@ -30,7 +30,7 @@ func (gs *Groups) handleHeartbeat(c group.Call, rq group.Request, req *kmsg.Shar
 	switch {
 	case g != nil:
 	case c.HasGroup(req.GroupID) || req.MemberEpoch == epochLeaves:
-		return rejectHeartbeat(kerr.GroupIDNotFound, "%s", explainMissingGroup(c, req.GroupID))
+		return rejectHeartbeat(kerr.GroupIDNotFound, "%s", groupNotFoundMessage(c, req.GroupID))
 	case req.MemberEpoch != epochJoins:
 		return rejectHeartbeat(kerr.GroupIDNotFound, "Share group %s not found.", req.GroupID)
 	default:
@@ -46,7 +46,7 @@ func (gs *Groups) handleHeartbeat(c group.Call, rq group.Request, req *kmsg.Shar
 		return resp
 	}
 	m := gs.updateMember(c, g, rq, req)
-	gs.restartSession(c, g.id, req.MemberID)
+	gs.resetSessionTimer(c, g.id, req.MemberID)
 	resp.MemberEpoch = m.epoch
 	resp.HeartbeatIntervalMillis = int32(gs.cfg.GroupSetting(g.id, settingHeartbeatInterval).Milliseconds())
 	if req.SubscribedTopicNames != nil || !m.assigned.Equal(g.members[req.MemberID].assigned) {
@@ -84,7 +84,7 @@ func validateHeartbeatFields(req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGr
 
 // validateMember returns an error response if the group does not accept the member id or epoch. It
 // accepts the previous epoch, because the member may have missed a response.
-func (gs *Groups) validateMember(g *shareGroup, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+func (gs *Manager) validateMember(g *shareGroup, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
 	const fenced = "The share group member has a %s member epoch (%d) than the one known by the group coordinator (%d)%s. " +
 		"The member must abandon all its partitions and rejoin."
 	m, known := g.members[req.MemberID]
@@ -105,7 +105,7 @@ func (gs *Groups) validateMember(g *shareGroup, req *kmsg.ShareGroupHeartbeatReq
 
 // updateMember applies a heartbeat to its member. It writes the changes to the coordinator's log,
 // and returns the updated member.
-func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, req *kmsg.ShareGroupHeartbeatRequest) member {
+func (gs *Manager) updateMember(c group.PluginContext, g *shareGroup, rq group.ClientRequest, req *kmsg.ShareGroupHeartbeatRequest) member {
 	id, old := req.MemberID, g.members[req.MemberID]
 	m := old
 	m.clientID, m.clientHost = rq.ClientID, rq.ClientHost
@@ -115,14 +115,14 @@ func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, re
 	if req.SubscribedTopicNames != nil {
 		m.topics = slices.Compact(slices.Sorted(slices.Values(req.SubscribedTopicNames)))
 	}
-	if record := memberRecord(g.id, id, m); !bytes.Equal(record.Value, memberRecord(g.id, id, old).Value) {
-		c.Write(record)
+	if record := encodeMemberRecord(g.id, id, m); !bytes.Equal(record.Value, encodeMemberRecord(g.id, id, old).Value) {
+		c.QueueRecords(record)
 	}
 	next, newSubscription := g, !slices.Equal(m.topics, old.topics)
-	if version := c.Cluster().Version(); newSubscription || g.settledMetadataVersion != version {
+	if version := c.ClusterMetadata().Version(); newSubscription || g.settledMetadataVersion != version {
 		next = g.cloneForUpdate()
 		next.members[id] = m
-		if gs.updateGroup(c, next, newSubscription) {
+		if gs.updateEpochAndAssignment(c, next, newSubscription) {
 			g.settledMetadataVersion = version
 		}
 	}
@@ -134,37 +134,37 @@ func (gs *Groups) updateMember(c group.Call, g *shareGroup, rq group.Request, re
 	// Assign only topics that the member still subscribes to. The target assignment may be outdated,
 	// because it is computed at most once per assignment interval.
 	m.assigned = assign.PartitionSet{}
-	for _, topic := range findTopics(c, m.topics) {
+	for _, topic := range findExistingTopics(c, m.topics) {
 		if partitions := next.target[id][topic.ID]; partitions != nil {
 			m.assigned[topic.ID] = partitions
 		}
 	}
 	if m.epoch != old.epoch || !m.assigned.Equal(old.assigned) {
-		c.Write(currentAssignmentRecord(g.id, id, m))
+		c.QueueRecords(encodeCurrentAssignmentRecord(g.id, id, m))
 	}
 	return m
 }
 
-// findTopics returns those of the named topics that exist.
-func findTopics(c group.Call, names []string) (topics []group.Topic) {
+// findExistingTopics returns those of the named topics that exist.
+func findExistingTopics(c group.PluginContext, names []string) (topics []group.Topic) {
 	for _, name := range names {
-		if topic, ok := c.Cluster().Topic(name); ok {
+		if topic, ok := c.ClusterMetadata().Topic(name); ok {
 			topics = append(topics, topic)
 		}
 	}
 	return topics
 }
 
-// updateGroup updates the epoch and the target assignment in a working copy of the group, and
+// updateEpochAndAssignment updates the epoch and the target assignment in a working copy of the group, and
 // starts to initialize the share state of new partitions. It returns true if the assignment was
 // already current and all partitions are initialized.
-func (gs *Groups) updateGroup(c group.Call, draft *shareGroup, newSubscription bool) (settled bool) {
+func (gs *Manager) updateEpochAndAssignment(c group.PluginContext, draft *shareGroup, newSubscription bool) (settled bool) {
 	names := draft.subscribedTopicNames()
-	topics, hash := findTopics(c, names), c.TopicsHash(names)
+	topics, hash := findExistingTopics(c, names), c.TopicMetadataHash(names)
 	startOffsets, isRetry := draft.findPartitionsToInitialize(topics, c.Now())
 	if newSubscription || isRetry || hash != draft.topicsHash || draft.hasUnassignedPartitions(topics) {
 		draft.epoch++
-		c.Write(groupEpochRecord(draft.id, draft.epoch, hash))
+		c.QueueRecords(encodeGroupEpochRecord(draft.id, draft.epoch, hash))
 	}
 	needsAssignment := draft.assignmentEpoch < draft.epoch
 	sinceAssignment := c.Now().Sub(time.UnixMilli(draft.assignedAtMs)).Abs() // The clock may have gone back.
@@ -172,7 +172,7 @@ func (gs *Groups) updateGroup(c group.Call, draft *shareGroup, newSubscription b
 		draft.computeTargetAssignment(c)
 	}
 	if len(startOffsets) > 0 {
-		c.Send(gs.beginInitialization(c, draft, startOffsets))
+		c.QueueMessage(gs.beginInitializeState(c, draft, startOffsets))
 	}
 	return !needsAssignment && !slices.ContainsFunc(topics, func(t group.Topic) bool {
 		return len(draft.partitions[t.ID].initialized) < int(t.Partitions)
@@ -193,34 +193,34 @@ func (g *shareGroup) hasUnassignedPartitions(subscribed []group.Topic) bool {
 
 // computeTargetAssignment computes the target assignment for the current group epoch and writes its
 // records. It modifies g, so g must be a working copy of the group.
-func (g *shareGroup) computeTargetAssignment(c group.Call) {
+func (g *shareGroup) computeTargetAssignment(c group.PluginContext) {
 	var input assign.Group
 	for _, id := range g.sortedMemberIDs() {
 		m := assign.Member{ID: id, Assigned: g.target[id]}
-		for _, topic := range findTopics(c, g.members[id].topics) {
+		for _, topic := range findExistingTopics(c, g.members[id].topics) {
 			m.Topics = append(m.Topics, topic.ID)
 		}
 		input.Members = append(input.Members, m)
 	}
-	g.target, g.assignmentEpoch = assign.Simple(input, g.partitions.initializedPartitions()), g.epoch
+	g.target, g.assignmentEpoch = assign.SimpleAssignor(input, g.partitions.initializedPartitions()), g.epoch
 	for _, m := range input.Members {
 		if m.Assigned == nil || !m.Assigned.Equal(g.target[m.ID]) {
-			c.Write(targetAssignmentRecord(g.id, m.ID, g.target[m.ID]))
+			c.QueueRecords(encodeTargetAssignmentRecord(g.id, m.ID, g.target[m.ID]))
 		}
 	}
-	c.Write(assignmentEpochRecord(g.id, g.epoch, c.Now().UnixMilli()))
+	c.QueueRecords(encodeAssignmentEpochRecord(g.id, g.epoch, c.Now().UnixMilli()))
 	c.Logger().Info("group got a new target assignment", slog.String("group", g.id), slog.Int("epoch", int(g.epoch)),
 		slog.String("assignor", assign.SimpleName), slog.Int("members", len(g.members)))
 }
 
 // removeMember removes a member. The next heartbeat of another member computes a new assignment.
-func (g *shareGroup) removeMember(c group.Call, id string) {
+func (g *shareGroup) removeMember(c group.PluginContext, id string) {
 	draft := g.cloneForUpdate()
 	delete(draft.members, id)
-	c.Write(memberTombstones(g.id, id)...)
-	c.Write(groupEpochRecord(g.id, g.epoch+1, c.TopicsHash(draft.subscribedTopicNames())))
+	c.QueueRecords(memberTombstones(g.id, id)...)
+	c.QueueRecords(encodeGroupEpochRecord(g.id, g.epoch+1, c.TopicMetadataHash(draft.subscribedTopicNames())))
 	if draft.IsEmpty() {
-		c.Write(assignmentEpochRecord(g.id, g.epoch+1, 0))
+		c.QueueRecords(encodeAssignmentEpochRecord(g.id, g.epoch+1, 0))
 	}
 	c.CancelTimer(sessionTimerKey{g.id, id})
 }

@@ -14,21 +14,21 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// partitionsWithState lists, by topic, the partitions for which the share coordinator may have stored
+// statePartitionMetadata lists, by topic, the partitions for which the share coordinator may have stored
 // this group's progress.
-type partitionsWithState map[assign.TopicID]topicInitState
+type statePartitionMetadata map[assign.TopicID]topicInitializationStatus
 
-// topicInitState records which partitions of a topic have state at the share coordinator. Its lists are
+// topicInitializationStatus records which partitions of a topic have state at the share coordinator. Its lists are
 // sorted and never modified in place. While a partition's start offset is being altered, it is
 // listed as both initializing and initialized.
-type topicInitState struct {
+type topicInitializationStatus struct {
 	name                      string
 	initializing, initialized []int32
 	deleting                  bool
 }
 
 // sortedTopicIDs returns the ids of the topics for which wanted is true.
-func (p partitionsWithState) sortedTopicIDs(wanted func(topicInitState) bool) (ids []assign.TopicID) {
+func (p statePartitionMetadata) sortedTopicIDs(wanted func(topicInitializationStatus) bool) (ids []assign.TopicID) {
 	for id, topic := range p {
 		if wanted(topic) {
 			ids = append(ids, id)
@@ -38,7 +38,7 @@ func (p partitionsWithState) sortedTopicIDs(wanted func(topicInitState) bool) (i
 	return ids
 }
 
-func (p partitionsWithState) initializedPartitions() assign.PartitionSet {
+func (p statePartitionMetadata) initializedPartitions() assign.PartitionSet {
 	set := assign.PartitionSet{}
 	for id, topic := range p {
 		if len(topic.initialized) > 0 {
@@ -58,10 +58,10 @@ type shareCoordinatorCall struct {
 	deadline time.Time // Until then, heartbeats begin no other call. It is zero after the call has ended.
 }
 
-func (gs *Groups) markStateCallRunning(c group.Call, g *shareGroup, topic assign.TopicID) {
+func (gs *Manager) markCoordinatorCallInFlight(c group.PluginContext, g *shareGroup, topic assign.TopicID) {
 	earlier := g.calls[topic]
 	g.calls[topic] = shareCoordinatorCall{epoch: g.epoch, deadline: c.Now().Add(gs.cfg.RetryInterval)}
-	c.OnRejected(func(int16) { g.calls[topic] = earlier })
+	c.OnAppendRejected(func(int16) { g.calls[topic] = earlier })
 }
 
 // StartOffsets holds start offsets by topic and partition.
@@ -74,19 +74,19 @@ func (s StartOffsets) set(topic assign.TopicID, partition int32, offset int64) {
 	s[topic][partition] = offset
 }
 
-// Initialization asks the broker to initialize share partitions at the share coordinator, and then
-// to send an InitializationResult to the group coordinator.
-type Initialization struct {
+// InitializeStateRequest asks the broker to initialize share partitions at the share coordinator, and then
+// to send an InitializeStateResult to the group coordinator.
+type InitializeStateRequest struct {
 	Group        string
 	StateEpoch   int32
 	StartOffsets StartOffsets
 }
 
-// InitializationResult tells the group coordinator that the initialization of share partitions has
+// InitializeStateResult tells the group coordinator that the initialization of share partitions has
 // ended. The coordinator replies false if a later initialization or deletion may have overwritten
 // their state, and true otherwise.
-type InitializationResult struct {
-	Initialization
+type InitializeStateResult struct {
+	InitializeStateRequest
 
 	// Errors holds an error code for each topic in which a partition has failed.
 	Errors map[assign.TopicID]int16
@@ -116,24 +116,24 @@ func (g *shareGroup) findPartitionsToInitialize(subscribed []group.Topic, now ti
 	return offsets, isRetry
 }
 
-// beginInitialization marks partitions of existing topics as initializing.
-func (gs *Groups) beginInitialization(c group.Call, g *shareGroup, offsets StartOffsets) Initialization {
+// beginInitializeState marks partitions of existing topics as initializing.
+func (gs *Manager) beginInitializeState(c group.PluginContext, g *shareGroup, offsets StartOffsets) InitializeStateRequest {
 	next := maps.Clone(g.partitions)
 	for id, partitions := range offsets {
-		topic, _ := c.Cluster().TopicByID(id)
-		next[id] = topicInitState{
+		topic, _ := c.ClusterMetadata().TopicByID(id)
+		next[id] = topicInitializationStatus{
 			name: topic.Name, initialized: next[id].initialized,
 			initializing: sortedUnion(next[id].initializing, slices.Collect(maps.Keys(partitions))),
 		}
-		gs.markStateCallRunning(c, g, id)
+		gs.markCoordinatorCallInFlight(c, g, id)
 	}
-	c.Write(statePartitionsRecord(g.id, next))
-	return Initialization{Group: g.id, StateEpoch: g.epoch, StartOffsets: offsets}
+	c.QueueRecords(encodeStatePartitionRecord(g.id, next))
+	return InitializeStateRequest{Group: g.id, StateEpoch: g.epoch, StartOffsets: offsets}
 }
 
-// finishInitialization marks partitions as initialized. The partitions of a failed topic remain
+// finishInitializeState marks partitions as initialized. The partitions of a failed topic remain
 // initializing, because some of their states may exist, and the next heartbeat tries again.
-func (gs *Groups) finishInitialization(c group.Call, result InitializationResult) (current bool) {
+func (gs *Manager) finishInitializeState(c group.PluginContext, result InitializeStateResult) (current bool) {
 	g := gs.groups[result.Group]
 	if g == nil {
 		return false
@@ -159,65 +159,65 @@ func (gs *Groups) finishInitialization(c group.Call, result InitializationResult
 		}
 	}
 	if changed {
-		c.Write(statePartitionsRecord(g.id, next))
+		c.QueueRecords(encodeStatePartitionRecord(g.id, next))
 	}
 	return current
 }
 
-// Deletion asks the broker to delete a group's state for some topics at the share coordinator. The
-// broker then sends a DeletionResult to the group coordinator.
-type Deletion struct {
+// DeleteStateRequest asks the broker to delete a group's state for some topics at the share coordinator. The
+// broker then sends a DeleteStateResult to the group coordinator.
+type DeleteStateRequest struct {
 	Group  string
 	Topics []assign.TopicID
 	// ErrorCode is set if the deletion cannot begin now. There are no topics then.
 	ErrorCode int16
 }
 
-// DeletionResult tells the group coordinator whether the partition states of a share group were
+// DeleteStateResult tells the group coordinator whether the partition states of a share group were
 // deleted. The coordinator replies with nil.
-type DeletionResult struct {
-	Deletion
+type DeleteStateResult struct {
+	DeleteStateRequest
 
 	// Errors holds an error code for each topic in which a partition has failed.
 	Errors map[assign.TopicID]int16
 }
 
-// isDeletionRunning reports whether a request to delete a topic's share state may still be in
+// isDeleteStateInFlight reports whether a request to delete a topic's share state may still be in
 // flight. The group must not change that state meanwhile, because the request has no epoch and
 // would also delete newer state.
-func (g *shareGroup) isDeletionRunning(topic assign.TopicID, now time.Time) bool {
+func (g *shareGroup) isDeleteStateInFlight(topic assign.TopicID, now time.Time) bool {
 	return g.partitions[topic].deleting && now.Before(g.calls[topic].deadline)
 }
 
-// beginDeletion records that the group's state for the given topics is being deleted.
-func (gs *Groups) beginDeletion(c group.Call, g *shareGroup, topics []assign.TopicID) Deletion {
-	if slices.ContainsFunc(topics, func(id assign.TopicID) bool { return g.isDeletionRunning(id, c.Now()) }) {
-		return Deletion{ErrorCode: kerr.CoordinatorLoadInProgress.Code} // Clients retry after this error.
+// beginDeleteState records that the group's state for the given topics is being deleted.
+func (gs *Manager) beginDeleteState(c group.PluginContext, g *shareGroup, topics []assign.TopicID) DeleteStateRequest {
+	if slices.ContainsFunc(topics, func(id assign.TopicID) bool { return g.isDeleteStateInFlight(id, c.Now()) }) {
+		return DeleteStateRequest{ErrorCode: kerr.CoordinatorLoadInProgress.Code} // Clients retry after this error.
 	}
 	next := maps.Clone(g.partitions)
 	for _, id := range topics {
-		next[id] = topicInitState{name: next[id].name, deleting: true}
-		gs.markStateCallRunning(c, g, id)
+		next[id] = topicInitializationStatus{name: next[id].name, deleting: true}
+		gs.markCoordinatorCallInFlight(c, g, id)
 	}
 	if len(topics) > 0 {
-		c.Write(statePartitionsRecord(g.id, next))
+		c.QueueRecords(encodeStatePartitionRecord(g.id, next))
 	}
-	return Deletion{Group: g.id, Topics: topics}
+	return DeleteStateRequest{Group: g.id, Topics: topics}
 }
 
-// finishDeletion removes from the group the topics whose share state was deleted. If a deletion
+// finishDeleteState removes from the group the topics whose share state was deleted. If a deletion
 // failed, the client can retry only after Config.RetryInterval, because a request that timed out
 // may still take effect until then.
-func (gs *Groups) finishDeletion(c group.Call, result DeletionResult) {
+func (gs *Manager) finishDeleteState(c group.PluginContext, result DeleteStateResult) {
 	if g := gs.groups[result.Group]; g != nil {
-		c.Write(g.RecordsToForgetTopics(slices.DeleteFunc(slices.Clone(result.Topics), func(id assign.TopicID) bool {
+		c.QueueRecords(g.TopicRemovalRecords(slices.DeleteFunc(slices.Clone(result.Topics), func(id assign.TopicID) bool {
 			return result.Errors[id] != 0 || !g.partitions[id].deleting
 		}))...)
 	}
 }
 
-// RecordsToForgetTopics implements group.TopicTracker.
-func (g *shareGroup) RecordsToForgetTopics(ids []assign.TopicID) []coordinator.Record {
+// TopicRemovalRecords implements group.TopicDeletionHandler.
+func (g *shareGroup) TopicRemovalRecords(ids []assign.TopicID) []coordinator.Record {
 	next := maps.Clone(g.partitions)
 	for _, id := range ids {
 		delete(next, id)
@@ -225,5 +225,5 @@ func (g *shareGroup) RecordsToForgetTopics(ids []assign.TopicID) []coordinator.R
 	if len(next) == len(g.partitions) {
 		return nil
 	}
-	return []coordinator.Record{statePartitionsRecord(g.id, next)}
+	return []coordinator.Record{encodeStatePartitionRecord(g.id, next)}
 }

@@ -23,20 +23,20 @@ type world struct {
 
 	t           *testing.T
 	rand        *rand.Rand
-	stateEpochs map[share.Key]int32
-	results     []InitializationResult
-	deletions   []Deletion
+	stateEpochs map[share.PartitionKey]int32
+	results     []InitializeStateResult
+	deletions   []DeleteStateRequest
 }
 
 func (w *world) initializedPartitions() assign.PartitionSet {
 	return w.groups.listInitializedPartitions(w.groupID)
 }
 
-func (w *world) executeInitialization(in Initialization, isAlteration bool) InitializationResult {
-	result := InitializationResult{in, map[assign.TopicID]int16{}}
+func (w *world) executeInitialization(in InitializeStateRequest, isAlteration bool) InitializeStateResult {
+	result := InitializeStateResult{in, map[assign.TopicID]int16{}}
 	for topic, offsets := range in.StartOffsets {
 		for n := range offsets {
-			switch k := (share.Key{TopicID: topic, Partition: n}); {
+			switch k := (share.PartitionKey{TopicID: topic, Partition: n}); {
 			case in.StateEpoch < w.stateEpochs[k]:
 				result.Errors[topic] = kerr.FencedStateEpoch.Code
 			case !isAlteration && w.initializedPartitions().Has(topic, n):
@@ -55,7 +55,7 @@ func (w *world) executeOldestDeletion() {
 			delete(w.stateEpochs, k)
 		}
 	}
-	w.submit(DeletionResult{Deletion: w.deletions[0]})
+	w.submit(DeleteStateResult{DeleteStateRequest: w.deletions[0]})
 	w.deletions = w.deletions[1:]
 }
 
@@ -99,8 +99,8 @@ func (w *world) runRandomEvent() {
 		w.executeOldestDeletion()
 	case event >= 19:
 		req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: w.groupID, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topics[0]}}}
-		if deletion, _ := w.submit(req).(OffsetsDeletion); len(deletion.Topics) > 0 {
-			w.deletions = append(w.deletions, deletion.Deletion)
+		if deletion, _ := w.submit(req).(DeleteOffsetsPlan); len(deletion.Topics) > 0 {
+			w.deletions = append(w.deletions, deletion.DeleteStateRequest)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func (w *world) checkInvariants() {
 	initialized := w.initializedPartitions()
 	for topic, partitions := range initialized {
 		for _, n := range partitions {
-			if _, ok := w.stateEpochs[share.Key{TopicID: topic, Partition: n}]; !ok {
+			if _, ok := w.stateEpochs[share.PartitionKey{TopicID: topic, Partition: n}]; !ok {
 				w.t.Fatalf("partition %d of %v is initialized but has no state", n, topic)
 			}
 		}
@@ -148,7 +148,7 @@ func (w *world) checkCompactedLog() {
 func TestRandomHistories(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := &world{testCoordinator: newTestCoordinator(), t: t, rand: rand.New(rand.NewPCG(seed, 0)), stateEpochs: map[share.Key]int32{}}
+			w := &world{testCoordinator: newTestCoordinator(), t: t, rand: rand.New(rand.NewPCG(seed, 0)), stateEpochs: map[share.PartitionKey]int32{}}
 			for range 200 {
 				w.runRandomEvent()
 				w.checkInvariants()

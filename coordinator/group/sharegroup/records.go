@@ -26,53 +26,53 @@ const (
 	memberStateStable = 0 // Members of a share group have no other state.
 )
 
-func memberRecord(groupID, memberID string, m member) coordinator.Record {
-	v := kbin.AppendCompactNullableString(flex.NewValue(), m.rack)
+func encodeMemberRecord(groupID, memberID string, m member) coordinator.Record {
+	v := kbin.AppendCompactNullableString(flex.NewRecordValue(), m.rack)
 	v = kbin.AppendCompactString(kbin.AppendCompactString(v, m.clientID), m.clientHost)
-	return coordinator.Record{Key: flex.Key(keyMember, groupID, memberID), Value: flex.EndStruct(flex.AppendStrings(v, m.topics))}
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyMember, groupID, memberID), Value: flex.AppendTaggedFields(flex.AppendStrings(v, m.topics))}
 }
 
-func groupEpochRecord(groupID string, epoch int32, topicsHash int64) coordinator.Record {
-	v := kbin.AppendInt64(kbin.AppendInt32(flex.NewValue(), epoch), topicsHash)
-	return coordinator.Record{Key: flex.Key(keyGroupEpoch, groupID), Value: flex.EndStruct(v)}
+func encodeGroupEpochRecord(groupID string, epoch int32, topicsHash int64) coordinator.Record {
+	v := kbin.AppendInt64(kbin.AppendInt32(flex.NewRecordValue(), epoch), topicsHash)
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyGroupEpoch, groupID), Value: flex.AppendTaggedFields(v)}
 }
 
-func assignmentEpochRecord(groupID string, epoch int32, atMs int64) coordinator.Record {
-	v := flex.EndStruct(kbin.AppendInt32(flex.NewValue(), epoch), flex.TaggedInt64(tagAssignmentTime, atMs))
-	return coordinator.Record{Key: flex.Key(keyAssignmentEpoch, groupID), Value: v}
+func encodeAssignmentEpochRecord(groupID string, epoch int32, atMs int64) coordinator.Record {
+	v := flex.AppendTaggedFields(kbin.AppendInt32(flex.NewRecordValue(), epoch), flex.NewTaggedInt64(tagAssignmentTime, atMs))
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyAssignmentEpoch, groupID), Value: v}
 }
 
-func targetAssignmentRecord(groupID, memberID string, target assign.PartitionSet) coordinator.Record {
-	v := flex.AppendPartitions(flex.NewValue(), target)
-	return coordinator.Record{Key: flex.Key(keyTargetAssignment, groupID, memberID), Value: flex.EndStruct(v)}
+func encodeTargetAssignmentRecord(groupID, memberID string, target assign.PartitionSet) coordinator.Record {
+	v := flex.AppendPartitions(flex.NewRecordValue(), target)
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyTargetAssignment, groupID, memberID), Value: flex.AppendTaggedFields(v)}
 }
 
-func currentAssignmentRecord(groupID, memberID string, m member) coordinator.Record {
-	v := kbin.AppendInt32(kbin.AppendInt32(flex.NewValue(), m.epoch), m.previousEpoch)
+func encodeCurrentAssignmentRecord(groupID, memberID string, m member) coordinator.Record {
+	v := kbin.AppendInt32(kbin.AppendInt32(flex.NewRecordValue(), m.epoch), m.previousEpoch)
 	v = flex.AppendPartitions(kbin.AppendInt8(v, memberStateStable), m.assigned)
-	return coordinator.Record{Key: flex.Key(keyCurrentAssignment, groupID, memberID), Value: flex.EndStruct(v)}
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyCurrentAssignment, groupID, memberID), Value: flex.AppendTaggedFields(v)}
 }
 
-func statePartitionsRecord(groupID string, p partitionsWithState) coordinator.Record {
-	v := flex.NewValue()
-	appendTopics := func(wanted func(topicInitState) bool, appendRest func(topicInitState)) {
+func encodeStatePartitionRecord(groupID string, p statePartitionMetadata) coordinator.Record {
+	v := flex.NewRecordValue()
+	appendTopics := func(wanted func(topicInitializationStatus) bool, appendRest func(topicInitializationStatus)) {
 		ids := p.sortedTopicIDs(wanted)
 		v = kbin.AppendCompactArrayLen(v, len(ids))
 		for _, id := range ids {
 			v = kbin.AppendCompactString(kbin.AppendUuid(v, id), p[id].name)
 			appendRest(p[id])
-			v = flex.EndStruct(v)
+			v = flex.AppendTaggedFields(v)
 		}
 	}
-	appendTopics(func(t topicInitState) bool { return len(t.initializing) > 0 }, func(t topicInitState) { v = flex.AppendInt32s(v, t.initializing) })
-	appendTopics(func(t topicInitState) bool { return len(t.initialized) > 0 }, func(t topicInitState) { v = flex.AppendInt32s(v, t.initialized) })
-	appendTopics(func(t topicInitState) bool { return t.deleting }, func(topicInitState) {})
-	return coordinator.Record{Key: flex.Key(keyStatePartitions, groupID), Value: flex.EndStruct(v)}
+	appendTopics(func(t topicInitializationStatus) bool { return len(t.initializing) > 0 }, func(t topicInitializationStatus) { v = flex.AppendInt32s(v, t.initializing) })
+	appendTopics(func(t topicInitializationStatus) bool { return len(t.initialized) > 0 }, func(t topicInitializationStatus) { v = flex.AppendInt32s(v, t.initialized) })
+	appendTopics(func(t topicInitializationStatus) bool { return t.deleting }, func(topicInitializationStatus) {})
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyStatePartitions, groupID), Value: flex.AppendTaggedFields(v)}
 }
 
-func readStatePartitions(v *flex.Reader) partitionsWithState {
-	p := partitionsWithState{}
-	readTopics := func(readRest func(*topicInitState)) {
+func readStatePartitionMetadata(v *flex.Reader) statePartitionMetadata {
+	p := statePartitionMetadata{}
+	readTopics := func(readRest func(*topicInitializationStatus)) {
 		v.ReadArray(func() {
 			id := v.Uuid()
 			topic := p[id]
@@ -86,35 +86,35 @@ func readStatePartitions(v *flex.Reader) partitionsWithState {
 		v.ReadArray(func() { list = append(list, v.Int32()) })
 		return sortedUnion(list, nil)
 	}
-	readTopics(func(t *topicInitState) { t.initializing = readNumbers() })
-	readTopics(func(t *topicInitState) { t.initialized = readNumbers() })
-	readTopics(func(t *topicInitState) { t.deleting = true })
+	readTopics(func(t *topicInitializationStatus) { t.initializing = readNumbers() })
+	readTopics(func(t *topicInitializationStatus) { t.initialized = readNumbers() })
+	readTopics(func(t *topicInitializationStatus) { t.deleting = true })
 	return p
 }
 
 // memberTombstones returns the records that delete a member. Kafka accepts them only in this order.
 func memberTombstones(groupID, memberID string) []coordinator.Record {
 	return []coordinator.Record{
-		flex.Tombstone(keyCurrentAssignment, groupID, memberID),
-		flex.Tombstone(keyTargetAssignment, groupID, memberID),
-		flex.Tombstone(keyMember, groupID, memberID),
+		flex.NewTombstone(keyCurrentAssignment, groupID, memberID),
+		flex.NewTombstone(keyTargetAssignment, groupID, memberID),
+		flex.NewTombstone(keyMember, groupID, memberID),
 	}
 }
 
-// Tombstones implements group.TypedGroup. The last tombstone removes the group.
+// Tombstones implements group.PluginGroup. The last tombstone removes the group.
 func (g *shareGroup) Tombstones() []coordinator.Record {
 	return []coordinator.Record{
-		flex.Tombstone(keyAssignmentEpoch, g.id), flex.Tombstone(keyStatePartitions, g.id), flex.Tombstone(keyGroupEpoch, g.id),
+		flex.NewTombstone(keyAssignmentEpoch, g.id), flex.NewTombstone(keyStatePartitions, g.id), flex.NewTombstone(keyGroupEpoch, g.id),
 	}
 }
 
-// OwnsRecordType implements group.Type.
-func (*Groups) OwnsRecordType(recordType int16) bool {
+// OwnsRecordType implements group.ProtocolPlugin.
+func (*Manager) OwnsRecordType(recordType int16) bool {
 	return recordType >= keyMember && recordType <= keyStatePartitions
 }
 
-// Replay implements group.Type. After compaction, any record can be the first of its group or member.
-func (gs *Groups) Replay(_ coordinator.RecordMetadata, recordType int16, r coordinator.Record) (string, error) {
+// Replay implements group.ProtocolPlugin. After compaction, any record can be the first of its group or member.
+func (gs *Manager) Replay(_ coordinator.RecordMetadata, recordType int16, r coordinator.Record) (string, error) {
 	key := flex.NewReader(r.Key[2:])
 	groupID, memberID := key.String(), ""
 	if slices.Contains([]int16{keyMember, keyTargetAssignment, keyCurrentAssignment}, recordType) {
@@ -130,10 +130,10 @@ func (gs *Groups) Replay(_ coordinator.RecordMetadata, recordType int16, r coord
 	if gs.groups[groupID] == nil {
 		gs.groups[groupID] = newShareGroup(groupID)
 	}
-	return groupID, flex.ReadValue(r.Value, func(v *flex.Reader) { gs.groups[groupID].replayValue(recordType, memberID, v) })
+	return groupID, flex.ReadRecordValue(r.Value, func(v *flex.Reader) { gs.groups[groupID].replayRecordValue(recordType, memberID, v) })
 }
 
-func (g *shareGroup) replayValue(recordType int16, memberID string, v *flex.Reader) {
+func (g *shareGroup) replayRecordValue(recordType int16, memberID string, v *flex.Reader) {
 	g.settledMetadataVersion = 0
 	switch m := g.members[memberID]; recordType {
 	case keyMember:
@@ -151,7 +151,7 @@ func (g *shareGroup) replayValue(recordType int16, memberID string, v *flex.Read
 		m.epoch, m.previousEpoch, _, m.assigned = v.Int32(), v.Int32(), v.Int8(), v.ReadPartitions()
 		g.members[memberID] = m
 	case keyStatePartitions:
-		g.partitions = readStatePartitions(v)
+		g.partitions = readStatePartitionMetadata(v)
 		maps.DeleteFunc(g.calls, func(id assign.TopicID, _ shareCoordinatorCall) bool {
 			_, known := g.partitions[id]
 			return !known
@@ -162,7 +162,7 @@ func (g *shareGroup) replayValue(recordType int16, memberID string, v *flex.Read
 
 // replayTombstone applies a tombstone. A member or group that was deleted and created again may lack
 // some of its tombstones, because compaction has removed them.
-func (gs *Groups) replayTombstone(recordType int16, groupID, memberID string) {
+func (gs *Manager) replayTombstone(recordType int16, groupID, memberID string) {
 	g := gs.groups[groupID]
 	if g == nil {
 		return
@@ -179,6 +179,6 @@ func (gs *Groups) replayTombstone(recordType int16, groupID, memberID string) {
 		delete(g.target, memberID)
 	case keyCurrentAssignment: // The member's tombstone follows, or a new assignment.
 	case keyStatePartitions:
-		g.partitions = partitionsWithState{}
+		g.partitions = statePartitionMetadata{}
 	}
 }

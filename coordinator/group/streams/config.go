@@ -8,26 +8,26 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// settings holds the values that apply to one group. Each is a group config streams.NAME, whose
+// groupSettings holds the values that apply to one group. Each is a group config streams.NAME, whose
 // default is the broker's group.streams.NAME.
-type settings struct {
+type groupSettings struct {
 	group  map[string]string
 	broker func(name string) string
 }
 
-func (s settings) getString(name string) string {
+func (s groupSettings) getString(name string) string {
 	if value, ok := s.group["streams."+name]; ok {
 		return strings.TrimSpace(value)
 	}
 	return strings.TrimSpace(s.broker("group.streams." + name))
 }
 
-func (s settings) getInt(name string) int64 {
+func (s groupSettings) getInt(name string) int64 {
 	n, _ := strconv.ParseInt(s.getString(name), 10, 64) // The broker or the controller has validated the value.
 	return n
 }
 
-func (s settings) getDuration(name string) time.Duration {
+func (s groupSettings) getDuration(name string) time.Duration {
 	return time.Duration(s.getInt(name)) * time.Millisecond
 }
 
@@ -39,7 +39,7 @@ const (
 
 // assignmentConfigs returns the settings that affect task assignment, in the form in which they are
 // stored in the log.
-func (s settings) assignmentConfigs() map[string]string {
+func (s groupSettings) assignmentConfigs() map[string]string {
 	configs := map[string]string{settingStandbyReplicas: strconv.FormatInt(s.getInt(settingStandbyReplicas), 10)}
 	if tags := s.getString(settingRackAwareTags); tags != "" {
 		configs[settingRackAwareTags] = strings.Join(config.SplitList(tags), ",")
@@ -47,7 +47,7 @@ func (s settings) assignmentConfigs() map[string]string {
 	return configs
 }
 
-// storesDescriptions reports whether members may upload a description of their topology (KIP-1331).
-func (s settings) storesDescriptions() bool {
+// canStoreTopologyDescription reports whether members may upload a description of their topology (KIP-1331).
+func (s groupSettings) canStoreTopologyDescription() bool {
 	return s.getString("topology.description.plugin.class") != ""
 }

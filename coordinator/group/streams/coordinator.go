@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// Coordinator holds the streams groups of one shard. It implements group.Type, and only its shard may call it.
+// Coordinator holds the streams groups of one shard. It implements group.ProtocolPlugin, and only its shard may call it.
 type Coordinator struct {
 	brokerSetting func(name string) string
 	groups        map[string]*streamsGroup
@@ -23,32 +23,32 @@ func New(brokerSetting func(name string) string) *Coordinator {
 	return &Coordinator{brokerSetting, make(map[string]*streamsGroup)}
 }
 
-// Name implements group.Type.
+// Name implements group.ProtocolPlugin.
 func (*Coordinator) Name() string { return "streams" }
 
-// Group implements group.Type.
-func (c *Coordinator) Group(id string) group.TypedGroup {
+// Group implements group.ProtocolPlugin.
+func (c *Coordinator) Group(id string) group.PluginGroup {
 	if g := c.groups[id]; g != nil {
 		return g
 	}
 	return nil
 }
 
-// Handle implements group.Type. The reply to StreamsGroupHeartbeat is a *HeartbeatReply.
-func (c *Coordinator) Handle(call group.Call, id coordinator.RequestID, in any) bool {
-	rq, _ := in.(group.Request)
+// Handle implements group.ProtocolPlugin. The reply to StreamsGroupHeartbeat is a *HeartbeatReply.
+func (c *Coordinator) Handle(call group.PluginContext, id coordinator.RequestID, in any) bool {
+	rq, _ := in.(group.ClientRequest)
 	switch req := rq.Body.(type) {
 	case *kmsg.StreamsGroupHeartbeatRequest:
-		call.Reply(id, c.handleHeartbeat(call, rq, req))
-		call.OnRejected(func(code int16) { call.Reply(id, NewHeartbeatErrorReply(req, code, nil)) })
+		call.QueueReply(id, c.handleHeartbeat(call, rq, req))
+		call.OnAppendRejected(func(code int16) { call.QueueReply(id, NewHeartbeatErrorReply(req, code, nil)) })
 	case *kmsg.StreamsGroupDescribeRequest:
-		call.Reply(id, c.describeGroups(call, req))
+		call.QueueReply(id, c.describeGroups(call, req))
 	case *kmsg.StreamsGroupTopologyDescriptionUpdateRequest:
 		resp := req.ResponseKind().(*kmsg.StreamsGroupTopologyDescriptionUpdateResponse)
-		if err := c.storeDescription(call, req); err != nil {
+		if err := c.storeTopologyDescription(call, req); err != nil {
 			resp.ErrorCode, resp.ErrorMessage = err.Code, &err.Message
 		}
-		call.Reply(id, resp)
+		call.QueueReply(id, resp)
 	default:
 		return false
 	}
@@ -68,8 +68,8 @@ type timerKey struct {
 	group, member string
 }
 
-// OnTimer implements group.Type.
-func (c *Coordinator) OnTimer(call group.Call, key any) {
+// OnTimer implements group.ProtocolPlugin.
+func (c *Coordinator) OnTimer(call group.PluginContext, key any) {
 	timer := key.(timerKey)
 	g := c.groups[timer.group]
 	if g == nil {
@@ -83,16 +83,16 @@ func (c *Coordinator) OnTimer(call group.Call, key any) {
 	} else if m, ok := g.members[timer.member]; ok {
 		u.removeMember(m, string(timer.kind)+" timeout")
 	}
-	u.apply()
+	u.applyToGroup()
 }
 
-// OnLoaded implements group.Type. Every member gets a new session.
-func (c *Coordinator) OnLoaded(call group.Call) {
+// OnLoaded implements group.ProtocolPlugin. Every member gets a new session.
+func (c *Coordinator) OnLoaded(call group.PluginContext) {
 	for _, id := range sortedKeys(c.groups) {
 		g := c.groups[id]
 		for _, memberID := range sortedKeys(g.members) {
 			m := g.members[memberID]
-			call.SetTimer(timerKey{sessionTimer, id, m.id}, c.getSettings(call, id).getDuration("session.timeout.ms"))
+			call.SetTimer(timerKey{sessionTimer, id, m.id}, c.getGroupSettings(call, id).getDuration("session.timeout.ms"))
 			if len(m.revoking) > 0 {
 				call.SetTimer(timerKey{revocationTimer, id, m.id}, time.Duration(m.rebalanceTimeoutMs)*time.Millisecond)
 			}
@@ -106,11 +106,11 @@ func (c *Coordinator) OnLoaded(call group.Call) {
 	}
 }
 
-func (c *Coordinator) getSettings(call group.Call, groupID string) settings {
-	return settings{call.Cluster().GroupConfig(groupID), c.brokerSetting}
+func (c *Coordinator) getGroupSettings(call group.PluginContext, groupID string) groupSettings {
+	return groupSettings{call.ClusterMetadata().GroupConfig(groupID), c.brokerSetting}
 }
 
-func (c *Coordinator) findGroup(call group.Call, id string) (*streamsGroup, *group.APIError) {
+func (c *Coordinator) findGroup(call group.PluginContext, id string) (*streamsGroup, *group.APIError) {
 	switch {
 	case c.groups[id] != nil:
 		return c.groups[id], nil

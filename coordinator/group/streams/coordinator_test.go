@@ -44,16 +44,16 @@ func newTestShard() *testShard {
 	cfg := group.DefaultConfig()
 	cfg.OffsetsRetention = time.Minute
 	cfg.RetentionCheckInterval = 20 * time.Second
-	cfg.NewTypes = func() []group.Type {
-		s.streams = New(config.LayeredSettings{}.BrokerValues())
-		return []group.Type{s.streams}
+	cfg.NewTypes = func() []group.ProtocolPlugin {
+		s.streams = New(config.LayeredSettings{}.BrokerValueLookup())
+		return []group.ProtocolPlugin{s.streams}
 	}
 	s.ShardSimulator = coordtest.NewShardSimulator(func() coordinator.Shard { return group.New(cfg) }, 1)
 	return s
 }
 
 func (s *testShard) send(req kmsg.Request) any {
-	reply, _ := s.SubmitAndGetReply(group.Request{Cluster: s.cluster, Body: req})
+	reply, _ := s.SubmitAndGetReply(group.ClientRequest{Cluster: s.cluster, Body: req})
 	return reply.Body
 }
 

@@ -19,7 +19,7 @@ const (
 )
 
 // describeGroups handles StreamsGroupDescribe (89), versions 0 and 1.
-func (c *Coordinator) describeGroups(call group.Call, req *kmsg.StreamsGroupDescribeRequest) *kmsg.StreamsGroupDescribeResponse {
+func (c *Coordinator) describeGroups(call group.PluginContext, req *kmsg.StreamsGroupDescribeRequest) *kmsg.StreamsGroupDescribeResponse {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupDescribeResponse)
 	for _, id := range req.Groups {
 		out := kmsg.NewStreamsGroupDescribeResponseGroup()
@@ -27,14 +27,14 @@ func (c *Coordinator) describeGroups(call group.Call, req *kmsg.StreamsGroupDesc
 		if g, err := c.findGroup(call, id); err != nil {
 			out.ErrorCode, out.ErrorMessage = err.Code, &err.Message
 		} else {
-			g.describeInto(&out, req.IncludeTopologyDescription)
+			g.fillDescribeResponse(&out, req.IncludeTopologyDescription)
 		}
 		resp.Groups = append(resp.Groups, out)
 	}
 	return resp
 }
 
-func (g *streamsGroup) describeInto(out *kmsg.StreamsGroupDescribeResponseGroup, includeDescription bool) {
+func (g *streamsGroup) fillDescribeResponse(out *kmsg.StreamsGroupDescribeResponseGroup, includeDescription bool) {
 	out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = g.State(), g.epoch, g.targetEpoch, new(sticky.Name)
 	subtopologies := []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{}
 	for _, id := range sortedKeys(g.topology.byID) {
@@ -53,7 +53,7 @@ func (g *streamsGroup) describeInto(out *kmsg.StreamsGroupDescribeResponseGroup,
 	}
 	if includeDescription {
 		out.TopologyDescriptionStatus = descriptionNotStored
-		if out.TopologyDescription = g.description.decodeUpload(); out.TopologyDescription != nil {
+		if out.TopologyDescription = g.description.decodeDescription(); out.TopologyDescription != nil {
 			out.TopologyDescriptionStatus = descriptionAvailable
 		}
 	}

@@ -47,8 +47,8 @@ func (d *topologyDescriptionState) tryRequestUpload(now time.Time) bool {
 	return true
 }
 
-// decodeUpload returns the description, or nil if no member has uploaded it.
-func (d *topologyDescriptionState) decodeUpload() *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription {
+// decodeDescription returns the description, or nil if no member has uploaded it.
+func (d *topologyDescriptionState) decodeDescription() *kmsg.StreamsGroupDescribeResponseGroupTopologyDescription {
 	var req kmsg.StreamsGroupTopologyDescriptionUpdateRequest
 	if d.upload == nil || req.ReadFrom(d.upload) != nil {
 		return nil
@@ -56,12 +56,12 @@ func (d *topologyDescriptionState) decodeUpload() *kmsg.StreamsGroupDescribeResp
 	return (*kmsg.StreamsGroupDescribeResponseGroupTopologyDescription)(&req.TopologyDescription)
 }
 
-// storeDescription handles StreamsGroupTopologyDescriptionUpdate (93), version 0.
-func (c *Coordinator) storeDescription(call group.Call, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) *group.APIError {
-	if !c.getSettings(call, req.Group).storesDescriptions() {
+// storeTopologyDescription handles StreamsGroupTopologyDescriptionUpdate (93), version 0.
+func (c *Coordinator) storeTopologyDescription(call group.PluginContext, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) *group.APIError {
+	if !c.getGroupSettings(call, req.Group).canStoreTopologyDescription() {
 		return group.NewAPIError(kerr.UnsupportedVersion, "The broker has no streams group topology description plugin configured.")
 	}
-	if err := validateIDs(req.Group, req.MemberID); err != nil {
+	if err := validateGroupAndMemberIDs(req.Group, req.MemberID); err != nil {
 		return err
 	}
 	g, err := c.findGroup(call, req.Group)
@@ -74,7 +74,7 @@ func (c *Coordinator) storeDescription(call group.Call, req *kmsg.StreamsGroupTo
 	if req.TopologyEpoch != g.topology.Epoch {
 		return group.NewAPIError(kerr.InvalidRequest, "Topology epoch %d does not match the group's current topology epoch %d.", req.TopologyEpoch, g.topology.Epoch)
 	}
-	if err := validateNodeTypes(req.TopologyDescription); err != nil {
+	if err := validateTopologyNodeTypes(req.TopologyDescription); err != nil {
 		return err
 	}
 	upload := req.AppendTo(nil)
@@ -85,7 +85,7 @@ func (c *Coordinator) storeDescription(call group.Call, req *kmsg.StreamsGroupTo
 	return nil
 }
 
-func validateNodeTypes(d kmsg.TopologyDescription) *group.APIError {
+func validateTopologyNodeTypes(d kmsg.TopologyDescription) *group.APIError {
 	for _, s := range d.Subtopologies {
 		for _, node := range s.Nodes {
 			if node.NodeType < sourceNode || node.NodeType > sinkNode {

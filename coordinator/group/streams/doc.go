@@ -1,5 +1,5 @@
 // Package streams coordinates the groups of Kafka Streams applications with group.protocol=streams
-// (KIP-1071). It is a group.Type: a pure state machine inside a shard of the group coordinator.
+// (KIP-1071). It is a group.ProtocolPlugin: a pure state machine inside a shard of the group coordinator.
 //
 // A heartbeat (heartbeat.go) builds a draft of the group's next state, and the records for it
 // (update.go, records.go):

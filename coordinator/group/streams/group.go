@@ -28,18 +28,18 @@ const (
 	unset = -1
 )
 
-// streamsGroup is one streams group. It implements group.OffsetOwner.
+// streamsGroup is one streams group. It implements group.OffsetCommittingGroup.
 type streamsGroup struct {
-	persistentState
-	transientState
+	persistentGroupState
+	transientGroupState
 
 	id string
 }
 
-var _ group.OffsetOwner = (*streamsGroup)(nil)
+var _ group.OffsetCommittingGroup = (*streamsGroup)(nil)
 
-// persistentState is the part of a group's state that is stored in the coordinator's log.
-type persistentState struct {
+// persistentGroupState is the part of a group's state that is stored in the coordinator's log.
+type persistentGroupState struct {
 	epoch      int32
 	topicsHash int64
 	// validatedTopologyEpoch is the topology's epoch if the topics that it needs are ready. Otherwise
@@ -58,10 +58,10 @@ type persistentState struct {
 	targets      map[string]taskSet // By member id.
 }
 
-// transientState is the state that a group loses when its coordinator moves.
-type transientState struct {
-	plan        *topology.Plan // Nil until the first heartbeat.
-	planVersion int64          // The version of the cluster metadata for which plan is known to be right.
+// transientGroupState is the state that a group loses when its coordinator moves.
+type transientGroupState struct {
+	plan        *topology.ExecutionPlan // Nil until the first heartbeat.
+	planVersion int64                   // The version of the cluster metadata for which plan is known to be right.
 
 	inInitialDelay    bool
 	shutdownRequester string // A member id. The request lasts until the group is empty.
@@ -111,17 +111,17 @@ func indexTopology(t *topology.Topology) *indexedTopology {
 	return indexed
 }
 
-func newUnsetTopology() *indexedTopology { return indexTopology(&topology.Topology{Epoch: unset}) }
+func newEmptyTopology() *indexedTopology { return indexTopology(&topology.Topology{Epoch: unset}) }
 
 func newStreamsGroup(id string) *streamsGroup {
 	return &streamsGroup{
 		id: id,
-		persistentState: persistentState{
+		persistentGroupState: persistentGroupState{
 			epoch: firstGroupEpoch, targetEpoch: firstGroupEpoch,
 			validatedTopologyEpoch: unset, storedDescriptionEpoch: unset, failedDescriptionEpoch: unset,
-			topology: newUnsetTopology(), members: make(map[string]member), targets: make(map[string]taskSet),
+			topology: newEmptyTopology(), members: make(map[string]member), targets: make(map[string]taskSet),
 		},
-		transientState: transientState{reportedOffsets: make(map[string]taskOffsets)},
+		transientGroupState: transientGroupState{reportedOffsets: make(map[string]taskOffsets)},
 	}
 }
 
@@ -153,13 +153,13 @@ func (m memberMetadata) hasInstanceID(id string) bool {
 	return m.instanceID != nil && *m.instanceID == id
 }
 
-// IsEmpty implements group.TypedGroup.
+// IsEmpty implements group.PluginGroup.
 func (g *streamsGroup) IsEmpty() bool { return len(g.members) == 0 }
 
 // MemberCount implements group.MemberCounter.
 func (g *streamsGroup) MemberCount() int { return len(g.members) }
 
-// State implements group.TypedGroup.
+// State implements group.PluginGroup.
 func (g *streamsGroup) State() string {
 	switch {
 	case g.IsEmpty():
@@ -170,19 +170,19 @@ func (g *streamsGroup) State() string {
 		return "Assigning"
 	}
 	for _, m := range g.members {
-		if !m.hasReachedEpoch(g.targetEpoch) {
+		if !m.isStableAtEpoch(g.targetEpoch) {
 			return "Reconciling"
 		}
 	}
 	return "Stable"
 }
 
-// Tombstones implements group.TypedGroup.
+// Tombstones implements group.PluginGroup.
 func (g *streamsGroup) Tombstones() []coordinator.Record {
-	return []coordinator.Record{flex.Tombstone(keyTargetEpoch, g.id), flex.Tombstone(keyGroup, g.id), flex.Tombstone(keyTopology, g.id)}
+	return []coordinator.Record{flex.NewTombstone(keyTargetEpoch, g.id), flex.NewTombstone(keyGroup, g.id), flex.NewTombstone(keyTopology, g.id)}
 }
 
-// SubscribesToTopic implements group.OffsetOwner.
+// SubscribesToTopic implements group.OffsetCommittingGroup.
 func (g *streamsGroup) SubscribesToTopic(topic string) bool {
 	_, isInput := g.topology.readerOfTopic[topic]
 	return isInput && !g.IsEmpty()
@@ -191,8 +191,8 @@ func (g *streamsGroup) SubscribesToTopic(topic string) bool {
 // firstCommitVersionWithEpochs is the first OffsetCommit version with the error STALE_MEMBER_EPOCH.
 const firstCommitVersionWithEpochs = 9
 
-// ValidateOffsetCommit implements group.OffsetOwner.
-func (g *streamsGroup) ValidateOffsetCommit(c group.OffsetCommit) int16 {
+// ValidateOffsetCommit implements group.OffsetCommittingGroup.
+func (g *streamsGroup) ValidateOffsetCommit(c group.OffsetCommitInfo) int16 {
 	m, isMember := g.members[c.MemberID]
 	switch {
 	case c.Epoch < 0 && g.IsEmpty(): // The client is a tool.
@@ -203,20 +203,20 @@ func (g *streamsGroup) ValidateOffsetCommit(c group.OffsetCommit) int16 {
 		return kerr.UnknownMemberID.Code
 	case !c.Transactional && c.Version < firstCommitVersionWithEpochs:
 		return kerr.UnsupportedVersion.Code
-	case c.Epoch == m.epoch || c.Epoch < m.epoch && g.hasOwnedPartitionsSince(m, c.Partitions, c.Epoch):
+	case c.Epoch == m.epoch || c.Epoch < m.epoch && g.hasOwnedPartitionsSinceEpoch(m, c.Partitions, c.Epoch):
 		return 0
 	}
 	return kerr.StaleMemberEpoch.Code
 }
 
-// hasOwnedPartitionsSince reports whether the member has owned the active tasks of all given
+// hasOwnedPartitionsSinceEpoch reports whether the member has owned the active tasks of all given
 // partitions since the given epoch. If so, an offset commit with that epoch is safe, even if a
 // heartbeat has increased the member's epoch in the meantime.
-func (g *streamsGroup) hasOwnedPartitionsSince(m member, partitions map[string][]int32, epoch int32) bool {
+func (g *streamsGroup) hasOwnedPartitionsSinceEpoch(m member, partitions map[string][]int32, epoch int32) bool {
 	for topic, numbers := range partitions {
 		subtopology, isInput := g.topology.readerOfTopic[topic]
 		for _, n := range numbers {
-			task := newTaskCopy(subtopology, n, active)
+			task := newTaskWithRole(subtopology, n, active)
 			since, owns := m.assigned[task]
 			if !owns {
 				since, owns = m.revoking[task]
@@ -229,7 +229,7 @@ func (g *streamsGroup) hasOwnedPartitionsSince(m member, partitions map[string][
 	return true
 }
 
-// ValidateOffsetFetch implements group.OffsetOwner.
+// ValidateOffsetFetch implements group.OffsetCommittingGroup.
 func (g *streamsGroup) ValidateOffsetFetch(memberID *string, epoch int32) int16 {
 	if memberID == nil {
 		return kerr.UnknownMemberID.Code

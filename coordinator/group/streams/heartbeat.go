@@ -40,12 +40,12 @@ func NewHeartbeatErrorReply(req *kmsg.StreamsGroupHeartbeatRequest, code int16, 
 
 func newHeartbeatResponse(req *kmsg.StreamsGroupHeartbeatRequest) *kmsg.StreamsGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse)
-	resp.Status = []topology.Status{} // Null would mean that the statuses have not changed.
+	resp.Status = []topology.HeartbeatStatus{} // Null would mean that the statuses have not changed.
 	return resp
 }
 
 // handleHeartbeat handles StreamsGroupHeartbeat (88), versions 0 and 1.
-func (c *Coordinator) handleHeartbeat(call group.Call, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest) *HeartbeatReply {
+func (c *Coordinator) handleHeartbeat(call group.PluginContext, rq group.ClientRequest, req *kmsg.StreamsGroupHeartbeatRequest) *HeartbeatReply {
 	reply := &HeartbeatReply{StreamsGroupHeartbeatResponse: newHeartbeatResponse(req)}
 	reply.MemberID, reply.MemberEpoch = req.MemberID, req.MemberEpoch
 	err := validateHeartbeat(req)
@@ -62,12 +62,12 @@ func (c *Coordinator) handleHeartbeat(call group.Call, rq group.Request, req *km
 	return reply
 }
 
-func (c *Coordinator) leaveGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) *group.APIError {
+func (c *Coordinator) leaveGroup(call group.PluginContext, req *kmsg.StreamsGroupHeartbeatRequest) *group.APIError {
 	g, err := c.findGroup(call, req.Group)
 	if err != nil {
 		return err
 	}
-	g.noteShutdownRequest(req) // As in Kafka, a member that was removed can still stop the application.
+	g.recordShutdownRequest(req) // As in Kafka, a member that was removed can still stop the application.
 	m, err := g.findMember(req.MemberID, req.InstanceID)
 	if err != nil {
 		return err
@@ -78,11 +78,11 @@ func (c *Coordinator) leaveGroup(call group.Call, req *kmsg.StreamsGroupHeartbea
 	} else {
 		u.removeMember(m, "leave request")
 	}
-	u.apply()
+	u.applyToGroup()
 	return nil
 }
 
-func (g *streamsGroup) noteShutdownRequest(req *kmsg.StreamsGroupHeartbeatRequest) {
+func (g *streamsGroup) recordShutdownRequest(req *kmsg.StreamsGroupHeartbeatRequest) {
 	if req.ShutdownApplication && !g.IsEmpty() {
 		g.shutdownRequester = cmp.Or(g.shutdownRequester, req.MemberID)
 	}
@@ -109,7 +109,7 @@ func (g *streamsGroup) findMember(id string, instanceID *string) (member, *group
 
 // findOrCreateGroup returns the group for a heartbeat. A joining member may create the group, also in
 // place of a classic group without members.
-func (c *Coordinator) findOrCreateGroup(call group.Call, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *group.APIError) {
+func (c *Coordinator) findOrCreateGroup(call group.PluginContext, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *group.APIError) {
 	switch exists := call.HasGroup(req.Group); {
 	case req.MemberEpoch == epochJoin && (!exists || call.IsEmptyClassicGroup(req.Group)):
 		return newStreamsGroup(req.Group), nil
@@ -119,18 +119,18 @@ func (c *Coordinator) findOrCreateGroup(call group.Call, req *kmsg.StreamsGroupH
 	return c.findGroup(call, req.Group)
 }
 
-func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest, reply *HeartbeatReply) *group.APIError {
+func (c *Coordinator) joinOrUpdateMember(call group.PluginContext, rq group.ClientRequest, req *kmsg.StreamsGroupHeartbeatRequest, reply *HeartbeatReply) *group.APIError {
 	g, err := c.findOrCreateGroup(call, req)
 	if err != nil {
 		return err
 	}
 	u, owned := c.beginUpdate(call, g), parseOwnedTasks(req)
-	before, err := u.admitMember(req, owned)
+	before, err := u.validateHeartbeatSender(req, owned)
 	if err != nil {
 		return err
 	}
 	m := u.updateMemberMetadata(before, rq, req)
-	if err := u.acceptTopology(req.Topology); err != nil {
+	if err := u.validateOrStoreTopology(req.Topology); err != nil {
 		return err
 	}
 	if err := u.refreshTopologyPlan(); err != nil {
@@ -153,17 +153,17 @@ func (c *Coordinator) joinOrUpdateMember(call group.Call, rq group.Request, req 
 	}
 	delayed := u.updateTargetAssignment()
 	m = u.reconcileMember(m, owned)
-	u.noteShutdownRequest(req)
+	u.recordShutdownRequest(req)
 	u.fillHeartbeatReply(reply, req, before, m, owned)
-	reply.Status = u.listStatuses(m, delayed, req.Version)
-	u.apply()
+	reply.Status = u.buildHeartbeatStatuses(m, delayed, req.Version)
+	u.applyToGroup()
 	call.SetTimer(timerKey{sessionTimer, u.id, m.id}, u.settings.getDuration("session.timeout.ms"))
 	return nil
 }
 
-// admitMember checks that the sender of a heartbeat may join or stay in the group. It returns that
+// validateHeartbeatSender checks that the sender of a heartbeat may join or stay in the group. It returns that
 // member, without the heartbeat's changes applied.
-func (u *groupUpdate) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned taskSet) (member, *group.APIError) {
+func (u *groupUpdate) validateHeartbeatSender(req *kmsg.StreamsGroupHeartbeatRequest, owned taskSet) (member, *group.APIError) {
 	if req.MemberEpoch != epochJoin {
 		m, err := u.findMember(req.MemberID, req.InstanceID)
 		if err != nil {
@@ -188,7 +188,7 @@ func (u *groupUpdate) admitMember(req *kmsg.StreamsGroupHeartbeatRequest, owned 
 
 // updateMemberMetadata returns a copy of the member, updated with the metadata in a heartbeat.
 // Fields that the heartbeat omits keep their values.
-func (u *groupUpdate) updateMemberMetadata(before member, rq group.Request, req *kmsg.StreamsGroupHeartbeatRequest) member {
+func (u *groupUpdate) updateMemberMetadata(before member, rq group.ClientRequest, req *kmsg.StreamsGroupHeartbeatRequest) member {
 	m := before
 	m.clientID, m.clientHost = rq.ClientID, rq.ClientHost
 	m.instanceID, m.rackID = cmp.Or(req.InstanceID, m.instanceID), cmp.Or(req.RackID, m.rackID)
@@ -219,9 +219,9 @@ func (u *groupUpdate) updateMemberMetadata(before member, rq group.Request, req 
 	return m
 }
 
-// acceptTopology stores the topology of a group's first member. Later members must send the same
+// validateOrStoreTopology stores the topology of a group's first member. Later members must send the same
 // topology, or one with an older epoch. t is nil unless the member joins.
-func (u *groupUpdate) acceptTopology(t *topology.Topology) *group.APIError {
+func (u *groupUpdate) validateOrStoreTopology(t *topology.Topology) *group.APIError {
 	isSame := func(a, b topology.Subtopology) bool {
 		return bytes.Equal(appendSubtopology(nil, a), appendSubtopology(nil, b))
 	}
@@ -300,25 +300,25 @@ func (u *groupUpdate) fillHeartbeatReply(reply *HeartbeatReply, req *kmsg.Stream
 	if reply.EndpointInformationEpoch = u.endpointsEpoch; req.EndpointInformationEpoch != u.endpointsEpoch {
 		reply.PartitionsByUserEndpoint = u.listEndpoints()
 	}
-	if req.Version >= 1 && u.settings.storesDescriptions() && m.topologyEpoch == u.topology.Epoch {
+	if req.Version >= 1 && u.settings.canStoreTopologyDescription() && m.topologyEpoch == u.topology.Epoch {
 		reply.TopologyDescriptionRequired = u.description.tryRequestUpload(u.call.Now())
 	}
 }
 
-func (g *streamsGroup) listStatuses(m member, delayed *topology.Status, version int16) []topology.Status {
-	statuses := []topology.Status{}
-	add := func(s *topology.Status) {
+func (g *streamsGroup) buildHeartbeatStatuses(m member, delayed *topology.HeartbeatStatus, version int16) []topology.HeartbeatStatus {
+	statuses := []topology.HeartbeatStatus{}
+	add := func(s *topology.HeartbeatStatus) {
 		if s != nil {
 			statuses = append(statuses, *s)
 		}
 	}
 	if m.topologyEpoch < g.topology.Epoch {
-		add(topology.NewStatus(statusStaleTopology, "The member's topology epoch %d is behind the group's topology epoch %d.", m.topologyEpoch, g.topology.Epoch))
+		add(topology.NewHeartbeatStatus(statusStaleTopology, "The member's topology epoch %d is behind the group's topology epoch %d.", m.topologyEpoch, g.topology.Epoch))
 	}
 	add(delayed)
 	add(g.plan.Problem)
 	if g.shutdownRequester != "" {
-		add(topology.NewStatus(statusShutdownApplication,
+		add(topology.NewHeartbeatStatus(statusShutdownApplication,
 			"Streams group member %s encountered a fatal error and requested a shutdown for the entire application.", g.shutdownRequester))
 	}
 	missingTags := slices.DeleteFunc(strings.Split(g.assignmentConfigs[settingRackAwareTags], ","), func(key string) bool {
@@ -326,7 +326,7 @@ func (g *streamsGroup) listStatuses(m member, delayed *topology.Status, version 
 		return ok || key == ""
 	})
 	if version >= 1 && len(missingTags) > 0 {
-		add(topology.NewStatus(statusMissingClientTags, "Missing required client tags for rack-aware standby assignment: [%s]. "+
+		add(topology.NewHeartbeatStatus(statusMissingClientTags, "Missing required client tags for rack-aware standby assignment: [%s]. "+
 			"Configure them via 'client.tag.<tagKey>' in your Streams config.", strings.Join(missingTags, ", ")))
 	}
 	return statuses

@@ -33,7 +33,7 @@ type simulation struct {
 
 type taskRun struct {
 	client *testClient
-	commit group.OffsetCommit
+	commit group.OffsetCommitInfo
 }
 
 // TestGroupInvariants checks the invariants in the package comment from the clients' point of view,
@@ -124,7 +124,7 @@ func (s *simulation) checkOwnership() {
 }
 
 func (s *simulation) recordRun(g *streamsGroup, c *testClient, task taskWithRole) {
-	commit := group.OffsetCommit{MemberID: c.MemberID, Epoch: c.MemberEpoch, Version: 9, Partitions: map[string][]int32{"in": {task.Partition}}}
+	commit := group.OffsetCommitInfo{MemberID: c.MemberID, Epoch: c.MemberEpoch, Version: 9, Partitions: map[string][]int32{"in": {task.Partition}}}
 	if code := g.ValidateOffsetCommit(commit); code != 0 {
 		s.t.Fatalf("the owner's commit %+v fails with error code %d", commit, code)
 	}
@@ -148,7 +148,7 @@ func (s *simulation) checkCompactedLog() {
 		}
 	}
 	got, want := loaded.groups["g"], s.streams.groups["g"]
-	if (got == nil) != (want == nil) || got != nil && !reflect.DeepEqual(got.persistentState, want.persistentState) {
+	if (got == nil) != (want == nil) || got != nil && !reflect.DeepEqual(got.persistentGroupState, want.persistentGroupState) {
 		s.t.Fatalf("the compacted log gives\n%+v, but the coordinator has\n%+v", got, want)
 	}
 }

@@ -19,7 +19,7 @@ type currentAssignment struct {
 	assigned, revoking   taskSet
 }
 
-func (a currentAssignment) hasReachedEpoch(epoch int32) bool {
+func (a currentAssignment) isStableAtEpoch(epoch int32) bool {
 	return a.state == stable && a.epoch == epoch
 }
 
@@ -33,10 +33,10 @@ func (a currentAssignment) equals(b currentAssignment) bool {
 // owned is the member's report of its tasks, or nil.
 func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAssignment {
 	mayStillOwn := func(tasks taskSet) bool { return len(tasks) > 0 && (owned == nil || tasks.countCommonTasks(owned) > 0) }
-	if m.hasReachedEpoch(g.targetEpoch) || mayStillOwn(m.revoking) {
+	if m.isStableAtEpoch(g.targetEpoch) || mayStillOwn(m.revoking) {
 		return m.currentAssignment
 	}
-	target, blocked := g.targets[m.id], g.findBlockedTasks(m)
+	target, blocked := g.targets[m.id], g.findTasksOwnedByOthers(m)
 	next := currentAssignment{epoch: m.epoch, previousEpoch: m.epoch, state: awaitingRevocation}
 	next.assigned, next.revoking = splitKeptAndRevokedTasks(m.assigned, target, blocked)
 	if mayStillOwn(next.revoking) {
@@ -83,9 +83,9 @@ func splitKeptAndRevokedTasks(assigned, target, blocked taskSet) (kept, revoked 
 	return kept, revoked
 }
 
-// findBlockedTasks returns the tasks in a member's target assignment that it cannot take yet,
+// findTasksOwnedByOthers returns the tasks in a member's target assignment that it cannot take yet,
 // because other members still hold them.
-func (g *streamsGroup) findBlockedTasks(m member) taskSet {
+func (g *streamsGroup) findTasksOwnedByOthers(m member) taskSet {
 	target, blocked := g.targets[m.id], make(taskSet)
 	if target.isSubsetOf(m.assigned) {
 		return blocked

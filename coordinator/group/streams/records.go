@@ -39,22 +39,22 @@ func (g *streamsGroup) encodeGroupRecord() coordinator.Record {
 		}
 		return flex.TaggedField{Tag: tag, Value: kbin.AppendInt32(nil, epoch)}
 	}
-	v := kbin.AppendInt64(kbin.AppendInt32(flex.NewValue(), g.epoch), g.topicsHash)
-	v = flex.EndStruct(v,
+	v := kbin.AppendInt64(kbin.AppendInt32(flex.NewRecordValue(), g.epoch), g.topicsHash)
+	v = flex.AppendTaggedFields(v,
 		optionalEpoch(tagValidatedTopologyEpoch, g.validatedTopologyEpoch),
 		flex.TaggedField{Tag: tagAssignmentConfigs, Value: appendStringMap(nil, g.assignmentConfigs)},
 		optionalEpoch(tagStoredDescriptionEpoch, g.storedDescriptionEpoch),
 		optionalEpoch(tagFailedDescriptionEpoch, g.failedDescriptionEpoch))
-	return coordinator.Record{Key: flex.Key(keyGroup, g.id), Value: v}
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyGroup, g.id), Value: v}
 }
 
-func (g *streamsGroup) encodeTargetEpochRecord() coordinator.Record {
-	v := flex.EndStruct(kbin.AppendInt32(flex.NewValue(), g.targetEpoch), flex.TaggedInt64(tagTargetTime, g.targetTimeMs))
-	return coordinator.Record{Key: flex.Key(keyTargetEpoch, g.id), Value: v}
+func (g *streamsGroup) encodeAssignmentEpochRecord() coordinator.Record {
+	v := flex.AppendTaggedFields(kbin.AppendInt32(flex.NewRecordValue(), g.targetEpoch), flex.NewTaggedInt64(tagTargetTime, g.targetTimeMs))
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyTargetEpoch, g.id), Value: v}
 }
 
 func encodeMemberRecord(groupID string, m member) coordinator.Record {
-	v := kbin.AppendCompactNullableString(flex.NewValue(), m.instanceID)
+	v := kbin.AppendCompactNullableString(flex.NewRecordValue(), m.instanceID)
 	v = kbin.AppendCompactNullableString(v, m.rackID)
 	v = kbin.AppendCompactString(v, m.clientID)
 	v = kbin.AppendCompactString(v, m.clientHost)
@@ -65,22 +65,22 @@ func encodeMemberRecord(groupID string, m member) coordinator.Record {
 		v = kbin.AppendInt8(v, structIsNull)
 	} else {
 		v = kbin.AppendCompactString(kbin.AppendInt8(v, structFollows), m.endpoint.Host)
-		v = flex.EndStruct(kbin.AppendUint16(v, m.endpoint.Port))
+		v = flex.AppendTaggedFields(kbin.AppendUint16(v, m.endpoint.Port))
 	}
-	return coordinator.Record{Key: flex.Key(keyMember, groupID, m.id), Value: flex.EndStruct(appendStringMap(v, m.tags))}
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyMember, groupID, m.id), Value: flex.AppendTaggedFields(appendStringMap(v, m.tags))}
 }
 
-func encodeTargetRecord(groupID, memberID string, tasks taskSet) coordinator.Record {
-	return coordinator.Record{Key: flex.Key(keyTarget, groupID, memberID), Value: flex.EndStruct(appendTasks(flex.NewValue(), tasks, keyTarget))}
+func encodeTargetAssignmentRecord(groupID, memberID string, tasks taskSet) coordinator.Record {
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyTarget, groupID, memberID), Value: flex.AppendTaggedFields(appendTasks(flex.NewRecordValue(), tasks, keyTarget))}
 }
 
 func encodeCurrentAssignmentRecord(groupID string, m member) coordinator.Record {
-	v := kbin.AppendInt32(flex.NewValue(), m.epoch)
+	v := kbin.AppendInt32(flex.NewRecordValue(), m.epoch)
 	v = kbin.AppendInt32(v, m.previousEpoch)
 	v = kbin.AppendInt8(v, int8(m.state))
 	v = appendTasks(v, m.assigned, keyCurrentAssignment)
 	v = appendTasks(v, m.revoking, keyCurrentAssignment)
-	return coordinator.Record{Key: flex.Key(keyCurrentAssignment, groupID, m.id), Value: flex.EndStruct(v)}
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyCurrentAssignment, groupID, m.id), Value: flex.AppendTaggedFields(v)}
 }
 
 // appendTasks encodes the tasks as three arrays: active, standby and warm-up.
@@ -89,20 +89,20 @@ func appendTasks(b []byte, tasks taskSet, recordType int16) []byte {
 		b = appendArray(b, tasks.toTaskIDs(r), func(b []byte, ids kmsg.TaskIDs) []byte {
 			b = flex.AppendInt32s(kbin.AppendCompactString(b, ids.SubtopologyID), ids.Partitions)
 			if recordType == keyTarget || r != active {
-				return flex.EndStruct(b)
+				return flex.AppendTaggedFields(b)
 			}
 			epochs := appendArray(nil, ids.Partitions, func(b []byte, n int32) []byte {
-				return kbin.AppendInt32(b, tasks[newTaskCopy(ids.SubtopologyID, n, r)])
+				return kbin.AppendInt32(b, tasks[newTaskWithRole(ids.SubtopologyID, n, r)])
 			})
-			return flex.EndStruct(b, flex.TaggedField{Tag: tagTaskEpochs, Value: epochs})
+			return flex.AppendTaggedFields(b, flex.TaggedField{Tag: tagTaskEpochs, Value: epochs})
 		})
 	}
 	return b
 }
 
 func encodeTopologyRecord(groupID string, t *topology.Topology) coordinator.Record {
-	v := appendArray(kbin.AppendInt32(flex.NewValue(), t.Epoch), t.Subtopologies, appendSubtopology)
-	return coordinator.Record{Key: flex.Key(keyTopology, groupID), Value: flex.EndStruct(v)}
+	v := appendArray(kbin.AppendInt32(flex.NewRecordValue(), t.Epoch), t.Subtopologies, appendSubtopology)
+	return coordinator.Record{Key: flex.EncodeRecordKey(keyTopology, groupID), Value: flex.AppendTaggedFields(v)}
 }
 
 func appendSubtopology(b []byte, s topology.Subtopology) []byte {
@@ -112,10 +112,10 @@ func appendSubtopology(b []byte, s topology.Subtopology) []byte {
 	b = appendArray(b, s.StateChangelogTopics, appendTopicInfo)
 	b = flex.AppendStrings(b, s.RepartitionSinkTopics)
 	b = appendArray(b, s.RepartitionSourceTopics, appendTopicInfo)
-	return flex.EndStruct(appendArray(b, s.CopartitionGroups, func(b []byte, g topology.CopartitionGroup) []byte {
+	return flex.AppendTaggedFields(appendArray(b, s.CopartitionGroups, func(b []byte, g topology.CopartitionGroup) []byte {
 		b = appendArray(b, g.SourceTopics, kbin.AppendInt16)
 		b = appendArray(b, g.SourceTopicRegex, kbin.AppendInt16)
-		return flex.EndStruct(appendArray(b, g.RepartitionSourceTopics, kbin.AppendInt16))
+		return flex.AppendTaggedFields(appendArray(b, g.RepartitionSourceTopics, kbin.AppendInt16))
 	}))
 }
 
@@ -123,7 +123,7 @@ func appendTopicInfo(b []byte, t kmsg.TopicInfo) []byte {
 	b = kbin.AppendCompactString(b, t.Topic)
 	b = kbin.AppendInt32(b, t.NumPartitions)
 	b = kbin.AppendInt16(b, t.ReplicationFactor)
-	return flex.EndStruct(appendArray(b, t.Configs, func(b []byte, c kmsg.TopicInfoConfig) []byte { return appendKeyValue(b, c.Key, c.Value) }))
+	return flex.AppendTaggedFields(appendArray(b, t.Configs, func(b []byte, c kmsg.TopicInfoConfig) []byte { return appendKeyValue(b, c.Key, c.Value) }))
 }
 
 func appendStringMap(b []byte, m map[string]string) []byte {
@@ -131,7 +131,7 @@ func appendStringMap(b []byte, m map[string]string) []byte {
 }
 
 func appendKeyValue(b []byte, key, value string) []byte {
-	return flex.EndStruct(kbin.AppendCompactString(kbin.AppendCompactString(b, key), value))
+	return flex.AppendTaggedFields(kbin.AppendCompactString(kbin.AppendCompactString(b, key), value))
 }
 
 func appendArray[T any](b []byte, list []T, appendElement func([]byte, T) []byte) []byte {

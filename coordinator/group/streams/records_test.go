@@ -40,8 +40,8 @@ func TestRecordsOfApacheKafka(t *testing.T) {
 		got := map[int16]coordinator.Record{
 			keyGroup:             g.encodeGroupRecord(),
 			keyMember:            encodeMemberRecord(id, g.members[memberID]),
-			keyTargetEpoch:       g.encodeTargetEpochRecord(),
-			keyTarget:            encodeTargetRecord(id, memberID, g.targets[memberID]),
+			keyTargetEpoch:       g.encodeAssignmentEpochRecord(),
+			keyTarget:            encodeTargetAssignmentRecord(id, memberID, g.targets[memberID]),
 			keyCurrentAssignment: encodeCurrentAssignmentRecord(id, g.members[memberID]),
 			keyTopology:          encodeTopologyRecord(id, g.topology.Topology),
 		}[recordType]
@@ -69,7 +69,7 @@ func TestWarmupTaskFromLogBecomesActive(t *testing.T) {
 	s.exchangeHeartbeat(b)
 	g := s.streams.groups["g"]
 	target, _ := hex.DecodeString("0000" + none + none + firstTask + noTags)
-	if _, err := s.streams.Replay(coordinator.RecordMetadata{}, keyTarget, coordinator.Record{Key: flex.Key(keyTarget, "g", "b"), Value: target}); err != nil {
+	if _, err := s.streams.Replay(coordinator.RecordMetadata{}, keyTarget, coordinator.Record{Key: flex.EncodeRecordKey(keyTarget, "g", "b"), Value: target}); err != nil {
 		t.Fatal(err)
 	}
 	g.epoch, g.targetEpoch = g.epoch+1, g.targetEpoch+1
@@ -81,7 +81,7 @@ func TestWarmupTaskFromLogBecomesActive(t *testing.T) {
 			t.Fatalf("the member's tasks differ (-want +got):\n%s", diff)
 		}
 	}
-	requireTasks(taskSet{newTaskCopy("0", 0, warmup): 0})
+	requireTasks(taskSet{newTaskWithRole("0", 0, warmup): 0})
 	if got, want := hex.EncodeToString(encodeCurrentAssignmentRecord("g", g.members["b"]).Value), none+none+firstTask+none+none+none+noTags; !strings.HasSuffix(got, want) {
 		t.Errorf("the current assignment is %s, want the ending %s", got, want)
 	}
@@ -93,5 +93,5 @@ func TestWarmupTaskFromLogBecomesActive(t *testing.T) {
 	}
 	a.dropTasks(epochLeave)
 	s.sendHeartbeat(a)
-	requireTasks(taskSet{newTaskCopy("0", 0, active): 0})
+	requireTasks(taskSet{newTaskWithRole("0", 0, active): 0})
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/internal/flex"
 )
 
-// OwnsRecordType implements group.Type.
+// OwnsRecordType implements group.ProtocolPlugin.
 func (*Coordinator) OwnsRecordType(recordType int16) bool {
 	return recordType == keyGroup || keyMember <= recordType && recordType <= keyTopology
 }
 
-// Replay implements group.Type. After compaction, any record can be the first of its group or member.
+// Replay implements group.ProtocolPlugin. After compaction, any record can be the first of its group or member.
 func (c *Coordinator) Replay(_ coordinator.RecordMetadata, recordType int16, r coordinator.Record) (string, error) {
 	key := flex.NewReader(r.Key[2:])
 	id, memberID := key.String(), ""
@@ -30,7 +30,7 @@ func (c *Coordinator) Replay(_ coordinator.RecordMetadata, recordType int16, r c
 			g = newStreamsGroup(id)
 			c.groups[id] = g
 		}
-		return id, flex.ReadValue(r.Value, func(v *flex.Reader) { g.replayValue(recordType, memberID, v) })
+		return id, flex.ReadRecordValue(r.Value, func(v *flex.Reader) { g.replayRecordValue(recordType, memberID, v) })
 	case recordType == keyGroup:
 		delete(c.groups, id)
 	case g != nil:
@@ -39,7 +39,7 @@ func (c *Coordinator) Replay(_ coordinator.RecordMetadata, recordType int16, r c
 	return id, nil
 }
 
-func (g *streamsGroup) replayValue(recordType int16, memberID string, r *flex.Reader) {
+func (g *streamsGroup) replayRecordValue(recordType int16, memberID string, r *flex.Reader) {
 	switch recordType {
 	case keyGroup:
 		g.readGroupRecord(r)
@@ -76,7 +76,7 @@ func (g *streamsGroup) replayTombstone(recordType int16, memberID string) {
 			g.members[memberID] = m
 		}
 	case keyTopology:
-		g.topology = newUnsetTopology()
+		g.topology = newEmptyTopology()
 	}
 }
 
@@ -120,15 +120,15 @@ func readTasks(r *flex.Reader, defaultEpoch int32) taskSet {
 	tasks := make(taskSet)
 	for taskRole := range roleCount {
 		r.ReadArray(func() {
-			subtopology, partitions := r.CompactString(), readValueArray(r, r.Int32)
+			subtopology, partitions := r.CompactString(), readArray(r, r.Int32)
 			var epochs []int32
 			r.ReadTaggedFields(func(tag uint32, field *flex.Reader) {
 				if tag == tagTaskEpochs {
-					epochs = readValueArray(field, field.Int32)
+					epochs = readArray(field, field.Int32)
 				}
 			})
 			for i, n := range partitions {
-				switch task := newTaskCopy(subtopology, n, taskRole); {
+				switch task := newTaskWithRole(subtopology, n, taskRole); {
 				case taskRole != active:
 					tasks[task] = 0
 				case len(epochs) == len(partitions):
@@ -143,29 +143,29 @@ func readTasks(r *flex.Reader, defaultEpoch int32) taskSet {
 }
 
 func readTopology(r *flex.Reader) *topology.Topology {
-	return &topology.Topology{Epoch: r.Int32(), Subtopologies: readStructs(r, readSubtopology)}
+	return &topology.Topology{Epoch: r.Int32(), Subtopologies: readStructArray(r, readSubtopology)}
 }
 
 func readSubtopology(r *flex.Reader) topology.Subtopology {
 	return topology.Subtopology{
 		SubtopologyID:           r.CompactString(),
-		SourceTopics:            readValueArray(r, r.CompactString),
-		SourceTopicRegex:        readValueArray(r, r.CompactString),
-		StateChangelogTopics:    readStructs(r, readTopicInfo),
-		RepartitionSinkTopics:   readValueArray(r, r.CompactString),
-		RepartitionSourceTopics: readStructs(r, readTopicInfo),
-		CopartitionGroups:       readStructs(r, readCopartitionGroup),
+		SourceTopics:            readArray(r, r.CompactString),
+		SourceTopicRegex:        readArray(r, r.CompactString),
+		StateChangelogTopics:    readStructArray(r, readTopicInfo),
+		RepartitionSinkTopics:   readArray(r, r.CompactString),
+		RepartitionSourceTopics: readStructArray(r, readTopicInfo),
+		CopartitionGroups:       readStructArray(r, readCopartitionGroup),
 	}
 }
 
 func readCopartitionGroup(r *flex.Reader) topology.CopartitionGroup {
 	return topology.CopartitionGroup{
-		SourceTopics: readValueArray(r, r.Int16), SourceTopicRegex: readValueArray(r, r.Int16), RepartitionSourceTopics: readValueArray(r, r.Int16),
+		SourceTopics: readArray(r, r.Int16), SourceTopicRegex: readArray(r, r.Int16), RepartitionSourceTopics: readArray(r, r.Int16),
 	}
 }
 
 func readTopicInfo(r *flex.Reader) kmsg.TopicInfo {
-	return kmsg.TopicInfo{Topic: r.CompactString(), NumPartitions: r.Int32(), ReplicationFactor: r.Int16(), Configs: readStructs(r, readKeyValue)}
+	return kmsg.TopicInfo{Topic: r.CompactString(), NumPartitions: r.Int32(), ReplicationFactor: r.Int16(), Configs: readStructArray(r, readKeyValue)}
 }
 
 func readKeyValue(r *flex.Reader) kmsg.TopicInfoConfig {
@@ -174,7 +174,7 @@ func readKeyValue(r *flex.Reader) kmsg.TopicInfoConfig {
 
 func readStringMap(r *flex.Reader) map[string]string {
 	m := make(map[string]string)
-	for _, pair := range readStructs(r, readKeyValue) {
+	for _, pair := range readStructArray(r, readKeyValue) {
 		m[pair.Key] = pair.Value
 	}
 	return m
@@ -187,11 +187,11 @@ func readStruct[T any](r *flex.Reader, readFields func(*flex.Reader) T) T {
 	return v
 }
 
-func readStructs[T any](r *flex.Reader, readFields func(*flex.Reader) T) []T {
-	return readValueArray(r, func() T { return readStruct(r, readFields) })
+func readStructArray[T any](r *flex.Reader, readFields func(*flex.Reader) T) []T {
+	return readArray(r, func() T { return readStruct(r, readFields) })
 }
 
-func readValueArray[T any](r *flex.Reader, readElement func() T) (list []T) {
+func readArray[T any](r *flex.Reader, readElement func() T) (list []T) {
 	r.ReadArray(func() { list = append(list, readElement()) })
 	return list
 }

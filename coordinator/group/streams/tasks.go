@@ -8,13 +8,13 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
 )
 
-// role says what a member does with a task. Messages and records list the roles in this order.
-type role int
+// taskRoleKind says what a member does with a task. Messages and records list the roles in this order.
+type taskRoleKind int
 
 const (
-	active  role = iota // The member processes the task's input.
-	standby             // The member keeps a copy of the task's state.
-	warmup              // The member builds a copy of the state in order to take over the task.
+	active  taskRoleKind = iota // The member processes the task's input.
+	standby                     // The member keeps a copy of the task's state.
+	warmup                      // The member builds a copy of the state in order to take over the task.
 	roleCount
 )
 
@@ -22,7 +22,7 @@ const (
 type taskWithRole struct {
 	topology.Task
 
-	role role
+	role taskRoleKind
 }
 
 // taskSet is a set of tasks, each with its role: active, standby or warm-up. In a member's current
@@ -39,14 +39,14 @@ func parseOwnedTasks(req *kmsg.StreamsGroupHeartbeatRequest) taskSet {
 	for r, list := range [roleCount][]kmsg.TaskIDs{req.ActiveTasks, req.StandbyTasks, req.WarmupTasks} {
 		for _, ids := range list {
 			for _, n := range ids.Partitions {
-				owned[newTaskCopy(ids.SubtopologyID, n, role(r))] = 0
+				owned[newTaskWithRole(ids.SubtopologyID, n, taskRoleKind(r))] = 0
 			}
 		}
 	}
 	return owned
 }
 
-func newTaskCopy(subtopology string, partition int32, r role) taskWithRole {
+func newTaskWithRole(subtopology string, partition int32, r taskRoleKind) taskWithRole {
 	return taskWithRole{topology.Task{Subtopology: subtopology, Partition: partition}, r}
 }
 
@@ -79,7 +79,7 @@ func (s taskSet) findTaskInAnyRole(t topology.Task) (taskWithRole, bool) {
 }
 
 // listTasks returns the sorted tasks that have one of the roles.
-func (s taskSet) listTasks(roles ...role) (tasks []topology.Task) {
+func (s taskSet) listTasks(roles ...taskRoleKind) (tasks []topology.Task) {
 	for c := range s {
 		if slices.Contains(roles, c.role) {
 			tasks = append(tasks, c.Task)
@@ -90,7 +90,7 @@ func (s taskSet) listTasks(roles ...role) (tasks []topology.Task) {
 }
 
 // toTaskIDs is like listTasks, but groups the tasks by subtopology. It never returns nil.
-func (s taskSet) toTaskIDs(roles ...role) []kmsg.TaskIDs {
+func (s taskSet) toTaskIDs(roles ...taskRoleKind) []kmsg.TaskIDs {
 	list := []kmsg.TaskIDs{}
 	for _, t := range s.listTasks(roles...) {
 		if len(list) == 0 || list[len(list)-1].SubtopologyID != t.Subtopology {

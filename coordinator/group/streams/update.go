@@ -22,21 +22,21 @@ type groupUpdate struct {
 	streamsGroup
 
 	coordinator   *Coordinator
-	call          group.Call
-	settings      settings
+	call          group.PluginContext
+	settings      groupSettings
 	records       []coordinator.Record
 	hasCopiedMaps bool // The maps members and targets are copies, which the update may modify.
 	// needsNewEpoch is set if anything has changed on which the assignment depends.
 	needsNewEpoch bool
 }
 
-func (c *Coordinator) beginUpdate(call group.Call, g *streamsGroup) *groupUpdate {
-	return &groupUpdate{streamsGroup: *g, coordinator: c, call: call, settings: c.getSettings(call, g.id)}
+func (c *Coordinator) beginUpdate(call group.PluginContext, g *streamsGroup) *groupUpdate {
+	return &groupUpdate{streamsGroup: *g, coordinator: c, call: call, settings: c.getGroupSettings(call, g.id)}
 }
 
-// apply queues the update's records for writing, and copies the state that exists only in memory to
+// applyToGroup queues the update's records for writing, and copies the state that exists only in memory to
 // the group.
-func (u *groupUpdate) apply() {
+func (u *groupUpdate) applyToGroup() {
 	groups := u.coordinator.groups
 	g := groups[u.id]
 	if g == nil {
@@ -45,12 +45,12 @@ func (u *groupUpdate) apply() {
 		}
 		g = newStreamsGroup(u.id)
 		groups[u.id] = g
-		u.call.OnRejected(func(int16) { delete(groups, u.id) })
+		u.call.OnAppendRejected(func(int16) { delete(groups, u.id) })
 	}
-	before := g.transientState
-	g.transientState = u.transientState
-	u.call.OnRejected(func(int16) { g.transientState = before })
-	u.call.Write(u.records...)
+	before := g.transientGroupState
+	g.transientGroupState = u.transientGroupState
+	u.call.OnAppendRejected(func(int16) { g.transientGroupState = before })
+	u.call.QueueRecords(u.records...)
 }
 
 // addRecords adds records to the update. Call it before changing u.members or u.targets: these maps
@@ -73,13 +73,13 @@ func (u *groupUpdate) writeCurrentAssignment(m member) {
 }
 
 func (u *groupUpdate) writeTargetAssignment(memberID string, tasks taskSet) {
-	u.addRecords(encodeTargetRecord(u.id, memberID, tasks))
+	u.addRecords(encodeTargetAssignmentRecord(u.id, memberID, tasks))
 	u.targets[memberID] = tasks
 }
 
-func (u *groupUpdate) writeTargetEpoch(timeMs int64) {
+func (u *groupUpdate) writeAssignmentEpoch(timeMs int64) {
 	u.targetEpoch, u.targetTimeMs = u.epoch, timeMs
-	u.addRecords(u.encodeTargetEpochRecord())
+	u.addRecords(u.encodeAssignmentEpochRecord())
 }
 
 func (u *groupUpdate) writeNextGroupEpoch() {
@@ -88,7 +88,7 @@ func (u *groupUpdate) writeNextGroupEpoch() {
 }
 
 func (u *groupUpdate) writeMemberTombstones(id string) {
-	u.addRecords(flex.Tombstone(keyCurrentAssignment, u.id, id), flex.Tombstone(keyTarget, u.id, id), flex.Tombstone(keyMember, u.id, id))
+	u.addRecords(flex.NewTombstone(keyCurrentAssignment, u.id, id), flex.NewTombstone(keyTarget, u.id, id), flex.NewTombstone(keyMember, u.id, id))
 	delete(u.members, id)
 	delete(u.targets, id)
 }
@@ -99,7 +99,7 @@ func (u *groupUpdate) removeMember(m member, reason string) {
 	u.writeMemberTombstones(m.id)
 	u.writeNextGroupEpoch()
 	if u.IsEmpty() {
-		u.writeTargetEpoch(0)
+		u.writeAssignmentEpoch(0)
 		u.shutdownRequester = ""
 	}
 	if m.endpoint != nil {
@@ -138,16 +138,16 @@ func (u *groupUpdate) replaceStaticMember(m member, newID string) member {
 // refreshTopologyPlan recomputes the task counts and the missing internal topics if the topics that the
 // topology uses have changed.
 func (u *groupUpdate) refreshTopologyPlan() *group.APIError {
-	cluster := u.call.Cluster()
+	cluster := u.call.ClusterMetadata()
 	if u.plan != nil && u.planVersion == cluster.Version() {
 		return nil
 	}
 	u.planVersion = cluster.Version()
-	hash := u.call.TopicsHash(topology.RequiredTopics(u.topology.Topology))
+	hash := u.call.TopicMetadataHash(topology.RequiredTopics(u.topology.Topology))
 	if u.plan != nil && hash == u.topicsHash {
 		return nil
 	}
-	plan, err := topology.Resolve(u.topology.Topology, func(name string) int32 {
+	plan, err := topology.BuildExecutionPlan(u.topology.Topology, func(name string) int32 {
 		t, _ := cluster.Topic(name)
 		return t.Partitions
 	})
@@ -165,15 +165,15 @@ func (u *groupUpdate) refreshTopologyPlan() *group.APIError {
 
 // updateTargetAssignment computes a new target assignment if the group epoch has increased. If a configured
 // delay postpones the assignment, it returns a status with the reason.
-func (u *groupUpdate) updateTargetAssignment() *topology.Status {
+func (u *groupUpdate) updateTargetAssignment() *topology.HeartbeatStatus {
 	nowMs := u.call.Now().UnixMilli()
 	switch ageMs := nowMs - u.targetTimeMs; { // The age is negative if the clock was set back.
 	case u.inInitialDelay:
-		return topology.NewStatus(statusAssignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
+		return topology.NewHeartbeatStatus(statusAssignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
 	case u.targetEpoch >= u.epoch:
 		return nil
 	case ageMs >= 0 && ageMs < u.settings.getInt("assignment.interval.ms"):
-		return topology.NewStatus(statusAssignmentDelayed, "Assignment delayed due to the configured assignment interval.")
+		return topology.NewHeartbeatStatus(statusAssignmentDelayed, "Assignment delayed due to the configured assignment interval.")
 	}
 	ids := sortedKeys(u.members)
 	for i, assignment := range u.runAssignor(ids) {
@@ -188,7 +188,7 @@ func (u *groupUpdate) updateTargetAssignment() *topology.Status {
 			u.writeTargetAssignment(ids[i], target)
 		}
 	}
-	u.writeTargetEpoch(nowMs)
+	u.writeAssignmentEpoch(nowMs)
 	u.call.Logger().Info("group got a new target assignment", slog.String("group", u.id), slog.Int("epoch", int(u.epoch)),
 		slog.String("assignor", sticky.Name), slog.Int("members", len(ids)))
 	return nil

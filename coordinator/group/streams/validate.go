@@ -13,7 +13,7 @@ import (
 
 func isBlank(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 
-func validateIDs(groupID, memberID string) *group.APIError {
+func validateGroupAndMemberIDs(groupID, memberID string) *group.APIError {
 	switch {
 	case isBlank(&memberID):
 		return group.NewAPIError(kerr.InvalidRequest, "MemberId can't be empty.")
@@ -29,7 +29,7 @@ func validateHeartbeat(req *kmsg.StreamsGroupHeartbeatRequest) *group.APIError {
 	if req.Topology != nil && slices.ContainsFunc(req.Topology.Subtopologies, hasPattern) {
 		return group.NewAPIError(kerr.InvalidRequest, "Regular expressions for source topics are not supported yet.")
 	}
-	if err := validateIDs(req.Group, req.MemberID); err != nil {
+	if err := validateGroupAndMemberIDs(req.Group, req.MemberID); err != nil {
 		return err
 	}
 	switch {
@@ -37,7 +37,7 @@ func validateHeartbeat(req *kmsg.StreamsGroupHeartbeatRequest) *group.APIError {
 		return group.NewAPIError(kerr.InvalidRequest, "InstanceId can't be empty.")
 	case isBlank(req.RackID):
 		return group.NewAPIError(kerr.InvalidRequest, "RackId can't be empty.")
-	case max(countReportedTasks(req), len(req.TaskOffsets), len(req.TaskEndOffsets)) > topology.MaxTasks:
+	case max(countTasksInHeartbeat(req), len(req.TaskOffsets), len(req.TaskEndOffsets)) > topology.MaxTasks:
 		return group.NewAPIError(kerr.InvalidRequest, "The heartbeat reports more than %d tasks.", topology.MaxTasks)
 	case req.MemberEpoch == epochJoin:
 		return validateJoin(req)
@@ -53,7 +53,7 @@ func validateHeartbeat(req *kmsg.StreamsGroupHeartbeatRequest) *group.APIError {
 	return nil
 }
 
-func countReportedTasks(req *kmsg.StreamsGroupHeartbeatRequest) (n int) {
+func countTasksInHeartbeat(req *kmsg.StreamsGroupHeartbeatRequest) (n int) {
 	for _, ids := range slices.Concat(req.ActiveTasks, req.StandbyTasks, req.WarmupTasks) {
 		n += len(ids.Partitions)
 	}
@@ -97,7 +97,7 @@ func (a currentAssignment) validateEpoch(epoch int32, owned taskSet) *group.APIE
 }
 
 // validateReportedTasks checks that the tasks in a heartbeat exist.
-func validateReportedTasks(req *kmsg.StreamsGroupHeartbeatRequest, plan *topology.Plan) *group.APIError {
+func validateReportedTasks(req *kmsg.StreamsGroupHeartbeatRequest, plan *topology.ExecutionPlan) *group.APIError {
 	if plan.Problem != nil {
 		return nil
 	}

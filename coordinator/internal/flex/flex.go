@@ -16,8 +16,8 @@ import (
 // valueVersion is the only version of these record values. Kafka extends them with tagged fields.
 const valueVersion = 0
 
-// Key encodes a record key: the record type, the group id and further strings, such as a member id.
-func Key(recordType int16, parts ...string) []byte {
+// EncodeRecordKey encodes a record key: the record type, the group id and further strings, such as a member id.
+func EncodeRecordKey(recordType int16, parts ...string) []byte {
 	key := kbin.AppendInt16(nil, recordType)
 	for _, p := range parts {
 		key = kbin.AppendString(key, p)
@@ -25,13 +25,13 @@ func Key(recordType int16, parts ...string) []byte {
 	return key
 }
 
-// Tombstone returns the record that deletes a key.
-func Tombstone(recordType int16, parts ...string) coordinator.Record {
-	return coordinator.Record{Key: Key(recordType, parts...)}
+// NewTombstone returns the record that deletes a key.
+func NewTombstone(recordType int16, parts ...string) coordinator.Record {
+	return coordinator.Record{Key: EncodeRecordKey(recordType, parts...)}
 }
 
-// NewValue returns a record value that holds only the version.
-func NewValue() []byte { return kbin.AppendInt16(nil, valueVersion) }
+// NewRecordValue returns a record value that holds only the version.
+func NewRecordValue() []byte { return kbin.AppendInt16(nil, valueVersion) }
 
 // TaggedField is an encoded tagged field.
 type TaggedField struct {
@@ -39,16 +39,16 @@ type TaggedField struct {
 	Value []byte // Nil omits the field.
 }
 
-// TaggedInt64 returns a tagged field with the default 0, which is omitted if it has that value.
-func TaggedInt64(tag uint32, v int64) TaggedField {
+// NewTaggedInt64 returns a tagged field with the default 0, which is omitted if it has that value.
+func NewTaggedInt64(tag uint32, v int64) TaggedField {
 	if v == 0 {
 		return TaggedField{}
 	}
 	return TaggedField{tag, kbin.AppendInt64(nil, v)}
 }
 
-// EndStruct appends the tagged fields that end a struct. They must be sorted by tag.
-func EndStruct(b []byte, fields ...TaggedField) []byte {
+// AppendTaggedFields appends the tagged fields that end a struct. They must be sorted by tag.
+func AppendTaggedFields(b []byte, fields ...TaggedField) []byte {
 	count := len(b)
 	b = append(b, 0) // No struct has more than 127 tagged fields, so their number takes one byte.
 	for _, f := range fields {
@@ -83,7 +83,7 @@ func AppendInt32s(b []byte, list []int32) []byte {
 func AppendPartitions(b []byte, p assign.PartitionSet) []byte {
 	b = kbin.AppendCompactArrayLen(b, len(p))
 	for _, topic := range p.Topics() {
-		b = EndStruct(AppendInt32s(append(b, topic[:]...), p[topic]))
+		b = AppendTaggedFields(AppendInt32s(append(b, topic[:]...), p[topic]))
 	}
 	return b
 }
@@ -94,8 +94,8 @@ type Reader struct{ kbin.Reader }
 // NewReader returns a reader of b.
 func NewReader(b []byte) *Reader { return &Reader{kbin.Reader{Src: b}} }
 
-// ReadValue checks the version of a record value and calls read, which must decode all the rest.
-func ReadValue(value []byte, read func(*Reader)) error {
+// ReadRecordValue checks the version of a record value and calls read, which must decode all the rest.
+func ReadRecordValue(value []byte, read func(*Reader)) error {
 	r := NewReader(value)
 	if version := r.Int16(); version != valueVersion {
 		return fmt.Errorf("the value has version %d; a newer release wrote it", version)

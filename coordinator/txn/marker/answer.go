@@ -80,7 +80,7 @@ func (s *Sender) handleErrorCodes(now time.Time, broker int32, it queuedMarkers,
 	if len(retry) > 0 {
 		s.retries = append(s.retries, delayedMarkers{now.Add(s.cfg.Retry), queuedMarkers{it.job, retry}})
 	}
-	s.completeTxnIfAllWritten(it.job)
+	s.completeTxnIfMarkersWritten(it.job)
 }
 
 func errorCodesByMarker(resp *kmsg.WriteTxnMarkersResponse) map[markerKey]int16 {

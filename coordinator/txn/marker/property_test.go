@@ -17,7 +17,7 @@ type world struct {
 	s        *Sender
 	now      time.Time
 	leaders  map[topicPartition]int32
-	requests []Request
+	requests []OutboundRequest
 	written  map[markerKey]bool           // By producer id, which no two transactions share.
 	open     map[int64]map[markerKey]bool // What each transaction that is not done owes.
 	epoch    int32                        // That of the coordinator.

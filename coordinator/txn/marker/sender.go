@@ -38,12 +38,12 @@ type ResponseEvent struct {
 // LeadersChangedEvent tells the sender that partitions may have new leaders, or may be deleted.
 type LeadersChangedEvent struct{}
 
-// TimerEvent tells the sender that the time in Effects.Wake has come.
+// TimerEvent tells the sender that the time in SenderActions.Wake has come.
 type TimerEvent struct{}
 
-// Request is a WriteTxnMarkers request that the caller must send to a broker. The caller reports
+// OutboundRequest is a WriteTxnMarkers request that the caller must send to a broker. The caller reports
 // the response with a ResponseEvent.
-type Request struct {
+type OutboundRequest struct {
 	ID     uint64
 	Broker int32
 	Body   *kmsg.WriteTxnMarkersRequest
@@ -57,9 +57,9 @@ type CompletedTxn struct {
 	Written   txn.MarkersWrittenEvent
 }
 
-// Effects are the actions that the caller must perform after Sender.Step returns.
-type Effects struct {
-	Requests []Request
+// SenderActions are the actions that the caller must perform after Sender.Step returns.
+type SenderActions struct {
+	Requests []OutboundRequest
 	Done     []CompletedTxn
 	// Wake is the time at which the caller must pass a TimerEvent to Step; zero means never. It
 	// replaces the time that the previous Step returned.
@@ -102,7 +102,7 @@ type Sender struct {
 	lastID   uint64
 	// retries holds the markers that wait for a retry, sorted by time.
 	retries []delayedMarkers
-	eff     Effects
+	eff     SenderActions
 }
 
 // pendingTxnKey identifies a transaction by its id and its partition of __transaction_state.
@@ -168,8 +168,8 @@ func New(cfg Config) *Sender {
 
 // Step handles one event: SendMarkersEvent, CoordinatorResignedEvent, ResponseEvent,
 // LeadersChangedEvent or TimerEvent.
-func (s *Sender) Step(now time.Time, event any) Effects {
-	s.eff = Effects{}
+func (s *Sender) Step(now time.Time, event any) SenderActions {
+	s.eff = SenderActions{}
 	switch ev := event.(type) {
 	case SendMarkersEvent:
 		s.addPendingTxn(now, ev)
@@ -214,7 +214,7 @@ func (s *Sender) addPendingTxn(now time.Time, o SendMarkersEvent) {
 		}
 	}
 	s.jobs[key] = j
-	s.enqueueForLeaders(now, all)
+	s.enqueueMarkersByLeader(now, all)
 }
 
 // isTxnStillPending reports whether the pending transaction j was neither replaced nor dropped.
@@ -222,9 +222,9 @@ func (s *Sender) isTxnStillPending(j *pendingTxn) bool {
 	return s.jobs[pendingTxnKey{j.Partition, j.Markers.TransactionalID}] == j
 }
 
-// enqueueForLeaders queues each partition's marker for the leader of that partition. A partition
+// enqueueMarkersByLeader queues each partition's marker for the leader of that partition. A partition
 // without a leader waits for a retry. A deleted partition needs no marker.
-func (s *Sender) enqueueForLeaders(now time.Time, it queuedMarkers) {
+func (s *Sender) enqueueMarkersByLeader(now time.Time, it queuedMarkers) {
 	if !s.isTxnStillPending(it.job) {
 		return
 	}
@@ -252,12 +252,12 @@ func (s *Sender) enqueueForLeaders(now time.Time, it queuedMarkers) {
 		}
 		b.queue = append(b.queue, part)
 	}
-	s.completeTxnIfAllWritten(it.job)
+	s.completeTxnIfMarkersWritten(it.job)
 }
 
-// completeTxnIfAllWritten reports a transaction as completed if none of its partitions still needs
+// completeTxnIfMarkersWritten reports a transaction as completed if none of its partitions still needs
 // a marker.
-func (s *Sender) completeTxnIfAllWritten(j *pendingTxn) {
+func (s *Sender) completeTxnIfMarkersWritten(j *pendingTxn) {
 	if len(j.left) > 0 || !s.isTxnStillPending(j) {
 		return
 	}
@@ -290,7 +290,7 @@ func (s *Sender) resendToNewLeaders(now time.Time) {
 			}
 			if len(moved) > 0 {
 				it.partitions = stay
-				s.enqueueForLeaders(now, queuedMarkers{it.job, moved})
+				s.enqueueMarkersByLeader(now, queuedMarkers{it.job, moved})
 			}
 		}
 	}
@@ -306,7 +306,7 @@ func (s *Sender) retryDelayedMarkers(now time.Time, ready func(delayedMarkers) b
 	again := s.retries[:n]
 	s.retries = slices.Clone(s.retries[n:])
 	for _, d := range again {
-		s.enqueueForLeaders(now, d.queuedMarkers)
+		s.enqueueMarkersByLeader(now, d.queuedMarkers)
 	}
 }
 
@@ -316,14 +316,14 @@ func (s *Sender) buildRequestsFromQueues() {
 	for _, id := range slices.Sorted(maps.Keys(s.brokers)) {
 		b := s.brokers[id]
 		for b.inFlight < s.cfg.InFlight {
-			items := s.dequeuePartitions(b)
+			items := s.dequeueMarkersForRequest(b)
 			if len(items) == 0 {
 				break
 			}
 			s.lastID++
 			b.inFlight++
 			s.requests[s.lastID] = &inFlightRequest{id, items}
-			s.eff.Requests = append(s.eff.Requests, Request{ID: s.lastID, Broker: id, Body: buildRequest(items)})
+			s.eff.Requests = append(s.eff.Requests, OutboundRequest{ID: s.lastID, Broker: id, Body: buildRequest(items)})
 		}
 		if b.inFlight == 0 && len(b.queue) == 0 {
 			delete(s.brokers, id)
@@ -331,8 +331,8 @@ func (s *Sender) buildRequestsFromQueues() {
 	}
 }
 
-// dequeuePartitions dequeues as many partitions from the broker's queue as fit in one request.
-func (s *Sender) dequeuePartitions(b *brokerQueue) (items []queuedMarkers) {
+// dequeueMarkersForRequest dequeues as many partitions from the broker's queue as fit in one request.
+func (s *Sender) dequeueMarkersForRequest(b *brokerQueue) (items []queuedMarkers) {
 	room := s.cfg.RequestPartitions
 	for room > 0 && len(b.queue) > 0 {
 		it := b.queue[0]

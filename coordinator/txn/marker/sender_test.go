@@ -54,7 +54,7 @@ func (r *rig) step(event any, want ...string) {
 	}
 }
 
-func show(eff Effects) (lines []string) {
+func show(eff SenderActions) (lines []string) {
 	for _, q := range eff.Requests {
 		s := fmt.Sprintf("request %d to %d:", q.ID, q.Broker)
 		for _, m := range q.Body.Markers {

@@ -19,7 +19,7 @@ import (
 // log.cleaner.backoff.ms to a second.
 func TestCompactedRuns(t *testing.T) {
 	within(t, time.Minute, func(t *scenario.T) {
-		topic := t.NewTopic(1, "cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0")
+		topic := t.CreateUniqueTopic(1, "cleanup.policy=compact", "segment.bytes=1048576", "min.cleanable.dirty.ratio=0")
 		for i := range 6 {
 			for range 4 { // Each batch is a segment.
 				t.MustProduce(topic, third("again", "again", "again"))
@@ -51,9 +51,9 @@ func readNarrow(t *scenario.T, topic string) (keys []string, empty int) {
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	end := t.EndOffset(topic)
 	for at := t.StartOffset(topic); at < end; {
-		req := t.FetchRequest(version, topic, scenario.PartitionToFetch{Offset: at, MaxBytes: limit})
+		req := t.NewFetchRequest(version, topic, scenario.PartitionToFetch{Offset: at, MaxBytes: limit})
 		req.MaxBytes = limit
-		p := scenario.RequireSingle(t, "partitions", scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
+		p := scenario.RequireOneElement(t, "partitions", scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, version, req).Topics).Partitions)
 		t.RequireNoErrorCode("fetch of "+topic, p.ErrorCode)
 		batches := t.DecodeBatches(p.RecordBatches)
 		if len(batches) == 0 {

@@ -84,7 +84,7 @@ func TestFreshBroker(t *testing.T) {
 				req.Topics = topics
 				resp := scenario.RoundTrip[*kmsg.MetadataResponse](l.T, v, req)
 				scenario.RequireEqual(l.T, name+" topics", len(resp.Topics), 0)
-				l.RequireValidBrokers(v, resp)
+				l.RequireValidClusterMetadata(v, resp)
 			}
 		})
 		l.ForEachAPIVersion(kmsg.ListTransactions, 0, 2, func(v int16) {
@@ -95,7 +95,7 @@ func TestFreshBroker(t *testing.T) {
 		producers := kmsg.NewPtrDescribeProducersRequest()
 		producers.Topics = []kmsg.DescribeProducersRequestTopic{{Topic: "none", Partitions: []int32{0}}}
 		described := scenario.RoundTrip[*kmsg.DescribeProducersResponse](l.T, 0, producers)
-		p := scenario.RequireSingle(l.T, "partitions", scenario.RequireSingle(l.T, "topics", described.Topics).Partitions)
+		p := scenario.RequireOneElement(l.T, "partitions", scenario.RequireOneElement(l.T, "topics", described.Topics).Partitions)
 		l.RequireErrorCode("producers of no topic", p.ErrorCode, kerr.UnknownTopicOrPartition)
 		if took := time.Since(began); took > 0 {
 			l.Fatalf("the broker took %v", took)
@@ -107,10 +107,10 @@ func TestFreshBroker(t *testing.T) {
 // is known after restarts, and answers name the largest epoch not above the asked.
 func TestLeaderEpochs(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.NewTopic(1)
+		topic := l.CreateUniqueTopic(1)
 		epoch := func() int32 { return l.TopicMetadata(9, topic).Partitions[0].LeaderEpoch }
 		for range 10 {
-			l.MustProduce(topic, scenario.BatchOfValues("a"))
+			l.MustProduce(topic, scenario.NewBatchFromValues("a"))
 		}
 		l.restart(l.mb.Kill)
 		l.restart(l.mb.Stop) // An epoch in which nothing was written leaves no trace.
@@ -119,7 +119,7 @@ func TestLeaderEpochs(t *testing.T) {
 			l.Fatalf("the leader epoch is %d after two restarts", second)
 		}
 		for range 10 {
-			l.MustProduce(topic, scenario.BatchOfValues("b"))
+			l.MustProduce(topic, scenario.NewBatchFromValues("b"))
 		}
 		l.restart(l.mb.Kill)
 		for asked, want := range map[int32][2]int64{
@@ -133,8 +133,8 @@ func TestLeaderEpochs(t *testing.T) {
 		scenario.RequireEqual(l.T, "epoch of the first batch", rs[0].LeaderEpoch, 0)
 		scenario.RequireEqual(l.T, "epoch of the last batch", rs[19].LeaderEpoch, second)
 		l.RequireErrorCode("an old epoch", l.ListPartitionOffset(8, topic, 0, -1, 0).ErrorCode, kerr.FencedLeaderEpoch)
-		p := l.FetchRequest(12, topic, scenario.PartitionToFetch{Offset: 15, LastEpoch: second - 1})
-		got := scenario.RequireSingle(l.T, "partitions", scenario.RequireSingle(l.T, "topics", scenario.RoundTrip[*kmsg.FetchResponse](l.T, 12, p).Topics).Partitions)
+		p := l.NewFetchRequest(12, topic, scenario.PartitionToFetch{Offset: 15, LastEpoch: second - 1})
+		got := scenario.RequireOneElement(l.T, "partitions", scenario.RequireOneElement(l.T, "topics", scenario.RoundTrip[*kmsg.FetchResponse](l.T, 12, p).Topics).Partitions)
 		l.RequireNoErrorCode("a fetch that diverges", got.ErrorCode)
 		scenario.RequireEqual(l.T, "diverging epoch", got.DivergingEpoch.Epoch, 0)
 		scenario.RequireEqual(l.T, "diverging end", got.DivergingEpoch.EndOffset, 10)
@@ -153,13 +153,13 @@ func TestStaticMemberSurvivesRestart(t *testing.T) {
 			l.RequireNoErrorCode("sync", m.Sync(map[string]string{m.ID: "x"}).ErrorCode)
 			l.restart(end)
 			m.Conn = l.Dial()
-			l.WaitUntil("its heartbeat", func() bool { return m.HeartbeatWithNewestVersion() == 0 })
+			l.WaitUntil("its heartbeat", func() bool { return m.HeartbeatAtNewestVersion() == 0 })
 			again := l.NewClassicGroupMember(m.Group)
 			again.Instance = m.Instance
 			again.Join()
 			scenario.RequireEqual(l.T, "the new id is the old one", again.ID == m.ID, false)
 			scenario.RequireEqual(l.T, "generation", again.Generation, m.Generation)
-			l.RequireErrorCode("the old one", m.HeartbeatWithNewestVersion(), kerr.FencedInstanceID)
+			l.RequireErrorCode("the old one", m.HeartbeatAtNewestVersion(), kerr.FencedInstanceID)
 			scenario.RequireEqual(l.T, "assignment", string(again.Sync(nil).MemberAssignment), "x")
 		}
 	})
@@ -169,8 +169,8 @@ func TestStaticMemberSurvivesRestart(t *testing.T) {
 // and counts from when the group became empty.
 func TestOffsetsExpire(t *testing.T) {
 	live(t, func(l *life) {
-		group, topic := l.NewGroupID(), l.NewTopic(1)
-		m := l.NewSubscribedMember(group, topic)
+		group, topic := l.NewGroupID(), l.CreateUniqueTopic(1)
+		m := l.JoinGroupAsConsumer(group, topic)
 		l.RequireNoErrorCode("commit", m.CommitOffset(8, topic, 5))
 		l.sleep(time.Second)
 		m.Conn = l.Dial()
@@ -191,7 +191,7 @@ func TestOffsetsExpire(t *testing.T) {
 // TestOffsetsOfMembersDoNotExpire is the other half of KIP-211.
 func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
 	live(t, func(l *life) {
-		group, topic := l.NewGroupID(), l.NewTopic(1)
+		group, topic := l.NewGroupID(), l.CreateUniqueTopic(1)
 		m := l.NewClassicGroupMember(group)
 		m.Session = 1800000
 		m.JoinAndSync()
@@ -199,7 +199,7 @@ func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
 		for range 10 {
 			l.sleep(20 * time.Minute)
 			m.Conn = l.Dial()
-			l.RequireNoErrorCode("heartbeat", m.HeartbeatWithNewestVersion())
+			l.RequireNoErrorCode("heartbeat", m.HeartbeatAtNewestVersion())
 		}
 		scenario.RequireEqual(l.T, "offset", l.tryCommitted(group, topic), 5)
 	}, "offsets.retention.minutes=120")
@@ -207,7 +207,7 @@ func TestOffsetsOfMembersDoNotExpire(t *testing.T) {
 
 // tryCommitted is a committed offset, or -2 while the coordinator loads.
 func (l *life) tryCommitted(group, topic string) int64 {
-	resp := scenario.RoundTrip[*kmsg.OffsetFetchResponse](l.T, 7, l.OffsetFetchRequest(7, group, topic, 0))
+	resp := scenario.RoundTrip[*kmsg.OffsetFetchResponse](l.T, 7, l.NewOffsetFetchRequest(7, group, topic, 0))
 	if resp.ErrorCode != 0 {
 		return -2
 	}
@@ -218,17 +218,17 @@ func (l *life) tryCommitted(group, topic string) int64 {
 // still as large as retention.bytes.
 func TestRetentionBySize(t *testing.T) {
 	live(t, func(l *life) {
-		size := len(scenario.BatchOfSize(1_000_000).Bytes())
-		topic := l.NewTopic(1, "segment.bytes=1048576", fmt.Sprint("retention.bytes=", 5*size/2))
+		size := len(scenario.NewBatchOfSize(1_000_000).Bytes())
+		topic := l.CreateUniqueTopic(1, "segment.bytes=1048576", fmt.Sprint("retention.bytes=", 5*size/2))
 		for range 3 {
-			l.MustProduce(topic, scenario.BatchOfSize(1_000_000))
+			l.MustProduce(topic, scenario.NewBatchOfSize(1_000_000))
 		}
 		l.sleep(time.Hour)
 		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 0)
-		l.AlterTopicConfigs(topic, scenario.SetConfigOp("retention.bytes", fmt.Sprint(2*size+1)))
+		l.AlterTopicConfigs(topic, scenario.NewSetConfigChange("retention.bytes", fmt.Sprint(2*size+1)))
 		l.sleep(time.Hour)
 		scenario.RequireEqual(l.T, "start, one byte too many to go", l.StartOffset(topic), 0)
-		l.AlterTopicConfigs(topic, scenario.SetConfigOp("retention.bytes", fmt.Sprint(2*size)))
+		l.AlterTopicConfigs(topic, scenario.NewSetConfigChange("retention.bytes", fmt.Sprint(2*size)))
 		l.sleep(time.Hour)
 		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 1)
 		l.restart(l.mb.Kill)
@@ -240,15 +240,15 @@ func TestRetentionBySize(t *testing.T) {
 // segment go too.
 func TestRetentionByTime(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.NewTopic(1, "retention.ms=3600000")
-		l.MustProduce(topic, scenario.BatchOfValues("a"))
+		topic := l.CreateUniqueTopic(1, "retention.ms=3600000")
+		l.MustProduce(topic, scenario.NewBatchFromValues("a"))
 		l.sleep(50 * time.Minute)
-		l.MustProduce(topic, scenario.BatchOfValues("b"))
+		l.MustProduce(topic, scenario.NewBatchFromValues("b"))
 		l.sleep(50 * time.Minute)
 		scenario.RequireEqual(l.T, "start while the newest is young", l.StartOffset(topic), 0)
 		l.sleep(20 * time.Minute)
 		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 2)
-		scenario.RequireEqual(l.T, "base offset", l.MustProduce(topic, scenario.BatchOfValues("c")), 2)
+		scenario.RequireEqual(l.T, "base offset", l.MustProduce(topic, scenario.NewBatchFromValues("c")), 2)
 	})
 }
 
@@ -256,13 +256,13 @@ func TestRetentionByTime(t *testing.T) {
 // with flush.messages=1 by a power cut.
 func TestRecordsSurvive(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.NewTopic(1, "flush.messages=1")
+		topic := l.CreateUniqueTopic(1, "flush.messages=1")
 		next := int64(0)
 		for name, end := range map[string]func(...int){"stop": l.mb.Stop, "kill": l.mb.Kill, "power cut": l.mb.Crash} {
 			for range 3 {
 				l.SetFailurePrefix(name)
 				for range 5 {
-					scenario.RequireEqual(l.T, "base offset", l.MustProduce(topic, scenario.BatchOfValues(fmt.Sprint(next))), next)
+					scenario.RequireEqual(l.T, "base offset", l.MustProduce(topic, scenario.NewBatchFromValues(fmt.Sprint(next))), next)
 					next++
 				}
 				l.restart(end)
@@ -280,7 +280,7 @@ func TestRecordsSurvive(t *testing.T) {
 // until the producer is forgotten.
 func TestProducersSurvive(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.NewTopic(1)
+		topic := l.CreateUniqueTopic(1)
 		id, epoch := l.NewProducerID()
 		for s := range int32(7) {
 			l.RequireNoErrorCode("produce", l.ProduceIdempotent(topic, id, epoch, s, 1).ErrorCode)
@@ -323,15 +323,15 @@ func TestTopicsSurvive(t *testing.T) {
 			l.CreateTopic(gone, 1)
 			id := l.TopicID(kept)
 			l.RequireNoErrorCode("partitions", l.CreatePartitions(1, kept, 3, nil).ErrorCode)
-			l.AlterTopicConfigs(kept, scenario.SetConfigOp("max.message.bytes", "5555"))
+			l.AlterTopicConfigs(kept, scenario.NewSetConfigChange("max.message.bytes", "5555"))
 			l.RequireNoErrorCode("delete", l.DeleteTopic(gone))
 			for range 5 {
-				l.MustProduce(kept, scenario.BatchOfValues("a"))
+				l.MustProduce(kept, scenario.NewBatchFromValues("a"))
 			}
 			l.DeleteRecords(kept, 2)
 			l.restart(end)
 			l.WaitForPartitions(kept, 3)
-			l.ForgetTopicIDs()
+			l.ClearTopicIDCache()
 			scenario.RequireEqual(l.T, "id", l.TopicID(kept), id)
 			scenario.RequireEqual(l.T, "the deleted one is there", l.TopicExists(gone), false)
 			scenario.RequireEqual(l.T, "retention.ms", l.TopicConfigValue(kept, "retention.ms"), "777777")
@@ -348,16 +348,16 @@ func TestTopicsSurvive(t *testing.T) {
 // run time, and back.
 func TestRetentionSynonyms(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.NewTopic(1)
+		topic := l.CreateUniqueTopic(1)
 		scenario.RequireEqual(l.T, "by the file", l.TopicConfigValue(topic, "retention.ms"), "3600000")
-		l.RequireNoErrorCode("set", l.AlterConfigs(1, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp("log.retention.ms", "5000")).ErrorCode)
+		l.RequireNoErrorCode("set", l.AlterConfigs(1, kmsg.ConfigResourceTypeBroker, "", scenario.NewSetConfigChange("log.retention.ms", "5000")).ErrorCode)
 		l.WaitForTopicConfig(topic, "retention.ms", "5000")
-		l.MustProduce(topic, scenario.BatchOfValues("a"))
+		l.MustProduce(topic, scenario.NewBatchFromValues("a"))
 		l.sleep(10 * time.Minute)
 		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 1)
-		l.RequireNoErrorCode("delete", l.AlterConfigs(1, kmsg.ConfigResourceTypeBroker, "", scenario.DeleteConfigOp("log.retention.ms")).ErrorCode)
+		l.RequireNoErrorCode("delete", l.AlterConfigs(1, kmsg.ConfigResourceTypeBroker, "", scenario.NewDeleteConfigChange("log.retention.ms")).ErrorCode)
 		l.WaitForTopicConfig(topic, "retention.ms", "3600000")
-		l.MustProduce(topic, scenario.BatchOfValues("b"))
+		l.MustProduce(topic, scenario.NewBatchFromValues("b"))
 		l.sleep(10 * time.Minute)
 		scenario.RequireEqual(l.T, "start", l.StartOffset(topic), 1)
 	}, "log.retention.hours=1")
@@ -367,13 +367,13 @@ func TestRetentionSynonyms(t *testing.T) {
 // no goroutine.
 func TestConnectionsLeaveNothing(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.NewTopic(1)
+		topic := l.CreateUniqueTopic(1)
 		l.Reconnect()
 		synctest.Wait()
 		before := runtime.NumGoroutine()
 		for i := range 500 {
 			c := l.Dial()
-			frame := c.EncodeFrame(l.FetchRequest(11, topic, scenario.PartitionToFetch{}), 1)
+			frame := c.EncodeFrame(l.NewFetchRequest(11, topic, scenario.PartitionToFetch{}), 1)
 			if i%2 == 0 {
 				frame = frame[:len(frame)/2]
 			}
@@ -393,7 +393,7 @@ func TestConnectionsLeaveNothing(t *testing.T) {
 // TestSessionsEndWithTheBroker: a fetch session is not known after a restart.
 func TestSessionsEndWithTheBroker(t *testing.T) {
 	live(t, func(l *life) {
-		topic := l.NewTopic(1)
+		topic := l.CreateUniqueTopic(1)
 		s, _ := l.NewFetchSession(11, topic, scenario.PartitionToFetch{})
 		l.restart(l.mb.Stop)
 		l.RequireErrorCode("fetch", s.SendNextFetch(nil).ErrorCode, kerr.FetchSessionIDNotFound)

@@ -56,11 +56,11 @@ func TestGroupMaxSize(t *testing.T) {
 		t.ForEachAPIVersion(kmsg.JoinGroup, 0, 9, func(v int16) {
 			t.RequireErrorCode("a third member", third.TryJoin(v).ErrorCode, kerr.GroupMaxSizeReached)
 		})
-		t.RequireNoErrorCode("the leader stays", leader.HeartbeatWithNewestVersion())
+		t.RequireNoErrorCode("the leader stays", leader.HeartbeatAtNewestVersion())
 		t.RequireNoErrorCode("the follower leaves", follower.Leave())
 		leader.Join()
 		p := third.SendJoin()
-		t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatWithNewestVersion() == kerr.RebalanceInProgress.Code })
+		t.WaitUntil("the rebalance", func() bool { return leader.HeartbeatAtNewestVersion() == kerr.RebalanceInProgress.Code })
 		leader.Join()
 		third.AwaitJoinResponse(p)
 	}, "group.max.size=2")
@@ -68,7 +68,7 @@ func TestGroupMaxSize(t *testing.T) {
 
 func TestTopicDeletionDisabled(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		topic := t.NewTopic(1)
+		topic := t.CreateUniqueTopic(1)
 		t.ForEachAPIVersion(kmsg.DeleteTopics, 0, 6, func(v int16) {
 			req := kmsg.NewPtrDeleteTopicsRequest()
 			req.TopicNames = []string{topic}
@@ -79,7 +79,7 @@ func TestTopicDeletionDisabled(t *testing.T) {
 			if v < 3 {
 				want = kerr.InvalidRequest
 			}
-			got := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
+			got := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.DeleteTopicsResponse](t, v, req).Topics)
 			t.RequireStringEqual("topic", got.Topic, topic)
 			t.RequireErrorCode("delete", got.ErrorCode, want)
 		})
@@ -91,9 +91,9 @@ func TestAutoCreationDisabled(t *testing.T) {
 	with(t, func(t *scenario.T) {
 		t.ForEachAPIVersion(kmsg.Metadata, 0, 13, func(v int16) {
 			name := t.UniqueName("missing")
-			req := scenario.MetadataRequest(name)
+			req := scenario.NewMetadataRequest(name)
 			req.AllowAutoTopicCreation = true
-			rt := scenario.RequireSingle(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
+			rt := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.MetadataResponse](t, v, req).Topics)
 			t.RequireErrorCode("topic", rt.ErrorCode, kerr.UnknownTopicOrPartition)
 			scenario.RequireEqual(t, "it is there", t.TopicExists(name), false)
 		})
@@ -109,25 +109,25 @@ func TestAutoCreationAsKafka(t *testing.T) {
 func TestDefaultsOfNewTopics(t *testing.T) {
 	with(t, func(t *scenario.T) {
 		name := t.UniqueName("auto")
-		req := scenario.MetadataRequest(name)
+		req := scenario.NewMetadataRequest(name)
 		req.AllowAutoTopicCreation = true
 		scenario.RoundTrip[*kmsg.MetadataResponse](t, 9, req)
 		t.WaitUntil("the topic", func() bool { return t.TopicExists(name) })
 		t.WaitForPartitions(name, 7)
 		scenario.RequireEqual(t, "partitions", len(t.TopicMetadata(9, name).Partitions), 7)
 		scenario.RequireEqual(t, "max.message.bytes", t.TopicConfigValue(name, "max.message.bytes"), "2000")
-		t.RequireErrorCode("produce", t.Produce(9, name, scenario.BatchOfSize(3000).Bytes()).ErrorCode, kerr.MessageTooLarge)
+		t.RequireErrorCode("produce", t.Produce(9, name, scenario.NewBatchOfSize(3000).Bytes()).ErrorCode, kerr.MessageTooLarge)
 		got := t.DescribeConfigs(4, kmsg.ConfigResourceTypeTopic, name, []string{"max.message.bytes"}, nil)
-		scenario.RequireEqual(t, "source", scenario.RequireSingle(t, "settings", got.Configs).Source, kmsg.ConfigSourceStaticBrokerConfig)
+		scenario.RequireEqual(t, "source", scenario.RequireOneElement(t, "settings", got.Configs).Source, kmsg.ConfigSourceStaticBrokerConfig)
 		scenarioOf(t, "topics.create.defaults")(t)
 	}, "num.partitions=7", "message.max.bytes=2000")
 }
 
 func TestOffsetMetadataLimit(t *testing.T) {
 	with(t, func(t *scenario.T) {
-		group, topic := t.NewGroupID(), t.NewTopic(1)
-		t.RequireNoErrorCode("ten", scenario.RequireSingle(t, "partitions", t.CommitOffsets(8, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("0123456789")})))
-		t.RequireErrorCode("eleven", scenario.RequireSingle(t, "partitions", t.CommitOffsets(8, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("01234567890")})), kerr.OffsetMetadataTooLarge)
+		group, topic := t.NewGroupID(), t.CreateUniqueTopic(1)
+		t.RequireNoErrorCode("ten", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(8, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("0123456789")})))
+		t.RequireErrorCode("eleven", scenario.RequireOneElement(t, "partitions", t.CommitOffsets(8, group, topic, scenario.OffsetToCommit{Partition: 0, Offset: 1, Metadata: new("01234567890")})), kerr.OffsetMetadataTooLarge)
 	}, "offset.metadata.max.bytes=10")
 }
 

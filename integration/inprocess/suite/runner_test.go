@@ -24,7 +24,7 @@ var made = []scenario.Scenario{
 	{ID: "b.not-served", Says: "It is not served.", Run: func(t *scenario.T) { t.ForEachAPIVersion(kmsg.Metadata, 90, 99, func(int16) {}) }},
 	{ID: "b.fails", Says: "It fails.", Since: "4.0", Run: func(t *scenario.T) {
 		t.Cleanup(func() { t.Fatalf("a setting") })
-		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, 1, scenario.MetadataRequest())
+		resp := scenario.RoundTrip[*kmsg.MetadataResponse](t, 1, scenario.NewMetadataRequest())
 		scenario.RequireEqual(t, "topics", len(resp.Topics), 7)
 	}},
 	{ID: "b.panics", Says: "It panics.", Run: func(*scenario.T) { panic("oh") }},
@@ -109,7 +109,7 @@ func TestSettingsAreTakenBack(t *testing.T) {
 	change := func(t *scenario.T) {
 		version := t.NewestAPIVersion(kmsg.IncrementalAlterConfigs, 1)
 		t.ResetConfigsOnCleanup(version, kmsg.ConfigResourceTypeBroker, "", key)
-		t.RequireNoErrorCode("set", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.SetConfigOp(key, "7654321")).ErrorCode)
+		t.RequireNoErrorCode("set", t.AlterConfigs(version, kmsg.ConfigResourceTypeBroker, "", scenario.NewSetConfigChange(key, "7654321")).ErrorCode)
 	}
 	for name, s := range map[string]scenario.Scenario{
 		"past the limit": {Limit: 700 * time.Millisecond, Run: func(t *scenario.T) {

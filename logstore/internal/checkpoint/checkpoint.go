@@ -4,7 +4,7 @@
 //
 // Each file has Encode and Decode functions for its content, and Read and Write functions for
 // the file. Write replaces the file durably. If a file is damaged, the error is an *CorruptFileError; if a
-// newer release wrote it, a *VersionError. Begin with offsets.go.
+// newer release wrote it, a *UnknownVersionError. Begin with offsets.go.
 //
 // This package does not decide when files are written or what happens after damage; see
 // logstore. Producer snapshots are in logstore/producer.
@@ -36,14 +36,14 @@ func (e *CorruptFileError) Error() string {
 		b.WriteString(" " + e.Path)
 	}
 	if e.Line > 0 {
-		fmt.Fprintf(&b, ", line %d %q", e.Line, shortenLine(e.Text))
+		fmt.Fprintf(&b, ", line %d %q", e.Line, truncateForErrorMessage(e.Text))
 	}
 	b.WriteString(": " + e.Reason)
 	return b.String()
 }
 
-// shortenLine truncates a long line for use in an error message.
-func shortenLine(text string) string {
+// truncateForErrorMessage truncates a long line for use in an error message.
+func truncateForErrorMessage(text string) string {
 	const maxBytes = 80
 	if len(text) <= maxBytes {
 		return text
@@ -51,14 +51,14 @@ func shortenLine(text string) string {
 	return text[:maxBytes] + "..."
 }
 
-// VersionError means that a file has an unknown version.
-type VersionError struct {
+// UnknownVersionError means that a file has an unknown version.
+type UnknownVersionError struct {
 	Path    string // Empty if the data was not read from a file.
 	Version int
 	Max     int // Newest known version.
 }
 
-func (e *VersionError) Error() string {
+func (e *UnknownVersionError) Error() string {
 	path := e.Path
 	if path == "" {
 		path = "file"
@@ -71,7 +71,7 @@ func addPathToError(path string, err error) error {
 	if e, ok := errors.AsType[*CorruptFileError](err); ok {
 		e.Path = path
 	}
-	if e, ok := errors.AsType[*VersionError](err); ok {
+	if e, ok := errors.AsType[*UnknownVersionError](err); ok {
 		e.Path = path
 	}
 	return err
@@ -88,9 +88,9 @@ func readAndDecodeFile[T any](fsys vfs.FS, path string, decode func([]byte) (T, 
 	return v, addPathToError(path, err)
 }
 
-// readIfExists reads and decodes a file. If the file is missing, it returns the zero value and no
+// decodeFileIfExists reads and decodes a file. If the file is missing, it returns the zero value and no
 // error.
-func readIfExists[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, error) {
+func decodeFileIfExists[T any](fsys vfs.FS, path string, decode func([]byte) (T, error)) (T, error) {
 	v, err := readAndDecodeFile(fsys, path, decode)
 	if errors.Is(err, fs.ErrNotExist) {
 		return v, nil
@@ -123,7 +123,7 @@ func decodeEntries(data []byte, fields int, parse func([]string) (reason string)
 		return &CorruptFileError{Line: 1, Text: lines[0], Reason: "the version is not a number from 0 on"}
 	}
 	if v != version {
-		return &VersionError{Version: int(v), Max: version}
+		return &UnknownVersionError{Version: int(v), Max: version}
 	}
 	if len(lines) == 1 {
 		return nil

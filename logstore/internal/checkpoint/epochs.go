@@ -139,7 +139,7 @@ func DecodeEpochs(data []byte) (epochs LeaderEpochList, err error) {
 
 // ReadEpochs reads a leader epoch file. A missing file has no epochs.
 func ReadEpochs(fsys vfs.FS, path string) (LeaderEpochList, error) {
-	return readIfExists(fsys, path, DecodeEpochs)
+	return decodeFileIfExists(fsys, path, DecodeEpochs)
 }
 
 // WriteEpochs replaces a leader epoch file.

@@ -13,7 +13,7 @@ func FormatUUID(id [16]byte) string { return base64.RawURLEncoding.EncodeToStrin
 func ParseUUID(text string) (id [16]byte, err error) {
 	b, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(text, "="))
 	if err != nil || len(b) != len(id) || strings.ContainsAny(text, "\r\n") {
-		return id, fmt.Errorf("%q is not an id: 22 characters of URL-safe base64", shortenLine(text))
+		return id, fmt.Errorf("%q is not an id: 22 characters of URL-safe base64", truncateForErrorMessage(text))
 	}
 	return [16]byte(b), nil
 }

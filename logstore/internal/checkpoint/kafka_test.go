@@ -19,7 +19,10 @@ func TestKafkaFiles(t *testing.T) {
 		Cleaned:           offsetsAgain,
 		LeaderEpochs:      func(b []byte) ([]byte, error) { v, err := DecodeEpochs(b); return EncodeEpochs(v), err },
 		PartitionMetadata: func(b []byte) ([]byte, error) { v, err := DecodeTopicID(b); return EncodeTopicID(v), err },
-		CleanShutdown:     func(b []byte) ([]byte, error) { v, err := DecodeCleanShutdown(b); return EncodeCleanShutdown(v), err },
+		CleanShutdown: func(b []byte) ([]byte, error) {
+			v, err := DecodeCleanShutdownFile(b)
+			return EncodeCleanShutdownFile(v), err
+		},
 	}
 	found := map[string]int{}
 	err := filepath.WalkDir("../../testdata/kafka-4.2", func(path string, _ fs.DirEntry, err error) error {

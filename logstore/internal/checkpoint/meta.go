@@ -99,10 +99,10 @@ func DecodeMetaProperties(data []byte) (MetaPropertiesContent, error) {
 	}
 	version, err := strconv.ParseInt(strings.TrimSpace(text), 10, 32)
 	if err != nil || version < 0 {
-		return MetaPropertiesContent{}, invalidValueError(data, keyVersion, text, "not a number from 0 on")
+		return MetaPropertiesContent{}, newInvalidPropertyError(data, keyVersion, text, "not a number from 0 on")
 	}
 	if version > metaVersion {
-		return MetaPropertiesContent{}, &VersionError{Version: int(version), Max: metaVersion}
+		return MetaPropertiesContent{}, &UnknownVersionError{Version: int(version), Max: metaVersion}
 	}
 	m := MetaPropertiesContent{Version: int(version), NodeID: -1}
 	m.ClusterID, ok = p.Get(keyCluster)
@@ -116,7 +116,7 @@ func DecodeMetaProperties(data []byte) (MetaPropertiesContent, error) {
 	if text, ok := p.Get(node); ok {
 		id, err := strconv.ParseInt(text, 10, 32)
 		if err != nil || id < 0 {
-			return MetaPropertiesContent{}, invalidValueError(data, node, text, "not a number from 0 on")
+			return MetaPropertiesContent{}, newInvalidPropertyError(data, node, text, "not a number from 0 on")
 		}
 		m.NodeID = int32(id)
 	} else if version > 0 {
@@ -124,16 +124,16 @@ func DecodeMetaProperties(data []byte) (MetaPropertiesContent, error) {
 	}
 	if text, ok := p.Get(keyDirectory); ok {
 		if m.Directory, err = ParseUUID(text); err != nil {
-			return MetaPropertiesContent{}, invalidValueError(data, keyDirectory, text, "not 22 characters of URL-safe base64")
+			return MetaPropertiesContent{}, newInvalidPropertyError(data, keyDirectory, text, "not 22 characters of URL-safe base64")
 		}
 	}
 	return m, nil
 }
 
-// invalidValueError returns the error for a key with an invalid value. The error includes the line that
+// newInvalidPropertyError returns the error for a key with an invalid value. The error includes the line that
 // sets the key, if that line is found.
-func invalidValueError(data []byte, key, value, reason string) error {
-	e := &CorruptFileError{Reason: fmt.Sprintf("%s=%s is %s", key, shortenLine(value), reason)}
+func newInvalidPropertyError(data []byte, key, value, reason string) error {
+	e := &CorruptFileError{Reason: fmt.Sprintf("%s=%s is %s", key, truncateForErrorMessage(value), reason)}
 	for i, line := range splitLines(data) {
 		if strings.HasPrefix(strings.TrimSpace(line), key) {
 			e.Line, e.Text = i+1, line

@@ -130,8 +130,8 @@ func TestDecodeMeta(t *testing.T) {
 }
 
 func TestCleanShutdown(t *testing.T) {
-	if got := string(EncodeCleanShutdown(151)); got != `{"version":0,"brokerEpoch":151}` {
-		t.Errorf("EncodeCleanShutdown: %s", got)
+	if got := string(EncodeCleanShutdownFile(151)); got != `{"version":0,"brokerEpoch":151}` {
+		t.Errorf("EncodeCleanShutdownFile: %s", got)
 	}
 	for name, tc := range map[string]struct {
 		content string
@@ -147,12 +147,12 @@ func TestCleanShutdown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := vfs.NewMemFS()
 			mustDo(t, vfs.WriteFileAtomic(m, CleanShutdown, []byte(tc.content)))
-			epoch, clean, err := ReadAndRemoveCleanShutdown(m, ".")
+			epoch, clean, err := ReadAndRemoveCleanShutdownFile(m, ".")
 			if epoch != tc.epoch || !clean || err != nil {
 				t.Errorf("taken: %d, %v, %v; want %d", epoch, clean, err, tc.epoch)
 			}
 			after := m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), vfs.CrashLoseAll)
-			if epoch, clean, err := ReadAndRemoveCleanShutdown(after, "."); epoch != -1 || clean || err != nil {
+			if epoch, clean, err := ReadAndRemoveCleanShutdownFile(after, "."); epoch != -1 || clean || err != nil {
 				t.Errorf("taken again after a crash: %d, %v, %v", epoch, clean, err)
 			}
 		})
@@ -164,15 +164,15 @@ func TestCleanShutdownIsDurable(t *testing.T) {
 	dir := filepath.FromSlash("/data")
 	mustDo(t, m.MkdirAll(dir, 0o755))
 	mustDo(t, m.SyncDir("/"))
-	mustDo(t, WriteCleanShutdown(m, dir, 7))
+	mustDo(t, WriteCleanShutdownFile(m, dir, 7))
 	after := m.SimulateCrash(rand.New(rand.NewPCG(1, 1)), vfs.CrashLoseAll)
-	if epoch, clean, err := ReadAndRemoveCleanShutdown(after, dir); epoch != 7 || !clean || err != nil {
+	if epoch, clean, err := ReadAndRemoveCleanShutdownFile(after, dir); epoch != 7 || !clean || err != nil {
 		t.Errorf("taken: %d, %v, %v", epoch, clean, err)
 	}
 	for _, op := range []vfs.Op{vfs.OpRead, vfs.OpRemove, vfs.OpSyncDir} {
 		f := vfs.NewFaultFS(m)
-		f.Inject(vfs.FaultRule{Op: op, Err: fs.ErrPermission})
-		if _, clean, err := ReadAndRemoveCleanShutdown(f, dir); clean || !errors.Is(err, fs.ErrPermission) {
+		f.AddRule(vfs.FaultRule{Op: op, Err: fs.ErrPermission})
+		if _, clean, err := ReadAndRemoveCleanShutdownFile(f, dir); clean || !errors.Is(err, fs.ErrPermission) {
 			t.Errorf("failing %v: %v, %v", op, clean, err)
 		}
 	}
@@ -208,10 +208,10 @@ func FuzzDecodeSmall(f *testing.F) {
 				t.Fatalf("topic id %v, again %v, %v", id, again, err)
 			}
 		}
-		epoch, err := DecodeCleanShutdown(in)
+		epoch, err := DecodeCleanShutdownFile(in)
 		checkNamed(t, err)
 		if err == nil {
-			if again, err := DecodeCleanShutdown(EncodeCleanShutdown(epoch)); again != epoch || err != nil {
+			if again, err := DecodeCleanShutdownFile(EncodeCleanShutdownFile(epoch)); again != epoch || err != nil {
 				t.Fatalf("broker epoch %d, again %d, %v", epoch, again, err)
 			}
 		}

@@ -53,7 +53,7 @@ func DecodeOffsets(data []byte) (offsets []PartitionOffset, err error) {
 
 // ReadOffsets reads an offset checkpoint. A missing file has no entries.
 func ReadOffsets(fsys vfs.FS, path string) ([]PartitionOffset, error) {
-	return readIfExists(fsys, path, DecodeOffsets)
+	return decodeFileIfExists(fsys, path, DecodeOffsets)
 }
 
 // WriteOffsets replaces an offset checkpoint.

@@ -93,7 +93,7 @@ func text(err error) string {
 func checkNamed(t *testing.T, err error) {
 	t.Helper()
 	_, damage := errors.AsType[*CorruptFileError](err)
-	_, version := errors.AsType[*VersionError](err)
+	_, version := errors.AsType[*UnknownVersionError](err)
 	if err != nil && !damage && !version {
 		t.Errorf("unnamed error %T: %v", err, err)
 	}
@@ -115,14 +115,14 @@ sync replication-offset-checkpoint.tmp
 rename replication-offset-checkpoint.tmp -> replication-offset-checkpoint
 syncdir .
 `
-	if diff := cmp.Diff(trace, f.TakeTrace()); diff != "" {
+	if diff := cmp.Diff(trace, f.DrainTrace()); diff != "" {
 		t.Errorf("calls (-want +got):\n%s", diff)
 	}
 	got, err = ReadOffsets(f, HighWatermarks)
 	if diff := cmp.Diff(want, got); diff != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
-	f.Inject(vfs.FaultRule{Op: vfs.OpRead, Err: os.ErrPermission})
+	f.AddRule(vfs.FaultRule{Op: vfs.OpRead, Err: os.ErrPermission})
 	if _, err := ReadOffsets(f, HighWatermarks); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("unreadable file: %v", err)
 	}

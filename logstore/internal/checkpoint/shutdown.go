@@ -21,14 +21,14 @@ type cleanShutdownJSON struct {
 	BrokerEpoch *int64 `json:"brokerEpoch"`
 }
 
-// EncodeCleanShutdown returns the content of a clean shutdown file of version 0.
-func EncodeCleanShutdown(brokerEpoch int64) []byte {
+// EncodeCleanShutdownFile returns the content of a clean shutdown file of version 0.
+func EncodeCleanShutdownFile(brokerEpoch int64) []byte {
 	return fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, brokerEpoch)
 }
 
-// DecodeCleanShutdown returns the broker epoch recorded at shutdown (KIP-966). Kafka before 4.0
+// DecodeCleanShutdownFile returns the broker epoch recorded at shutdown (KIP-966). Kafka before 4.0
 // wrote an empty file; decoding it returns a *CorruptFileError, although the shutdown was clean.
-func DecodeCleanShutdown(data []byte) (brokerEpoch int64, err error) {
+func DecodeCleanShutdownFile(data []byte) (brokerEpoch int64, err error) {
 	var c cleanShutdownJSON
 	if err := json.Unmarshal(data, &c); err != nil {
 		return -1, &CorruptFileError{Reason: "not the JSON of a clean shutdown: " + err.Error()}
@@ -39,12 +39,12 @@ func DecodeCleanShutdown(data []byte) (brokerEpoch int64, err error) {
 	return *c.BrokerEpoch, nil
 }
 
-// ReadAndRemoveCleanShutdown reads the clean shutdown file and durably removes it, so that a later crash
+// ReadAndRemoveCleanShutdownFile reads the clean shutdown file and durably removes it, so that a later crash
 // is not taken for a clean shutdown. clean reports whether the file existed. The broker epoch
 // is -1 if it is unknown.
-func ReadAndRemoveCleanShutdown(fsys vfs.FS, dir string) (brokerEpoch int64, clean bool, err error) {
+func ReadAndRemoveCleanShutdownFile(fsys vfs.FS, dir string) (brokerEpoch int64, clean bool, err error) {
 	path := filepath.Join(dir, CleanShutdown)
-	brokerEpoch, err = readAndDecodeFile(fsys, path, DecodeCleanShutdown)
+	brokerEpoch, err = readAndDecodeFile(fsys, path, DecodeCleanShutdownFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return -1, false, nil
 	}
@@ -60,8 +60,8 @@ func ReadAndRemoveCleanShutdown(fsys vfs.FS, dir string) (brokerEpoch int64, cle
 	return brokerEpoch, true, nil
 }
 
-// WriteCleanShutdown writes the clean shutdown file. The caller must first make everything
+// WriteCleanShutdownFile writes the clean shutdown file. The caller must first make everything
 // else in the directory durable.
-func WriteCleanShutdown(fsys vfs.FS, dir string, brokerEpoch int64) error {
-	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, CleanShutdown), EncodeCleanShutdown(brokerEpoch))
+func WriteCleanShutdownFile(fsys vfs.FS, dir string, brokerEpoch int64) error {
+	return vfs.WriteFileAtomic(fsys, filepath.Join(dir, CleanShutdown), EncodeCleanShutdownFile(brokerEpoch))
 }

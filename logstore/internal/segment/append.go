@@ -12,7 +12,7 @@ import (
 // indexes. If the write fails, it truncates the file to its old size. If that fails, too, the
 // error is a *TornWriteError.
 func (s *Segment) WriteBatches(batches []byte) error {
-	if err := s.loadTimestamps(); err != nil {
+	if err := s.ensureTimestampsLoaded(); err != nil {
 		return err
 	}
 	f, err := s.data.Pin(false)
@@ -23,18 +23,18 @@ func (s *Segment) WriteBatches(batches []byte) error {
 	pos := s.size.Load()
 	if _, err := f.WriteAt(batches, pos); err != nil {
 		if cut := f.Truncate(pos); cut != nil {
-			return &TornWriteError{Path: s.Path(), Position: pos, Write: err, Cut: cut}
+			return &TornWriteError{Path: s.DataFilePath(), Position: pos, Write: err, Cut: cut}
 		}
 		return err
 	}
 	for rest := batches; len(rest) > 0; {
 		h := batch.Batch(rest)
-		s.indexBatch(h, pos)
+		s.maybeAddIndexEntries(h, pos)
 		pos += int64(h.Size())
 		rest = rest[h.Size():]
 	}
 	s.size.Store(pos)
-	s.writeIndexes()
+	s.maybeFlushIndexes()
 	return nil
 }
 
@@ -51,9 +51,9 @@ func (s *Segment) Preallocate(n int64) error {
 	return nil
 }
 
-// loadTimestamps loads the segment's newest timestamp and the last time index entry. They are
+// ensureTimestampsLoaded loads the segment's newest timestamp and the last time index entry. They are
 // initially unknown for a segment that was opened from disk.
-func (s *Segment) loadTimestamps() error {
+func (s *Segment) ensureTimestampsLoaded() error {
 	if s.lastTime.known {
 		return nil
 	}
@@ -68,9 +68,9 @@ func (s *Segment) loadTimestamps() error {
 	return nil
 }
 
-// indexBatch adds index entries for the batch h at pos, if enough bytes (index.interval.bytes)
+// maybeAddIndexEntries adds index entries for the batch h at pos, if enough bytes (index.interval.bytes)
 // were appended since the last entry.
-func (s *Segment) indexBatch(h batch.Batch, pos int64) {
+func (s *Segment) maybeAddIndexEntries(h batch.Batch, pos int64) {
 	last, ts := h.LastOffset(), maxRecordTimestamp(h)
 	if pos == 0 {
 		s.firstTime = optionalInt64{ts, true}
@@ -109,10 +109,10 @@ func (s *Segment) maybeAddTimeIndexEntry(ts, offset int64) {
 	s.lastTime.value = ts
 }
 
-// writeIndexes writes the buffered index entries to their files once enough have accumulated.
+// maybeFlushIndexes writes the buffered index entries to their files once enough have accumulated.
 // It ignores errors, because the entries stay buffered; FinalizeIndexes retries the write and reports
 // errors.
-func (s *Segment) writeIndexes() {
+func (s *Segment) maybeFlushIndexes() {
 	if s.offsets.needsFlush() && s.offsets.flush() == nil {
 		s.dirty.Store(true)
 	}
@@ -125,7 +125,7 @@ func (s *Segment) writeIndexes() {
 // disk. It is called before the segment is closed for writing and at a clean shutdown. It may
 // be called more than once.
 func (s *Segment) FinalizeIndexes() error {
-	if err := s.loadTimestamps(); err != nil {
+	if err := s.ensureTimestampsLoaded(); err != nil {
 		return err
 	}
 	newest, off, err := s.MaxTimestampAndOffset()
@@ -166,33 +166,33 @@ func (s *Segment) Sync(sealed bool) error {
 
 // CloseIdleFiles closes the files that are not in use.
 func (s *Segment) CloseIdleFiles() {
-	for _, f := range s.files() {
+	for _, f := range s.dataAndIndexFiles() {
 		f.Close()
 	}
 }
 
-func (s *Segment) files() [4]*PooledFile {
+func (s *Segment) dataAndIndexFiles() [4]*PooledFile {
 	return [4]*PooledFile{&s.data, &s.offsets.file, &s.times.file, &s.txns.file}
 }
 
-// HasIndexRoom reports whether the indexes have room for another batch. The parameter last is the
+// HasIndexCapacity reports whether the indexes have room for another batch. The parameter last is the
 // batch's last offset. indexBytes is the size limit of each index.
-func (s *Segment) HasIndexRoom(last, indexBytes int64) bool {
+func (s *Segment) HasIndexCapacity(last, indexBytes int64) bool {
 	switch {
 	case last-s.base > math.MaxInt32:
 		return false
-	case s.offsets.count() >= indexBytes/offsetEntryBytes:
+	case s.offsets.entryCount() >= indexBytes/offsetEntryBytes:
 		return false
-	case s.times.count() >= indexBytes/timeEntryBytes-1: // Reserve one entry for FinalizeIndexes.
+	case s.times.entryCount() >= indexBytes/timeEntryBytes-1: // Reserve one entry for FinalizeIndexes.
 		return false
 	}
 	return true
 }
 
-// AgeForRoll returns the segment's age, which decides when the log rolls a new segment. The age is
+// AgeForRollCheck returns the segment's age, which decides when the log rolls a new segment. The age is
 // the timestamp of the new batch (newest) minus the timestamp of the first batch. If the first
 // batch has no timestamp, the age is the time since the segment was created.
-func (s *Segment) AgeForRoll(newest int64, now time.Time) (time.Duration, error) {
+func (s *Segment) AgeForRollCheck(newest int64, now time.Time) (time.Duration, error) {
 	first, ok, err := s.FirstBatchTimestamp()
 	if err != nil {
 		return 0, err
@@ -221,7 +221,7 @@ func (s *Segment) FirstBatchTimestamp() (int64, bool, error) {
 		w := s.newBatchHeaderReader(s.Size())
 		defer w.close()
 		h, err := w.readHeaderAt(0)
-		_, damaged := errors.AsType[*CorruptError](err)
+		_, damaged := errors.AsType[*CorruptBatchError](err)
 		switch {
 		case damaged: // Use the age of the segment, as if the batch had no timestamp.
 			s.firstTime = optionalInt64{NoTimestamp, true}
@@ -259,7 +259,7 @@ func (s *Segment) MaxTimestampAndOffset() (ts, offset int64, err error) {
 // lastTimeIndexEntry returns the last entry of the time index. If the index is empty, it returns
 // NoTimestamp and the base offset.
 func (s *Segment) lastTimeIndexEntry() (ts, offset int64, err error) {
-	n := s.times.count()
+	n := s.times.entryCount()
 	if n == 0 {
 		return NoTimestamp, s.base, nil
 	}

@@ -19,16 +19,16 @@ func (s *Segment) Rename(suffix string) error {
 	return nil
 }
 
-// KeepFilesOpen opens the existing files and keeps them open, so that reads continue while they are
+// PinAllFiles opens the existing files and keeps them open, so that reads continue while they are
 // renamed.
-func (s *Segment) KeepFilesOpen() (release func(), err error) {
+func (s *Segment) PinAllFiles() (release func(), err error) {
 	var held []*FileHandle
 	release = func() {
 		for _, h := range held {
 			h.Unpin()
 		}
 	}
-	for _, f := range s.files() {
+	for _, f := range s.dataAndIndexFiles() {
 		h, err := f.Pin(false)
 		switch {
 		case err == nil:
@@ -43,5 +43,5 @@ func (s *Segment) KeepFilesOpen() (release func(), err error) {
 
 // IndexSizes returns the sizes of the offset index and the time index.
 func (s *Segment) IndexSizes() (offsets, times int64) {
-	return s.offsets.count() * offsetEntryBytes, s.times.count() * timeEntryBytes
+	return s.offsets.entryCount() * offsetEntryBytes, s.times.entryCount() * timeEntryBytes
 }

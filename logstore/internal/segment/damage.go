@@ -10,9 +10,9 @@ import (
 
 // DamageReport is a damaged range of the data file that is followed by a valid batch.
 type DamageReport struct {
-	CorruptError       // Position of the damage and its description.
-	SizeBytes    int64 // Length of the range.
-	From, To     int64 // Offsets that may be lost: [From, To).
+	CorruptBatchError       // Position of the damage and its description.
+	SizeBytes         int64 // Length of the range.
+	From, To          int64 // Offsets that may be lost: [From, To).
 }
 
 // DamagedRange is the damaged range [From, To) of positions in the data file.
@@ -39,9 +39,9 @@ func (s *Segment) dropDamagedRangesFrom(pos int64) {
 	s.SetDamagedRanges(slices.DeleteFunc(slices.Clone(s.DamagedRanges()), func(h DamagedRange) bool { return h.From >= pos }))
 }
 
-// skipKnownDamage returns the end of the damaged range that begins at pos. If there is none, it
+// skipKnownDamagedRange returns the end of the damaged range that begins at pos. If there is none, it
 // returns pos.
-func (s *Segment) skipKnownDamage(pos int64) int64 {
+func (s *Segment) skipKnownDamagedRange(pos int64) int64 {
 	for _, h := range s.DamagedRanges() {
 		if h.From == pos {
 			return h.To
@@ -50,8 +50,8 @@ func (s *Segment) skipKnownDamage(pos int64) int64 {
 	return pos
 }
 
-// NextDamagePosition returns the start of the next damaged range after pos, or limit if that is lower.
-func (s *Segment) NextDamagePosition(pos, limit int64) int64 {
+// NextDamagedRangeStart returns the start of the next damaged range after pos, or limit if that is lower.
+func (s *Segment) NextDamagedRangeStart(pos, limit int64) int64 {
 	for _, h := range s.DamagedRanges() {
 		if h.From > pos {
 			return min(h.From, limit)
@@ -66,7 +66,7 @@ const searchWindowBytes = 64 << 10
 // findNextValidBatch returns the position of the first valid batch after the damaged batch at pos.
 // The parameter "size" is the file position where the search ends, and "from" is the lowest
 // acceptable base offset.
-func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at int64, ok bool, err error) {
+func (s *Segment) findNextValidBatch(r *readAheadReader, pos, size, from int64) (at int64, ok bool, err error) {
 	const atMagic = 16
 	if h, err := r.bytesAt(pos, batch.HeaderLen); err == nil && s.checkBatchHeader(h, pos, size) == nil {
 		after := pos + int64(batch.Batch(h).Size()) // Correct if the length field is not damaged.
@@ -93,7 +93,7 @@ func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at 
 			}
 		}
 		b, why, err := s.readValidBatch(r, pos, size)
-		if _, old := errors.AsType[*OldMagicError](err); err != nil && !old {
+		if _, old := errors.AsType[*LegacyMessageFormatError](err); err != nil && !old {
 			return 0, false, err
 		}
 		if err == nil && why == nil && b.BaseOffset() >= from {
@@ -104,19 +104,19 @@ func (s *Segment) findNextValidBatch(r *chunkReader, pos, size, from int64) (at 
 	return 0, false, nil
 }
 
-// skipDamage returns the position of the next valid batch after a read at pos has failed. If there
+// skipDamagedRange returns the position of the next valid batch after a read at pos has failed. If there
 // is no valid batch before the limit, it returns the original read error. Unless quiet is true, it
 // reports the damage to FilePool.OnDamage.
-func (s *Segment) skipDamage(f *FileHandle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
-	corrupt, ok := errors.AsType[*CorruptError](why)
+func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
+	corrupt, ok := errors.AsType[*CorruptBatchError](why)
 	if !ok {
 		return 0, why
 	}
-	if next := s.skipKnownDamage(pos); next != pos {
+	if next := s.skipKnownDamagedRange(pos); next != pos {
 		return next, nil // The recovery scan already reported this damage.
 	}
 	size := s.Size()
-	r := newChunkReader(f, pos, size)
+	r := newReadAheadReader(f, pos, size)
 	defer r.close()
 	if _, why, err := s.readValidBatch(r, pos, size); why == nil && err == nil {
 		return limit, nil // The batch is valid, but ends above the reader's limit.
@@ -126,7 +126,7 @@ func (s *Segment) skipDamage(f *FileHandle, pos, limit, from int64, why error, q
 		return 0, err
 	}
 	if !quiet && s.pool.OnDamage != nil && s.damageAt.Swap(pos+1) != pos+1 {
-		d := DamageReport{CorruptError: *corrupt, SizeBytes: limit - pos, From: from, To: -1}
+		d := DamageReport{CorruptBatchError: *corrupt, SizeBytes: limit - pos, From: from, To: -1}
 		if ok {
 			d.SizeBytes = next - pos
 			if h, err := r.bytesAt(next, batch.HeaderLen); err == nil {

@@ -4,25 +4,25 @@ import (
 	"fmt"
 )
 
-// CorruptError means that there is no valid batch at a position of a segment.
-type CorruptError struct {
+// CorruptBatchError means that there is no valid batch at a position of a segment.
+type CorruptBatchError struct {
 	Path     string
 	Position int64
 	Reason   string
 }
 
-func (e *CorruptError) Error() string {
+func (e *CorruptBatchError) Error() string {
 	return fmt.Sprintf("%s: corrupt batch at position %d: %s", e.Path, e.Position, e.Reason)
 }
 
-// OldMagicError means that a segment has a batch of an old message format.
-type OldMagicError struct {
+// LegacyMessageFormatError means that a segment has a batch of an old message format.
+type LegacyMessageFormatError struct {
 	Path     string
 	Position int64
 	Magic    int8
 }
 
-func (e *OldMagicError) Error() string {
+func (e *LegacyMessageFormatError) Error() string {
 	return fmt.Sprintf("%s: batch at position %d has message format %d; only format 2 is read: "+
 		"copy the topic with a Kafka of release 3, which rewrites it", e.Path, e.Position, e.Magic)
 }

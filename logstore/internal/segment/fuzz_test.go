@@ -74,7 +74,7 @@ func FuzzRecoverSegment(f *testing.F) {
 			seen = append(seen, [2]int64{b.BaseOffset(), b.LastOffset()})
 			return nil
 		})
-		if _, old := errors.AsType[*OldMagicError](err); old {
+		if _, old := errors.AsType[*LegacyMessageFormatError](err); old {
 			return
 		}
 		cut, reason := found.TailBytes, found.Reason
@@ -105,7 +105,7 @@ func FuzzRecoverSegment(f *testing.F) {
 // sealAll gives every batch-like piece of in a right checksum.
 func sealAll(in []byte) []byte {
 	for rest := in; ; {
-		b, after, err := batch.ParseNext(rest)
+		b, after, err := batch.ParseFirstBatch(rest)
 		if err != nil {
 			return in
 		}
@@ -135,8 +135,8 @@ func FuzzIndex(f *testing.F) {
 			}
 		}
 		_, _, _ = s.FindRecordByTimestamp(epoch.UnixMilli()+50, 100, s.Size())
-		_, _, _ = s.OffsetUpperBoundAt(10)
+		_, _, _ = s.OffsetUpperBoundForPosition(10)
 		_, _ = s.ForEachAbortedTxn(100, 140, func(producer.AbortedTxn) {})
-		_, _ = s.End()
+		_, _ = s.ScanForEndOffset()
 	})
 }

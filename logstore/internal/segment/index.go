@@ -20,9 +20,9 @@ const (
 // reduces index writes to about 2 per 1,000 appends.
 const tailBytes = 4096
 
-// index is a sorted file of fixed-size entries. The newest entries may still be buffered in
+// indexFile is a sorted file of fixed-size entries. The newest entries may still be buffered in
 // memory. A single writer adds entries; any goroutine may search them.
-type index struct {
+type indexFile struct {
 	file      PooledFile
 	entrySize int64
 
@@ -34,14 +34,14 @@ type index struct {
 	exists bool   // The file exists.
 }
 
-func (x *index) count() int64 {
+func (x *indexFile) entryCount() int64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return (x.stored + int64(len(x.tail))) / x.entrySize
 }
 
 // add appends an entry to the index. Only the goroutine that is writing to the log may call it.
-func (x *index) add(entry []byte) {
+func (x *indexFile) add(entry []byte) {
 	x.mu.Lock()
 	x.tail = append(x.tail, entry...)
 	x.mu.Unlock()
@@ -49,12 +49,12 @@ func (x *index) add(entry []byte) {
 
 // needsFlush reports whether enough index entries are buffered that they should be written to the
 // file.
-func (x *index) needsFlush() bool { return len(x.tail) >= tailBytes } // No lock needed: only the writer changes tail.
+func (x *indexFile) needsFlush() bool { return len(x.tail) >= tailBytes } // No lock needed: only the writer changes tail.
 
 // flush writes the buffered entries to the file. It creates the file even if there are no
 // entries, because a closed segment must have its index files. After an error the entries stay
 // buffered, and the next flush overwrites the partial write. Only the writer may call it.
-func (x *index) flush() error {
+func (x *indexFile) flush() error {
 	if x.exists && len(x.tail) == 0 {
 		return nil
 	}
@@ -76,7 +76,7 @@ func (x *index) flush() error {
 }
 
 // sync syncs the file.
-func (x *index) sync() error {
+func (x *indexFile) sync() error {
 	f, err := x.file.Pin(true)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (x *index) sync() error {
 
 // truncate keeps only the first n index entries. Only the goroutine that writes to the segment may
 // call it.
-func (x *index) truncate(n int64) error {
+func (x *indexFile) truncate(n int64) error {
 	size := n * x.entrySize
 	if size < x.stored {
 		f, err := x.file.Pin(true)
@@ -115,7 +115,7 @@ const maxRetries = 8
 // search returns the index i of the first entry that satisfies the given predicate, and the total
 // number of entries n. If no entry satisfies it, i equals n. As in sort.Search, the predicate must
 // be false for a prefix of the entries and true for the rest.
-func (x *index) search(above func(entry []byte) bool) (i, n int64, err error) {
+func (x *indexFile) search(above func(entry []byte) bool) (i, n int64, err error) {
 	for range maxRetries {
 		i, n, err = x.searchWithoutRetry(above)
 		if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -125,7 +125,7 @@ func (x *index) search(above func(entry []byte) bool) (i, n int64, err error) {
 	return i, n, err
 }
 
-func (x *index) searchWithoutRetry(above func(entry []byte) bool) (i, n int64, err error) {
+func (x *indexFile) searchWithoutRetry(above func(entry []byte) bool) (i, n int64, err error) {
 	x.mu.Lock()
 	stored, tail := x.stored/x.entrySize, x.tail // Safe after unlock: existing bytes in tail never change.
 	x.mu.Unlock()
@@ -148,7 +148,7 @@ func searchEntriesInMemory(entries []byte, size int64, above func([]byte) bool) 
 
 // searchFile does a binary search in the first n entries of the file. It reads single entries
 // until the remaining range fits into one read.
-func (x *index) searchFile(n int64, above func([]byte) bool) (int64, error) {
+func (x *indexFile) searchFile(n int64, above func([]byte) bool) (int64, error) {
 	f, err := x.file.Pin(false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, io.ErrUnexpectedEOF
@@ -179,7 +179,7 @@ func (x *index) searchFile(n int64, above func([]byte) bool) (int64, error) {
 }
 
 // readEntry copies the i-th entry to dst.
-func (x *index) readEntry(i int64, dst []byte) error {
+func (x *indexFile) readEntry(i int64, dst []byte) error {
 	x.mu.Lock()
 	stored, tail := x.stored, x.tail
 	x.mu.Unlock()

@@ -18,11 +18,11 @@ type BatchPosition struct {
 
 // LocateBatch finds the first batch whose last offset is >= offset, or returns false. The parameter
 // limit is the file position where the search stops. LocateBatch skips damaged bytes. If no valid
-// batch follows them, it returns a *CorruptError.
+// batch follows them, it returns a *CorruptBatchError.
 func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
-	pos, err := s.scanStartPosition(w, offset)
+	pos, err := s.findScanStartPosition(w, offset)
 	if err != nil {
 		return BatchPosition{}, false, err
 	}
@@ -30,7 +30,7 @@ func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) 
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamage(pos, from, err); err != nil {
+			if pos, err = w.skipDamagedRange(pos, from, err); err != nil {
 				return BatchPosition{}, false, err
 			}
 			continue
@@ -44,15 +44,15 @@ func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) 
 	return BatchPosition{}, false, nil
 }
 
-// maxBadEntries is how many damaged index entries scanStartPosition skips before it ignores
+// maxBadEntries is how many damaged index entries findScanStartPosition skips before it ignores
 // the index.
 const maxBadEntries = 4
 
-// scanStartPosition returns the file position where a scan for the given offset should start. The
+// findScanStartPosition returns the file position where a scan for the given offset should start. The
 // position comes from the offset index, or is 0. An index entry is used only if it points to a
 // batch whose base offset does not exceed the entry's offset. So a damaged index makes a search
 // slower, but never hides a batch.
-func (s *Segment) scanStartPosition(w *batchHeaderReader, offset int64) (int64, error) {
+func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (int64, error) {
 	rel := min(offset-s.base, math.MaxInt32)
 	if rel <= 0 {
 		return 0, nil
@@ -79,7 +79,7 @@ func (s *Segment) scanStartPosition(w *batchHeaderReader, offset int64) (int64, 
 func (s *Segment) lookupPositionByOffset(offset int64) (int64, error) {
 	w := s.newBatchHeaderReader(s.Size())
 	defer w.close()
-	return s.scanStartPosition(w, offset)
+	return s.findScanStartPosition(w, offset)
 }
 
 // ignoreEOF replaces an end-of-file error with nil. Such an error means that the index was
@@ -91,9 +91,9 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// OffsetUpperBoundAt returns an exclusive upper bound for the offsets of all batches that begin before the
+// OffsetUpperBoundForPosition returns an exclusive upper bound for the offsets of all batches that begin before the
 // given file position. It returns false if the index has no entry at or after that position.
-func (s *Segment) OffsetUpperBoundAt(position int64) (int64, bool, error) {
+func (s *Segment) OffsetUpperBoundForPosition(position int64) (int64, bool, error) {
 	i, n, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).pos) >= position })
 	if err != nil || i == n {
 		return 0, false, err
@@ -105,10 +105,10 @@ func (s *Segment) OffsetUpperBoundAt(position int64) (int64, bool, error) {
 	return s.base + int64(parseOffsetIndexEntry(b[:]).rel), true, nil
 }
 
-// LastBatchBoundary returns the last batch boundary in the file range [from, limit]. A boundary is
+// FindLastBatchBoundary returns the last batch boundary in the file range [from, limit]. A boundary is
 // a position where a batch starts or ends. The range must start at a boundary and must not be
 // empty.
-func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
+func (s *Segment) FindLastBatchBoundary(from, limit int64) (int64, error) {
 	i, _, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).pos) > limit })
 	if err != nil {
 		return 0, err
@@ -129,7 +129,7 @@ func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
 	}
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
-		if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
+		if _, corrupt := errors.AsType[*CorruptBatchError](err); corrupt {
 			return limit, nil // Let the client detect the damaged batch.
 		}
 		if err != nil {
@@ -143,13 +143,13 @@ func (s *Segment) LastBatchBoundary(from, limit int64) (int64, error) {
 	return pos, nil
 }
 
-// End returns the offset after the last batch, or the base offset if there is none. It scans the
+// ScanForEndOffset returns the offset after the last batch, or the base offset if there is none. It scans the
 // data file, starting at the last indexed batch.
-func (s *Segment) End() (int64, error) {
+func (s *Segment) ScanForEndOffset() (int64, error) {
 	end, size := s.base, s.Size()
 	w := s.newBatchHeaderReader(size)
 	defer w.close()
-	start, err := s.scanStartPosition(w, math.MaxInt64)
+	start, err := s.findScanStartPosition(w, math.MaxInt64)
 	if err != nil {
 		return 0, err
 	}
@@ -157,7 +157,7 @@ func (s *Segment) End() (int64, error) {
 	for pos := start; pos < size; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamage(pos, end, err); err != nil {
+			if pos, err = w.skipDamagedRange(pos, end, err); err != nil {
 				return 0, err
 			}
 			continue
@@ -178,8 +178,8 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 	for pos := int64(0); pos < size; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			pos, err = w.skipDamage(pos, from, err)
-			if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
+			pos, err = w.skipDamagedRange(pos, from, err)
+			if _, corrupt := errors.AsType[*CorruptBatchError](err); corrupt {
 				return nil // No valid batch follows.
 			}
 			if err != nil {
@@ -196,14 +196,14 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 	return nil
 }
 
-// ForEachBatchHeaderBetween calls visit for the header of each batch between two file positions, until
+// ForEachBatchHeaderInRange calls visit for the header of each batch between two file positions, until
 // visit returns false or a header is damaged. A header is valid until visit returns.
-func (s *Segment) ForEachBatchHeaderBetween(pos, limit int64, visit func(batch.Batch) bool) error {
+func (s *Segment) ForEachBatchHeaderInRange(pos, limit int64, visit func(batch.Batch) bool) error {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
 	for pos < limit {
 		h, err := w.readHeaderAt(pos)
-		if _, corrupt := errors.AsType[*CorruptError](err); corrupt {
+		if _, corrupt := errors.AsType[*CorruptBatchError](err); corrupt {
 			return nil // LocateBatch reports and skips the damage when a read begins there.
 		}
 		if err != nil || !visit(h) {
@@ -247,8 +247,8 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if w.err != nil {
 		return nil, w.err
 	}
-	if w.s.skipKnownDamage(pos) != pos {
-		return nil, &CorruptError{w.s.Path(), pos, "found damaged by a scan"}
+	if w.s.skipKnownDamagedRange(pos) != pos {
+		return nil, &CorruptBatchError{w.s.DataFilePath(), pos, "found damaged by a scan"}
 	}
 	if pos < w.at || pos+batch.HeaderLen > w.at+int64(len(w.have)) {
 		if err := w.fillBuffer(pos); err != nil {
@@ -263,13 +263,13 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	return h[:batch.HeaderLen:batch.HeaderLen], nil
 }
 
-// skipDamage returns the position of the next valid batch after the damaged bytes at pos; see
-// Segment.skipDamage.
-func (w *batchHeaderReader) skipDamage(pos, from int64, why error) (next int64, err error) {
+// skipDamagedRange returns the position of the next valid batch after the damaged bytes at pos; see
+// Segment.skipDamagedRange.
+func (w *batchHeaderReader) skipDamagedRange(pos, from int64, why error) (next int64, err error) {
 	if w.err != nil {
 		return 0, w.err
 	}
-	return w.s.skipDamage(w.f, pos, w.limit, from, why, w.quiet)
+	return w.s.skipDamagedRange(w.f, pos, w.limit, from, why, w.quiet)
 }
 
 func (w *batchHeaderReader) fillBuffer(pos int64) error {
@@ -282,7 +282,7 @@ func (w *batchHeaderReader) fillBuffer(pos int64) error {
 	w.have, w.at = w.buf[:read], pos
 	if read < batch.HeaderLen {
 		if err == nil || err == io.EOF { //nolint:errorlint // ReadAt returns it unwrapped.
-			return &CorruptError{w.s.Path(), pos, fmt.Sprintf("%d bytes are left, fewer than a header", read)}
+			return &CorruptBatchError{w.s.DataFilePath(), pos, fmt.Sprintf("%d bytes are left, fewer than a header", read)}
 		}
 		return err
 	}
@@ -293,12 +293,12 @@ func (w *batchHeaderReader) fillBuffer(pos int64) error {
 // verify the checksum.
 func (s *Segment) checkBatchHeader(h batch.Batch, pos, limit int64) error {
 	corrupt := func(format string, args ...any) error {
-		return &CorruptError{s.Path(), pos, fmt.Sprintf(format, args...)}
+		return &CorruptBatchError{s.DataFilePath(), pos, fmt.Sprintf(format, args...)}
 	}
 	size := int64(h.Size())
 	if m := h.Magic(); m != batch.Magic {
 		if (m == 0 || m == 1) && size >= lengthOverhead+14 {
-			return &OldMagicError{s.Path(), pos, m}
+			return &LegacyMessageFormatError{s.DataFilePath(), pos, m}
 		}
 		return corrupt("magic is %d", m)
 	}

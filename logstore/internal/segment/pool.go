@@ -52,7 +52,7 @@ func (p *FilePool) CloseIdleFiles() {
 	p.mu.Lock()
 	var closing []*FileHandle
 	for i := 0; i < len(p.mu.open); {
-		if h := p.tryEvictLocked(i); h != nil {
+		if h := p.tryEvictFileLocked(i); h != nil {
 			closing = append(closing, h)
 			continue // Eviction moved another file to index i.
 		}
@@ -68,7 +68,7 @@ func (p *FilePool) addOpenFile(f *PooledFile) {
 	p.mu.Lock()
 	f.slot = len(p.mu.open)
 	p.mu.open = append(p.mu.open, f)
-	closing := p.evictLocked(func() bool { return len(p.mu.open) <= p.maxFiles })
+	closing := p.evictFilesLocked(func() bool { return len(p.mu.open) <= p.maxFiles })
 	p.mu.Unlock()
 	closeHandles(closing)
 }
@@ -78,16 +78,16 @@ func (p *FilePool) addOpenFile(f *PooledFile) {
 func (p *FilePool) closeHalfOfIdleFiles() {
 	p.mu.Lock()
 	half := len(p.mu.open) / 2
-	closing := p.evictLocked(func() bool { return len(p.mu.open) <= half })
+	closing := p.evictFilesLocked(func() bool { return len(p.mu.open) <= half })
 	p.mu.Unlock()
 	closeHandles(closing)
 }
 
-// reserveMapping reserves one of the pool's maxMaps memory mappings and reports whether it
+// tryReserveMmapSlot reserves one of the pool's maxMaps memory mappings and reports whether it
 // succeeded. If all are taken, it first closes idle files to free their mappings.
-func (p *FilePool) reserveMapping() bool {
+func (p *FilePool) tryReserveMmapSlot() bool {
 	p.mu.Lock()
-	closing := p.evictLocked(func() bool { return p.mu.maps < p.maxMaps })
+	closing := p.evictFilesLocked(func() bool { return p.mu.maps < p.maxMaps })
 	ok := p.mu.maps < p.maxMaps
 	if ok {
 		p.mu.maps++
@@ -97,15 +97,15 @@ func (p *FilePool) reserveMapping() bool {
 	return ok
 }
 
-func (p *FilePool) releaseMapping() {
+func (p *FilePool) releaseMmapSlot() {
 	p.mu.Lock()
 	p.mu.maps--
 	p.mu.Unlock()
 }
 
-// evictLocked evicts files until enough() returns true, and returns the handles to close. It
+// evictFilesLocked evicts files until enough() returns true, and returns the handles to close. It
 // may visit each file twice, because the first visit only clears the recently-used flag.
-func (p *FilePool) evictLocked(enough func() bool) (closing []*FileHandle) {
+func (p *FilePool) evictFilesLocked(enough func() bool) (closing []*FileHandle) {
 	for range 2 * len(p.mu.open) {
 		if enough() {
 			break
@@ -113,7 +113,7 @@ func (p *FilePool) evictLocked(enough func() bool) (closing []*FileHandle) {
 		if p.mu.hand >= len(p.mu.open) {
 			p.mu.hand = 0
 		}
-		if h := p.tryEvictLocked(p.mu.hand); h != nil {
+		if h := p.tryEvictFileLocked(p.mu.hand); h != nil {
 			closing = append(closing, h)
 		} else {
 			p.mu.hand++
@@ -122,10 +122,10 @@ func (p *FilePool) evictLocked(enough func() bool) (closing []*FileHandle) {
 	return closing
 }
 
-// tryEvictLocked removes the i-th file from the pool, unless the file is in use or was used since
+// tryEvictFileLocked removes the i-th file from the pool, unless the file is in use or was used since
 // the last eviction attempt. It uses TryLock on the file to avoid a deadlock, because other code
 // locks the file first and the pool second.
-func (p *FilePool) tryEvictLocked(i int) *FileHandle {
+func (p *FilePool) tryEvictFileLocked(i int) *FileHandle {
 	f := p.mu.open[i]
 	if f.used.Swap(false) || !f.mu.TryLock() {
 		return nil
@@ -212,7 +212,7 @@ func (f *PooledFile) Pin(create bool) (*FileHandle, error) {
 	return f.h, nil
 }
 
-func (f *PooledFile) path() string { return f.seg.path(f.kind) }
+func (f *PooledFile) path() string { return f.seg.filePath(f.kind) }
 
 // Unpin releases a handle that Pin returned. The file can be closed once all users have released
 // it.
@@ -258,7 +258,7 @@ func (h *FileHandle) PinMemoryMapping(end int64) (*mmap.Mapping, []byte, bool) {
 }
 
 func (h *FileHandle) mmapFileLocked(end int64) bool {
-	if _, ok := h.Fd(); !ok || h.m == nil && !h.owner.seg.pool.reserveMapping() {
+	if _, ok := h.Fd(); !ok || h.m == nil && !h.owner.seg.pool.tryReserveMmapSlot() {
 		return false
 	}
 	size := int64(minMapBytes)
@@ -268,7 +268,7 @@ func (h *FileHandle) mmapFileLocked(end int64) bool {
 	m, err := mmap.Open(h.File, size)
 	if err != nil {
 		if h.m == nil {
-			h.owner.seg.pool.releaseMapping()
+			h.owner.seg.pool.releaseMmapSlot()
 		}
 		return false
 	}

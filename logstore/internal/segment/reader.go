@@ -12,8 +12,8 @@ const chunkBytes = 1 << 20
 
 var chunks = sync.Pool{New: func() any { b := make([]byte, chunkBytes); return &b }}
 
-// chunkReader serves forward reads of a file from a buffer, which it fills in large chunks.
-type chunkReader struct {
+// readAheadReader serves forward reads of a file from a buffer, which it fills in large chunks.
+type readAheadReader struct {
 	f     vfs.File
 	limit int64
 
@@ -23,16 +23,16 @@ type chunkReader struct {
 	at    int64  // File position of the buffered bytes.
 }
 
-func newChunkReader(f vfs.File, start, limit int64) *chunkReader {
+func newReadAheadReader(f vfs.File, start, limit int64) *readAheadReader {
 	c := chunks.Get().(*[]byte)
-	return &chunkReader{f: f, limit: limit, chunk: c, buf: *c, at: start}
+	return &readAheadReader{f: f, limit: limit, chunk: c, buf: *c, at: start}
 }
 
-func (r *chunkReader) close() { chunks.Put(r.chunk) }
+func (r *readAheadReader) close() { chunks.Put(r.chunk) }
 
 // bytesAt returns n bytes at pos. They are valid until the next call. If the range extends past
 // the end of the file or the limit, the error is io.ErrUnexpectedEOF.
-func (r *chunkReader) bytesAt(pos, n int64) ([]byte, error) {
+func (r *readAheadReader) bytesAt(pos, n int64) ([]byte, error) {
 	if pos+n > r.limit {
 		return nil, io.ErrUnexpectedEOF
 	}

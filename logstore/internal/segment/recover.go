@@ -40,7 +40,7 @@ func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found Rec
 		return found, err
 	}
 	size := info.Size()
-	c := recoveryScan{s: s, r: newChunkReader(f, 0, size), size: size, next: s.base, epoch: batch.NoLeaderEpoch}
+	c := recoveryScanner{s: s, r: newReadAheadReader(f, 0, size), size: size, next: s.base, epoch: batch.NoLeaderEpoch}
 	defer c.r.close()
 	valid, err := c.run(past, visit)
 	if err != nil {
@@ -62,7 +62,7 @@ func (s *Segment) TruncateInvalidTail(bytes int64) error { return s.truncateData
 func (s *Segment) deleteIndexes() error {
 	// Delete the index files instead of truncating them, because a damaged index file may have an
 	// invalid size.
-	for _, x := range []*index{&s.offsets, &s.times} {
+	for _, x := range []*indexFile{&s.offsets, &s.times} {
 		if err := x.file.remove(); err != nil {
 			return err
 		}
@@ -83,10 +83,10 @@ func (s *Segment) deleteIndexes() error {
 	return nil
 }
 
-// recoveryScan holds the state of one call to Recover.
-type recoveryScan struct {
+// recoveryScanner holds the state of one call to Recover.
+type recoveryScanner struct {
 	s      *Segment
-	r      *chunkReader
+	r      *readAheadReader
 	size   int64
 	next   int64 // Lowest possible offset of the next batch.
 	epoch  int32 // Highest leader epoch so far.
@@ -95,7 +95,7 @@ type recoveryScan struct {
 }
 
 // run scans the data file and returns the position after the last valid batch.
-func (c *recoveryScan) run(past bool, visit func(batch.Batch) error) (valid int64, err error) {
+func (c *recoveryScanner) run(past bool, visit func(batch.Batch) error) (valid int64, err error) {
 	for pos := int64(0); pos < c.size; {
 		b, why, err := c.readBatch(pos, past)
 		if err != nil {
@@ -103,7 +103,7 @@ func (c *recoveryScan) run(past bool, visit func(batch.Batch) error) (valid int6
 		}
 		if why == nil {
 			c.next, c.epoch = b.NextOffset(), max(c.epoch, b.LeaderEpoch())
-			c.s.indexBatch(b, pos)
+			c.s.maybeAddIndexEntries(b, pos)
 			if err := visit(b); err != nil {
 				return 0, err
 			}
@@ -120,8 +120,8 @@ func (c *recoveryScan) run(past bool, visit func(batch.Batch) error) (valid int6
 			return valid, err
 		}
 		d := DamageReport{SizeBytes: next - pos, From: c.next, To: -1}
-		if corrupt, ok := errors.AsType[*CorruptError](why); ok {
-			d.CorruptError = *corrupt
+		if corrupt, ok := errors.AsType[*CorruptBatchError](why); ok {
+			d.CorruptBatchError = *corrupt
 		}
 		if h, err := c.r.bytesAt(next, batch.HeaderLen); err == nil {
 			d.To = batch.Batch(h).BaseOffset()
@@ -133,9 +133,9 @@ func (c *recoveryScan) run(past bool, visit func(batch.Batch) error) (valid int6
 
 // readBatch reads the batch at pos and checks its checksum, offset and leader epoch. If the batch
 // is invalid, the second result gives the reason.
-func (c *recoveryScan) readBatch(pos int64, past bool) (b batch.Batch, why, err error) {
+func (c *recoveryScanner) readBatch(pos int64, past bool) (b batch.Batch, why, err error) {
 	if past {
-		if why := c.checkAgainstNextBatch(pos); why != nil {
+		if why := c.checkOrderWithNextBatch(pos); why != nil {
 			return nil, why, nil
 		}
 	}
@@ -148,21 +148,21 @@ func (c *recoveryScan) readBatch(pos int64, past bool) (b batch.Batch, why, err 
 
 // checkOffsetAndEpochOrder returns an error if the batch's offset or leader epoch goes backwards compared
 // with the earlier batches.
-func (c *recoveryScan) checkOffsetAndEpochOrder(h batch.Batch, pos int64) error {
+func (c *recoveryScanner) checkOffsetAndEpochOrder(h batch.Batch, pos int64) error {
 	switch {
 	case h.BaseOffset() < c.next:
-		return &CorruptError{c.s.Path(), pos, fmt.Sprintf("offset %d follows %d", h.BaseOffset(), c.next-1)}
+		return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d follows %d", h.BaseOffset(), c.next-1)}
 	case h.LeaderEpoch() < c.epoch && h.LeaderEpoch() >= 0:
-		return &CorruptError{c.s.Path(), pos, fmt.Sprintf("leader epoch %d follows %d", h.LeaderEpoch(), c.epoch)}
+		return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("leader epoch %d follows %d", h.LeaderEpoch(), c.epoch)}
 	}
 	return nil
 }
 
-// checkAgainstNextBatch returns an error if the batch at pos has a damaged offset or leader epoch.
+// checkOrderWithNextBatch returns an error if the batch at pos has a damaged offset or leader epoch.
 // The checksum does not cover these fields, so the function compares neighboring batches. If the
 // next batch correctly follows the earlier batches but cannot follow this one, then this batch is
 // damaged.
-func (c *recoveryScan) checkAgainstNextBatch(pos int64) error {
+func (c *recoveryScanner) checkOrderWithNextBatch(pos int64) error {
 	h, err := c.r.bytesAt(pos, batch.HeaderLen)
 	if err != nil || c.s.checkBatchHeader(h, pos, c.size) != nil {
 		return nil // readValidBatch will report the invalid header.
@@ -179,38 +179,38 @@ func (c *recoveryScan) checkAgainstNextBatch(pos int64) error {
 	if a := batch.Batch(h); a.BaseOffset() >= b.NextOffset() && (a.LeaderEpoch() >= b.LeaderEpoch() || a.LeaderEpoch() < 0) {
 		return nil
 	}
-	return &CorruptError{c.s.Path(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the next batch", b.BaseOffset(), b.LeaderEpoch())}
+	return &CorruptBatchError{c.s.DataFilePath(), pos, fmt.Sprintf("offset %d and leader epoch %d do not fit the next batch", b.BaseOffset(), b.LeaderEpoch())}
 }
 
 // readValidBatch reads the batch at pos and checks its header and checksum. If the batch is
 // invalid, the second result gives the reason.
-func (s *Segment) readValidBatch(r *chunkReader, pos, size int64) (b batch.Batch, why, err error) {
+func (s *Segment) readValidBatch(r *readAheadReader, pos, size int64) (b batch.Batch, why, err error) {
 	h, err := r.bytesAt(pos, batch.HeaderLen)
 	if err != nil {
-		return nil, s.tornBatchError(pos, err), ignoreUnexpectedEOF(err)
+		return nil, s.convertEOFToCorruptError(pos, err), ignoreUnexpectedEOF(err)
 	}
 	if err := s.checkBatchHeader(h, pos, size); err != nil {
-		if old, ok := errors.AsType[*OldMagicError](err); ok && s.isLegacyMessageAt(r, h, pos) {
+		if old, ok := errors.AsType[*LegacyMessageFormatError](err); ok && s.isLegacyMessageAt(r, h, pos) {
 			return nil, nil, old
 		}
 		return nil, err, nil
 	}
 	whole, err := r.bytesAt(pos, int64(batch.Batch(h).Size()))
 	if err != nil {
-		return nil, s.tornBatchError(pos, err), ignoreUnexpectedEOF(err)
+		return nil, s.convertEOFToCorruptError(pos, err), ignoreUnexpectedEOF(err)
 	}
 	b = whole
 	if err := b.CheckCRC(); err != nil {
-		return nil, &CorruptError{s.Path(), pos, err.Error()}, nil
+		return nil, &CorruptBatchError{s.DataFilePath(), pos, err.Error()}, nil
 	}
 	return b, nil, nil
 }
 
-func (s *Segment) tornBatchError(pos int64, err error) error {
+func (s *Segment) convertEOFToCorruptError(pos int64, err error) error {
 	if ignoreUnexpectedEOF(err) != nil {
 		return nil
 	}
-	return &CorruptError{s.Path(), pos, "the file ends within a batch"}
+	return &CorruptBatchError{s.DataFilePath(), pos, "the file ends within a batch"}
 }
 
 func ignoreUnexpectedEOF(err error) error {
@@ -222,7 +222,7 @@ func ignoreUnexpectedEOF(err error) error {
 
 // isLegacyMessageAt reports whether the bytes at pos are a valid message of format 0 or 1. It returns
 // false for a format 2 batch whose magic byte is damaged.
-func (s *Segment) isLegacyMessageAt(r *chunkReader, h batch.Batch, pos int64) bool {
+func (s *Segment) isLegacyMessageAt(r *readAheadReader, h batch.Batch, pos int64) bool {
 	const crcAt, coveredFrom = 12, 16
 	msg, err := r.bytesAt(pos, int64(h.Size()))
 	return err == nil && binary.BigEndian.Uint32(msg[crcAt:]) == crc32.ChecksumIEEE(msg[coveredFrom:])

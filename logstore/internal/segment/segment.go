@@ -21,8 +21,8 @@ type Segment struct {
 	interval int64 // index.interval.bytes.
 
 	data    PooledFile
-	offsets index
-	times   index
+	offsets indexFile
+	times   indexFile
 	txns    txnIndex
 
 	suffix atomic.Pointer[string] // Appended to the file names, for example ".deleted".
@@ -65,10 +65,10 @@ func (s *Segment) Size() int64 { return s.size.Load() }
 // calls Unpin.
 func (s *Segment) PinDataFile() (*FileHandle, error) { return s.data.Pin(false) }
 
-// Path returns the path of the data file.
-func (s *Segment) Path() string { return s.path(LogSuffix) }
+// DataFilePath returns the path of the data file.
+func (s *Segment) DataFilePath() string { return s.filePath(LogSuffix) }
 
-func (s *Segment) path(kind string) string {
+func (s *Segment) filePath(kind string) string {
 	return s.dir.Join(FileName(s.base, kind) + *s.suffix.Load())
 }
 
@@ -109,7 +109,7 @@ func New(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *Segment
 // write.
 func (s *Segment) CreateDataFile(reserveBytes int64) error {
 	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {
-		if err := s.pool.fs.Remove(s.path(kind)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := s.pool.fs.Remove(s.filePath(kind)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -160,7 +160,7 @@ func (s *Segment) SanityCheckIndexes(thorough bool) error {
 }
 
 func (s *Segment) checkLastOffsetIndexEntry() error {
-	n := s.offsets.count()
+	n := s.offsets.entryCount()
 	if n == 0 {
 		return nil
 	}
@@ -175,7 +175,7 @@ func (s *Segment) checkLastOffsetIndexEntry() error {
 }
 
 func (s *Segment) checkLastTimeIndexEntry() error {
-	n := s.times.count()
+	n := s.times.entryCount()
 	if n == 0 {
 		return nil
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TimestampMatch is a record that was found by its timestamp.
-type TimestampMatch struct {
+// TimestampAndOffset is a record that was found by its timestamp.
+type TimestampAndOffset struct {
 	Offset      int64
 	TimestampMs int64
 	Epoch       int32 // Leader epoch of its batch; -1 if unknown.
@@ -17,10 +17,10 @@ type TimestampMatch struct {
 
 // FindRecordByTimestamp returns the first record with timestamp >= ts and offset >= from. The
 // parameter limit is the file position where the search stops.
-func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampMatch, bool, error) {
+func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampAndOffset, bool, error) {
 	start, err := s.lookupPositionByTime(ts, from)
 	if err != nil {
-		return TimestampMatch{}, false, err
+		return TimestampAndOffset{}, false, err
 	}
 	return s.findRecord(start, limit, func(h batch.Batch) bool {
 		return h.MaxTimestamp() >= ts && h.LastOffset() >= from
@@ -31,10 +31,10 @@ func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampMatch, 
 
 // FindMaxTimestampRecord returns the first record with the segment's newest timestamp. ts and offset are
 // the results of MaxTimestampAndOffset.
-func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampMatch, bool, error) {
+func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampAndOffset, bool, error) {
 	start, err := s.lookupPositionByOffset(offset)
 	if err != nil {
-		return TimestampMatch{}, false, err
+		return TimestampAndOffset{}, false, err
 	}
 	return s.findRecord(start, limit, func(h batch.Batch) bool { return h.MaxTimestamp() == ts },
 		func(_, recordTS int64) bool { return recordTS == ts })
@@ -60,14 +60,14 @@ func (s *Segment) lookupPositionByTime(ts, from int64) (int64, error) {
 // findRecord returns the first matching record in the byte range [start, limit). The first callback
 // selects the batches to search, by their header. The second callback decides whether a record
 // matches.
-func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (TimestampMatch, bool, error) {
+func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is func(offset, ts int64) bool) (TimestampAndOffset, bool, error) {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
 	for pos := start; pos < limit; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamage(pos, s.base, err); err != nil {
-				return TimestampMatch{}, false, err
+			if pos, err = w.skipDamagedRange(pos, s.base, err); err != nil {
+				return TimestampAndOffset{}, false, err
 			}
 			continue
 		}
@@ -76,23 +76,23 @@ func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is 
 			epoch := h.LeaderEpoch()
 			// The header describes a single record completely, and reading a large record is expensive.
 			if h.RecordCount() == 1 && h.LastOffsetDelta() == 0 && is(h.BaseOffset(), h.MaxTimestamp()) {
-				return TimestampMatch{h.BaseOffset(), h.MaxTimestamp(), epoch}, true, nil
+				return TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), epoch}, true, nil
 			}
 			b := make(batch.Batch, size)
 			if _, err := w.f.ReadAt(b, pos); err != nil {
-				return TimestampMatch{}, false, err
+				return TimestampAndOffset{}, false, err
 			}
 			offset, ts, ok, err := firstMatchingRecord(b, is)
 			if err != nil {
-				return TimestampMatch{}, false, fmt.Errorf("%s: batch at position %d: %w", s.Path(), pos, err)
+				return TimestampAndOffset{}, false, fmt.Errorf("%s: batch at position %d: %w", s.DataFilePath(), pos, err)
 			}
 			if ok {
-				return TimestampMatch{offset, ts, epoch}, true, nil
+				return TimestampAndOffset{offset, ts, epoch}, true, nil
 			}
 		}
 		pos += size
 	}
-	return TimestampMatch{}, false, nil
+	return TimestampAndOffset{}, false, nil
 }
 
 func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset, ts int64, ok bool, err error) {
@@ -114,10 +114,10 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 		return err
 	}
 	defer f.Unpin()
-	r := newChunkReader(f, start, limit)
+	r := newReadAheadReader(f, start, limit)
 	defer r.close()
 	for pos := start; pos < limit; {
-		if pos = s.skipKnownDamage(pos); pos >= limit {
+		if pos = s.skipKnownDamagedRange(pos); pos >= limit {
 			break
 		}
 		h, err := r.bytesAt(pos, batch.HeaderLen)
@@ -140,18 +140,18 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 }
 
 // ForEachValidBatch calls visit for each valid batch between the positions start and limit. If the
-// parameter past is true, it skips damaged bytes; otherwise it returns a *CorruptError for them.
+// parameter past is true, it skips damaged bytes; otherwise it returns a *CorruptBatchError for them.
 func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	from := s.base
 	for {
 		err := s.ForEachBatch(start, limit, func(b batch.Batch, pos int64) (bool, error) {
 			if err := b.CheckCRC(); err != nil {
-				return false, &CorruptError{s.Path(), pos, err.Error()}
+				return false, &CorruptBatchError{s.DataFilePath(), pos, err.Error()}
 			}
 			from = b.NextOffset()
 			return visit(b, pos)
 		})
-		corrupt, is := errors.AsType[*CorruptError](err)
+		corrupt, is := errors.AsType[*CorruptBatchError](err)
 		if !is || !past {
 			return err
 		}
@@ -159,9 +159,9 @@ func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b 
 		if err != nil {
 			return err
 		}
-		start, err = s.skipDamage(f, corrupt.Position, limit, from, corrupt, false)
+		start, err = s.skipDamagedRange(f, corrupt.Position, limit, from, corrupt, false)
 		f.Unpin()
-		if _, is := errors.AsType[*CorruptError](err); is {
+		if _, is := errors.AsType[*CorruptBatchError](err); is {
 			return nil // No valid batch follows.
 		}
 		if err != nil {
@@ -172,7 +172,7 @@ func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b 
 
 func (s *Segment) wrapReadError(pos int64, err error) error {
 	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // The reader returns them unwrapped.
-		return &CorruptError{s.Path(), pos, "the file ends within the batch"}
+		return &CorruptBatchError{s.DataFilePath(), pos, "the file ends within the batch"}
 	}
 	return err
 }

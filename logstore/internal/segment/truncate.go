@@ -75,7 +75,7 @@ func (s *Segment) reloadMaxTimestamp() error {
 	for pos := start; pos < limit; {
 		h, err := w.readHeaderAt(pos)
 		if err != nil {
-			if pos, err = w.skipDamage(pos, s.base, err); err != nil {
+			if pos, err = w.skipDamagedRange(pos, s.base, err); err != nil {
 				return err
 			}
 			continue
@@ -114,7 +114,7 @@ func (s *Segment) MarkDeleted() ([]string, error) {
 // Remove deletes the segment's files immediately.
 func (s *Segment) Remove() error {
 	var errs []error
-	for _, f := range s.files() {
+	for _, f := range s.dataAndIndexFiles() {
 		errs = append(errs, f.remove())
 	}
 	return errors.Join(errs...)
@@ -122,7 +122,7 @@ func (s *Segment) Remove() error {
 
 // ModTime returns the time of the last write to the data file.
 func (s *Segment) ModTime() (time.Time, error) {
-	info, err := s.pool.fs.Stat(s.Path())
+	info, err := s.pool.fs.Stat(s.DataFilePath())
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -27,7 +27,7 @@ type txnIndex struct {
 	size atomic.Int64 // Total size of the entries in bytes.
 }
 
-func (x *txnIndex) count() int64 { return x.size.Load() / txnEntryBytes }
+func (x *txnIndex) entryCount() int64 { return x.size.Load() / txnEntryBytes }
 
 // add adds an entry, and creates the file for the first one.
 func (x *txnIndex) add(a producer.AbortedTxn) error {
@@ -59,7 +59,7 @@ func (x *txnIndex) sync() error {
 
 // forEachAbortedTxn calls visit for each entry, starting at index i. It stops when visit returns false.
 func (x *txnIndex) forEachAbortedTxn(i int64, visit func(producer.AbortedTxn) bool) error {
-	n := x.count()
+	n := x.entryCount()
 	if i >= n {
 		return nil
 	}
@@ -90,7 +90,7 @@ func (x *txnIndex) forEachAbortedTxn(i int64, visit func(producer.AbortedTxn) bo
 
 // searchByMarkerOffset returns the index of the first entry whose abort marker is at or above offset.
 func (x *txnIndex) searchByMarkerOffset(offset int64) (int64, error) {
-	if x.count() == 0 {
+	if x.entryCount() == 0 {
 		return 0, nil
 	}
 	f, err := x.file.Pin(false)
@@ -99,7 +99,7 @@ func (x *txnIndex) searchByMarkerOffset(offset int64) (int64, error) {
 	}
 	defer f.Unpin()
 	var failed error
-	i := sort.Search(int(x.count()), func(i int) bool {
+	i := sort.Search(int(x.entryCount()), func(i int) bool {
 		var b [txnEntryBytes]byte
 		if _, err := f.ReadAt(b[:], int64(i)*txnEntryBytes); err != nil {
 			if !errors.Is(err, io.EOF) {

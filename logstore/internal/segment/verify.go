@@ -54,7 +54,7 @@ func (s *Segment) CheckAllIndexEntries() error {
 }
 
 // forEachEntry calls visit for every entry in the file until it returns an error.
-func (x *index) forEachEntry(visit func(entry []byte) error) error {
+func (x *indexFile) forEachEntry(visit func(entry []byte) error) error {
 	if x.stored == 0 {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (x *index) forEachEntry(visit func(entry []byte) error) error {
 		return err
 	}
 	defer f.Unpin()
-	r := newChunkReader(f, 0, x.stored)
+	r := newReadAheadReader(f, 0, x.stored)
 	defer r.close()
 	for at := int64(0); at < x.stored; at += x.entrySize {
 		entry, err := r.bytesAt(at, x.entrySize)
@@ -83,7 +83,7 @@ func (s *Segment) CheckLastBatch() error {
 	size := s.Size()
 	w := s.newBatchHeaderReader(size)
 	defer w.close()
-	pos, err := s.scanStartPosition(w, math.MaxInt64)
+	pos, err := s.findScanStartPosition(w, math.MaxInt64)
 	if err != nil || size == 0 {
 		return err
 	}
@@ -100,7 +100,7 @@ func (s *Segment) CheckLastBatch() error {
 		return s.wrapReadError(last, err)
 	}
 	if err := b.CheckCRC(); err != nil {
-		return &CorruptError{s.Path(), last, err.Error()}
+		return &CorruptBatchError{s.DataFilePath(), last, err.Error()}
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func batchesOf(base int64, entries []entry) []BatchSummary {
 
 // clone copies a state, so that both can be stepped. What a state shares with its copy
 // is never changed in place.
-func (s *State) clone() *State {
+func (s *StateMachine) clone() *StateMachine {
 	c := *s
 	c.peers = slices.Clone(s.peers)
 	c.votes.granted, c.votes.refused = slices.Clone(s.votes.granted), slices.Clone(s.votes.refused)
@@ -94,7 +94,7 @@ func TestCloneKnowsAllFields(t *testing.T) {
 		value  any
 		fields int
 	}{
-		{State{}, 16},
+		{StateMachine{}, 16},
 		{LogSummary{}, 7},
 		{voteCounter{}, 2},
 		{followerState{}, 5},

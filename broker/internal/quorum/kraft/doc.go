@@ -15,7 +15,7 @@
 // with an RequestCompleted event) and syncing the log (completion is reported with a LogSynced event). If
 // any effect fails, the node must stop, because the State assumes that it succeeded.
 //
-// State.NextDeadline returns the time at which the caller must call Step with a Tick, unless another
+// StateMachine.NextDeadline returns the time at which the caller must call Step with a Tick, unless another
 // event occurs first.
 //
 // # What a State knows

@@ -4,10 +4,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Effects lists the actions that the caller must perform after State.Step. The caller performs them
+// Effects lists the actions that the caller must perform after StateMachine.Step. The caller performs them
 // from the first field to the last. The zero value means that there is nothing to do.
 type Effects struct {
-	// Persist tells the caller to store State.ElectionState in the quorum-state file. The file and
+	// Persist tells the caller to store StateMachine.ElectionState in the quorum-state file. The file and
 	// its directory must be synced before any other effect is performed.
 	Persist bool
 
@@ -16,7 +16,7 @@ type Effects struct {
 	Truncate *int64
 
 	// AppendControl, if not nil, holds the control records of a new leader. The caller must append
-	// them as one batch with the leader epoch State.Epoch.
+	// them as one batch with the leader epoch StateMachine.Epoch.
 	AppendControl []metadata.ControlRecord
 
 	// AppendFetched tells a follower to append the records of the FetchResponse that was just
@@ -44,10 +44,10 @@ type Effects struct {
 	// Answer lists responses to earlier RequestReceived events.
 	Answer []OutboundResponse
 
-	// Committed is true if State.HighWatermark has advanced.
+	// Committed is true if StateMachine.HighWatermark has advanced.
 	Committed bool
 
-	// LeaderChanged says that State.Role, State.Epoch or State.Leader changed.
+	// LeaderChanged says that StateMachine.Role, StateMachine.Epoch or StateMachine.Leader changed.
 	LeaderChanged bool
 
 	// Fatal is an error after which this node must stop, because its log conflicts with the

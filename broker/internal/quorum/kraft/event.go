@@ -4,10 +4,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Event is an input of State.Step. This file declares all event types.
+// Event is an input of StateMachine.Step. This file declares all event types.
 type Event interface{ isEvent() }
 
-// Tick makes the State check for expired timers. State.NextDeadline tells the caller when to send
+// Tick makes the State check for expired timers. StateMachine.NextDeadline tells the caller when to send
 // it.
 type Tick struct{}
 
@@ -35,8 +35,8 @@ type RequestCompleted struct {
 }
 
 // BatchesAppended reports that the caller has appended batches to the leader's log, in the leader's
-// epoch. Before appending, the caller must check that State.Role is Leader and that
-// State.Epoch is the epoch for which the records were created.
+// epoch. Before appending, the caller must check that StateMachine.Role is Leader and that
+// StateMachine.Epoch is the epoch for which the records were created.
 type BatchesAppended struct{ Batches []BatchSummary }
 
 // LogSynced reports that the log sync requested by Effects.Sync has completed.
@@ -65,7 +65,7 @@ type SnapshotInstalled struct {
 type ResignRequested struct{ Epoch int32 }
 
 // StopRequested says that this node is going to stop. A leader steps down and tells the other
-// voters. From then on the node does not stand for election. See State.CanFinishShutdown.
+// voters. From then on the node does not stand for election. See StateMachine.CanFinishShutdown.
 type StopRequested struct{}
 
 func (Tick) isEvent()              {}

@@ -89,7 +89,7 @@ type world struct {
 
 // nodeState is a node with its disk.
 type nodeState struct {
-	state     *State
+	state     *StateMachine
 	disk      ElectionState
 	log       uint32
 	written   uint32 // How many records it has written as a leader.

@@ -10,7 +10,7 @@ import (
 // differences count, the fewer states there are.
 
 // normalize removes from a state what does not matter: times, and the ids of requests.
-func (s *State) normalize() {
+func (s *StateMachine) normalize() {
 	later := epoch0.Add(time.Hour)
 	for t := range s.timers {
 		if !s.timers[t].IsZero() {

@@ -35,11 +35,11 @@ func TestPlantedFaults(t *testing.T) {
 		},
 		"a candidate goes on after a restart": {
 			"state.go", "\tdefault:\n\t\t// A node that was a candidate",
-			"\tcase st.election.Voted == st.cfg.Replica:\n\t\tst.role = Candidate\n\t\tst.votes.record(st.cfg.Replica.ID, true)\n\tdefault:\n\t\t// A node that was a candidate",
+			"\tcase st.election.Voted == st.cfg.Replica:\n\t\tst.role = Candidate\n\t\tst.votes.recordVote(st.cfg.Replica.ID, true)\n\tdefault:\n\t\t// A node that was a candidate",
 			"TestExplore", "could be elected",
 		},
 		"a cut leaves the voter set that it removes": {
-			"log.go", "l.VoterSets = l.VoterSets[:countBelowOffset(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]", "",
+			"log.go", "l.VoterSets = l.VoterSets[:countEntriesBelowOffset(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]", "",
 			"TestExplore", "voters, but its log",
 		},
 		"a node votes for a candidate with an older last record": {

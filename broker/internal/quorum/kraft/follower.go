@@ -26,7 +26,7 @@ type followerState struct {
 
 // onBeginQuorumEpoch handles a BeginQuorumEpoch request, which announces a newly elected leader.
 func (st *eventHandler) onBeginQuorumEpoch(r *BeginQuorumEpochRequest) ResponseHeader {
-	if err := st.checkRequestFromVoter(r.Epoch, r.Leader); err != nil {
+	if err := st.checkEpochAndSender(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}
 	st.updateKnownLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
@@ -100,7 +100,7 @@ func (st *eventHandler) resetFetchTimeout() {
 }
 
 // committedOffset is the offset below which this node must never remove a record.
-func (s *State) committedOffset() int64 { return max(s.hw, s.log.Newest.End) }
+func (s *StateMachine) committedOffset() int64 { return max(s.hw, s.log.Newest.End) }
 
 // truncateLog removes records that the leader does not have.
 func (st *eventHandler) truncateLog(to int64) {
@@ -178,13 +178,13 @@ func (st *eventHandler) onSnapshotInstalled(ev SnapshotInstalled) {
 
 // buildFetchSnapshotRequest builds the request for the next chunk of the snapshot that this node is
 // downloading.
-func (s *State) buildFetchSnapshotRequest() Request {
+func (s *StateMachine) buildFetchSnapshotRequest() Request {
 	f := &s.follower
 	return &FetchSnapshotRequest{Replica: s.cfg.Replica, Epoch: s.election.Epoch, Snapshot: *f.snapshot, Position: f.position}
 }
 
 // buildFetchRequest asks for the records after the end of this log.
-func (s *State) buildFetchRequest() Request {
+func (s *StateMachine) buildFetchRequest() Request {
 	return &FetchRequest{
 		Replica: s.cfg.Replica, Epoch: s.election.Epoch, Offset: s.log.End, LastEpoch: s.log.lastEpoch(),
 		HighWatermark: s.hw, MaxWait: maxFetchWait,
@@ -194,7 +194,7 @@ func (s *State) buildFetchRequest() Request {
 // canFetch reports whether this node may send a fetch now. The leader treats the fetch offset
 // as an acknowledgement of all earlier records, so a node that counts toward commits must sync
 // its log first.
-func (s *State) canFetch() bool {
+func (s *StateMachine) canFetch() bool {
 	return !s.stopping && (!s.requiresLogSync() || s.log.Flushed == s.log.End) &&
 		!slices.ContainsFunc(s.peers, func(p peerRequestState) bool { return p.request != 0 })
 }

@@ -55,16 +55,16 @@ type delayedFetch struct {
 func (st *eventHandler) becomeLeader() {
 	granted := st.votes.granted
 	st.enterRole(Leader)
-	st.setEpochAndLeader(st.election.Epoch, st.cfg.Replica.ID, st.ownEndpoint())
+	st.setEpochAndLeader(st.election.Epoch, st.cfg.Replica.ID, st.localEndpoint())
 	st.leader = leaderState{epochStart: st.log.End, committed: -1, elected: st.now}
 	st.resetLeaderTimers()
 
 	change := &metadata.LeaderChangeMessage{LeaderID: st.cfg.Replica.ID}
 	for _, v := range st.Voters().Voters {
-		change.Voters = append(change.Voters, metadata.Voter{ID: v.ID})
+		change.Voters = append(change.Voters, metadata.LeaderChangeVoter{ID: v.ID})
 	}
 	for _, id := range granted {
-		change.GrantingVoters = append(change.GrantingVoters, metadata.Voter{ID: id})
+		change.GrantingVoters = append(change.GrantingVoters, metadata.LeaderChangeVoter{ID: id})
 	}
 	records := append([]metadata.ControlRecord{change}, st.voterRecordsForNewLeader()...)
 	b := BatchSummary{Base: st.log.End, Next: st.log.End + int64(len(records)), Epoch: st.election.Epoch}
@@ -103,9 +103,9 @@ func (st *eventHandler) onBatchesAppended(ev BatchesAppended) {
 	}
 }
 
-// checkRequestToLeader performs the checks common to all requests to a leader, such as that the
+// checkEpochAndLeadership performs the checks common to all requests to a leader, such as that the
 // epoch is current and that this node is the leader.
-func (s *State) checkRequestToLeader(epoch int32) *kerr.Error {
+func (s *StateMachine) checkEpochAndLeadership(epoch int32) *kerr.Error {
 	switch {
 	case epoch < s.election.Epoch:
 		return kerr.FencedLeaderEpoch
@@ -140,13 +140,13 @@ func hasUpdateForFollower(r *FetchRequest, resp *FetchResponse, read OffsetRange
 
 // buildFetchResponse returns the response to a fetch request and the offset range of the records to
 // send with it.
-func (s *State) buildFetchResponse(r *FetchRequest) (*FetchResponse, OffsetRange) {
+func (s *StateMachine) buildFetchResponse(r *FetchRequest) (*FetchResponse, OffsetRange) {
 	resp := &FetchResponse{ResponseHeader: s.responseHeader(nil), HighWatermark: -1, LogStart: s.log.Start}
 	if r.Offset < 0 || r.LastEpoch < 0 || r.LastEpoch > r.Epoch || r.MaxWait < 0 || r.Replica.ID == s.cfg.Replica.ID {
 		resp.Err = kerr.InvalidRequest
 		return resp, OffsetRange{}
 	}
-	if resp.Err = s.checkRequestToLeader(r.Epoch); resp.Err != nil {
+	if resp.Err = s.checkEpochAndLeadership(r.Epoch); resp.Err != nil {
 		return resp, OffsetRange{}
 	}
 	resp.HighWatermark = s.leader.committed
@@ -208,11 +208,11 @@ func (st *eventHandler) markReplicaAlive(r ReplicaKey) *ReplicaProgress {
 	return &l.progress[i]
 }
 
-// replicaProgressOf returns the progress of a voter; the zero ReplicaProgress if it has not fetched.
-func (s *State) replicaProgressOf(v *metadata.VoterNode) ReplicaProgress {
+// voterProgress returns the progress of a voter; the zero ReplicaProgress if it has not fetched.
+func (s *StateMachine) voterProgress(v *metadata.VoterNode) ReplicaProgress {
 	var newest ReplicaProgress
 	for _, p := range s.leader.progress {
-		if sameReplica(v, p.Replica) && !p.heardAt.Before(newest.heardAt) {
+		if voterMatchesReplica(v, p.Replica) && !p.heardAt.Before(newest.heardAt) {
 			newest = p
 		}
 	}
@@ -225,11 +225,11 @@ func (st *eventHandler) resetCheckQuorumTimer() {
 	var heard []time.Time
 	others := st.majoritySize()
 	for i, v := range st.Voters().Voters {
-		if sameReplica(&v, st.cfg.Replica) {
+		if voterMatchesReplica(&v, st.cfg.Replica) {
 			others--
 			continue
 		}
-		at := st.replicaProgressOf(&st.Voters().Voters[i]).heardAt
+		at := st.voterProgress(&st.Voters().Voters[i]).heardAt
 		if at.Before(st.leader.elected) {
 			at = st.leader.elected
 		}
@@ -252,12 +252,12 @@ func (st *eventHandler) updateHighWatermark() {
 	voters := st.Voters().Voters
 	ends := make([]int64, len(voters))
 	for i := range voters {
-		if sameReplica(&voters[i], st.cfg.Replica) {
+		if voterMatchesReplica(&voters[i], st.cfg.Replica) {
 			// Count only the leader's synced records, because unsynced records may be lost in
 			// a power failure.
 			ends[i] = st.log.Flushed
 		} else {
-			ends[i] = st.replicaProgressOf(&voters[i]).End
+			ends[i] = st.voterProgress(&voters[i]).End
 		}
 	}
 	slices.SortFunc(ends, func(a, b int64) int { return cmp.Compare(b, a) })
@@ -270,7 +270,7 @@ func (st *eventHandler) updateHighWatermark() {
 // onFetchSnapshotRequest validates a FetchSnapshot request and builds the response. The caller of
 // Step adds the snapshot bytes.
 func (st *eventHandler) onFetchSnapshotRequest(r *FetchSnapshotRequest) *FetchSnapshotResponse {
-	resp := &FetchSnapshotResponse{ResponseHeader: st.responseHeader(st.checkRequestToLeader(r.Epoch)), Snapshot: r.Snapshot, Position: r.Position}
+	resp := &FetchSnapshotResponse{ResponseHeader: st.responseHeader(st.checkEpochAndLeadership(r.Epoch)), Snapshot: r.Snapshot, Position: r.Position}
 	switch {
 	case resp.Err != nil:
 	case r.Snapshot == SnapshotID{}:
@@ -284,15 +284,15 @@ func (st *eventHandler) onFetchSnapshotRequest(r *FetchSnapshotRequest) *FetchSn
 }
 
 // preferredSuccessors lists the other voters, those with the longest log first.
-func (s *State) preferredSuccessors() []ReplicaKey {
+func (s *StateMachine) preferredSuccessors() []ReplicaKey {
 	type voter struct {
 		key ReplicaKey
 		end int64
 	}
 	var others []voter
 	for i, v := range s.Voters().Voters {
-		if !sameReplica(&v, s.cfg.Replica) {
-			others = append(others, voter{replicaKeyOf(&v), s.replicaProgressOf(&s.Voters().Voters[i]).End})
+		if !voterMatchesReplica(&v, s.cfg.Replica) {
+			others = append(others, voter{replicaKeyOf(&v), s.voterProgress(&s.Voters().Voters[i]).End})
 		}
 	}
 	slices.SortStableFunc(others, func(a, b voter) int {
@@ -308,12 +308,12 @@ func (s *State) preferredSuccessors() []ReplicaKey {
 // DescribeQuorum returns the replication progress for DescribeQuorum: voters in the order of Voters,
 // and observers sorted by node id. The leader itself is always caught up. End is -1 for voters
 // that have not fetched. A node that is not the leader returns only the ids of the voters.
-func (s *State) DescribeQuorum(now time.Time) (voters, observers []ReplicaProgress) {
+func (s *StateMachine) DescribeQuorum(now time.Time) (voters, observers []ReplicaProgress) {
 	set := s.Voters()
 	for i, v := range set.Voters {
-		p := s.replicaProgressOf(&set.Voters[i])
+		p := s.voterProgress(&set.Voters[i])
 		switch {
-		case s.role == Leader && sameReplica(&v, s.cfg.Replica):
+		case s.role == Leader && voterMatchesReplica(&v, s.cfg.Replica):
 			p.End, p.FetchedAt, p.CaughtUpAt = s.log.End, now, now
 		case p.FetchedAt.IsZero():
 			p.End = -1

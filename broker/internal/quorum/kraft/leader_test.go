@@ -12,7 +12,7 @@ func TestDescribe(t *testing.T) {
 	now := epoch0.Add(time.Hour)
 	ago := func(d time.Duration) time.Time { return now.Add(-d) }
 	key := func(id int32) ReplicaKey { return ReplicaKey{id, [16]byte{1}} }
-	s := &State{cfg: testConfig(0, 3), role: Leader, log: LogSummary{End: 9}}
+	s := &StateMachine{cfg: testConfig(0, 3), role: Leader, log: LogSummary{End: 9}}
 	s.leader.progress = []ReplicaProgress{
 		{Replica: key(8), End: 7, FetchedAt: ago(time.Minute)},
 		{Replica: key(7), End: 9, FetchedAt: ago(time.Second), CaughtUpAt: ago(time.Second)},

@@ -16,14 +16,14 @@ type SnapshotID struct {
 	Epoch int32
 }
 
-// EpochStart is the first offset of a leader epoch.
-type EpochStart struct {
+// EpochStartOffset is the first offset of a leader epoch.
+type EpochStartOffset struct {
 	Epoch int32
 	Start int64
 }
 
-// EpochEnd is the offset after the last record of a leader epoch.
-type EpochEnd struct {
+// EpochEndOffset is the offset after the last record of a leader epoch.
+type EpochEndOffset struct {
 	Epoch int32
 	End   int64
 }
@@ -35,7 +35,7 @@ type LogSummary struct {
 	// Flushed is the offset below which everything is synced.
 	Flushed int64
 	// Epochs are the leader epochs in the log, in order.
-	Epochs []EpochStart
+	Epochs []EpochStartOffset
 	// Newest is the newest snapshot. Oldest is the snapshot at the start of the log; it
 	// is zero if the log begins at offset 0.
 	Newest, Oldest SnapshotID
@@ -92,7 +92,7 @@ func (s *BatchSummary) readControlRecords(b batch.Batch) error {
 		if !ok || typ != metadata.ControlVoters && typ != metadata.ControlKRaftVersion {
 			continue
 		}
-		r, err := metadata.DecodeControl(typ, it.Record().Value)
+		r, err := metadata.DecodeControlRecord(typ, it.Record().Value)
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (s *BatchSummary) readControlRecords(b batch.Batch) error {
 // append updates the summary for a batch that is appended to the log.
 func (l *LogSummary) append(b BatchSummary, kraftVersion int16) {
 	if n := len(l.Epochs); n == 0 || l.Epochs[n-1].Epoch < b.Epoch {
-		l.Epochs = append(slices.Clip(l.Epochs), EpochStart{b.Epoch, b.Base})
+		l.Epochs = append(slices.Clip(l.Epochs), EpochStartOffset{b.Epoch, b.Base})
 	}
 	if b.Voters != nil {
 		set := VoterSet{Offset: b.Base, KRaftVersion: kraftVersion, Voters: b.Voters.Voters}
@@ -125,24 +125,24 @@ func (l *LogSummary) append(b BatchSummary, kraftVersion int16) {
 // becomes current again.
 func (l *LogSummary) truncate(to int64) {
 	l.End, l.Flushed = to, min(l.Flushed, to)
-	l.Epochs = l.Epochs[:countBelowOffset(l.Epochs, to, func(e EpochStart) int64 { return e.Start })]
-	l.VoterSets = l.VoterSets[:countBelowOffset(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]
+	l.Epochs = l.Epochs[:countEntriesBelowOffset(l.Epochs, to, func(e EpochStartOffset) int64 { return e.Start })]
+	l.VoterSets = l.VoterSets[:countEntriesBelowOffset(l.VoterSets, to, func(v VoterSet) int64 { return v.Offset })]
 }
 
-// pruneBelowLogStart drops epochs and voter sets that ended below the start of the log.
-func (l *LogSummary) pruneBelowLogStart() {
-	if n := countBelowOffset(l.Epochs, l.Start+1, func(e EpochStart) int64 { return e.Start }); n > 0 {
+// pruneEpochsAndVoterSets drops epochs and voter sets that ended below the start of the log.
+func (l *LogSummary) pruneEpochsAndVoterSets() {
+	if n := countEntriesBelowOffset(l.Epochs, l.Start+1, func(e EpochStartOffset) int64 { return e.Start }); n > 0 {
 		l.Epochs = slices.Clone(l.Epochs[n-1:])
 		l.Epochs[0].Start = l.Start
 	}
-	if n := countBelowOffset(l.VoterSets, l.Start, func(v VoterSet) int64 { return v.Offset }); n > 1 {
+	if n := countEntriesBelowOffset(l.VoterSets, l.Start, func(v VoterSet) int64 { return v.Offset }); n > 1 {
 		l.VoterSets = slices.Clone(l.VoterSets[n-1:])
 	}
 }
 
-// countBelowOffset returns the number of elements whose offset is less than the given offset. The
+// countEntriesBelowOffset returns the number of elements whose offset is less than the given offset. The
 // elements must be sorted by offset.
-func countBelowOffset[T any](all []T, offset int64, of func(T) int64) int {
+func countEntriesBelowOffset[T any](all []T, offset int64, of func(T) int64) int {
 	n := 0
 	for n < len(all) && of(all[n]) < offset {
 		n++
@@ -160,26 +160,26 @@ func (l *LogSummary) lastEpoch() int32 {
 
 // endOffsetForEpoch returns the log's largest leader epoch that is less than or equal to the given
 // epoch, together with its end offset.
-func (l *LogSummary) endOffsetForEpoch(epoch int32) EpochEnd {
+func (l *LogSummary) endOffsetForEpoch(epoch int32) EpochEndOffset {
 	n := len(l.Epochs)
 	for n > 0 && l.Epochs[n-1].Epoch > epoch {
 		n--
 	}
 	switch {
 	case n == len(l.Epochs):
-		return EpochEnd{l.lastEpoch(), l.End}
+		return EpochEndOffset{l.lastEpoch(), l.End}
 	case n == 0 && l.Oldest != SnapshotID{}:
-		return EpochEnd{l.Oldest.Epoch, l.Oldest.End}
+		return EpochEndOffset{l.Oldest.Epoch, l.Oldest.End}
 	case n == 0:
-		return EpochEnd{epoch, l.Epochs[0].Start}
+		return EpochEndOffset{epoch, l.Epochs[0].Start}
 	}
-	return EpochEnd{l.Epochs[n-1].Epoch, l.Epochs[n].Start}
+	return EpochEndOffset{l.Epochs[n-1].Epoch, l.Epochs[n].Start}
 }
 
 // checkFollowerDivergence checks a follower's fetch offset and last epoch against this log. It returns the
 // diverging epoch if the follower must truncate its log, or a snapshot id if the follower must
 // fetch that snapshot. Both results are nil if the logs match.
-func (l *LogSummary) checkFollowerDivergence(offset int64, lastEpoch int32) (*EpochEnd, *SnapshotID) {
+func (l *LogSummary) checkFollowerDivergence(offset int64, lastEpoch int32) (*EpochEndOffset, *SnapshotID) {
 	switch {
 	case offset == 0 && l.Newest != SnapshotID{}, // A snapshot is faster than fetching the whole log.
 		offset < l.Start,
@@ -202,7 +202,7 @@ func (l *LogSummary) checkFollowerDivergence(offset int64, lastEpoch int32) (*Ep
 // If this log also has d.Epoch, the logs match up to the smaller of the two end offsets of
 // that epoch. Otherwise they match at most up to the end of this log's previous epoch, so the
 // follower truncates there and asks the leader again (KIP-101, KIP-279).
-func (l *LogSummary) truncationOffset(d EpochEnd) int64 {
+func (l *LogSummary) truncationOffset(d EpochEndOffset) int64 {
 	if d.Epoch == 0 {
 		return min(d.End, l.End)
 	}

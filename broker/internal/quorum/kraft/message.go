@@ -141,7 +141,7 @@ type FetchResponse struct {
 	// Diverging tells the follower to truncate its log. It holds the leader's largest epoch
 	// that is not above the follower's last epoch, with that epoch's end offset. It is nil if
 	// the logs match.
-	Diverging *EpochEnd
+	Diverging *EpochEndOffset
 	// Snapshot is the snapshot that the follower has to fetch first; nil if none.
 	Snapshot *SnapshotID
 	// Batches describes the fetched records. On a follower, the caller fills it in with

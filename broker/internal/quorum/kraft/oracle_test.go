@@ -72,7 +72,7 @@ type play struct {
 	now     time.Time
 	id      int32
 	voters  int32
-	state   *State
+	state   *StateMachine
 	role    Role // After the last event.
 	log     []entry
 	sent    []sentRequest // That both sides have sent, and that wait.
@@ -438,7 +438,7 @@ func (p *play) respond(s sentRequest) {
 			f.LeaderID, f.LeaderEndpoint = leader, Endpoint{fmt.Sprintf("node%d", leader), 9093}
 			if floor := max(p.state.hw, 0); r.Offset > floor && p.rand.IntN(4) == 0 {
 				end := min(floor+p.rand.Int64N(r.Offset-floor), int64(len(p.log)))
-				d := &EpochEnd{End: end}
+				d := &EpochEndOffset{End: end}
 				if end > 0 {
 					d.Epoch = p.log[end-1].epoch
 				}

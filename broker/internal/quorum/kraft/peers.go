@@ -18,16 +18,16 @@ type peerRequestState struct {
 	retryAt time.Time // Earliest time for the next request; zero means now.
 }
 
-// maySendTo reports whether the given node is ready for a new request: no request to it is in
+// canSendRequestTo reports whether the given node is ready for a new request: no request to it is in
 // flight, and no retry backoff is running.
-func (s *State) maySendTo(id int32) bool {
+func (s *StateMachine) canSendRequestTo(id int32) bool {
 	return !slices.ContainsFunc(s.peers, func(p peerRequestState) bool {
 		return p.id == id && (p.request != 0 || !p.retryAt.IsZero())
 	})
 }
 
-func (st *eventHandler) send(to Peer, r Request) {
-	if to.Endpoint == (Endpoint{}) || !st.maySendTo(to.ID) {
+func (st *eventHandler) sendRequest(to Peer, r Request) {
+	if to.Endpoint == (Endpoint{}) || !st.canSendRequestTo(to.ID) {
 		return
 	}
 	st.lastID++
@@ -40,8 +40,8 @@ func (st *eventHandler) send(to Peer, r Request) {
 	st.eff.Send = append(st.eff.Send, OutboundRequest{ID: st.lastID, To: to, Request: r})
 }
 
-// sendRequests sends the requests that the node's current role requires.
-func (st *eventHandler) sendRequests() {
+// sendRequestsForCurrentRole sends the requests that the node's current role requires.
+func (st *eventHandler) sendRequestsForCurrentRole() {
 	for i := range st.peers {
 		if !st.now.Before(st.peers[i].retryAt) {
 			st.peers[i].retryAt = time.Time{}
@@ -50,25 +50,25 @@ func (st *eventHandler) sendRequests() {
 	switch st.role {
 	case Unattached:
 		if st.canFetch() {
-			st.fetchToDiscoverLeader()
+			st.sendLeaderDiscoveryFetch()
 		}
 	case Follower:
 		switch {
 		case !st.canFetch():
-		case !st.maySendTo(st.election.LeaderID):
-			st.fetchToDiscoverLeader() // There may be another leader by now.
+		case !st.canSendRequestTo(st.election.LeaderID):
+			st.sendLeaderDiscoveryFetch() // There may be another leader by now.
 		case st.follower.snapshot != nil:
-			st.send(st.Leader(), st.buildFetchSnapshotRequest())
+			st.sendRequest(st.Leader(), st.buildFetchSnapshotRequest())
 		default:
-			st.send(st.Leader(), st.buildFetchRequest())
+			st.sendRequest(st.Leader(), st.buildFetchRequest())
 		}
 	case Prospective, Candidate:
 		if !st.votes.isElectionLost(st.majoritySize(), len(st.Voters().Voters)) {
-			st.askForVotes()
+			st.sendVoteRequests()
 		}
 	case Leader:
 		if st.isTimerExpired(announceTimer) {
-			st.announceLeadership()
+			st.sendBeginQuorumEpoch()
 		}
 	case Resigned:
 		st.sendToOtherVoters(func(voter ReplicaKey) Request {
@@ -84,16 +84,16 @@ func (st *eventHandler) sendRequests() {
 // request, or returns nil to skip that voter.
 func (st *eventHandler) sendToOtherVoters(request func(voter ReplicaKey) Request) {
 	for _, v := range st.Voters().Voters {
-		if sameReplica(&v, st.cfg.Replica) {
+		if voterMatchesReplica(&v, st.cfg.Replica) {
 			continue
 		}
 		if r := request(replicaKeyOf(&v)); r != nil {
-			st.send(Peer{v.ID, st.controllerEndpoint(v.Endpoints)}, r)
+			st.sendRequest(Peer{v.ID, st.findControllerEndpoint(v.Endpoints)}, r)
 		}
 	}
 }
 
-func (st *eventHandler) askForVotes() {
+func (st *eventHandler) sendVoteRequests() {
 	st.sendToOtherVoters(func(voter ReplicaKey) Request {
 		if slices.Contains(st.votes.granted, voter.ID) || slices.Contains(st.votes.refused, voter.ID) {
 			return nil
@@ -105,9 +105,9 @@ func (st *eventHandler) askForVotes() {
 	})
 }
 
-// announceLeadership sends BeginQuorumEpoch to voters that have not fetched recently. It repeats the
+// sendBeginQuorumEpoch sends BeginQuorumEpoch to voters that have not fetched recently. It repeats the
 // request, because a voter may have missed it.
-func (st *eventHandler) announceLeadership() {
+func (st *eventHandler) sendBeginQuorumEpoch() {
 	again := st.cfg.FetchTimeout / 2
 	others := false
 	st.sendToOtherVoters(func(voter ReplicaKey) Request {
@@ -118,7 +118,7 @@ func (st *eventHandler) announceLeadership() {
 			}
 		}
 		return &BeginQuorumEpochRequest{
-			Leader: st.cfg.Replica.ID, Epoch: st.election.Epoch, Voter: voter, LeaderEndpoint: st.ownEndpoint(),
+			Leader: st.cfg.Replica.ID, Epoch: st.election.Epoch, Voter: voter, LeaderEndpoint: st.localEndpoint(),
 		}
 	})
 	st.timers[announceTimer] = time.Time{}
@@ -127,24 +127,24 @@ func (st *eventHandler) announceLeadership() {
 	}
 }
 
-// fetchToDiscoverLeader fetches from a node that may know the leader.
-func (st *eventHandler) fetchToDiscoverLeader() {
+// sendLeaderDiscoveryFetch fetches from a node that may know the leader.
+func (st *eventHandler) sendLeaderDiscoveryFetch() {
 	var nodes []Peer
 	for i, at := range st.cfg.Bootstrap {
-		if at != st.ownEndpoint() {
+		if at != st.localEndpoint() {
 			nodes = append(nodes, Peer{int32(-2 - i), at})
 		}
 	}
 	if len(nodes) == 0 {
 		for _, v := range st.Voters().Voters {
 			if v.ID != st.cfg.Replica.ID {
-				nodes = append(nodes, Peer{v.ID, st.controllerEndpoint(v.Endpoints)})
+				nodes = append(nodes, Peer{v.ID, st.findControllerEndpoint(v.Endpoints)})
 			}
 		}
 	}
-	nodes = slices.DeleteFunc(nodes, func(p Peer) bool { return !st.maySendTo(p.ID) })
+	nodes = slices.DeleteFunc(nodes, func(p Peer) bool { return !st.canSendRequestTo(p.ID) })
 	if len(nodes) > 0 {
-		st.send(nodes[st.rand.IntN(len(nodes))], st.buildFetchRequest())
+		st.sendRequest(nodes[st.rand.IntN(len(nodes))], st.buildFetchRequest())
 	}
 }
 
@@ -159,7 +159,7 @@ func (st *eventHandler) onRequestCompleted(ev RequestCompleted) {
 	if ev.Refused && st.role == Follower && id == st.election.LeaderID {
 		st.onLeaderConnectionRefused()
 	}
-	if ev.Response != nil && st.tryApplyPeerResponse(id, ev.Response) {
+	if ev.Response != nil && st.handlePeerResponse(id, ev.Response) {
 		return
 	}
 	if i := slices.IndexFunc(st.peers, func(p peerRequestState) bool { return p.id == id }); i >= 0 {
@@ -167,9 +167,9 @@ func (st *eventHandler) onRequestCompleted(ev RequestCompleted) {
 	}
 }
 
-// tryApplyPeerResponse handles a response and reports whether it was usable. After an unusable
+// handlePeerResponse handles a response and reports whether it was usable. After an unusable
 // response, the next request to that node is delayed briefly.
-func (st *eventHandler) tryApplyPeerResponse(from int32, resp Response) bool {
+func (st *eventHandler) handlePeerResponse(from int32, resp Response) bool {
 	h := resp.header()
 	if _, vote := resp.(*VoteResponse); vote && h.Err == kerr.UnsupportedVersion && st.role == Prospective {
 		st.becomeCandidate() // The voter's software does not support pre-votes.

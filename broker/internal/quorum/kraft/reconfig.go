@@ -14,17 +14,17 @@ import (
 // the next call to Step. The new voter must already replicate the log as an observer, so that
 // the quorum does not have to wait for it. Errors wrap the *kerr.Error that Kafka would
 // return.
-func (s *State) BuildAddVoterRecord(now time.Time, v metadata.VoterNode) (*metadata.VotersRecord, error) {
+func (s *StateMachine) BuildAddVoterRecord(now time.Time, v metadata.VoterNode) (*metadata.VotersRecord, error) {
 	if err := s.checkVoterChangeAllowed(); err != nil {
 		return nil, err
 	}
 	voters := s.Voters().Voters
 	switch {
-	case v.ID < 0 || v.DirectoryID == [16]byte{} || s.controllerEndpoint(v.Endpoints) == Endpoint{}:
+	case v.ID < 0 || v.DirectoryID == [16]byte{} || s.findControllerEndpoint(v.Endpoints) == Endpoint{}:
 		return nil, fmt.Errorf("a voter needs a node id, a directory id and the listener %s: %w", s.cfg.Listener, kerr.InvalidRequest)
 	case slices.ContainsFunc(voters, func(o metadata.VoterNode) bool { return o.ID == v.ID }):
 		return nil, fmt.Errorf("node %d is a voter already: %w", v.ID, kerr.DuplicateVoter)
-	case now.Sub(s.replicaProgressOf(&v).CaughtUpAt) > s.cfg.FetchTimeout:
+	case now.Sub(s.voterProgress(&v).CaughtUpAt) > s.cfg.FetchTimeout:
 		return nil, fmt.Errorf("node %d does not run with this directory id, or has not caught up yet: %w", v.ID, kerr.RequestTimedOut)
 	}
 	v.MaxKRaftVersion = s.Voters().KRaftVersion // The new voter already reads this log, so it supports the version.
@@ -34,11 +34,11 @@ func (s *State) BuildAddVoterRecord(now time.Time, v metadata.VoterNode) (*metad
 // BuildRemoveVoterRecord returns the record that removes a voter (KIP-853). The caller must append
 // it before the next call to Step. A leader that removes itself resigns once the record is
 // committed.
-func (s *State) BuildRemoveVoterRecord(r ReplicaKey) (*metadata.VotersRecord, error) {
+func (s *StateMachine) BuildRemoveVoterRecord(r ReplicaKey) (*metadata.VotersRecord, error) {
 	if err := s.checkVoterChangeAllowed(); err != nil {
 		return nil, err
 	}
-	rest := slices.DeleteFunc(slices.Clone(s.Voters().Voters), func(v metadata.VoterNode) bool { return sameReplica(&v, r) })
+	rest := slices.DeleteFunc(slices.Clone(s.Voters().Voters), func(v metadata.VoterNode) bool { return voterMatchesReplica(&v, r) })
 	if len(rest) == len(s.Voters().Voters) || len(rest) == 0 {
 		return nil, fmt.Errorf("node %d with this directory id is no voter, or the only one: %w", r.ID, kerr.VoterNotFound)
 	}
@@ -48,9 +48,9 @@ func (s *State) BuildRemoveVoterRecord(r ReplicaKey) (*metadata.VotersRecord, er
 // BuildUpdateVoterRecord returns the record that stores a voter's new endpoints and supported
 // versions (KIP-853). epoch is the leader epoch that the voter knows. The caller must append the
 // record before the next call to Step. The record is nil if there is nothing to store.
-func (s *State) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode) (record *metadata.VotersRecord, err error) {
+func (s *StateMachine) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode) (record *metadata.VotersRecord, err error) {
 	set := s.Voters()
-	i := slices.IndexFunc(set.Voters, func(o metadata.VoterNode) bool { return sameReplica(&o, replicaKeyOf(&v)) })
+	i := slices.IndexFunc(set.Voters, func(o metadata.VoterNode) bool { return voterMatchesReplica(&o, replicaKeyOf(&v)) })
 	switch {
 	case epoch < s.Epoch():
 		err = kerr.FencedLeaderEpoch
@@ -58,12 +58,12 @@ func (s *State) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode) (recor
 		err = kerr.UnknownLeaderEpoch
 	case s.role != Leader:
 		err = kerr.NotLeaderForPartition
-	case v.ID < 0, v.DirectoryID == [16]byte{}, s.controllerEndpoint(v.Endpoints) == Endpoint{},
+	case v.ID < 0, v.DirectoryID == [16]byte{}, s.findControllerEndpoint(v.Endpoints) == Endpoint{},
 		v.MinKRaftVersion < 0, v.MinKRaftVersion > set.KRaftVersion, v.MaxKRaftVersion < set.KRaftVersion:
 		err = kerr.InvalidRequest
 	case i < 0:
 		err = kerr.VoterNotFound
-	case set.KRaftVersion >= 1 && !sameVoterDetails(set.Voters[i], v):
+	case set.KRaftVersion >= 1 && !haveSameEndpointsAndVersions(set.Voters[i], v):
 		if err = s.checkVoterChangeAllowed(); err == nil {
 			record = &metadata.VotersRecord{Voters: slices.Replace(slices.Clone(set.Voters), i, i+1, v)}
 		}
@@ -74,7 +74,7 @@ func (s *State) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode) (recor
 // checkVoterChangeAllowed allows only one voter change at a time, and only after the leader has committed
 // a record in its epoch. This guarantees that any two majorities overlap, even if nodes use
 // different voter sets.
-func (s *State) checkVoterChangeAllowed() error {
+func (s *StateMachine) checkVoterChangeAllowed() error {
 	switch set := s.Voters(); {
 	case s.role != Leader:
 		return kerr.NotLeaderForPartition
@@ -88,6 +88,6 @@ func (s *State) checkVoterChangeAllowed() error {
 
 // isLeaderRemovedFromVoters reports whether this leader was removed from the voter set and the
 // removal is committed.
-func (s *State) isLeaderRemovedFromVoters() bool {
+func (s *StateMachine) isLeaderRemovedFromVoters() bool {
 	return !s.isVoter() && s.Voters().Offset < s.leader.committed
 }

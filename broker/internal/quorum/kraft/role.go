@@ -51,7 +51,7 @@ func (st *eventHandler) setEpochAndLeader(epoch, leaderID int32, at Endpoint) {
 func (st *eventHandler) becomeProspective() {
 	st.enterRole(Prospective)
 	st.setTimer(electionTimer, st.electionTimeout())
-	st.votes.record(st.cfg.Replica.ID, true)
+	st.votes.recordVote(st.cfg.Replica.ID, true)
 	st.countVotes()
 }
 
@@ -61,7 +61,7 @@ func (st *eventHandler) becomeCandidate() {
 	st.setEpochAndLeader(st.election.Epoch+1, -1, Endpoint{})
 	st.election.Voted, st.election.CatchingUp = st.cfg.Replica, false
 	st.setTimer(electionTimer, st.electionTimeout())
-	st.votes.record(st.cfg.Replica.ID, true)
+	st.votes.recordVote(st.cfg.Replica.ID, true)
 	st.countVotes()
 }
 
@@ -82,7 +82,7 @@ func (st *eventHandler) updateKnownLeader(epoch, leaderID int32, at Endpoint) {
 		leaderID = -1 // Ignore other nodes' claims that this node is the leader.
 	}
 	if leaderID >= 0 && at == (Endpoint{}) {
-		at = st.endpointOf(leaderID)
+		at = st.voterEndpoint(leaderID)
 	}
 	switch {
 	case epoch < st.election.Epoch:
@@ -114,20 +114,20 @@ func (st *eventHandler) resign() {
 // onEndQuorumEpoch handles an EndQuorumEpoch request, which announces that the leader is stepping
 // down.
 func (st *eventHandler) onEndQuorumEpoch(r *EndQuorumEpochRequest) ResponseHeader {
-	if err := st.checkRequestFromVoter(r.Epoch, r.Leader); err != nil {
+	if err := st.checkEpochAndSender(r.Epoch, r.Leader); err != nil {
 		return st.responseHeader(err)
 	}
 	st.updateKnownLeader(r.Epoch, r.Leader, r.LeaderEndpoint)
 	if st.role == Follower && st.election.LeaderID == r.Leader {
-		st.setTimer(fetchTimer, st.successorElectionDelay(r.Successors))
+		st.setTimer(fetchTimer, st.electionDelayAfterResignation(r.Successors))
 	}
 	return st.responseHeader(nil)
 }
 
-// successorElectionDelay returns how long this follower waits to start an election after its leader
+// electionDelayAfterResignation returns how long this follower waits to start an election after its leader
 // has resigned. The first preferred successor does not wait. For the others, the delay doubles with
 // each position in the list.
-func (s *State) successorElectionDelay(successors []ReplicaKey) time.Duration {
+func (s *StateMachine) electionDelayAfterResignation(successors []ReplicaKey) time.Duration {
 	i := slices.IndexFunc(successors, s.isLocalReplica)
 	if i < 0 {
 		i = len(successors)

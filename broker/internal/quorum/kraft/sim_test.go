@@ -91,7 +91,7 @@ type simNode struct {
 	id       int
 	life     int // Rises with each crash.
 	down     bool
-	state    *State
+	state    *StateMachine
 	election ElectionState
 	log      []entry
 	oldest   SnapshotID
@@ -189,7 +189,7 @@ func (c *simCluster) start(n *simNode) {
 	}
 	log := logOf(n.log)
 	log.Oldest, log.Newest, log.Start = n.oldest, n.newest, n.oldest.End
-	log.pruneBelowLogStart()
+	log.pruneEpochsAndVoterSets()
 	var eff Effects
 	n.state, eff = New(c.now, c.rand, testConfig(n.id, c.voters), PersistedState{n.election, log})
 	c.carryOut(n, eff, nil)

@@ -95,7 +95,7 @@ func (r Role) String() string {
 	return [...]string{"unattached", "prospective", "candidate", "follower", "leader", "resigned"}[r]
 }
 
-// State is the Raft state machine of one node in the metadata quorum. It is not safe for
+// StateMachine is the Raft state machine of one node in the metadata quorum. It is not safe for
 // concurrent use.
 //
 // Invariants:
@@ -103,7 +103,7 @@ func (r Role) String() string {
 //	log.Start <= hw <= log.End, log.Flushed <= log.End
 //	election.Epoch never falls, and the vote of an epoch never changes
 //	only a Leader appends records of its own, and only in the epoch that it was elected for
-type State struct {
+type StateMachine struct {
 	cfg Config
 
 	role           Role
@@ -132,7 +132,7 @@ type State struct {
 	resigned resignedState // Used in the Resigned role.
 }
 
-// timerKind identifies one of the deadlines in State.timers.
+// timerKind identifies one of the deadlines in StateMachine.timers.
 type timerKind int
 
 const (
@@ -150,10 +150,10 @@ const (
 	timerCount
 )
 
-// eventHandler is the context of one call of State.Step: the state, the current time, a random source
+// eventHandler is the context of one call of StateMachine.Step: the state, the current time, a random source
 // and the effects collected so far.
 type eventHandler struct {
-	*State
+	*StateMachine
 	now  time.Time
 	rand *rand.Rand
 	eff  Effects
@@ -161,9 +161,9 @@ type eventHandler struct {
 
 // New returns the State of a starting node and the first actions that the caller must perform. A
 // node that is the only voter becomes leader immediately.
-func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*State, Effects) {
-	s := &State{cfg: cfg, election: stored.Election, log: stored.Log, syncing: -1, hw: -1}
-	st := &eventHandler{State: s, now: now, rand: rnd}
+func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*StateMachine, Effects) {
+	s := &StateMachine{cfg: cfg, election: stored.Election, log: stored.Log, syncing: -1, hw: -1}
+	st := &eventHandler{StateMachine: s, now: now, rand: rnd}
 	before := *s
 	st.chooseInitialRole()
 	st.runTimersAndFinalizeEffects(&before)
@@ -183,11 +183,11 @@ func (st *eventHandler) chooseInitialRole() {
 		// resigns, because it must never write a different record with the same offset and
 		// epoch.
 		st.role = Resigned
-		st.leaderEndpoint = st.ownEndpoint()
+		st.leaderEndpoint = st.localEndpoint()
 		st.setTimer(electionTimer, st.electionTimeout())
-	case st.election.LeaderID >= 0 && st.endpointOf(st.election.LeaderID) != Endpoint{}:
+	case st.election.LeaderID >= 0 && st.voterEndpoint(st.election.LeaderID) != Endpoint{}:
 		st.role = Follower
-		st.leaderEndpoint = st.endpointOf(st.election.LeaderID)
+		st.leaderEndpoint = st.voterEndpoint(st.election.LeaderID)
 		st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 	default:
 		// A node that was a candidate before the restart does not resume its election. Its log may have
@@ -199,8 +199,8 @@ func (st *eventHandler) chooseInitialRole() {
 }
 
 // Step processes one event and returns the effects that the caller must carry out.
-func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
-	st := &eventHandler{State: s, now: now, rand: rnd}
+func (s *StateMachine) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
+	st := &eventHandler{StateMachine: s, now: now, rand: rnd}
 	before := *s
 	if s.follower.installing != nil {
 		if _, ok := ev.(SnapshotInstalled); !ok {
@@ -219,7 +219,7 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 		st.onLogSynced()
 	case SnapshotTaken:
 		s.log.Start, s.log.Newest, s.log.Oldest = ev.Oldest.End, ev.Newest, ev.Oldest
-		s.log.pruneBelowLogStart()
+		s.log.pruneEpochsAndVoterSets()
 	case SnapshotInstalled:
 		st.onSnapshotInstalled(ev)
 	case ResignRequested:
@@ -241,11 +241,11 @@ func (s *State) Step(now time.Time, rnd *rand.Rand, ev Event) Effects {
 // runTimersAndFinalizeEffects runs after each event. It handles expired timers and sends the requests that
 // are due. It then records in the Effects result whether the election state, the high watermark or
 // the leader has changed.
-func (st *eventHandler) runTimersAndFinalizeEffects(before *State) {
+func (st *eventHandler) runTimersAndFinalizeEffects(before *StateMachine) {
 	if st.follower.installing == nil && st.eff.Fatal == nil {
 		for st.handleTimeouts() {
 		}
-		st.sendRequests()
+		st.sendRequestsForCurrentRole()
 	}
 	if st.syncing < 0 && st.log.Flushed < st.log.End && st.requiresLogSync() {
 		st.syncing = st.log.End
@@ -270,7 +270,7 @@ func (st *eventHandler) handleTimeouts() bool {
 		st.becomeProspective() // A sole voter goes straight on to Candidate and Leader.
 		return true
 	}
-	if !st.mayRunForLeader() && (st.role == Unattached || st.role == Follower) {
+	if !st.canStartElection() && (st.role == Unattached || st.role == Follower) {
 		// This node may not start an election now. Restart its expired timers anyway, because it may be
 		// allowed to start one later.
 		for _, t := range []timerKind{electionTimer, fetchTimer} {
@@ -342,7 +342,7 @@ func (st *eventHandler) onRequest(ev RequestReceived) {
 }
 
 // responseHeader builds a response header from err and the current leader and epoch.
-func (s *State) responseHeader(err *kerr.Error) ResponseHeader {
+func (s *StateMachine) responseHeader(err *kerr.Error) ResponseHeader {
 	return ResponseHeader{Err: err, LeaderID: s.election.LeaderID, Epoch: s.election.Epoch, LeaderEndpoint: s.leaderEndpoint}
 }
 
@@ -359,7 +359,7 @@ func (st *eventHandler) onLogSynced() {
 
 // requiresLogSync reports whether this node's log must survive a power failure. Observers that never
 // become voters need not sync, because they can fetch the log again.
-func (s *State) requiresLogSync() bool { return s.cfg.Controller || s.isVoter() }
+func (s *StateMachine) requiresLogSync() bool { return s.cfg.Controller || s.isVoter() }
 
 func (st *eventHandler) setTimer(t timerKind, after time.Duration) { st.timers[t] = st.now.Add(after) }
 
@@ -383,7 +383,7 @@ func (st *eventHandler) electionTimeout() time.Duration {
 
 // NextDeadline returns the next deadline, by which the caller must pass a Tick event to Step. It
 // returns zero if there is no deadline.
-func (s *State) NextDeadline() time.Time {
+func (s *StateMachine) NextDeadline() time.Time {
 	var due time.Time
 	earlier := func(t time.Time) {
 		if !t.IsZero() && (due.IsZero() || t.Before(due)) {
@@ -405,34 +405,34 @@ func (s *State) NextDeadline() time.Time {
 }
 
 // Role returns this node's current Raft role.
-func (s *State) Role() Role { return s.role }
+func (s *StateMachine) Role() Role { return s.role }
 
 // Epoch is the newest epoch that this node knows.
-func (s *State) Epoch() int32 { return s.election.Epoch }
+func (s *StateMachine) Epoch() int32 { return s.election.Epoch }
 
 // ElectionState returns the election state that the caller must store when Effects.Persist is set.
-func (s *State) ElectionState() ElectionState { return s.election }
+func (s *StateMachine) ElectionState() ElectionState { return s.election }
 
 // Leader returns the leader of the current epoch. The ID is -1 if the leader is unknown. The
 // Endpoint is zero if the leader's address is unknown.
-func (s *State) Leader() Peer { return Peer{s.election.LeaderID, s.leaderEndpoint} }
+func (s *StateMachine) Leader() Peer { return Peer{s.election.LeaderID, s.leaderEndpoint} }
 
 // LogEndOffset is the offset after the last record of the log.
-func (s *State) LogEndOffset() int64 { return s.log.End }
+func (s *StateMachine) LogEndOffset() int64 { return s.log.End }
 
 // HighWatermark returns the offset below which this node knows all records to be committed; -1
 // if not yet known. The value never decreases.
-func (s *State) HighWatermark() int64 { return s.hw }
+func (s *StateMachine) HighWatermark() int64 { return s.hw }
 
 // CanFinishShutdown reports whether the node can finish its shutdown after StopRequested: it is not a voter, it
 // is the only voter, or another node is the leader.
-func (s *State) CanFinishShutdown() bool {
+func (s *StateMachine) CanFinishShutdown() bool {
 	return s.stopping && (!s.isVoter() || s.isOnlyVoter() ||
 		s.election.LeaderID >= 0 && s.election.LeaderID != s.cfg.Replica.ID)
 }
 
 // checkInvariants panics if an invariant does not hold.
-func (s *State) checkInvariants(before *State) {
+func (s *StateMachine) checkInvariants(before *StateMachine) {
 	l := &s.log
 	if l.Start > l.End || l.Newest.End > l.End || l.Flushed > l.End || s.hw > l.End && s.follower.installing == nil {
 		panic(fmt.Sprintf("BUG: metadata log from %d to %d, synced to %d, newest snapshot %d, high watermark %d",

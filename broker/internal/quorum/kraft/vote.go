@@ -11,7 +11,7 @@ import (
 // Candidate.
 type voteCounter struct{ granted, refused []int32 }
 
-func (v *voteCounter) record(id int32, granted bool) {
+func (v *voteCounter) recordVote(id int32, granted bool) {
 	if slices.Contains(v.granted, id) || slices.Contains(v.refused, id) {
 		return
 	}
@@ -53,7 +53,7 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 	if r.End < 0 || r.LastEpoch < 0 || r.LastEpoch > newest {
 		return refuse(kerr.InvalidRequest)
 	}
-	if err := st.checkRequestFromVoter(r.Epoch, r.Candidate.ID); err != nil {
+	if err := st.checkEpochAndSender(r.Epoch, r.Candidate.ID); err != nil {
 		return refuse(err)
 	}
 	if r.Epoch > st.election.Epoch {
@@ -75,7 +75,7 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 }
 
 // canGrantVote says whether a candidate gets this node's vote in the current epoch.
-func (s *State) canGrantVote(r *VoteRequest) bool {
+func (s *StateMachine) canGrantVote(r *VoteRequest) bool {
 	upToDate := cmp.Or(cmp.Compare(r.LastEpoch, s.log.lastEpoch()), cmp.Compare(r.End, s.log.End)) >= 0
 	if s.election.CatchingUp && (r.End > 0 || s.cfg.OthersHaveLog) {
 		return false
@@ -95,10 +95,10 @@ func (s *State) canGrantVote(r *VoteRequest) bool {
 	return upToDate && s.election.LeaderID < 0
 }
 
-// mayRunForLeader reports whether this node may start an election. It must be a voter. A voter that
+// canStartElection reports whether this node may start an election. It must be a voter. A voter that
 // is still catching up may do so only if its log is empty and no other controller is known to have
 // records. This is safe, because only nodes with empty logs would vote for it.
-func (s *State) mayRunForLeader() bool {
+func (s *StateMachine) canStartElection() bool {
 	return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
 }
 
@@ -106,7 +106,7 @@ func (s *State) mayRunForLeader() bool {
 // same after voting for another node.
 func (st *eventHandler) restartPreVote() {
 	st.votes = voteCounter{}
-	st.votes.record(st.cfg.Replica.ID, true)
+	st.votes.recordVote(st.cfg.Replica.ID, true)
 }
 
 // onVoteResponse handles the response to a Vote request and counts the vote.
@@ -114,7 +114,7 @@ func (st *eventHandler) onVoteResponse(from int32, r *VoteResponse) {
 	if st.role != Prospective && st.role != Candidate {
 		return
 	}
-	st.votes.record(from, r.Granted)
+	st.votes.recordVote(from, r.Granted)
 	if r.Granted {
 		st.countVotes()
 	} else if st.role == Prospective && st.votes.isElectionLost(st.majoritySize(), len(st.Voters().Voters)) {
@@ -123,8 +123,8 @@ func (st *eventHandler) onVoteResponse(from int32, r *VoteResponse) {
 	// A candidate that has lost waits until its election timeout expires.
 }
 
-// checkRequestFromVoter validates the epoch and the sender id of a request from another voter.
-func (s *State) checkRequestFromVoter(epoch, sender int32) *kerr.Error {
+// checkEpochAndSender validates the epoch and the sender id of a request from another voter.
+func (s *StateMachine) checkEpochAndSender(epoch, sender int32) *kerr.Error {
 	switch {
 	case epoch < s.election.Epoch:
 		return kerr.FencedLeaderEpoch
@@ -136,6 +136,6 @@ func (s *State) checkRequestFromVoter(epoch, sender int32) *kerr.Error {
 
 // isLocalReplica reports whether r, the receiver named in a request, is this node. Old request versions
 // name no receiver and always match.
-func (s *State) isLocalReplica(r ReplicaKey) bool {
+func (s *StateMachine) isLocalReplica(r ReplicaKey) bool {
 	return r.ID < 0 || r.ID == s.cfg.Replica.ID && (r.DirectoryID == [16]byte{} || r.DirectoryID == s.cfg.Replica.DirectoryID)
 }

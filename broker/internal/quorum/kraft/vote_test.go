@@ -12,16 +12,16 @@ func TestVotes(t *testing.T) {
 	for i := range log {
 		log[i].epoch = 3
 	}
-	fetched := func(s *State) {
+	fetched := func(s *StateMachine) {
 		s.Step(epoch0, testRand(), RequestCompleted{ID: s.peers[0].request, Response: &FetchResponse{
 			ResponseHeader: ResponseHeader{LeaderID: 0, Epoch: 4, LeaderEndpoint: Endpoint{"node0", 9093}}, HighWatermark: 5,
 		}})
 	}
-	timeout := func(s *State) { s.Step(epoch0.Add(10*time.Second), testRand(), Tick{}) }
-	same := func(*State) {}
+	timeout := func(s *StateMachine) { s.Step(epoch0.Add(10*time.Second), testRand(), Tick{}) }
+	same := func(*StateMachine) {}
 	for name, c := range map[string]struct {
 		election      ElectionState // When node 2 starts.
-		prepare       func(*State)
+		prepare       func(*StateMachine)
 		role          Role
 		preVote, vote bool // Whether a candidate gets them whose log is as long.
 	}{

@@ -8,16 +8,16 @@ import (
 
 // Voters returns the newest voter set in the log, committed or not. If the log has no voter
 // set, it returns the static voters with kraft.version 0.
-func (s *State) Voters() VoterSet {
+func (s *StateMachine) Voters() VoterSet {
 	if n := len(s.log.VoterSets); n > 0 {
 		return s.log.VoterSets[n-1]
 	}
 	return VoterSet{Offset: -1, Voters: s.cfg.StaticVoters}
 }
 
-// VotersAt returns the voter set that is in effect after all records below offset have been
+// VotersAtOffset returns the voter set that is in effect after all records below offset have been
 // appended.
-func (s *State) VotersAt(offset int64) VoterSet {
+func (s *StateMachine) VotersAtOffset(offset int64) VoterSet {
 	for _, set := range slices.Backward(s.log.VoterSets) {
 		if set.Offset < offset {
 			return set
@@ -26,14 +26,14 @@ func (s *State) VotersAt(offset int64) VoterSet {
 	return VoterSet{Offset: -1, Voters: s.cfg.StaticVoters}
 }
 
-// sameReplica reports whether voter v is replica r. If the voter has no directory id, only the node
+// voterMatchesReplica reports whether voter v is replica r. If the voter has no directory id, only the node
 // ids are compared.
-func sameReplica(v *metadata.VoterNode, r ReplicaKey) bool {
+func voterMatchesReplica(v *metadata.VoterNode, r ReplicaKey) bool {
 	return v.ID == r.ID && (v.DirectoryID == [16]byte{} || v.DirectoryID == r.DirectoryID)
 }
 
-// sameVoterDetails reports whether two entries have the same endpoints and supported versions.
-func sameVoterDetails(a, b metadata.VoterNode) bool {
+// haveSameEndpointsAndVersions reports whether two entries have the same endpoints and supported versions.
+func haveSameEndpointsAndVersions(a, b metadata.VoterNode) bool {
 	return slices.Equal(a.Endpoints, b.Endpoints) && a.MinKRaftVersion == b.MinKRaftVersion && a.MaxKRaftVersion == b.MaxKRaftVersion
 }
 
@@ -42,7 +42,7 @@ func replicaKeyOf(v *metadata.VoterNode) ReplicaKey { return ReplicaKey{v.ID, v.
 // find returns the voter that matches the replica key, or nil if there is none.
 func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
 	for i := range v.Voters {
-		if sameReplica(&v.Voters[i], r) {
+		if voterMatchesReplica(&v.Voters[i], r) {
 			return &v.Voters[i]
 		}
 	}
@@ -50,30 +50,30 @@ func (v VoterSet) find(r ReplicaKey) *metadata.VoterNode {
 }
 
 // isVoter reports whether this node is in the current voter set.
-func (s *State) isVoter() bool { return s.Voters().find(s.cfg.Replica) != nil }
+func (s *StateMachine) isVoter() bool { return s.Voters().find(s.cfg.Replica) != nil }
 
 // isOnlyVoter reports whether this node is the only voter in the quorum.
-func (s *State) isOnlyVoter() bool { return len(s.Voters().Voters) == 1 && s.isVoter() }
+func (s *StateMachine) isOnlyVoter() bool { return len(s.Voters().Voters) == 1 && s.isVoter() }
 
 // majoritySize returns the number of voters that form a majority.
-func (s *State) majoritySize() int { return len(s.Voters().Voters)/2 + 1 }
+func (s *StateMachine) majoritySize() int { return len(s.Voters().Voters)/2 + 1 }
 
-// endpointOf returns the address of the voter with the given node id; zero if unknown.
-func (s *State) endpointOf(id int32) Endpoint {
+// voterEndpoint returns the address of the voter with the given node id; zero if unknown.
+func (s *StateMachine) voterEndpoint(id int32) Endpoint {
 	for _, v := range s.Voters().Voters {
 		if v.ID == id {
-			return s.controllerEndpoint(v.Endpoints)
+			return s.findControllerEndpoint(v.Endpoints)
 		}
 	}
 	return Endpoint{}
 }
 
-// ownEndpoint returns the address at which other nodes reach this node.
-func (s *State) ownEndpoint() Endpoint { return s.controllerEndpoint(s.cfg.Endpoints) }
+// localEndpoint returns the address at which other nodes reach this node.
+func (s *StateMachine) localEndpoint() Endpoint { return s.findControllerEndpoint(s.cfg.Endpoints) }
 
-// controllerEndpoint returns the endpoint whose listener name is Config.Listener, or the zero
+// findControllerEndpoint returns the endpoint whose listener name is Config.Listener, or the zero
 // Endpoint if there is none.
-func (s *State) controllerEndpoint(endpoints []metadata.VoterEndpoint) Endpoint {
+func (s *StateMachine) findControllerEndpoint(endpoints []metadata.VoterEndpoint) Endpoint {
 	for _, e := range endpoints {
 		if e.Name == s.cfg.Listener {
 			return Endpoint{e.Host, e.Port}
@@ -88,7 +88,7 @@ const maxKRaftVersion = 1
 // voterRecordsForNewLeader returns the control records that store the voter set in the log. A new
 // leader writes them if the voter set is so far only in the bootstrap snapshot, or if the leader's
 // own entry is out of date.
-func (s *State) voterRecordsForNewLeader() []metadata.ControlRecord {
+func (s *StateMachine) voterRecordsForNewLeader() []metadata.ControlRecord {
 	set := s.Voters()
 	if set.KRaftVersion < 1 {
 		return nil
@@ -97,11 +97,11 @@ func (s *State) voterRecordsForNewLeader() []metadata.ControlRecord {
 		ID: s.cfg.Replica.ID, DirectoryID: s.cfg.Replica.DirectoryID,
 		Endpoints: s.cfg.Endpoints, MaxKRaftVersion: maxKRaftVersion,
 	}
-	i := slices.IndexFunc(set.Voters, func(v metadata.VoterNode) bool { return sameReplica(&v, s.cfg.Replica) })
+	i := slices.IndexFunc(set.Voters, func(v metadata.VoterNode) bool { return voterMatchesReplica(&v, s.cfg.Replica) })
 	if i < 0 {
 		return nil
 	}
-	if set.Offset >= 0 && sameVoterDetails(set.Voters[i], own) {
+	if set.Offset >= 0 && haveSameEndpointsAndVersions(set.Voters[i], own) {
 		return nil
 	}
 	voters := slices.Clone(set.Voters)

@@ -277,7 +277,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 		p := resp.Topics[0].Partitions[0]
 		h := newResponseHeader(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
-			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
+			h.maybeSetLeaderEndpoint(e.NodeID, e.Host, int32(e.Port))
 		}
 		return &VoteResponse{h, p.VoteGranted}, nil
 	case *kmsg.BeginQuorumEpochResponse:
@@ -290,7 +290,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 		p := resp.Topics[0].Partitions[0]
 		h := newResponseHeader(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
-			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
+			h.maybeSetLeaderEndpoint(e.NodeID, e.Host, int32(e.Port))
 		}
 		return &BeginQuorumEpochResponse{h}, nil
 	case *kmsg.EndQuorumEpochResponse:
@@ -303,7 +303,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 		p := resp.Topics[0].Partitions[0]
 		h := newResponseHeader(p.ErrorCode, p.LeaderID, p.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
-			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
+			h.maybeSetLeaderEndpoint(e.NodeID, e.Host, int32(e.Port))
 		}
 		return &EndQuorumEpochResponse{h}, nil
 	case *kmsg.FetchResponse:
@@ -318,7 +318,7 @@ func (w MessageCodec) DecodeResponse(resp kmsg.Response) (Response, error) {
 		p := &resp.Topics[0].Partitions[0]
 		h := newResponseHeader(p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch)
 		for _, e := range resp.NodeEndpoints {
-			h.setEndpointIfLeader(e.NodeID, e.Host, int32(e.Port))
+			h.maybeSetLeaderEndpoint(e.NodeID, e.Host, int32(e.Port))
 		}
 		return &FetchSnapshotResponse{
 			ResponseHeader: h, Snapshot: SnapshotID{p.SnapshotID.EndOffset, p.SnapshotID.Epoch},
@@ -338,14 +338,14 @@ func decodeFetchResponse(resp *kmsg.FetchResponse) (Response, error) {
 	p := &resp.Topics[0].Partitions[0]
 	h := newResponseHeader(p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch)
 	for _, b := range resp.Brokers {
-		h.setEndpointIfLeader(b.NodeID, b.Host, b.Port)
+		h.maybeSetLeaderEndpoint(b.NodeID, b.Host, b.Port)
 	}
 	out := &FetchResponse{ResponseHeader: h, HighWatermark: p.HighWatermark, LogStart: p.LogStartOffset}
 	if d := p.DivergingEpoch; d.Epoch >= 0 {
 		if d.EndOffset < 0 {
 			return nil, &MalformedMessageError{fmt.Sprintf("the logs diverge in epoch %d at offset %d", d.Epoch, d.EndOffset)}
 		}
-		out.Diverging = &EpochEnd{d.Epoch, d.EndOffset}
+		out.Diverging = &EpochEndOffset{d.Epoch, d.EndOffset}
 	}
 	if s := p.SnapshotID; s.Epoch >= 0 || s.EndOffset >= 0 {
 		if s.Epoch < 0 || s.EndOffset <= 0 {
@@ -364,8 +364,8 @@ func newResponseHeader(code int16, leaderID, epoch int32) ResponseHeader {
 	return ResponseHeader{Err: kerr.TypedErrorForCode(code), LeaderID: leaderID, Epoch: epoch}
 }
 
-// setEndpointIfLeader stores host and port as the leader's endpoint if id is the leader's node id.
-func (h *ResponseHeader) setEndpointIfLeader(id int32, host string, port int32) {
+// maybeSetLeaderEndpoint stores host and port as the leader's endpoint if id is the leader's node id.
+func (h *ResponseHeader) maybeSetLeaderEndpoint(id int32, host string, port int32) {
 	if id == h.LeaderID && id >= 0 && port > 0 && port < 1<<16 {
 		h.LeaderEndpoint = Endpoint{host, uint16(port)}
 	}

@@ -59,7 +59,7 @@ func TestResponsesOnTheWire(t *testing.T) {
 		2: {&EndQuorumEpochResponse{ok}, &EndQuorumEpochResponse{fenced}},
 		3: {
 			&FetchResponse{ResponseHeader: ok, HighWatermark: 5, LogStart: 2},
-			&FetchResponse{ResponseHeader: ok, HighWatermark: -1, Diverging: &EpochEnd{0, 3}},
+			&FetchResponse{ResponseHeader: ok, HighWatermark: -1, Diverging: &EpochEndOffset{0, 3}},
 			&FetchResponse{ResponseHeader: ok, HighWatermark: -1, Snapshot: &SnapshotID{100, 3}},
 			&FetchResponse{ResponseHeader: fenced, HighWatermark: -1},
 		},

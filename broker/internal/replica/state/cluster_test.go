@@ -110,7 +110,7 @@ func (l *memLog) String() string {
 type member struct {
 	id          int32
 	log         memLog
-	state       *State // nil while it is down.
+	state       *ReplicaStateMachine // nil while it is down.
 	brokerEpoch int64
 	savedHW     int64 // As checkpointed; what a restart begins with.
 	cut         bool  // Hears nothing from the controller.
@@ -140,7 +140,7 @@ type cluster struct {
 	cfg     Config
 	members []*member
 	// The controller's view.
-	part     AssignmentReceived
+	part     PartitionMetadataReceived
 	brokers  RegisteredBrokers
 	serial   int64
 	tickets  WaiterID
@@ -153,7 +153,7 @@ type cluster struct {
 func newCluster(n int, cfg Config) *cluster {
 	c := &cluster{
 		now: time.Unix(1000, 0), cfg: cfg, batch: 100,
-		part:  AssignmentReceived{Leader: -1, LeaderEpoch: 0, PartitionEpoch: 0},
+		part:  PartitionMetadataReceived{Leader: -1, LeaderEpoch: 0, PartitionEpoch: 0},
 		acked: map[string]int64{}, sometime: map[string]int{},
 		trace: func(string, ...any) {},
 	}
@@ -179,7 +179,7 @@ func (c *cluster) start(m *member) {
 	m.tickets = map[WaiterID]string{}
 	m.proposal, m.asked, m.view = nil, false, nil
 	m.state = New(m.id, c.cfg, &m.log, InitialLogOffsets{Start: m.log.start, End: m.log.end(), Flushed: m.log.flushed, HighWatermark: m.log.hw})
-	c.setBroker(m.id, Broker{Epoch: m.brokerEpoch})
+	c.setBroker(m.id, BrokerRegistration{Epoch: m.brokerEpoch})
 }
 
 // crash stops a broker; lose drops that many unflushed records from its end.
@@ -189,18 +189,18 @@ func (c *cluster) crash(m *member, lose int) {
 	if to := max(m.log.end()-int64(lose), m.log.flushed, m.log.start); to < m.log.end() {
 		m.log.truncate(to)
 	}
-	c.setBroker(m.id, Broker{Epoch: m.brokerEpoch, Fenced: true})
+	c.setBroker(m.id, BrokerRegistration{Epoch: m.brokerEpoch, Fenced: true})
 }
 
-func (c *cluster) setBroker(id int32, b Broker) {
+func (c *cluster) setBroker(id int32, b BrokerRegistration) {
 	b.ID = id
-	next := slices.DeleteFunc(slices.Clone(c.brokers), func(o Broker) bool { return o.ID == id })
+	next := slices.DeleteFunc(slices.Clone(c.brokers), func(o BrokerRegistration) bool { return o.ID == id })
 	next = append(next, b)
-	slices.SortFunc(next, func(a, b Broker) int { return int(a.ID - b.ID) })
+	slices.SortFunc(next, func(a, b BrokerRegistration) int { return int(a.ID - b.ID) })
 	c.brokers = next
 }
 
-func (c *cluster) broker(id int32) Broker {
+func (c *cluster) broker(id int32) BrokerRegistration {
 	b, _ := c.brokers.find(id)
 	return b
 }
@@ -234,7 +234,7 @@ func (c *cluster) settle(m *member) ISRProposalOutcome {
 		return Unsettled
 	}
 	m.proposal = nil
-	ans := ISRResponseReceived{Proposal: p.ID}
+	ans := AlterPartitionResponseReceived{Proposal: p.ID}
 	var isr []int32
 	for _, x := range p.ISR {
 		isr = append(isr, x.ID)
@@ -324,7 +324,7 @@ func memberNames(p *ISRProposal) string {
 	return names(ids)
 }
 
-func (c *cluster) answer(m *member, a WaitResult) {
+func (c *cluster) answer(m *member, a OffsetWaitResult) {
 	value, ok := m.tickets[a.Ticket]
 	delete(m.tickets, a.Ticket)
 	switch {
@@ -342,12 +342,12 @@ func (c *cluster) answer(m *member, a WaitResult) {
 
 // produce appends a value at a broker that takes itself for the leader.
 func (c *cluster) produce(m *member, value string, acksAll bool) error {
-	if err := m.state.CheckAppend(acksAll); err != nil {
+	if err := m.state.CheckAppendAllowed(acksAll); err != nil {
 		return err
 	}
 	m.log.append(record{m.view.LeaderEpoch, value})
 	end := m.log.end()
-	c.step(m, LeaderAppended{End: end})
+	c.step(m, LeaderLogAppended{End: end})
 	if c.cfg.FlushedOnly {
 		m.log.flushed = end
 		c.step(m, LogFlushed{To: end})
@@ -355,7 +355,7 @@ func (c *cluster) produce(m *member, value string, acksAll bool) error {
 	if acksAll {
 		c.tickets++
 		m.tickets[c.tickets] = value
-		c.step(m, WaitForCommit{Ticket: c.tickets, Offset: end})
+		c.step(m, CommitWaitRequested{Ticket: c.tickets, Offset: end})
 	}
 	return nil
 }
@@ -373,7 +373,7 @@ func (c *cluster) serve(q request) response {
 		return r
 	}
 	fail := func(f FetchErrorKind) response { r.fetched.Failure = f; return r }
-	if err := m.view.CheckEpoch(q.CurrentEpoch); err != nil {
+	if err := m.view.CheckLeaderEpoch(q.CurrentEpoch); err != nil {
 		e, ok := errors.AsType[*LeaderEpochMismatchError](err)
 		if !ok {
 			panic(err)
@@ -383,7 +383,7 @@ func (c *cluster) serve(q request) response {
 		}
 		return r
 	}
-	if m.view.CheckLeader() != nil || m.view.CheckFollowerMayFetch(q.from, true) != nil {
+	if m.view.CheckIsLeader() != nil || m.view.CheckFollowerMayFetch(q.from, true) != nil {
 		return r
 	}
 	hw, start, end := m.log.hw, m.log.start, m.log.end()
@@ -404,7 +404,7 @@ func (c *cluster) serve(q request) response {
 		return fail(OutOfRange)
 	}
 	r.records = m.log.from(q.Offset, c.batch)
-	eff := c.step(m, FollowerFetched{
+	eff := c.step(m, FollowerFetchServed{
 		Replica: q.from, BrokerEpoch: q.brokerEpoch,
 		Offset: q.Offset, LogStart: q.LogStart, LeaderEnd: end, HasEpoch: true,
 	})
@@ -434,7 +434,7 @@ func (c *cluster) take(r response) {
 		}
 		m.log.append(r.records...)
 		c.trace("%s: appended up to %d", m.name(), m.log.end())
-		c.step(m, FollowerAppended{End: m.log.end()})
+		c.step(m, FollowerLogAppended{End: m.log.end()})
 	}
 }
 
@@ -442,9 +442,9 @@ func (c *cluster) take(r response) {
 func (c *cluster) bounds(m *member) {
 	m.asked = false
 	epoch, leader := m.state.known.LeaderEpoch, m.state.known.Leader
-	b := LeaderOffsetRange{CurrentEpoch: epoch, Failure: Later}
+	b := LeaderOffsetsReceived{CurrentEpoch: epoch, Failure: Later}
 	if leader > 0 {
-		if l := c.member(leader); l.state != nil && l.view != nil && l.view.CheckLeader() == nil && l.view.LeaderEpoch == epoch {
+		if l := c.member(leader); l.state != nil && l.view != nil && l.view.CheckIsLeader() == nil && l.view.LeaderEpoch == epoch {
 			b.Failure, b.Start, b.End = OK, l.log.start, l.log.end()
 			c.sometime["bounds"]++
 		}

@@ -2,7 +2,7 @@
 // role, the in-sync replicas, the high watermark, which requests can be answered, and what a
 // follower truncates and fetches.
 //
-// State.Step takes the current time and an event, and returns the required actions as an
+// ReplicaStateMachine.Step takes the current time and an event, and returns the required actions as an
 // Effects value. A State has no goroutines, locks, clock or I/O, so tests can replay from a
 // random seed every decision that could lose data. The caller carries out the effects in the
 // order of the fields of Effects, and reports their results as events before it passes any

@@ -5,17 +5,17 @@ import (
 	"slices"
 )
 
-// Event is an input of State.Step: one of the types in this file.
+// Event is an input of ReplicaStateMachine.Step: one of the types in this file.
 type Event interface{ isEvent() }
 
-// WaiterID matches a WaitResult to the request that is waiting for it. The caller of State.Step
+// WaiterID matches a OffsetWaitResult to the request that is waiting for it. The caller of ReplicaStateMachine.Step
 // chooses the value.
 type WaiterID uint64
 
-// AssignmentReceived carries the partition's leader, replicas and ISR from the cluster metadata.
+// PartitionMetadataReceived carries the partition's leader, replicas and ISR from the cluster metadata.
 // The State ignores the event if its partition epoch is old. It accepts an equal epoch, because an
 // AlterPartition response may have delivered that epoch earlier, but without the replica list.
-type AssignmentReceived struct {
+type PartitionMetadataReceived struct {
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
 	PartitionEpoch int32
@@ -26,20 +26,20 @@ type AssignmentReceived struct {
 
 // RegisteredBrokers lists all registered brokers, ordered by id. Partitions share it, so it is never
 // modified.
-type RegisteredBrokers []Broker
+type RegisteredBrokers []BrokerRegistration
 
-// Broker is one registered broker.
-type Broker struct {
+// BrokerRegistration is one registered broker.
+type BrokerRegistration struct {
 	ID           int32
 	Epoch        int64 // Metadata offset of the broker's registration; changes on each restart.
 	Fenced       bool
 	ShuttingDown bool // In controlled shutdown.
 }
 
-func (b RegisteredBrokers) find(id int32) (Broker, bool) {
-	i, ok := slices.BinarySearchFunc(b, id, func(b Broker, id int32) int { return cmp.Compare(b.ID, id) })
+func (b RegisteredBrokers) find(id int32) (BrokerRegistration, bool) {
+	i, ok := slices.BinarySearchFunc(b, id, func(b BrokerRegistration, id int32) int { return cmp.Compare(b.ID, id) })
 	if !ok {
-		return Broker{}, false
+		return BrokerRegistration{}, false
 	}
 	return b[i], true
 }
@@ -47,8 +47,8 @@ func (b RegisteredBrokers) find(id int32) (Broker, bool) {
 // ConfigChanged is the event that replaces the replication configuration.
 type ConfigChanged struct{ Config }
 
-// LeaderAppended reports the leader's new log end after an append.
-type LeaderAppended struct{ End int64 }
+// LeaderLogAppended reports the leader's new log end after an append.
+type LeaderLogAppended struct{ End int64 }
 
 // LogFlushed reports that all records below To are synced.
 type LogFlushed struct{ To int64 }
@@ -56,27 +56,27 @@ type LogFlushed struct{ To int64 }
 // LogStartAdvanced reports that retention or DeleteRecords has advanced the log start offset.
 type LogStartAdvanced struct{ Start int64 }
 
-// WaitForCommit is the event for a produce request with acks=all. Step returns a WaitResult once
+// CommitWaitRequested is the event for a produce request with acks=all. Step returns a OffsetWaitResult once
 // all records below Offset are committed.
-type WaitForCommit struct {
+type CommitWaitRequested struct {
 	Ticket WaiterID
 	Offset int64
 }
 
-// WaitForLowWatermark is the event for a DeleteRecords request. Step returns a WaitResult once all
+// LowWatermarkWaitRequested is the event for a DeleteRecords request. Step returns a OffsetWaitResult once all
 // live replicas have deleted the records below Offset.
-type WaitForLowWatermark struct {
+type LowWatermarkWaitRequested struct {
 	Ticket WaiterID
 	Offset int64
 }
 
-// CancelWait cancels a WaitForCommit or WaitForLowWatermark.
-type CancelWait struct{ Ticket WaiterID }
+// WaitCanceled cancels a CommitWaitRequested or LowWatermarkWaitRequested.
+type WaitCanceled struct{ Ticket WaiterID }
 
-// FollowerFetched reports that the leader served a follower's fetch. Do not report fetches
+// FollowerFetchServed reports that the leader served a follower's fetch. Do not report fetches
 // that were answered with an error or a diverging epoch, because their fetch offset does not
 // prove which records the follower has.
-type FollowerFetched struct {
+type FollowerFetchServed struct {
 	Replica     int32
 	BrokerEpoch int64 // From the request; -1 if it has none.
 	Offset      int64 // Fetch offset; the follower has all records before it.
@@ -90,8 +90,8 @@ type FollowerFetched struct {
 // this check at intervals of replica.lag.time.max.ms / 2.
 type ISRCheckTick struct{}
 
-// ISRResponseReceived carries the controller's response to a proposed ISR change.
-type ISRResponseReceived struct {
+// AlterPartitionResponseReceived carries the controller's response to a proposed ISR change.
+type AlterPartitionResponseReceived struct {
 	Proposal uint64
 	Verdict  ISRProposalOutcome
 	// The epochs and ISR that the controller committed. Set only if Verdict is Accepted.
@@ -150,16 +150,16 @@ const (
 	Early
 )
 
-// LeaderOffsetRange carries the leader's earliest and latest offsets, which Effects.AskBounds requested.
-type LeaderOffsetRange struct {
+// LeaderOffsetsReceived carries the leader's earliest and latest offsets, which Effects.AskBounds requested.
+type LeaderOffsetsReceived struct {
 	CurrentEpoch int32 // The leader epoch of the request.
 	Failure      FetchErrorKind
 	Start, End   int64 // Earliest and latest offset of the leader.
 }
 
-// FollowerAppended reports that the follower appended the records of a response. The log now ends at
+// FollowerLogAppended reports that the follower appended the records of a response. The log now ends at
 // End.
-type FollowerAppended struct{ End int64 }
+type FollowerLogAppended struct{ End int64 }
 
 // FollowerAppendFailed reports that the follower could not append all records of a fetch response; its
 // log ends at End. The follower fetches the rest again after a backoff, because the cause may
@@ -169,38 +169,38 @@ type FollowerAppendFailed struct{ End int64 }
 // LogTruncated reports that the requested truncation is done.
 type LogTruncated struct{ Start, End int64 }
 
-func (AssignmentReceived) isEvent()    {}
-func (RegisteredBrokers) isEvent()     {}
-func (ConfigChanged) isEvent()         {}
-func (LeaderAppended) isEvent()        {}
-func (LogFlushed) isEvent()            {}
-func (LogStartAdvanced) isEvent()      {}
-func (WaitForCommit) isEvent()         {}
-func (WaitForLowWatermark) isEvent()   {}
-func (CancelWait) isEvent()            {}
-func (FollowerFetched) isEvent()       {}
-func (ISRCheckTick) isEvent()          {}
-func (ISRResponseReceived) isEvent()   {}
-func (FetchResponseReceived) isEvent() {}
-func (LeaderOffsetRange) isEvent()     {}
-func (FollowerAppended) isEvent()      {}
-func (FollowerAppendFailed) isEvent()  {}
-func (LogTruncated) isEvent()          {}
+func (PartitionMetadataReceived) isEvent()      {}
+func (RegisteredBrokers) isEvent()              {}
+func (ConfigChanged) isEvent()                  {}
+func (LeaderLogAppended) isEvent()              {}
+func (LogFlushed) isEvent()                     {}
+func (LogStartAdvanced) isEvent()               {}
+func (CommitWaitRequested) isEvent()            {}
+func (LowWatermarkWaitRequested) isEvent()      {}
+func (WaitCanceled) isEvent()                   {}
+func (FollowerFetchServed) isEvent()            {}
+func (ISRCheckTick) isEvent()                   {}
+func (AlterPartitionResponseReceived) isEvent() {}
+func (FetchResponseReceived) isEvent()          {}
+func (LeaderOffsetsReceived) isEvent()          {}
+func (FollowerLogAppended) isEvent()            {}
+func (FollowerAppendFailed) isEvent()           {}
+func (LogTruncated) isEvent()                   {}
 
-// Effects lists the actions that the caller of State.Step must perform. The caller performs them
+// Effects lists the actions that the caller of ReplicaStateMachine.Step must perform. The caller performs them
 // from the first field to the last. An offset or epoch of -1 means no action.
 type Effects struct {
 	// Err is set if the event was rejected. The state is then unchanged.
 	Err error
 	// View is true if the caller must publish the partition's updated leader and ISR (see
-	// State.LeaderAndISR).
+	// ReplicaStateMachine.LeaderAndISR).
 	View bool
 	// AssignEpoch is a new leader epoch that the caller must record as starting at the log end
 	// offset.
 	AssignEpoch int32
 	// Truncate tells the caller to truncate the log and then send a LogTruncated event.
-	Truncate Truncation
-	// Append tells the caller to append the fetched records and then send a FollowerAppended or
+	Truncate LogTruncationRequest
+	// Append tells the caller to append the fetched records and then send a FollowerLogAppended or
 	// FollowerAppendFailed event.
 	Append bool
 	// HighWatermark is the log's new high watermark.
@@ -210,11 +210,11 @@ type Effects struct {
 	AdvanceStart int64
 	// Answers holds the results for requests that were waiting for a commit or for the low watermark.
 	// The caller must deliver them.
-	Answers []WaitResult
+	Answers []OffsetWaitResult
 	// Propose is an ISR change that the caller must send to the controller.
 	Propose *ISRProposal
 	// AskBounds tells the caller to request the leader's earliest and latest offsets and pass
-	// them back in a LeaderOffsetRange event.
+	// them back in a LeaderOffsetsReceived event.
 	AskBounds bool
 	// Flush tells the caller to sync the log and then send a LogFlushed event. Until then no more
 	// records are committed or fetched. Appends on the leader do not set Flush, because the caller
@@ -225,13 +225,13 @@ type Effects struct {
 	Fetch bool
 }
 
-// noEffects returns an Effects value that requires no action from the caller.
-func noEffects() Effects {
+// newEmptyEffects returns an Effects value that requires no action from the caller.
+func newEmptyEffects() Effects {
 	return Effects{AssignEpoch: -1, HighWatermark: -1, AdvanceStart: -1}
 }
 
-// Truncation says how to truncate a log.
-type Truncation struct {
+// LogTruncationRequest says how to truncate a log.
+type LogTruncationRequest struct {
 	Kind   TruncationKind
 	Offset int64
 	// BelowHW is set if committed records are lost. That happens only after an unclean
@@ -245,18 +245,18 @@ type TruncationKind int8
 const (
 	// Keep means that the log is not truncated.
 	Keep TruncationKind = iota
-	// To is the truncation kind that removes all records at or after Truncation.Offset.
+	// To is the truncation kind that removes all records at or after LogTruncationRequest.Offset.
 	To
 	// Fully is the truncation kind that removes all records. The empty log then starts at
-	// Truncation.Offset.
+	// LogTruncationRequest.Offset.
 	Fully
 )
 
-// WaitResult is the answer to a WaitForCommit or WaitForLowWatermark.
-type WaitResult struct {
+// OffsetWaitResult is the answer to a CommitWaitRequested or LowWatermarkWaitRequested.
+type OffsetWaitResult struct {
 	Ticket WaiterID
 	Err    error
-	// LowWatermark is the smallest log start of the live replicas. Only for WaitForLowWatermark.
+	// LowWatermark is the smallest log start of the live replicas. Only for LowWatermarkWaitRequested.
 	LowWatermark int64
 }
 

@@ -40,18 +40,18 @@ const (
 
 // becomeFollower makes this broker a follower, or updates the assignment if it is already a
 // follower.
-func (s *State) becomeFollower(a AssignmentReceived) Effects {
-	eff := noEffects()
+func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effects {
+	eff := newEmptyEffects()
 	eff.View = true
 	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch || s.role != Follower
 	s.role = Follower
 	s.known = a
 	s.isr, s.pending, s.followers, s.epochStart = nil, nil, nil, -1
-	for _, w := range s.waits.takeAll() {
-		eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket, Err: s.notLeaderError()})
+	for _, w := range s.waits.popAll() {
+		eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket, Err: s.notLeaderError()})
 	}
-	for _, w := range s.lowWaits.takeAll() {
-		eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket, Err: s.notLeaderError(), LowWatermark: -1})
+	for _, w := range s.lowWaits.popAll() {
+		eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket, Err: s.notLeaderError(), LowWatermark: -1})
 	}
 	if !newEpoch {
 		return eff
@@ -71,7 +71,7 @@ func (s *State) becomeFollower(a AssignmentReceived) Effects {
 }
 
 // NextFetchRequest returns the next request to the leader, if there is one.
-func (s *State) NextFetchRequest(now time.Time) (FetchRequest, bool) {
+func (s *ReplicaStateMachine) NextFetchRequest(now time.Time) (FetchRequest, bool) {
 	if s.role != Follower || s.fetch.status != fetching || now.Before(s.fetch.after) || s.committableEndOffset() < s.end {
 		return FetchRequest{}, false
 	}
@@ -87,7 +87,7 @@ func (s *State) NextFetchRequest(now time.Time) (FetchRequest, bool) {
 
 // FetchBackoffDeadline returns the time at which the follower may fetch again. It returns the zero
 // time if this replica is not a follower or has stopped fetching.
-func (s *State) FetchBackoffDeadline() time.Time {
+func (s *ReplicaStateMachine) FetchBackoffDeadline() time.Time {
 	if s.role != Follower || s.fetch.status != fetching {
 		return time.Time{}
 	}
@@ -97,8 +97,8 @@ func (s *State) FetchBackoffDeadline() time.Time {
 // onFetchResponse handles the leader's fetch response. It discards the response if the request is
 // outdated, because the leader has changed or the log was truncated after the request was
 // sent.
-func (s *State) onFetchResponse(now time.Time, ev FetchResponseReceived) Effects {
-	eff := noEffects()
+func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseReceived) Effects {
+	eff := newEmptyEffects()
 	if ask, ok := s.NextFetchRequest(now); !ok || ask.CurrentEpoch != ev.Request.CurrentEpoch ||
 		ask.Offset != ev.Request.Offset || ask.LastEpoch != ev.Request.LastEpoch {
 		return eff
@@ -145,7 +145,7 @@ func (s *State) onFetchResponse(now time.Time, ev FetchResponseReceived) Effects
 // the follower's next lower epoch, so the follower truncates there and fetches again with that
 // lower epoch (KIP-279). Truncating to the high watermark, or simply to the leader's offset,
 // would lose committed records or keep diverged records.
-func (s *State) truncationOffset(d EpochEndOffset) int64 {
+func (s *ReplicaStateMachine) truncationOffset(d EpochEndOffset) int64 {
 	if d.End < 0 {
 		return s.end
 	}
@@ -165,13 +165,13 @@ func (s *State) truncationOffset(d EpochEndOffset) int64 {
 // requestTruncation sets eff.Truncate, which tells the caller to truncate the log. A truncation is
 // needed even if it removes no records, because it also removes leader epochs that start at the log
 // end offset.
-func (s *State) requestTruncation(kind TruncationKind, offset int64, eff *Effects) {
+func (s *ReplicaStateMachine) requestTruncation(kind TruncationKind, offset int64, eff *Effects) {
 	s.fetch.status = cutting
 	s.fetch.cutEnd, s.fetch.cutEpoch = s.end, s.epochs.LastEpoch()
-	eff.Truncate = Truncation{Kind: kind, Offset: offset, BelowHW: offset < s.hw}
+	eff.Truncate = LogTruncationRequest{Kind: kind, Offset: offset, BelowHW: offset < s.hw}
 }
 
-func (s *State) onTruncated(now time.Time, ev LogTruncated) Effects {
+func (s *ReplicaStateMachine) onLogTruncated(now time.Time, ev LogTruncated) Effects {
 	if s.fetch.status != cutting {
 		panic("BUG: log truncated, which was not asked for")
 	}
@@ -184,16 +184,18 @@ func (s *State) onTruncated(now time.Time, ev LogTruncated) Effects {
 		// response again.
 		s.startFetchBackoff(now)
 	}
-	eff := noEffects()
+	eff := newEmptyEffects()
 	eff.Fetch = true
 	return eff
 }
 
-func (s *State) startFetchBackoff(now time.Time) { s.fetch.after = now.Add(s.cfg.Backoff) }
+func (s *ReplicaStateMachine) startFetchBackoff(now time.Time) {
+	s.fetch.after = now.Add(s.cfg.Backoff)
+}
 
-// onLeaderOffsetRange handles the leader's earliest and latest offset, after an OFFSET_OUT_OF_RANGE.
-func (s *State) onLeaderOffsetRange(now time.Time, ev LeaderOffsetRange) Effects {
-	eff := noEffects()
+// onLeaderOffsetsReceived handles the leader's earliest and latest offset, after an OFFSET_OUT_OF_RANGE.
+func (s *ReplicaStateMachine) onLeaderOffsetsReceived(now time.Time, ev LeaderOffsetsReceived) Effects {
+	eff := newEmptyEffects()
 	if s.fetch.status != asking || ev.CurrentEpoch != s.known.LeaderEpoch {
 		return eff
 	}
@@ -222,11 +224,11 @@ func (s *State) onLeaderOffsetRange(now time.Time, ev LeaderOffsetRange) Effects
 	return eff
 }
 
-func (s *State) onFollowerAppended(ev FollowerAppended) Effects {
+func (s *ReplicaStateMachine) onFollowerLogAppended(ev FollowerLogAppended) Effects {
 	if s.fetch.status != writing || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: follower wrote up to %d, log ended at %d", ev.End, s.end))
 	}
-	eff := noEffects()
+	eff := newEmptyEffects()
 	s.end = ev.End
 	s.fetch.status = fetching
 	eff.Flush = s.needsFlush()
@@ -234,21 +236,21 @@ func (s *State) onFollowerAppended(ev FollowerAppended) Effects {
 	return eff
 }
 
-func (s *State) onFollowerAppendFailed(now time.Time, ev FollowerAppendFailed) Effects {
+func (s *ReplicaStateMachine) onFollowerAppendFailed(now time.Time, ev FollowerAppendFailed) Effects {
 	if s.fetch.status != writing || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: follower failed to write, log ends at %d and ended at %d", ev.End, s.end))
 	}
 	s.end = ev.End
 	s.fetch.status = fetching
 	s.startFetchBackoff(now)
-	eff := noEffects()
+	eff := newEmptyEffects()
 	eff.Flush, eff.Fetch = s.needsFlush(), true
 	return eff
 }
 
 // adoptLeaderOffsets adopts the leader's high watermark and log start offset, but never moves
 // them beyond the end of the follower's log.
-func (s *State) adoptLeaderOffsets(eff *Effects) {
+func (s *ReplicaStateMachine) adoptLeaderOffsets(eff *Effects) {
 	s.adoptLeaderHighWatermark(eff)
 	// The log start offset must not pass the high watermark, because records above the high
 	// watermark may still be truncated.
@@ -262,7 +264,7 @@ func (s *State) adoptLeaderOffsets(eff *Effects) {
 // adoptLeaderHighWatermark raises the follower's high watermark to the leader's. It never lowers
 // the value: a new leader may report a lower high watermark, but still has all committed
 // records.
-func (s *State) adoptLeaderHighWatermark(eff *Effects) {
+func (s *ReplicaStateMachine) adoptLeaderHighWatermark(eff *Effects) {
 	if hw := min(s.fetch.leaderHW, s.committableEndOffset()); hw > s.hw {
 		s.hw = hw
 		eff.HighWatermark = hw

@@ -15,13 +15,13 @@ type pendingISR struct {
 // change. A replica that is being removed still counts, because the controller may reject the
 // change. A replica that is being added already counts, because the controller may have
 // accepted the change and may elect that replica.
-func (s *State) isInMaximalISR(id int32) bool {
+func (s *ReplicaStateMachine) isInMaximalISR(id int32) bool {
 	return slices.Contains(s.isr, id) || s.pending != nil && s.pending.adds == id
 }
 
 // maximalISRSize returns the size of the ISR, including a replica that the pending ISR change
 // adds.
-func (s *State) maximalISRSize() int {
+func (s *ReplicaStateMachine) maximalISRSize() int {
 	n := len(s.isr)
 	if s.pending != nil && s.pending.adds >= 0 && !slices.Contains(s.isr, s.pending.adds) {
 		n++
@@ -29,9 +29,9 @@ func (s *State) maximalISRSize() int {
 	return n
 }
 
-// mayJoinISR reports whether a follower may join the ISR: it is alive, not shutting down, and
+// isISREligible reports whether a follower may join the ISR: it is alive, not shutting down, and
 // has fetched since its last registration (KIP-903).
-func (s *State) mayJoinISR(p *FollowerProgress) bool {
+func (s *ReplicaStateMachine) isISREligible(p *FollowerProgress) bool {
 	b, ok := s.brokers.find(p.ID)
 	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && (p.BrokerEpoch == -1 || p.BrokerEpoch == b.Epoch)
 }
@@ -40,8 +40,8 @@ func (s *State) mayJoinISR(p *FollowerProgress) bool {
 // The follower must also have reached the start offset of the current leader epoch, because
 // the previous leader may have committed records up to that offset without this broker
 // knowing.
-func (s *State) expandISR(p *FollowerProgress, eff *Effects) {
-	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.mayJoinISR(p) || p.End < s.hw || p.End < s.epochStart {
+func (s *ReplicaStateMachine) expandISR(p *FollowerProgress, eff *Effects) {
+	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.isISREligible(p) || p.End < s.hw || p.End < s.epochStart {
 		return
 	}
 	s.proposeISR(append(slices.Clone(s.isr), p.ID), p.ID, eff)
@@ -50,7 +50,7 @@ func (s *State) expandISR(p *FollowerProgress, eff *Effects) {
 // retryISRExpansion proposes adding fully caught-up followers to the ISR. An earlier attempt may
 // have failed because the follower was fenced or another ISR change was pending. The leader cannot
 // wait for the follower's next fetch to retry, because fetch sessions skip idle partitions.
-func (s *State) retryISRExpansion(eff *Effects) {
+func (s *ReplicaStateMachine) retryISRExpansion(eff *Effects) {
 	if s.role != Leader {
 		return
 	}
@@ -64,9 +64,9 @@ func (s *State) retryISRExpansion(eff *Effects) {
 // onISRCheckTick proposes an ISR without the followers that have lagged for too long. If no
 // follower lags and the partition is idle, it proposes adding a caught-up follower instead. This
 // retries an addition that the controller may have rejected earlier.
-func (s *State) onISRCheckTick(now time.Time) Effects {
+func (s *ReplicaStateMachine) onISRCheckTick(now time.Time) Effects {
 	if s.role != Leader {
-		return noEffects()
+		return newEmptyEffects()
 	}
 	// Recompute the high watermark. A follower that was about to join the ISR may have held it back,
 	// and is ignored once it has lagged for too long.
@@ -90,7 +90,7 @@ func (s *State) onISRCheckTick(now time.Time) Effects {
 	return eff
 }
 
-func (s *State) proposeISR(isr []int32, adds int32, eff *Effects) {
+func (s *ReplicaStateMachine) proposeISR(isr []int32, adds int32, eff *Effects) {
 	s.proposals++
 	p := &pendingISR{adds: adds, ISRProposal: ISRProposal{
 		ID:             s.proposals,
@@ -112,16 +112,16 @@ func (s *State) proposeISR(isr []int32, adds int32, eff *Effects) {
 	eff.Propose = &p.ISRProposal
 }
 
-// onISRResponse handles the controller's response to a proposed ISR change. It ignores a
+// onAlterPartitionResponse handles the controller's response to a proposed ISR change. It ignores a
 // response that does not belong to the pending proposal.
-func (s *State) onISRResponse(now time.Time, ev ISRResponseReceived) Effects {
+func (s *ReplicaStateMachine) onAlterPartitionResponse(now time.Time, ev AlterPartitionResponseReceived) Effects {
 	if s.pending == nil || s.pending.ID != ev.Proposal {
-		return noEffects()
+		return newEmptyEffects()
 	}
 	switch ev.Verdict {
 	case Accepted:
 		if ev.LeaderEpoch != s.known.LeaderEpoch || ev.PartitionEpoch < s.known.PartitionEpoch {
-			return noEffects()
+			return newEmptyEffects()
 		}
 		s.pending = nil
 		s.isr = slices.Clone(ev.ISR)
@@ -134,9 +134,9 @@ func (s *State) onISRResponse(now time.Time, ev ISRResponseReceived) Effects {
 	case Reverted:
 		s.pending = nil
 	case Unsettled:
-		return noEffects()
+		return newEmptyEffects()
 	case Unanswered:
-		eff := noEffects()
+		eff := newEmptyEffects()
 		eff.Propose = &s.pending.ISRProposal
 		return eff
 	}

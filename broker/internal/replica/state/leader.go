@@ -35,7 +35,7 @@ func (p *FollowerProgress) isCaughtUp(now time.Time, leaderEnd int64, lag time.D
 // recordFetch updates the follower's progress after a fetch. Under constant load a follower
 // never reaches the leader's current log end. So if it reaches the log end that the leader had
 // at the previous fetch, it counts as caught up as of that previous fetch.
-func (p *FollowerProgress) recordFetch(now time.Time, ev FollowerFetched) {
+func (p *FollowerProgress) recordFetch(now time.Time, ev FollowerFetchServed) {
 	switch {
 	case ev.Offset >= ev.LeaderEnd:
 		p.LastCaughtUp = laterTime(p.LastCaughtUp, now)
@@ -57,8 +57,8 @@ func laterTime(a, b time.Time) time.Time {
 
 // becomeLeader makes this broker the leader, or updates the assignment if it is already the
 // leader.
-func (s *State) becomeLeader(now time.Time, a AssignmentReceived) Effects {
-	eff := noEffects()
+func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataReceived) Effects {
+	eff := newEmptyEffects()
 	eff.View = true
 	// A skipped leader epoch counts as a new leadership. One metadata update can cover several
 	// elections, so another broker may have led in between, and the followers may have
@@ -85,7 +85,7 @@ func (s *State) becomeLeader(now time.Time, a AssignmentReceived) Effects {
 		s.resetFollowers(now, anew)
 	}
 	s.advanceHighWatermark(now, &eff)
-	s.answerLowWatermarkWaiters(&eff)
+	s.completeLowWatermarkWaiters(&eff)
 	if !newEpoch && !anew {
 		s.retryISRExpansion(&eff) // The metadata update may arrive before the AlterPartition response.
 	}
@@ -94,7 +94,7 @@ func (s *State) becomeLeader(now time.Time, a AssignmentReceived) Effects {
 
 // setFollowers rebuilds the follower list from the partition's replicas. Existing followers keep
 // their replication progress.
-func (s *State) setFollowers(replicas []int32) {
+func (s *ReplicaStateMachine) setFollowers(replicas []int32) {
 	old := s.followers
 	s.followers = make([]FollowerProgress, 0, len(replicas))
 	for _, id := range replicas {
@@ -113,7 +113,7 @@ func (s *State) setFollowers(replicas []int32) {
 // followers then have Config.LagTime to send a fetch. A new leader discards follower offsets
 // from any earlier leadership. A re-elected leader keeps them, because the logs have not
 // changed.
-func (s *State) resetFollowers(now time.Time, anew bool) {
+func (s *ReplicaStateMachine) resetFollowers(now time.Time, anew bool) {
 	for i := range s.followers {
 		p := &s.followers[i]
 		if anew {
@@ -135,10 +135,10 @@ func followerIndex(ps []FollowerProgress, id int32) int {
 	return slices.IndexFunc(ps, func(p FollowerProgress) bool { return p.ID == id })
 }
 
-// CheckAppend returns an error if records may not be appended: this broker is not the leader,
+// CheckAppendAllowed returns an error if records may not be appended: this broker is not the leader,
 // or acks=all and too few replicas are in sync. It uses the committed ISR, because the
 // controller may reject a pending ISR change.
-func (s *State) CheckAppend(acksAll bool) error {
+func (s *ReplicaStateMachine) CheckAppendAllowed(acksAll bool) error {
 	if s.role != Leader {
 		return s.notLeaderError()
 	}
@@ -150,11 +150,11 @@ func (s *State) CheckAppend(acksAll bool) error {
 
 // minISR returns min.insync.replicas, or the number of replicas if that is smaller. As in Kafka,
 // this number includes replicas that a reassignment is adding.
-func (s *State) minISR() int {
+func (s *ReplicaStateMachine) minISR() int {
 	return min(max(s.cfg.MinISR, 1), len(s.followers)+1)
 }
 
-func (s *State) onLeaderAppended(now time.Time, ev LeaderAppended) Effects {
+func (s *ReplicaStateMachine) onLeaderLogAppended(now time.Time, ev LeaderLogAppended) Effects {
 	if s.role != Leader || ev.End < s.end {
 		panic(fmt.Sprintf("BUG: %s appended to %d, log ended at %d", s.role, ev.End, s.end))
 	}
@@ -173,11 +173,11 @@ func (s *State) onLeaderAppended(now time.Time, ev LeaderAppended) Effects {
 
 // updateWatermarks updates the high and the low watermark and answers the callers that wait for
 // them.
-func (s *State) updateWatermarks(now time.Time) Effects {
-	eff := noEffects()
+func (s *ReplicaStateMachine) updateWatermarks(now time.Time) Effects {
+	eff := newEmptyEffects()
 	if s.role == Leader {
 		s.advanceHighWatermark(now, &eff)
-		s.answerLowWatermarkWaiters(&eff)
+		s.completeLowWatermarkWaiters(&eff)
 	}
 	return eff
 }
@@ -190,12 +190,12 @@ func (s *State) updateWatermarks(now time.Time) Effects {
 // Otherwise the high watermark would stay ahead of that follower, which could then never join
 // the ISR. While fewer than min.insync.replicas replicas are in sync, nothing is committed
 // (KIP-966).
-func (s *State) advanceHighWatermark(now time.Time, eff *Effects) {
+func (s *ReplicaStateMachine) advanceHighWatermark(now time.Time, eff *Effects) {
 	if len(s.isr) >= s.minISR() {
 		hw := s.committableEndOffset()
 		for i := range s.followers {
 			p := &s.followers[i]
-			if p.End < hw && (s.isInMaximalISR(p.ID) || p.isCaughtUp(now, s.end, s.cfg.LagTime) && s.mayJoinISR(p)) {
+			if p.End < hw && (s.isInMaximalISR(p.ID) || p.isCaughtUp(now, s.end, s.cfg.LagTime) && s.isISREligible(p)) {
 				hw = p.End
 			}
 		}
@@ -204,36 +204,36 @@ func (s *State) advanceHighWatermark(now time.Time, eff *Effects) {
 			eff.HighWatermark = hw
 		}
 	}
-	for _, w := range s.waits.takeUpToOffset(s.hw) {
-		eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket, Err: s.checkMinISRAfterCommit()})
+	for _, w := range s.waits.popUpToOffset(s.hw) {
+		eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket, Err: s.checkMinISRAfterCommit()})
 	}
 }
 
 // checkMinISRAfterCommit returns the result for a produce request whose records are committed: an error
 // if the ISR has shrunk below min.insync.replicas since the append, otherwise nil.
-func (s *State) checkMinISRAfterCommit() error {
+func (s *ReplicaStateMachine) checkMinISRAfterCommit() error {
 	if n := s.maximalISRSize(); n < s.minISR() {
 		return &NotEnoughReplicasError{InSync: n, Min: s.minISR(), Appended: true}
 	}
 	return nil
 }
 
-func (s *State) onWaitForCommit(ev WaitForCommit) Effects {
-	eff := noEffects()
+func (s *ReplicaStateMachine) onCommitWaitRequested(ev CommitWaitRequested) Effects {
+	eff := newEmptyEffects()
 	switch {
 	case s.role != Leader:
-		eff.Answers = []WaitResult{{Ticket: ev.Ticket, Err: s.notLeaderError()}}
+		eff.Answers = []OffsetWaitResult{{Ticket: ev.Ticket, Err: s.notLeaderError()}}
 	case ev.Offset <= s.hw:
-		eff.Answers = []WaitResult{{Ticket: ev.Ticket, Err: s.checkMinISRAfterCommit()}}
+		eff.Answers = []OffsetWaitResult{{Ticket: ev.Ticket, Err: s.checkMinISRAfterCommit()}}
 	default:
-		s.waits.put(ev.Ticket, ev.Offset)
+		s.waits.insert(ev.Ticket, ev.Offset)
 	}
 	return eff
 }
 
-// CommitResult reports whether an acks=all produce request can be answered now. The request waits
+// CheckRecordsCommitted reports whether an acks=all produce request can be answered now. The request waits
 // for the high watermark to reach the given offset. If done is true, err is the request's result.
-func (s *State) CommitResult(offset int64) (done bool, err error) {
+func (s *ReplicaStateMachine) CheckRecordsCommitted(offset int64) (done bool, err error) {
 	if s.role != Leader {
 		return true, s.notLeaderError()
 	}
@@ -243,8 +243,8 @@ func (s *State) CommitResult(offset int64) (done bool, err error) {
 	return true, s.checkMinISRAfterCommit()
 }
 
-func (s *State) onFollowerFetched(now time.Time, ev FollowerFetched) Effects {
-	eff := noEffects()
+func (s *ReplicaStateMachine) onFollowerFetchServed(now time.Time, ev FollowerFetchServed) Effects {
+	eff := newEmptyEffects()
 	if s.role != Leader {
 		eff.Err = s.notLeaderError()
 		return eff
@@ -266,13 +266,13 @@ func (s *State) onFollowerFetched(now time.Time, ev FollowerFetched) Effects {
 	if p.End != before {
 		s.advanceHighWatermark(now, &eff)
 	}
-	s.answerLowWatermarkWaiters(&eff)
+	s.completeLowWatermarkWaiters(&eff)
 	return eff
 }
 
 // LowWatermark returns the smallest log start offset of the live replicas. Every live replica
 // has deleted the records below this offset.
-func (s *State) LowWatermark() int64 {
+func (s *ReplicaStateMachine) LowWatermark() int64 {
 	low := s.start
 	for i := range s.followers {
 		p := &s.followers[i]
@@ -283,26 +283,26 @@ func (s *State) LowWatermark() int64 {
 	return low
 }
 
-func (s *State) onWaitForLowWatermark(ev WaitForLowWatermark) Effects {
-	eff := noEffects()
+func (s *ReplicaStateMachine) onLowWatermarkWaitRequested(ev LowWatermarkWaitRequested) Effects {
+	eff := newEmptyEffects()
 	if s.role != Leader {
-		eff.Answers = []WaitResult{{Ticket: ev.Ticket, Err: s.notLeaderError(), LowWatermark: -1}}
+		eff.Answers = []OffsetWaitResult{{Ticket: ev.Ticket, Err: s.notLeaderError(), LowWatermark: -1}}
 		return eff
 	}
-	s.lowWaits.put(ev.Ticket, ev.Offset)
-	s.answerLowWatermarkWaiters(&eff)
+	s.lowWaits.insert(ev.Ticket, ev.Offset)
+	s.completeLowWatermarkWaiters(&eff)
 	return eff
 }
 
-func (s *State) answerLowWatermarkWaiters(eff *Effects) {
+func (s *ReplicaStateMachine) completeLowWatermarkWaiters(eff *Effects) {
 	if len(s.lowWaits) == 0 || s.role != Leader {
 		return
 	}
 	low := s.LowWatermark()
-	for _, w := range s.lowWaits.takeUpToOffset(low) {
-		eff.Answers = append(eff.Answers, WaitResult{Ticket: w.ticket, LowWatermark: low})
+	for _, w := range s.lowWaits.popUpToOffset(low) {
+		eff.Answers = append(eff.Answers, OffsetWaitResult{Ticket: w.ticket, LowWatermark: low})
 	}
 }
 
-// Followers returns the progress of the followers; none if this broker does not lead.
-func (s *State) Followers() []FollowerProgress { return slices.Clone(s.followers) }
+// FollowerProgress returns the progress of the followers; none if this broker does not lead.
+func (s *ReplicaStateMachine) FollowerProgress() []FollowerProgress { return slices.Clone(s.followers) }

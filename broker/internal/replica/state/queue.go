@@ -11,7 +11,7 @@ type offsetWaiter struct {
 	offset int64
 }
 
-func (q *offsetWaiterQueue) put(t WaiterID, offset int64) {
+func (q *offsetWaiterQueue) insert(t WaiterID, offset int64) {
 	i := len(*q)
 	for i > 0 && (*q)[i-1].offset > offset {
 		i--
@@ -19,8 +19,8 @@ func (q *offsetWaiterQueue) put(t WaiterID, offset int64) {
 	*q = slices.Insert(*q, i, offsetWaiter{t, offset})
 }
 
-// takeUpToOffset removes and returns the waiters whose offset is at or below the given offset.
-func (q *offsetWaiterQueue) takeUpToOffset(reached int64) []offsetWaiter {
+// popUpToOffset removes and returns the waiters whose offset is at or below the given offset.
+func (q *offsetWaiterQueue) popUpToOffset(reached int64) []offsetWaiter {
 	n := 0
 	for n < len(*q) && (*q)[n].offset <= reached {
 		n++
@@ -33,8 +33,8 @@ func (q *offsetWaiterQueue) takeUpToOffset(reached int64) []offsetWaiter {
 	return done
 }
 
-// takeAll removes and returns all waiters.
-func (q *offsetWaiterQueue) takeAll() []offsetWaiter {
+// popAll removes and returns all waiters.
+func (q *offsetWaiterQueue) popAll() []offsetWaiter {
 	done := *q
 	*q = nil
 	return done

@@ -142,7 +142,7 @@ func (p *player) play(words []string) {
 	case "lose":
 		id := one().proposal.ID
 		one().proposal = nil
-		c.step(one(), ISRResponseReceived{Proposal: id, Verdict: Unanswered})
+		c.step(one(), AlterPartitionResponseReceived{Proposal: id, Verdict: Unanswered})
 	case "wait":
 		p.wait(args[0])
 	case "crash":
@@ -155,7 +155,7 @@ func (p *player) play(words []string) {
 	case "delete":
 		p.deleteRecords(one(), int64(num(1)))
 	case "fence", "unfence":
-		c.setBroker(one().id, Broker{Epoch: one().brokerEpoch, Fenced: cmd == "fence"})
+		c.setBroker(one().id, BrokerRegistration{Epoch: one().brokerEpoch, Fenced: cmd == "fence"})
 		c.publish()
 	case "state":
 		p.printState()
@@ -204,7 +204,7 @@ func (p *player) deleteRecords(m *member, to int64) {
 	p.c.step(m, LogStartAdvanced{Start: to})
 	p.c.tickets++
 	m.tickets[p.c.tickets] = ""
-	p.c.step(m, WaitForLowWatermark{Ticket: p.c.tickets, Offset: to})
+	p.c.step(m, LowWatermarkWaitRequested{Ticket: p.c.tickets, Offset: to})
 }
 
 func (p *player) printState() {

@@ -130,7 +130,7 @@ func (s *simulation) run(o op) error {
 	case o.Kind == opForgetISR && m.proposal != nil:
 		id := m.proposal.ID
 		m.proposal = nil
-		s.step(m, ISRResponseReceived{Proposal: id, Verdict: Unanswered})
+		s.step(m, AlterPartitionResponseReceived{Proposal: id, Verdict: Unanswered})
 	case o.Kind == opKill:
 		s.crash(m, 0)
 		if o.N%2 == 0 {
@@ -162,7 +162,7 @@ func (s *simulation) elect(id int32) {
 // fence takes a broker out: of the leadership, and of the ISR unless it is the
 // last in it.
 func (s *simulation) fence(m *member) {
-	s.setBroker(m.id, Broker{Epoch: m.brokerEpoch, Fenced: true})
+	s.setBroker(m.id, BrokerRegistration{Epoch: m.brokerEpoch, Fenced: true})
 	isr := slices.Clone(s.part.ISR)
 	if i := slices.Index(isr, m.id); i >= 0 && len(isr) > 1 {
 		isr = slices.Delete(isr, i, i+1)

@@ -51,7 +51,7 @@ const (
 
 func (r Role) String() string { return [...]string{"idle", "leader", "follower"}[r] }
 
-// State is the replication state machine of one partition on one broker. It is not safe for
+// ReplicaStateMachine is the replication state machine of one partition on one broker. It is not safe for
 // concurrent use.
 //
 // Step checks these invariants:
@@ -60,11 +60,11 @@ func (r Role) String() string { return [...]string{"idle", "leader", "follower"}
 //	only a leader has a pending proposal
 //
 // The high watermark falls only if the log is truncated.
-type State struct {
+type ReplicaStateMachine struct {
 	node   int32
 	cfg    Config
 	epochs LeaderEpochReader
-	known  AssignmentReceived // The newest assignment; its epochs are -1 if there is none yet.
+	known  PartitionMetadataReceived // The newest assignment; its epochs are -1 if there is none yet.
 	role   Role
 
 	start, end, flushed, hw int64
@@ -84,10 +84,10 @@ type State struct {
 
 // New returns the initial replication state of a replica. node is this broker's id. The last two
 // arguments give the leader epochs and the offsets of the replica's log.
-func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets) *State {
-	return &State{
+func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets) *ReplicaStateMachine {
+	return &ReplicaStateMachine{
 		node: node, cfg: cfg, epochs: epochs,
-		known: AssignmentReceived{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1},
+		known: PartitionMetadataReceived{Leader: -1, LeaderEpoch: -1, PartitionEpoch: -1},
 		start: log.Start, end: log.End, flushed: log.Flushed, hw: log.HighWatermark,
 		epochStart: -1,
 	}
@@ -95,24 +95,24 @@ func New(node int32, cfg Config, epochs LeaderEpochReader, log InitialLogOffsets
 
 // Step applies one event to the replication state and returns the actions that the caller must
 // perform.
-func (s *State) Step(now time.Time, ev Event) Effects {
+func (s *ReplicaStateMachine) Step(now time.Time, ev Event) Effects {
 	eff := s.step(now, ev)
 	s.checkInvariants()
 	return eff
 }
 
-func (s *State) step(now time.Time, ev Event) Effects {
+func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	switch ev := ev.(type) {
-	case LeaderAppended:
-		return s.onLeaderAppended(now, ev)
+	case LeaderLogAppended:
+		return s.onLeaderLogAppended(now, ev)
 	case LogFlushed:
 		return s.onLogFlushed(now, ev)
-	case WaitForCommit:
-		return s.onWaitForCommit(ev)
-	case FollowerFetched:
-		return s.onFollowerFetched(now, ev)
-	case AssignmentReceived:
-		return s.onAssignmentReceived(now, ev)
+	case CommitWaitRequested:
+		return s.onCommitWaitRequested(ev)
+	case FollowerFetchServed:
+		return s.onFollowerFetchServed(now, ev)
+	case PartitionMetadataReceived:
+		return s.onPartitionMetadataReceived(now, ev)
 	case RegisteredBrokers:
 		s.brokers = ev
 		eff := s.updateWatermarks(now)
@@ -125,34 +125,34 @@ func (s *State) step(now time.Time, ev Event) Effects {
 		return eff
 	case LogStartAdvanced:
 		return s.onLogStartAdvanced(ev)
-	case WaitForLowWatermark:
-		return s.onWaitForLowWatermark(ev)
-	case CancelWait:
+	case LowWatermarkWaitRequested:
+		return s.onLowWatermarkWaitRequested(ev)
+	case WaitCanceled:
 		s.waits.remove(ev.Ticket)
 		s.lowWaits.remove(ev.Ticket)
-		return noEffects()
+		return newEmptyEffects()
 	case ISRCheckTick:
 		return s.onISRCheckTick(now)
-	case ISRResponseReceived:
-		return s.onISRResponse(now, ev)
+	case AlterPartitionResponseReceived:
+		return s.onAlterPartitionResponse(now, ev)
 	case FetchResponseReceived:
 		return s.onFetchResponse(now, ev)
-	case LeaderOffsetRange:
-		return s.onLeaderOffsetRange(now, ev)
-	case FollowerAppended:
-		return s.onFollowerAppended(ev)
+	case LeaderOffsetsReceived:
+		return s.onLeaderOffsetsReceived(now, ev)
+	case FollowerLogAppended:
+		return s.onFollowerLogAppended(ev)
 	case FollowerAppendFailed:
 		return s.onFollowerAppendFailed(now, ev)
 	case LogTruncated:
-		return s.onTruncated(now, ev)
+		return s.onLogTruncated(now, ev)
 	}
 	panic("BUG: replication state stepped with an unknown event") // Printing ev here would make every event escape to the heap.
 }
 
-// onAssignmentReceived handles the assignment that the controller published.
-func (s *State) onAssignmentReceived(now time.Time, a AssignmentReceived) Effects {
+// onPartitionMetadataReceived handles the assignment that the controller published.
+func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a PartitionMetadataReceived) Effects {
 	if a.PartitionEpoch < s.known.PartitionEpoch || a.LeaderEpoch < s.known.LeaderEpoch {
-		return noEffects()
+		return newEmptyEffects()
 	}
 	var eff Effects
 	if a.Leader == s.node {
@@ -166,56 +166,56 @@ func (s *State) onAssignmentReceived(now time.Time, a AssignmentReceived) Effect
 
 // needsFlush reports whether the log has records that cannot be committed until they are
 // synced.
-func (s *State) needsFlush() bool { return s.committableEndOffset() < s.end }
+func (s *ReplicaStateMachine) needsFlush() bool { return s.committableEndOffset() < s.end }
 
 // committableEndOffset returns the offset up to which the local log counts toward the high watermark:
 // the synced offset if FlushedOnly is set, otherwise the log end offset.
-func (s *State) committableEndOffset() int64 {
+func (s *ReplicaStateMachine) committableEndOffset() int64 {
 	if s.cfg.FlushedOnly {
 		return s.flushed
 	}
 	return s.end
 }
 
-func (s *State) onLogStartAdvanced(ev LogStartAdvanced) Effects {
+func (s *ReplicaStateMachine) onLogStartAdvanced(ev LogStartAdvanced) Effects {
 	if ev.Start <= s.start {
-		return noEffects()
+		return newEmptyEffects()
 	}
 	s.start = ev.Start
-	eff := noEffects()
-	s.answerLowWatermarkWaiters(&eff)
+	eff := newEmptyEffects()
+	s.completeLowWatermarkWaiters(&eff)
 	return eff
 }
 
-func (s *State) onLogFlushed(now time.Time, ev LogFlushed) Effects {
+func (s *ReplicaStateMachine) onLogFlushed(now time.Time, ev LogFlushed) Effects {
 	s.flushed = max(s.flushed, min(ev.To, s.end))
 	if !s.cfg.FlushedOnly {
-		return noEffects()
+		return newEmptyEffects()
 	}
 	if s.role == Leader {
 		return s.updateWatermarks(now)
 	}
-	eff := noEffects()
+	eff := newEmptyEffects()
 	s.adoptLeaderHighWatermark(&eff)
 	eff.Fetch = true
 	return eff
 }
 
 // notLeaderError returns the error for requests that only the leader may serve.
-func (s *State) notLeaderError() error {
+func (s *ReplicaStateMachine) notLeaderError() error {
 	return &NotLeaderError{Leader: s.known.Leader, Epoch: s.known.LeaderEpoch}
 }
 
 // Role returns this broker's role for the partition.
-func (s *State) Role() Role { return s.role }
+func (s *ReplicaStateMachine) Role() Role { return s.role }
 
 // HighWatermark returns the first offset that is not known to be committed.
-func (s *State) HighWatermark() int64 { return s.hw }
+func (s *ReplicaStateMachine) HighWatermark() int64 { return s.hw }
 
 // LogEndOffset returns the log end offset that was last reported to the State.
-func (s *State) LogEndOffset() int64 { return s.end }
+func (s *ReplicaStateMachine) LogEndOffset() int64 { return s.end }
 
-func (s *State) checkInvariants() {
+func (s *ReplicaStateMachine) checkInvariants() {
 	if s.start > s.hw || s.hw > s.end || s.flushed > s.end {
 		panic(fmt.Sprintf("BUG: start %d, high watermark %d, end %d, flushed %d", s.start, s.hw, s.end, s.flushed))
 	}

@@ -19,7 +19,7 @@ func testConfig() Config {
 
 // leading returns broker 1 as leader of epoch 1 over an empty log, replicas 1 to
 // n, with the given ISR.
-func leading(t *testing.T, cfg Config, n int, isr ...int32) *State {
+func leading(t *testing.T, cfg Config, n int, isr ...int32) *ReplicaStateMachine {
 	t.Helper()
 	s := New(1, cfg, &memLog{}, InitialLogOffsets{})
 	s.Step(epoch0, alive)
@@ -27,23 +27,23 @@ func leading(t *testing.T, cfg Config, n int, isr ...int32) *State {
 	for i := range n {
 		replicas = append(replicas, int32(i+1))
 	}
-	eff := s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: replicas, ISR: isr})
+	eff := s.Step(epoch0, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: replicas, ISR: isr})
 	if eff.AssignEpoch != 1 || !eff.View {
 		t.Fatalf("effects of becoming leader: %+v", eff)
 	}
 	return s
 }
 
-func fetchOf(id int32, offset, leaderEnd int64) FollowerFetched {
-	return FollowerFetched{Replica: id, BrokerEpoch: int64(10 + id), Offset: offset, LeaderEnd: leaderEnd, HasEpoch: true}
+func fetchOf(id int32, offset, leaderEnd int64) FollowerFetchServed {
+	return FollowerFetchServed{Replica: id, BrokerEpoch: int64(10 + id), Offset: offset, LeaderEnd: leaderEnd, HasEpoch: true}
 }
 
 func TestLeaderForgetsProgressAfterAnEpochThatItMissed(t *testing.T) {
 	for epoch, want := range map[int32]int64{2: 5, 3: -1} {
 		s := leading(t, testConfig(), 3, 1, 2, 3)
-		s.Step(epoch0, LeaderAppended{End: 5})
+		s.Step(epoch0, LeaderLogAppended{End: 5})
 		s.Step(epoch0, fetchOf(2, 5, 5))
-		eff := s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: epoch, PartitionEpoch: 3, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}})
+		eff := s.Step(epoch0, PartitionMetadataReceived{Leader: 1, LeaderEpoch: epoch, PartitionEpoch: 3, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}})
 		if eff.HighWatermark != want {
 			t.Errorf("from epoch 1 to %d: high watermark %d, want %d", epoch, eff.HighWatermark, want)
 		}
@@ -54,7 +54,7 @@ func TestFlushedOnlyLeaderCommitsWhatIsFlushed(t *testing.T) {
 	cfg := testConfig()
 	cfg.FlushedOnly = true
 	s := leading(t, cfg, 1, 1)
-	if eff := s.Step(epoch0, LeaderAppended{End: 5}); eff.HighWatermark != -1 || eff.Flush {
+	if eff := s.Step(epoch0, LeaderLogAppended{End: 5}); eff.HighWatermark != -1 || eff.Flush {
 		t.Errorf("append: %+v", eff)
 	}
 	if eff := s.Step(epoch0, LogFlushed{To: 3}); eff.HighWatermark != 3 {
@@ -64,7 +64,7 @@ func TestFlushedOnlyLeaderCommitsWhatIsFlushed(t *testing.T) {
 	if eff := s.Step(epoch0, ConfigChanged{testConfig()}); eff.HighWatermark != 5 {
 		t.Errorf("flush.messages unset: high watermark %d", eff.HighWatermark)
 	}
-	s.Step(epoch0, LeaderAppended{End: 6})
+	s.Step(epoch0, LeaderLogAppended{End: 6})
 	if eff := s.Step(epoch0, ConfigChanged{cfg}); !eff.Flush {
 		t.Error("flush.messages=1 set: no flush asked for")
 	}
@@ -74,7 +74,7 @@ func TestFlushedOnlyFollowerFetchesAfterFlush(t *testing.T) {
 	cfg := testConfig()
 	cfg.FlushedOnly = true
 	s := New(2, cfg, &memLog{}, InitialLogOffsets{})
-	s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
+	s.Step(epoch0, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
 	ask, ok := s.NextFetchRequest(epoch0)
 	if !ok {
 		t.Fatal("nothing to fetch")
@@ -82,7 +82,7 @@ func TestFlushedOnlyFollowerFetchesAfterFlush(t *testing.T) {
 	if eff := s.Step(epoch0, FetchResponseReceived{Request: ask, HighWatermark: 4, Records: true}); !eff.Append {
 		t.Fatalf("response with records: %+v", eff)
 	}
-	eff := s.Step(epoch0, FollowerAppended{End: 4})
+	eff := s.Step(epoch0, FollowerLogAppended{End: 4})
 	if !eff.Flush || eff.HighWatermark != -1 {
 		t.Errorf("written: %+v", eff)
 	}
@@ -136,18 +136,18 @@ func TestProposalCarriesBrokerEpochs(t *testing.T) {
 
 func TestAnswered(t *testing.T) {
 	for name, tc := range map[string]struct {
-		ans     ISRResponseReceived
+		ans     AlterPartitionResponseReceived
 		pending bool
 		isr     []int32
 	}{
-		"accepted":                {ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}, false, []int32{1, 2}},
-		"accepted, no change":     {ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 1, ISR: []int32{1, 2}}, false, []int32{1, 2}},
-		"of another leader epoch": {ISRResponseReceived{Proposal: 1, LeaderEpoch: 2, PartitionEpoch: 2, ISR: []int32{1, 2}}, true, []int32{1}},
-		"older than known":        {ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 0, ISR: []int32{1, 2}}, true, []int32{1}},
-		"to another proposal":     {ISRResponseReceived{Proposal: 7, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}, true, []int32{1}},
-		"reverted":                {ISRResponseReceived{Proposal: 1, Verdict: Reverted}, false, []int32{1}},
-		"unsettled":               {ISRResponseReceived{Proposal: 1, Verdict: Unsettled}, true, []int32{1}},
-		"unanswered":              {ISRResponseReceived{Proposal: 1, Verdict: Unanswered}, true, []int32{1}},
+		"accepted":                {AlterPartitionResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}, false, []int32{1, 2}},
+		"accepted, no change":     {AlterPartitionResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 1, ISR: []int32{1, 2}}, false, []int32{1, 2}},
+		"of another leader epoch": {AlterPartitionResponseReceived{Proposal: 1, LeaderEpoch: 2, PartitionEpoch: 2, ISR: []int32{1, 2}}, true, []int32{1}},
+		"older than known":        {AlterPartitionResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 0, ISR: []int32{1, 2}}, true, []int32{1}},
+		"to another proposal":     {AlterPartitionResponseReceived{Proposal: 7, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}, true, []int32{1}},
+		"reverted":                {AlterPartitionResponseReceived{Proposal: 1, Verdict: Reverted}, false, []int32{1}},
+		"unsettled":               {AlterPartitionResponseReceived{Proposal: 1, Verdict: Unsettled}, true, []int32{1}},
+		"unanswered":              {AlterPartitionResponseReceived{Proposal: 1, Verdict: Unanswered}, true, []int32{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := leading(t, testConfig(), 2, 1)
@@ -168,9 +168,9 @@ func TestAnswered(t *testing.T) {
 func TestMetadataOfKnownEpochKeepsPending(t *testing.T) {
 	s := leading(t, testConfig(), 3, 1)
 	s.Step(epoch0, fetchOf(2, 0, 0))
-	s.Step(epoch0, ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}})
+	s.Step(epoch0, AlterPartitionResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}})
 	s.Step(epoch0, fetchOf(3, 0, 0))
-	a := AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}}
+	a := PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2}}
 	s.Step(epoch0, a)
 	if s.pending == nil {
 		t.Error("lost by metadata of the same partition epoch")
@@ -194,11 +194,11 @@ func TestIdleFollowerJoins(t *testing.T) {
 		events []Event
 		want   []int32
 	}{
-		"the answer comes first": {[]Event{ISRResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}}, []int32{1, 2, 3}},
+		"the answer comes first": {[]Event{AlterPartitionResponseReceived{Proposal: 1, LeaderEpoch: 1, PartitionEpoch: 2, ISR: []int32{1, 2}}}, []int32{1, 2, 3}},
 		"the metadata comes first": {[]Event{
-			AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: replicas, ISR: []int32{1, 2}},
+			PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 2, Replicas: replicas, ISR: []int32{1, 2}},
 		}, []int32{1, 2, 3}},
-		"the controller refuses": {[]Event{ISRResponseReceived{Proposal: 1, Verdict: Reverted}, ISRCheckTick{}}, []int32{1, 2}},
+		"the controller refuses": {[]Event{AlterPartitionResponseReceived{Proposal: 1, Verdict: Reverted}, ISRCheckTick{}}, []int32{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := leading(t, testConfig(), 3, 1)
@@ -225,19 +225,19 @@ func TestIdleFollowerJoins(t *testing.T) {
 // are committed, and commits nothing more.
 func TestMinISRAfterAppend(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1)
-	s.Step(epoch0, LeaderAppended{End: 2})
+	s.Step(epoch0, LeaderLogAppended{End: 2})
 	cfg := testConfig()
 	cfg.MinISR = 2
 	s.Step(epoch0, ConfigChanged{cfg})
-	eff := s.Step(epoch0, WaitForCommit{Ticket: 1, Offset: 2})
-	want := []WaitResult{{Ticket: 1, Err: &NotEnoughReplicasError{InSync: 1, Min: 2, Appended: true}}}
+	eff := s.Step(epoch0, CommitWaitRequested{Ticket: 1, Offset: 2})
+	want := []OffsetWaitResult{{Ticket: 1, Err: &NotEnoughReplicasError{InSync: 1, Min: 2, Appended: true}}}
 	if diff := cmp.Diff(want, eff.Answers); diff != "" {
 		t.Error(diff)
 	}
-	if _, err := s.CommitResult(2); err == nil {
+	if _, err := s.CheckRecordsCommitted(2); err == nil {
 		t.Error("Committed does not tell of it")
 	}
-	if eff := s.Step(epoch0, LeaderAppended{End: 3}); eff.HighWatermark != -1 {
+	if eff := s.Step(epoch0, LeaderLogAppended{End: 3}); eff.HighWatermark != -1 {
 		t.Errorf("high watermark %d with too few in sync", eff.HighWatermark)
 	}
 	if eff := s.Step(epoch0, ConfigChanged{testConfig()}); eff.HighWatermark != 3 {
@@ -247,11 +247,11 @@ func TestMinISRAfterAppend(t *testing.T) {
 
 func TestWaitsAreAnsweredInOrder(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1, 2)
-	s.Step(epoch0, LeaderAppended{End: 9})
+	s.Step(epoch0, LeaderLogAppended{End: 9})
 	for ticket, offset := range map[WaiterID]int64{1: 5, 2: 3, 3: 9, 4: 4} {
-		s.Step(epoch0, WaitForCommit{Ticket: ticket, Offset: offset})
+		s.Step(epoch0, CommitWaitRequested{Ticket: ticket, Offset: offset})
 	}
-	s.Step(epoch0, CancelWait{Ticket: 4})
+	s.Step(epoch0, WaitCanceled{Ticket: 4})
 	tickets := func(eff Effects) (ts []WaiterID) {
 		for _, a := range eff.Answers {
 			ts = append(ts, a.Ticket)
@@ -261,12 +261,12 @@ func TestWaitsAreAnsweredInOrder(t *testing.T) {
 	if got := tickets(s.Step(epoch0, fetchOf(2, 5, 9))); !slices.Equal(got, []WaiterID{2, 1}) {
 		t.Errorf("at 5 answered %v", got)
 	}
-	eff := s.Step(epoch0, AssignmentReceived{Leader: 2, LeaderEpoch: 2, PartitionEpoch: 2, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
+	eff := s.Step(epoch0, PartitionMetadataReceived{Leader: 2, LeaderEpoch: 2, PartitionEpoch: 2, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
 	var lost *NotLeaderError
 	if got := tickets(eff); !slices.Equal(got, []WaiterID{3}) || !errors.As(eff.Answers[0].Err, &lost) || lost.Leader != 2 {
 		t.Errorf("leadership lost: %+v", eff.Answers)
 	}
-	if eff := s.Step(epoch0, WaitForCommit{Ticket: 5, Offset: 1}); !errors.As(eff.Answers[0].Err, &lost) {
+	if eff := s.Step(epoch0, CommitWaitRequested{Ticket: 5, Offset: 1}); !errors.As(eff.Answers[0].Err, &lost) {
 		t.Errorf("wait at a follower: %+v", eff.Answers)
 	}
 }
@@ -276,8 +276,8 @@ func TestWaitsAreAnsweredInOrder(t *testing.T) {
 func TestFollowerStopsHoldingBack(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1)
 	s.Step(epoch0, fetchOf(2, 0, 0))
-	s.Step(epoch0, ISRResponseReceived{Proposal: 1, Verdict: Reverted})
-	if eff := s.Step(epoch0, LeaderAppended{End: 1}); eff.HighWatermark != -1 {
+	s.Step(epoch0, AlterPartitionResponseReceived{Proposal: 1, Verdict: Reverted})
+	if eff := s.Step(epoch0, LeaderLogAppended{End: 1}); eff.HighWatermark != -1 {
 		t.Fatalf("high watermark %d, though broker 2 may join", eff.HighWatermark)
 	}
 	if eff := s.Step(epoch0.Add(30*time.Second), ISRCheckTick{}); eff.HighWatermark != -1 {
@@ -290,7 +290,7 @@ func TestFollowerStopsHoldingBack(t *testing.T) {
 
 func TestShrinkBoundary(t *testing.T) {
 	s := leading(t, testConfig(), 2, 1, 2)
-	s.Step(epoch0, LeaderAppended{End: 1})
+	s.Step(epoch0, LeaderLogAppended{End: 1})
 	if eff := s.Step(epoch0.Add(30*time.Second), ISRCheckTick{}); eff.Propose != nil {
 		t.Error("dropped exactly at the limit")
 	}
@@ -302,28 +302,28 @@ func TestShrinkBoundary(t *testing.T) {
 
 // following returns broker 2 as follower of 1 in epoch 3, its log holding
 // [start, end) of epoch 2, committed up to hw.
-func following(start, hw, end int64) *State {
+func following(start, hw, end int64) *ReplicaStateMachine {
 	l := &memLog{base: start, start: start}
 	for range end - start {
 		l.append(record{epoch: 2})
 	}
 	s := New(2, testConfig(), l, InitialLogOffsets{Start: start, End: end, Flushed: end, HighWatermark: hw})
-	s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 3, PartitionEpoch: 7, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
+	s.Step(epoch0, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 3, PartitionEpoch: 7, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
 	return s
 }
 
 func TestBounds(t *testing.T) {
 	for name, tc := range map[string]struct {
-		bounds LeaderOffsetRange
-		want   Truncation
+		bounds LeaderOffsetsReceived
+		want   LogTruncationRequest
 		next   bool // Fetches again at once, after the truncation.
 	}{
-		"leader ends below us":        {LeaderOffsetRange{CurrentEpoch: 3, Start: 0, End: 15}, Truncation{Kind: To, Offset: 15}, true},
-		"leader ends below our start": {LeaderOffsetRange{CurrentEpoch: 3, Start: 0, End: 5}, Truncation{Kind: Fully, Offset: 5, BelowHW: true}, true},
-		"leader begins above us":      {LeaderOffsetRange{CurrentEpoch: 3, Start: 30, End: 40}, Truncation{Kind: Fully, Offset: 30}, true},
-		"leader begins at our end":    {LeaderOffsetRange{CurrentEpoch: 3, Start: 20, End: 40}, Truncation{}, false},
-		"not answered":                {LeaderOffsetRange{CurrentEpoch: 3, Failure: Later}, Truncation{}, false},
-		"fenced":                      {LeaderOffsetRange{CurrentEpoch: 3, Failure: Fenced}, Truncation{}, false},
+		"leader ends below us":        {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 0, End: 15}, LogTruncationRequest{Kind: To, Offset: 15}, true},
+		"leader ends below our start": {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 0, End: 5}, LogTruncationRequest{Kind: Fully, Offset: 5, BelowHW: true}, true},
+		"leader begins above us":      {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 30, End: 40}, LogTruncationRequest{Kind: Fully, Offset: 30}, true},
+		"leader begins at our end":    {LeaderOffsetsReceived{CurrentEpoch: 3, Start: 20, End: 40}, LogTruncationRequest{}, false},
+		"not answered":                {LeaderOffsetsReceived{CurrentEpoch: 3, Failure: Later}, LogTruncationRequest{}, false},
+		"fenced":                      {LeaderOffsetsReceived{CurrentEpoch: 3, Failure: Fenced}, LogTruncationRequest{}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := following(10, 12, 20)
@@ -331,7 +331,7 @@ func TestBounds(t *testing.T) {
 			if eff := s.Step(epoch0, FetchResponseReceived{Request: ask, Failure: OutOfRange}); !eff.AskBounds {
 				t.Fatalf("out of range: %+v", eff)
 			}
-			if eff := s.Step(epoch0, LeaderOffsetRange{CurrentEpoch: 2, End: 1}); eff.Truncate.Kind != Keep {
+			if eff := s.Step(epoch0, LeaderOffsetsReceived{CurrentEpoch: 2, End: 1}); eff.Truncate.Kind != Keep {
 				t.Fatal("answer of another epoch taken")
 			}
 			eff := s.Step(epoch0, tc.bounds)
@@ -358,8 +358,8 @@ func TestBounds(t *testing.T) {
 // committed stays.
 func TestNoEpochsTruncatesToHighWatermark(t *testing.T) {
 	s := New(2, testConfig(), &memLog{}, InitialLogOffsets{End: 9, HighWatermark: 4})
-	eff := s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1}})
-	if want := (Truncation{Kind: To, Offset: 4}); eff.Truncate != want {
+	eff := s.Step(epoch0, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2}, ISR: []int32{1}})
+	if want := (LogTruncationRequest{Kind: To, Offset: 4}); eff.Truncate != want {
 		t.Errorf("truncation %+v", eff.Truncate)
 	}
 }
@@ -393,7 +393,7 @@ func TestFetchFailures(t *testing.T) {
 	if _, ok := s.NextFetchRequest(now.Add(time.Hour)); ok {
 		t.Error("fetches on, though fenced")
 	}
-	s.Step(now, AssignmentReceived{Leader: 1, LeaderEpoch: 4, PartitionEpoch: 8, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
+	s.Step(now, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 4, PartitionEpoch: 8, Replicas: []int32{1, 2}, ISR: []int32{1, 2}})
 	if f, ok := s.NextFetchRequest(now); !ok || f.CurrentEpoch != 4 {
 		t.Error("does not fetch in the new epoch")
 	}
@@ -434,19 +434,19 @@ func TestCompare(t *testing.T) {
 func TestViewChecks(t *testing.T) {
 	v := leading(t, testConfig(), 2, 1).LeaderAndISR()
 	var e *LeaderEpochMismatchError
-	if err := v.CheckEpoch(0); !errors.As(err, &e) || !e.IsFenced() {
+	if err := v.CheckLeaderEpoch(0); !errors.As(err, &e) || !e.IsFenced() {
 		t.Error("older epoch:", err)
 	}
-	if err := v.CheckEpoch(2); !errors.As(err, &e) || e.IsFenced() {
+	if err := v.CheckLeaderEpoch(2); !errors.As(err, &e) || e.IsFenced() {
 		t.Error("newer epoch:", err)
 	}
-	if v.CheckEpoch(1) != nil || v.CheckEpoch(-1) != nil || v.CheckLeader() != nil || v.CheckFollowerMayFetch(2, true) != nil {
+	if v.CheckLeaderEpoch(1) != nil || v.CheckLeaderEpoch(-1) != nil || v.CheckIsLeader() != nil || v.CheckFollowerMayFetch(2, true) != nil {
 		t.Error("a good request is refused")
 	}
 	if v.CheckFollowerMayFetch(3, true) == nil || v.CheckFollowerMayFetch(1, true) == nil {
 		t.Error("a stranger, or the leader itself, may fetch as a follower")
 	}
-	if following(0, 0, 1).LeaderAndISR().CheckLeader() == nil {
+	if following(0, 0, 1).LeaderAndISR().CheckIsLeader() == nil {
 		t.Error("a follower takes itself for the leader")
 	}
 }
@@ -457,9 +457,9 @@ func TestAppendedDoesNotAllocate(t *testing.T) {
 	end := int64(1000) // Small integers would not be put on the heap anyway.
 	if n := testing.AllocsPerRun(100, func() {
 		end++
-		s.Step(epoch0, LeaderAppended{End: end})
+		s.Step(epoch0, LeaderLogAppended{End: end})
 		s.Step(epoch0, fetchOf(2, end, end))
-		s.CommitResult(end)
+		s.CheckRecordsCommitted(end)
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
@@ -468,12 +468,12 @@ func TestAppendedDoesNotAllocate(t *testing.T) {
 func BenchmarkAppendedThreeReplicas(b *testing.B) {
 	s := New(1, testConfig(), &memLog{}, InitialLogOffsets{})
 	s.Step(epoch0, alive)
-	s.Step(epoch0, AssignmentReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}})
+	s.Step(epoch0, PartitionMetadataReceived{Leader: 1, LeaderEpoch: 1, PartitionEpoch: 1, Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}})
 	b.ReportAllocs()
 	var end int64
 	for b.Loop() {
 		end++
-		s.Step(epoch0, LeaderAppended{End: end})
+		s.Step(epoch0, LeaderLogAppended{End: end})
 		s.Step(epoch0, fetchOf(2, end, end))
 		s.Step(epoch0, fetchOf(3, end, end))
 	}

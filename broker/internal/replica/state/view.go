@@ -19,7 +19,7 @@ type LeaderAndISR struct {
 
 // LeaderAndISR returns a snapshot of the partition's leader, epochs and ISR. When Step returns with
 // Effects.View set, the caller must replace the snapshot that it shares with other goroutines.
-func (s *State) LeaderAndISR() *LeaderAndISR {
+func (s *ReplicaStateMachine) LeaderAndISR() *LeaderAndISR {
 	return &LeaderAndISR{
 		Role: s.role, Leader: s.known.Leader,
 		LeaderEpoch: s.known.LeaderEpoch, PartitionEpoch: s.known.PartitionEpoch,
@@ -28,17 +28,17 @@ func (s *State) LeaderAndISR() *LeaderAndISR {
 	}
 }
 
-// CheckEpoch returns an error if the request's leader epoch differs from this broker's leader
+// CheckLeaderEpoch returns an error if the request's leader epoch differs from this broker's leader
 // epoch. The value -1 means that the request has no epoch, and is always accepted.
-func (v *LeaderAndISR) CheckEpoch(current int32) error {
+func (v *LeaderAndISR) CheckLeaderEpoch(current int32) error {
 	if current >= 0 && current != v.LeaderEpoch {
 		return &LeaderEpochMismatchError{Got: current, Have: v.LeaderEpoch}
 	}
 	return nil
 }
 
-// CheckLeader returns an error if this broker does not lead.
-func (v *LeaderAndISR) CheckLeader() error {
+// CheckIsLeader returns an error if this broker does not lead.
+func (v *LeaderAndISR) CheckIsLeader() error {
 	if v.Role != Leader {
 		return &NotLeaderError{Leader: v.Leader, Epoch: v.LeaderEpoch}
 	}

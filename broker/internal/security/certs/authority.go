@@ -15,7 +15,7 @@ import (
 const (
 	day               = 24 * time.Hour
 	authorityLifetime = 3650 * day
-	// Lifetime is the validity period of the certificates that Authority.Issue generates.
+	// Lifetime is the validity period of the certificates that Authority.IssueCertificate generates.
 	Lifetime = 90 * day
 )
 
@@ -35,7 +35,7 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	return &Authority{*cert}, nil
 }
 
-// ParseAuthority parses a PEM certificate and private key, as written by EncodeWithKey.
+// ParseAuthority parses a PEM certificate and private key, as written by CertificateAndKeyPEM.
 func ParseAuthority(text []byte) (*Authority, error) {
 	cert, err := tls.X509KeyPair(text, text)
 	if err != nil {
@@ -44,14 +44,14 @@ func ParseAuthority(text []byte) (*Authority, error) {
 	return &Authority{cert}, nil
 }
 
-// EncodeWithKey returns the certificate and the private key as PEM.
-func (a *Authority) EncodeWithKey() ([]byte, error) { return EncodePEM(&a.cert) }
+// CertificateAndKeyPEM returns the certificate and the private key as PEM.
+func (a *Authority) CertificateAndKeyPEM() ([]byte, error) { return EncodePEM(&a.cert) }
 
 // CertificatePEM returns the certificate that clients must trust.
 func (a *Authority) CertificatePEM() []byte { return certificatePEM(&a.cert) }
 
-// Issue generates a certificate for servers and clients. hosts are DNS names and IP addresses.
-func (a *Authority) Issue(now time.Time, commonName string, hosts []string) (*tls.Certificate, error) {
+// IssueCertificate generates a certificate for servers and clients. hosts are DNS names and IP addresses.
+func (a *Authority) IssueCertificate(now time.Time, commonName string, hosts []string) (*tls.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: commonName},
 		NotBefore: now.Add(-day), NotAfter: now.Add(Lifetime),

@@ -20,7 +20,7 @@ func TestStoredAuthorityIssuesCertificates(t *testing.T) {
 	if public := original.CertificatePEM(); !roots.AppendCertsFromPEM(public) || bytes.Contains(public, []byte("PRIVATE")) {
 		t.Fatalf("clients get %s", public)
 	}
-	leaf := must(must(ParseAuthority(must(original.EncodeWithKey()))).Issue(now, "node", []string{"kafka", "::1"})).Leaf
+	leaf := must(must(ParseAuthority(must(original.CertificateAndKeyPEM()))).IssueCertificate(now, "node", []string{"kafka", "::1"})).Leaf
 	if leaf.IsCA {
 		t.Error("the certificate may sign others")
 	}

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// attributeSET is one relative distinguished name. The type name must end in "SET", so that
+// rdnAttributeSET is one relative distinguished name. The type name must end in "SET", so that
 // encoding/asn1 decodes the value as an ASN.1 SET.
-type attributeSET []struct {
+type rdnAttributeSET []struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
@@ -25,7 +25,7 @@ var keywords = map[string]string{
 // DistinguishedName formats the subject of a certificate as Java's X500Principal.getName does.
 // pkix.Name would reorder the attributes and escape them differently, so existing ACLs would not match.
 func DistinguishedName(rawSubject []byte) (string, error) {
-	var sets []attributeSET
+	var sets []rdnAttributeSET
 	if _, err := asn1.Unmarshal(rawSubject, &sets); err != nil {
 		return "", fmt.Errorf("the certificate's subject: %w", err)
 	}

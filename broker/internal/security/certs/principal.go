@@ -52,16 +52,16 @@ func ParsePrincipalMappingRules(text string) (PrincipalMappingRules, error) {
 			if r.whole, err = regexp.Compile(`^(?:` + m[2] + `)$`); err != nil {
 				return nil, err
 			}
-			r.template, r.letterCase = convertJavaReplacement(m[3], r.pattern.NumSubexp()), m[4]
+			r.template, r.letterCase = javaReplacementToGoTemplate(m[3], r.pattern.NumSubexp()), m[4]
 		}
 		rules = append(rules, r)
 	}
 }
 
-// convertJavaReplacement converts a Java regex replacement string to a template for package regexp.
+// javaReplacementToGoTemplate converts a Java regex replacement string to a template for package regexp.
 // As in Java, $12 means group 1 followed by "2" if there is no group 12. As in Kafka, a reference to
 // a missing group stays literal text.
-func convertJavaReplacement(replacement string, groups int) string {
+func javaReplacementToGoTemplate(replacement string, groups int) string {
 	return replacementToken.ReplaceAllStringFunc(replacement, func(token string) string {
 		switch {
 		case token[0] == '\\':

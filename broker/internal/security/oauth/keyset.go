@@ -37,12 +37,12 @@ type KeySet struct {
 	log     *slog.Logger
 	turn    chan struct{} // Holds a value while a goroutine fetches.
 	started atomic.Int64  // The number of fetches that have begun.
-	cached  atomic.Pointer[fetchedKeys]
+	cached  atomic.Pointer[cachedSigningKeys]
 }
 
-// fetchedKeys holds the signing keys loaded from the JWKS endpoint, and the time at which they
+// cachedSigningKeys holds the signing keys loaded from the JWKS endpoint, and the time at which they
 // become stale. It is immutable.
-type fetchedKeys struct {
+type cachedSigningKeys struct {
 	keys               []jose.JSONWebKey
 	fetchedAt, staleAt time.Time
 }
@@ -51,12 +51,12 @@ type fetchedKeys struct {
 // sasl.oauthbearer.jwks.endpoint.refresh.ms.
 func NewKeySet(at *url.URL, client *http.Client, maxAge time.Duration, log *slog.Logger) *KeySet {
 	s := &KeySet{url: at, client: client, maxAge: maxAge, log: log, turn: make(chan struct{}, 1)}
-	s.cached.Store(new(fetchedKeys))
+	s.cached.Store(new(cachedSigningKeys))
 	return s
 }
 
 // findByKeyID returns the keys with the given id, or all keys if the id is empty.
-func (f *fetchedKeys) findByKeyID(id string) []jose.JSONWebKey {
+func (f *cachedSigningKeys) findByKeyID(id string) []jose.JSONWebKey {
 	if id == "" {
 		return f.keys
 	}
@@ -99,7 +99,7 @@ func (s *KeySet) refresh(ctx context.Context) {
 			slog.String("url", s.url.Redacted()), slog.Int("cached_keys", len(keys)), slog.Any("err", err))
 	}
 	now := time.Now()
-	s.cached.Store(&fetchedKeys{keys: keys, fetchedAt: now, staleAt: now.Add(lifetime)})
+	s.cached.Store(&cachedSigningKeys{keys: keys, fetchedAt: now, staleAt: now.Add(lifetime)})
 }
 
 func (s *KeySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {

@@ -29,9 +29,9 @@ func (p *provider) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: p.status, Body: io.NopCloser(bytes.NewReader(body))}, err
 }
 
-func (p *provider) newValidator() *Validator {
+func (p *provider) newValidator() *TokenValidator {
 	keys := NewKeySet(&url.URL{Scheme: "https", Host: "provider.example"}, &http.Client{Transport: p}, time.Hour, slog.New(slog.DiscardHandler))
-	return &Validator{Keys: keys, Issuer: "issuer", Audiences: []string{"other", "kafka"}, UserClaim: "sub", ClockSkew: 30 * time.Second}
+	return &TokenValidator{Keys: keys, Issuer: "issuer", Audiences: []string{"other", "kafka"}, UserClaim: "sub", ClockSkew: 30 * time.Second}
 }
 
 func TestKeyRotation(t *testing.T) {

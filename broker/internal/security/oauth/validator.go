@@ -1,5 +1,5 @@
 // Package oauth validates the JSON Web Tokens that clients send with SASL/OAUTHBEARER (KIP-768).
-// Begin with Validator.Validate. Errors say which check failed, and never contain the token.
+// Begin with TokenValidator.Validate. Errors say which check failed, and never contain the token.
 package oauth
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// Validator validates tokens. It is safe for concurrent use.
-type Validator struct {
+// TokenValidator validates tokens. It is safe for concurrent use.
+type TokenValidator struct {
 	// Keys has the keys of the identity provider. It is not used if AcceptUnsigned is set.
 	Keys *KeySet
 	// AcceptUnsigned makes the validator accept only unsigned tokens, and ignore their issuer and
@@ -41,10 +41,10 @@ var algorithms = []jose.SignatureAlgorithm{
 }
 
 // Validate checks a token, and returns its user and the time when it expires.
-func (v *Validator) Validate(ctx context.Context, now time.Time, token string) (user string, expires time.Time, err error) {
+func (v *TokenValidator) Validate(ctx context.Context, now time.Time, token string) (user string, expires time.Time, err error) {
 	var standard jwt.Claims
 	var all map[string]any
-	if err := v.verifiedClaims(ctx, token, &standard, &all); err != nil {
+	if err := v.verifyAndDecodeClaims(ctx, token, &standard, &all); err != nil {
 		return "", expires, err
 	}
 	if err := v.checkClaims(now, standard); err != nil {
@@ -57,9 +57,9 @@ func (v *Validator) Validate(ctx context.Context, now time.Time, token string) (
 	return user, standard.Expiry.Time(), nil
 }
 
-// verifiedClaims checks the signature of a token, and decodes the token's claims into each of the
+// verifyAndDecodeClaims checks the signature of a token, and decodes the token's claims into each of the
 // given destinations.
-func (v *Validator) verifiedClaims(ctx context.Context, token string, claims ...any) error {
+func (v *TokenValidator) verifyAndDecodeClaims(ctx context.Context, token string, claims ...any) error {
 	if len(token) > maxTokenBytes {
 		return fmt.Errorf("the token is longer than %d bytes", maxTokenBytes)
 	}
@@ -91,7 +91,7 @@ func (v *Validator) verifiedClaims(ctx context.Context, token string, claims ...
 	return errors.New("the token's signature is invalid")
 }
 
-func (v *Validator) checkClaims(now time.Time, c jwt.Claims) error {
+func (v *TokenValidator) checkClaims(now time.Time, c jwt.Claims) error {
 	switch latest := now.Add(v.ClockSkew); {
 	case c.Expiry == nil:
 		return errors.New("the token has no expiry time (exp)")

@@ -53,7 +53,7 @@ func removeSignature(token string) string {
 }
 
 // checkResult expects "user NAME", or a part of the error.
-func checkResult(t *testing.T, v *Validator, name, token, want string) {
+func checkResult(t *testing.T, v *TokenValidator, name, token, want string) {
 	t.Helper()
 	user, _, err := v.Validate(t.Context(), testNow, token)
 	got := "user " + user
@@ -120,7 +120,7 @@ func TestSignatures(t *testing.T) {
 }
 
 func TestUnsignedTokens(t *testing.T) {
-	v := &Validator{AcceptUnsigned: true, UserClaim: "sub"}
+	v := &TokenValidator{AcceptUnsigned: true, UserClaim: "sub"}
 	checkResult(t, v, "an expiry with a fraction", removeSignature(signToken(firstKey, claimSet{"exp": nowSeconds + 1.5})), "user alice")
 	checkResult(t, v, "an expired token", removeSignature(signToken(firstKey, claimSet{"exp": 1})), "expired")
 	checkResult(t, v, "a signed token", signToken(firstKey, nil), "not an unsigned JWT")

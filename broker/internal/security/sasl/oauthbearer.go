@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// TokenCheck validates a bearer token, and returns the token's user and expiry time. The text of a
+// TokenVerifier validates a bearer token, and returns the token's user and expiry time. The text of a
 // returned error is sent to the client.
-type TokenCheck func(ctx context.Context, now time.Time, token string) (user string, expires time.Time, err error)
+type TokenVerifier func(ctx context.Context, now time.Time, token string) (user string, expires time.Time, err error)
 
 // These patterns match the first message of an OAUTHBEARER client, and the token in that message
 // (RFC 7628). Extensions (KIP-342) are ignored.
@@ -24,11 +24,11 @@ const invalidTokenReply = `{"status":"invalid_token"}`
 // NewOAuthBearerExchange starts an OAUTHBEARER authentication (KIP-255). As RFC 7628 requires, the
 // broker first answers an invalid token with an error message. The authentication fails only when
 // the client sends its next message.
-func NewOAuthBearerExchange(check TokenCheck) Exchange {
+func NewOAuthBearerExchange(check TokenVerifier) AuthExchange {
 	var rejection error
 	return func(ctx context.Context, now time.Time, message string) (string, *Identity, error) {
 		if rejection != nil {
-			return "", nil, &Failure{Message: invalidTokenReply + ": " + rejection.Error()}
+			return "", nil, &AuthenticationError{Message: invalidTokenReply + ": " + rejection.Error()}
 		}
 		m := oauthClientFirst.FindStringSubmatch(message)
 		if m == nil {
@@ -43,7 +43,7 @@ func NewOAuthBearerExchange(check TokenCheck) Exchange {
 			return invalidTokenReply, nil, nil
 		}
 		if m[1] != "" && saslNameEscapes.Replace(m[1]) != id.User {
-			return "", nil, &Failure{Message: fmt.Sprintf(
+			return "", nil, &AuthenticationError{Message: fmt.Sprintf(
 				"Authentication failed: Client requested an authorization id (%.256s) that is different from the token's principal name (%s)", m[1], id.User)}
 		}
 		return "", &id, nil

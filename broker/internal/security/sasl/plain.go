@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// PasswordCheck returns an error unless the user has this password. It should take the same time for
+// PasswordVerifier returns an error unless the user has this password. It should take the same time for
 // known and unknown users.
-type PasswordCheck func(ctx context.Context, user, password string) error
+type PasswordVerifier func(ctx context.Context, user, password string) error
 
 // errUnknownUser does not include the user name, because people sometimes enter their password as
 // the user name by mistake.
@@ -20,8 +20,8 @@ var errUnknownUser = errors.New("the user does not exist")
 
 func wrongPasswordError(user string) error { return fmt.Errorf("the password of %q is wrong", user) }
 
-// NewStaticPasswordCheck returns a PasswordCheck that uses a fixed map of user names to passwords.
-func NewStaticPasswordCheck(passwords map[string]string) PasswordCheck {
+// NewStaticPasswordVerifier returns a PasswordVerifier that uses a fixed map of user names to passwords.
+func NewStaticPasswordVerifier(passwords map[string]string) PasswordVerifier {
 	hashes := map[string][sha256.Size]byte{} // Comparing hashes hides the length of a password.
 	for user, password := range passwords {
 		hashes[user] = sha256.Sum256([]byte(password))
@@ -40,21 +40,21 @@ func NewStaticPasswordCheck(passwords map[string]string) PasswordCheck {
 }
 
 // NewPlainExchange returns an exchange of the mechanism PLAIN (RFC 4616).
-func NewPlainExchange(check PasswordCheck) Exchange {
+func NewPlainExchange(check PasswordVerifier) AuthExchange {
 	return func(ctx context.Context, _ time.Time, message string) (string, *Identity, error) {
 		fields := strings.SplitN(message, "\x00", 4)
 		if len(fields) != 3 {
-			return "", nil, &Failure{Message: fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(fields))}
+			return "", nil, &AuthenticationError{Message: fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(fields))}
 		}
 		authorizationID, user, password := fields[0], fields[1], fields[2]
 		switch {
 		case user == "":
-			return "", nil, &Failure{Message: "Authentication failed: username not specified"}
+			return "", nil, &AuthenticationError{Message: "Authentication failed: username not specified"}
 		case password == "":
-			return "", nil, &Failure{Message: "Authentication failed: password not specified"}
+			return "", nil, &AuthenticationError{Message: "Authentication failed: password not specified"}
 		}
 		if err := check(ctx, user, password); err != nil {
-			return "", nil, &Failure{"Authentication failed: Invalid username or password", err}
+			return "", nil, &AuthenticationError{"Authentication failed: Invalid username or password", err}
 		}
 		if authorizationID != "" && authorizationID != user {
 			return "", nil, errOtherAuthorizationID

@@ -39,18 +39,18 @@ type scramExchange struct {
 
 // NewSCRAMExchange starts a SCRAM authentication. An unknown user gets a fake salt and fails only in
 // the last step, so the failure looks like a wrong password.
-func NewSCRAMExchange(m scram.Mechanism, users *UserAuthenticator) Exchange {
+func NewSCRAMExchange(m scram.Mechanism, users *UserAuthenticator) AuthExchange {
 	x := &scramExchange{mechanism: m}
 	return func(ctx context.Context, now time.Time, message string) (string, *Identity, error) {
 		if x.transcript != "" {
-			return x.verifyClientFinal(message)
+			return x.verifyClientFinalMessage(message)
 		}
-		reply, err := x.answerClientFirst(ctx, now, users, message)
+		reply, err := x.handleClientFirstMessage(ctx, now, users, message)
 		return reply, nil, err
 	}
 }
 
-func (x *scramExchange) answerClientFirst(ctx context.Context, now time.Time, users *UserAuthenticator, message string) (string, error) {
+func (x *scramExchange) handleClientFirstMessage(ctx context.Context, now time.Time, users *UserAuthenticator, message string) (string, error) {
 	m := scramClientFirst.FindStringSubmatch(message)
 	if m == nil {
 		return "", errMalformedSCRAM
@@ -61,7 +61,7 @@ func (x *scramExchange) answerClientFirst(ctx context.Context, now time.Time, us
 	}
 	name = saslNameEscapes.Replace(name)
 	if slices.Contains(strings.Split(strings.ToLower(extensions), ","), "tokenauth=true") {
-		x.account = users.tokenAccount(ctx, now, x.mechanism, name)
+		x.account = users.delegationTokenAccount(ctx, now, x.mechanism, name)
 	} else {
 		x.account = users.userAccount(x.mechanism, name)
 	}
@@ -71,7 +71,7 @@ func (x *scramExchange) answerClientFirst(ctx context.Context, now time.Time, us
 	return reply, nil
 }
 
-func (x *scramExchange) verifyClientFinal(message string) (string, *Identity, error) {
+func (x *scramExchange) verifyClientFinalMessage(message string) (string, *Identity, error) {
 	m := scramClientFinal.FindStringSubmatch(message)
 	if m == nil {
 		return "", nil, errMalformedSCRAM

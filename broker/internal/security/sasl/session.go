@@ -21,15 +21,15 @@ type Identity struct {
 	ByToken bool      // The client used a delegation token.
 }
 
-// Exchange is the broker's side of one authentication. It takes the client's next message and
+// AuthExchange is the broker's side of one authentication. It takes the client's next message and
 // returns the reply. After it has returned an identity or an error, it is not called again.
-type Exchange func(ctx context.Context, now time.Time, message string) (reply string, id *Identity, err error)
+type AuthExchange func(ctx context.Context, now time.Time, message string) (reply string, id *Identity, err error)
 
 // Mechanism is a SASL mechanism as one listener offers it.
 type Mechanism struct {
 	Name        string
 	MaxSession  time.Duration // 0 for no limit. Kafka's connections.max.reauth.ms.
-	NewExchange func() Exchange
+	NewExchange func() AuthExchange
 }
 
 // Config is the SASL configuration of a listener.
@@ -49,20 +49,20 @@ func (c *Config) MechanismNames() []string {
 	return names
 }
 
-// Failure is a failed authentication. The caller must close the connection.
-type Failure struct {
+// AuthenticationError is a failed authentication. The caller must close the connection.
+type AuthenticationError struct {
 	Message string // For the client. It does not reveal whether a user exists.
 	Cause   error  // For the broker's log; may be nil. It contains no secret.
 }
 
-func (f *Failure) Error() string {
+func (f *AuthenticationError) Error() string {
 	if f.Cause == nil {
 		return f.Message
 	}
 	return f.Message + ": " + f.Cause.Error()
 }
 
-var errOtherAuthorizationID = &Failure{Message: "Authentication failed: Client requested an authorization id that is different from username"}
+var errOtherAuthorizationID = &AuthenticationError{Message: "Authentication failed: Client requested an authorization id that is different from username"}
 
 // maxMessageBytes limits the size of a client's SASL message. In practice, the largest messages
 // carry a JWT of a few KiB.
@@ -77,11 +77,11 @@ const minReauthInterval = time.Second
 type Session struct {
 	*Config
 	mechanism     Mechanism
-	exchange      Exchange  // Not nil from a handshake until the end of its exchange.
-	raw           bool      // Messages have no request header, as after SaslHandshake version 0.
-	identity      *Identity // Nil before the first success.
-	authenticated bool      // False during re-authentication, and after a failure.
-	expires       time.Time // Zero for never.
+	exchange      AuthExchange // Not nil from a handshake until the end of its exchange.
+	raw           bool         // Messages have no request header, as after SaslHandshake version 0.
+	identity      *Identity    // Nil before the first success.
+	authenticated bool         // False during re-authentication, and after a failure.
+	expires       time.Time    // Zero for never.
 	reauthAt      time.Time
 }
 
@@ -126,7 +126,7 @@ func (s *Session) Handshake(now time.Time, mechanism string, raw bool) *kerr.Err
 	s.raw = raw
 	if s.identity != nil && mechanism != s.mechanism.Name {
 		s.exchange = func(context.Context, time.Time, string) (string, *Identity, error) {
-			return "", nil, &Failure{Message: fmt.Sprintf(
+			return "", nil, &AuthenticationError{Message: fmt.Sprintf(
 				"SASL mechanism '%s' requested by client is not supported for re-authentication of mechanism '%s'", mechanism, s.mechanism.Name)}
 		}
 		return nil
@@ -136,7 +136,7 @@ func (s *Session) Handshake(now time.Time, mechanism string, raw bool) *kerr.Err
 }
 
 // Authenticate processes the client's next message and returns the reply.
-func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byte) ([]byte, *Failure) {
+func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byte) ([]byte, *AuthenticationError) {
 	if len(message) > maxMessageBytes {
 		return nil, s.fail(fmt.Errorf("the message has %d bytes, more than %d", len(message), maxMessageBytes))
 	}
@@ -147,7 +147,7 @@ func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byt
 	case id == nil:
 		return []byte(reply), nil
 	case s.identity != nil && (id.User != s.identity.User || id.ByToken != s.identity.ByToken):
-		return nil, s.fail(&Failure{Message: fmt.Sprintf(
+		return nil, s.fail(&AuthenticationError{Message: fmt.Sprintf(
 			"Cannot change principals during re-authentication from User.%s: User.%s", s.identity.User, id.User)})
 	}
 	s.exchange, s.identity, s.authenticated, s.expires = nil, id, true, id.Expires
@@ -159,14 +159,14 @@ func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byt
 
 // fail ends the SASL exchange and returns the failure to report to the client. A *Failure is
 // returned unchanged. Any other error gets Kafka's generic "invalid credentials" message.
-func (s *Session) fail(err error) *Failure {
+func (s *Session) fail(err error) *AuthenticationError {
 	s.exchange = nil
-	if f, ok := errors.AsType[*Failure](err); ok {
+	if f, ok := errors.AsType[*AuthenticationError](err); ok {
 		return f
 	}
 	phase := "authentication"
 	if s.identity != nil {
 		phase = "re-authentication"
 	}
-	return &Failure{"Authentication failed during " + phase + " due to invalid credentials with SASL mechanism " + s.mechanism.Name, err}
+	return &AuthenticationError{"Authentication failed during " + phase + " due to invalid credentials with SASL mechanism " + s.mechanism.Name, err}
 }

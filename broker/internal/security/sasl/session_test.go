@@ -23,12 +23,12 @@ func checkTestToken(_ context.Context, now time.Time, token string) (string, tim
 }
 
 func newTestSession(users *UserAuthenticator, maxSession time.Duration) *Session {
-	passwords := NewStaticPasswordCheck(map[string]string{"alice": "hunter2", "bob": "hunter2b", "empty": ""})
+	passwords := NewStaticPasswordVerifier(map[string]string{"alice": "hunter2", "bob": "hunter2b", "empty": ""})
 	return (&Config{Mechanisms: []Mechanism{
-		{"PLAIN", maxSession, func() Exchange { return NewPlainExchange(passwords) }},
-		{"OAUTHBEARER", maxSession, func() Exchange { return NewOAuthBearerExchange(checkTestToken) }},
-		{"SCRAM-SHA-256", maxSession, func() Exchange { return NewSCRAMExchange(scram.SHA256, users) }},
-		{"SCRAM-SHA-512", maxSession, func() Exchange { return NewSCRAMExchange(scram.SHA512, users) }},
+		{"PLAIN", maxSession, func() AuthExchange { return NewPlainExchange(passwords) }},
+		{"OAUTHBEARER", maxSession, func() AuthExchange { return NewOAuthBearerExchange(checkTestToken) }},
+		{"SCRAM-SHA-256", maxSession, func() AuthExchange { return NewSCRAMExchange(scram.SHA256, users) }},
+		{"SCRAM-SHA-512", maxSession, func() AuthExchange { return NewSCRAMExchange(scram.SHA512, users) }},
 	}}).NewSession()
 }
 

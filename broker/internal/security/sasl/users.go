@@ -66,16 +66,16 @@ func (a scramAccount) verifyStoredKey(key []byte) error {
 }
 
 func (u *UserAuthenticator) userAccount(m scram.Mechanism, name string) scramAccount {
-	invented := u.fakeAccount(m, name, errUnknownUser) // For known users too, so that both take the same time.
+	invented := u.newDecoyAccount(m, name, errUnknownUser) // For known users too, so that both take the same time.
 	if c, ok := u.store().SCRAMCredential(int8(m), name); ok && c.Iterations >= scram.MinIterations {
 		return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: c.Name}}
 	}
 	return invented
 }
 
-// fakeAccount returns a fake account that no password matches. The fake salt looks like a real
+// newDecoyAccount returns a fake account that no password matches. The fake salt looks like a real
 // user's salt, and stays the same while this process runs.
-func (u *UserAuthenticator) fakeAccount(m scram.Mechanism, name string, reason error) scramAccount {
+func (u *UserAuthenticator) newDecoyAccount(m scram.Mechanism, name string, reason error) scramAccount {
 	model := &metadata.UserScramCredentialRecord{Salt: make([]byte, 32), Iterations: scram.MinIterations}
 	for c := range u.store().SCRAMCredentials() {
 		model = c
@@ -96,17 +96,17 @@ func (u *UserAuthenticator) fakeAccount(m scram.Mechanism, name string, reason e
 	}
 }
 
-func (u *UserAuthenticator) tokenAccount(ctx context.Context, now time.Time, m scram.Mechanism, id string) scramAccount {
+func (u *UserAuthenticator) delegationTokenAccount(ctx context.Context, now time.Time, m scram.Mechanism, id string) scramAccount {
 	t, ok := u.store().DelegationToken(id)
 	if !ok || u.tokenSecret == "" || t.ExpirationTimestamp < now.UnixMilli() {
 		// Use a fake account for the invalid token. Its salt is derived from its name, so the prefix
 		// makes the salt differ from that of an unknown user with the same name.
-		return u.fakeAccount(m, "\x00"+id, errors.New("the delegation token does not exist or has expired"))
+		return u.newDecoyAccount(m, "\x00"+id, errors.New("the delegation token does not exist or has expired"))
 	}
 	password := base64.StdEncoding.EncodeToString(scram.TokenHMAC(u.tokenSecret, id))
 	c, err := u.hashPassword(ctx, m, password, []byte(rand.Text()), scram.MinIterations)
 	if err != nil {
-		return u.fakeAccount(m, id, err)
+		return u.newDecoyAccount(m, id, err)
 	}
 	_, owner, _ := strings.Cut(t.Owner, ":")
 	return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: owner, Expires: time.UnixMilli(t.ExpirationTimestamp), ByToken: true}}

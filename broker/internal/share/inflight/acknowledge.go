@@ -53,8 +53,8 @@ func ValidateAcknowledgements(acks []Acknowledgement, announcesRenewal bool) err
 // Acknowledge applies all of a member's acknowledgements, or none. They must already be validated.
 // As in Kafka, deleted records and offsets below the start offset are ignored. If queued is true, the
 // response must wait for the next write to the share coordinator.
-func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks []Acknowledgement) (queued bool, err error) {
-	var ranges []Range
+func (w *Window) Acknowledge(now time.Duration, rules DeliveryPolicy, member string, acks []Acknowledgement) (queued bool, err error) {
+	var ranges []OffsetRange
 	var types []int8
 	next := w.start
 	for _, a := range acks {
@@ -64,7 +64,7 @@ func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks
 		if max(a.First, w.start) < next {
 			return false, fmt.Errorf("%w: offset %d appears twice", ErrRecordState, a.First)
 		}
-		if err := w.checkOwner(member, a); err != nil {
+		if err := w.checkMemberHoldsLocks(member, a); err != nil {
 			return false, err
 		}
 		for i, t := range a.Types {
@@ -77,11 +77,11 @@ func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks
 				}
 				ranges[len(ranges)-1].End = a.First + int64(i)
 			}
-			ranges, types = append(ranges, Range{a.First + int64(i), a.Last + 1}), append(types, t)
+			ranges, types = append(ranges, OffsetRange{a.First + int64(i), a.Last + 1}), append(types, t)
 		}
 		next = a.Last + 1
 	}
-	w.modifyRanges(ranges, func(i int, e *rangeWithStatus) {
+	w.updateEntriesInRanges(ranges, func(i int, e *windowEntry) {
 		if e.state.isFinal() {
 			return // The records were deleted.
 		}
@@ -89,25 +89,25 @@ func (w *Window) Acknowledge(now time.Duration, rules Rules, member string, acks
 			e.lockExpiry = now + rules.LockDuration
 			return
 		}
-		e.change = pendingChange{stage: changeQueued, target: rules.stateAfterAck(types[i], e.deliveries), byMember: true, rejected: types[i] == Reject}
+		e.change = pendingStateChange{stage: changeQueued, target: rules.stateAfterAck(types[i], e.deliveries), byMember: true, rejected: types[i] == Reject}
 		queued = true
 	})
-	w.compact()
+	w.trimAndMergeEntries()
 	return queued, nil
 }
 
-// checkOwner returns an error unless the member holds the locks of all acknowledged offsets
+// checkMemberHoldsLocks returns an error unless the member holds the locks of all acknowledged offsets
 // that SkipDeletedOffsets has not archived.
-func (w *Window) checkOwner(member string, a Acknowledgement) error {
+func (w *Window) checkMemberHoldsLocks(member string, a Acknowledgement) error {
 	if len(w.entries) == 0 {
 		return fmt.Errorf("%w: no record of the partition is acquired", ErrRecordState)
 	}
 	if a.Last >= w.end {
 		return fmt.Errorf("%w: offset %d is past the acquired records", ErrInvalidAcknowledgement, a.Last)
 	}
-	for _, e := range findOverlappingEntries(w.entries, Range{a.First, a.Last + 1}) {
+	for _, e := range findOverlappingEntries(w.entries, OffsetRange{a.First, a.Last + 1}) {
 		deleted := e.state.isFinal() && min(e.End, a.Last+1) <= w.logStart
-		if !deleted && (!e.hasStableState(Acquired) || e.owner != member) {
+		if !deleted && (!e.isStableInState(Acquired) || e.owner != member) {
 			return fmt.Errorf("%w: the member does not hold the lock of offset %d, which may have expired", ErrRecordState, max(e.First, a.First))
 		}
 	}
@@ -115,7 +115,7 @@ func (w *Window) checkOwner(member string, a Acknowledgement) error {
 }
 
 // stateAfterAck returns the state of a record after an acknowledgement that ends its lock.
-func (r Rules) stateAfterAck(ackType int8, deliveries int16) State {
+func (r DeliveryPolicy) stateAfterAck(ackType int8, deliveries int16) RecordState {
 	switch {
 	case ackType == Accept:
 		return Acknowledged
@@ -128,31 +128,31 @@ func (r Rules) stateAfterAck(ackType int8, deliveries int16) State {
 }
 
 // ReleaseMemberLocks queues the release of all records of a member, and reports whether there are any.
-func (w *Window) ReleaseMemberLocks(rules Rules, member string) bool {
-	return w.releaseLocks(rules, func(e *rangeWithStatus) bool { return e.owner == member })
+func (w *Window) ReleaseMemberLocks(rules DeliveryPolicy, member string) bool {
+	return w.releaseLocks(rules, func(e *windowEntry) bool { return e.owner == member })
 }
 
 // ReleaseExpiredLocks queues the release of all records with expired locks, and reports whether
 // there are any.
-func (w *Window) ReleaseExpiredLocks(now time.Duration, rules Rules) bool {
-	return w.releaseLocks(rules, func(e *rangeWithStatus) bool { return e.lockExpiry <= now })
+func (w *Window) ReleaseExpiredLocks(now time.Duration, rules DeliveryPolicy) bool {
+	return w.releaseLocks(rules, func(e *windowEntry) bool { return e.lockExpiry <= now })
 }
 
-func (w *Window) releaseLocks(rules Rules, matches func(*rangeWithStatus) bool) (queued bool) {
+func (w *Window) releaseLocks(rules DeliveryPolicy, matches func(*windowEntry) bool) (queued bool) {
 	for i := range w.entries {
-		if e := &w.entries[i]; e.hasStableState(Acquired) && matches(e) {
-			e.change = pendingChange{stage: changeQueued, target: rules.stateAfterAck(Release, e.deliveries)}
+		if e := &w.entries[i]; e.isStableInState(Acquired) && matches(e) {
+			e.change = pendingStateChange{stage: changeQueued, target: rules.stateAfterAck(Release, e.deliveries)}
 			queued = true
 		}
 	}
-	w.compact()
+	w.trimAndMergeEntries()
 	return queued
 }
 
 // NextLockExpiry returns when ReleaseExpiredLocks must be called next, or false if there are no locks.
 func (w *Window) NextLockExpiry() (earliest time.Duration, found bool) {
 	for i := range w.entries {
-		if e := &w.entries[i]; e.hasStableState(Acquired) && (!found || e.lockExpiry < earliest) {
+		if e := &w.entries[i]; e.isStableInState(Acquired) && (!found || e.lockExpiry < earliest) {
 			earliest, found = e.lockExpiry, true
 		}
 	}

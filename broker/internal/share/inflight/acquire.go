@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Demand describes the records that a member asks for.
-type Demand struct {
+// AcquireRequest describes the records that a member asks for.
+type AcquireRequest struct {
 	Member     string
 	MaxRecords int64
 	// ChunkRecords is the number of records that the member prefers to acknowledge together. It is
@@ -19,23 +19,23 @@ type Demand struct {
 	Exact bool
 }
 
-// Batch describes a record batch in the log.
-type Batch struct {
-	Range
+// LogBatch describes a record batch in the log.
+type LogBatch struct {
+	OffsetRange
 	// Aborted is set if the batch belongs to an aborted transaction that the group must not see.
 	Aborted bool
 }
 
-// Delivery is a range of offsets that a member has acquired.
-type Delivery struct {
-	Range
+// AcquiredRange is a range of offsets that a member has acquired.
+type AcquiredRange struct {
+	OffsetRange
 	Count int16 // 1 for the first delivery.
 }
 
-// NextOffset returns the lowest offset that a member could acquire. The log may not contain this
+// NextAcquirableOffset returns the lowest offset that a member could acquire. The log may not contain this
 // offset yet. It returns false if the limit of in-flight records is reached and none of them is
 // available.
-func (w *Window) NextOffset(rules Rules) (int64, bool) {
+func (w *Window) NextAcquirableOffset(rules DeliveryPolicy) (int64, bool) {
 	for i := range w.entries {
 		if w.entries[i].state == Available {
 			return w.entries[i].First, true
@@ -46,12 +46,14 @@ func (w *Window) NextOffset(rules Rules) (int64, bool) {
 
 // remainingCapacity returns how many more offsets may be in flight. It is negative if the limit is
 // already exceeded.
-func (w *Window) remainingCapacity(rules Rules) int64 { return rules.MaxInFlight - (w.end - w.start) }
+func (w *Window) remainingCapacity(rules DeliveryPolicy) int64 {
+	return rules.MaxInFlight - (w.end - w.start)
+}
 
 // OffsetsToRead returns the offset range that the caller must read from the log in order to deliver
 // up to maxRecords records.
-func (w *Window) OffsetsToRead(rules Rules, maxRecords int64) Range {
-	first, _ := w.NextOffset(rules)
+func (w *Window) OffsetsToRead(rules DeliveryPolicy, maxRecords int64) OffsetRange {
+	first, _ := w.NextAcquirableOffset(rules)
 	end := first
 	for i := 0; i < len(w.entries) && maxRecords > 0; i++ {
 		if e := &w.entries[i]; e.state == Available {
@@ -62,15 +64,15 @@ func (w *Window) OffsetsToRead(rules Rules, maxRecords int64) Range {
 	if more := min(maxRecords, w.remainingCapacity(rules)); more > 0 {
 		end = w.end + more
 	}
-	return Range{first, end}
+	return OffsetRange{first, end}
 }
 
 // Acquire locks available records for a member, lowest offsets first. The batches must be
 // consecutive in the log, and there must be at least one. As in Kafka, the result includes control
 // records and compacted offsets between the batches, which the member acknowledges as gaps.
-func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches []Batch) []Delivery {
-	a := acquisitionPlan{Demand: demand, maxDeliveries: rules.MaxDeliveries, batches: batches, remaining: demand.MaxRecords}
-	rest := Range{max(batches[0].First, w.start), batches[len(batches)-1].End}
+func (w *Window) Acquire(now time.Duration, rules DeliveryPolicy, demand AcquireRequest, batches []LogBatch) []AcquiredRange {
+	a := acquisitionPlan{AcquireRequest: demand, maxDeliveries: rules.MaxDeliveries, batches: batches, remaining: demand.MaxRecords}
+	rest := OffsetRange{max(batches[0].First, w.start), batches[len(batches)-1].End}
 	if room := w.remainingCapacity(rules); room > 0 {
 		a.remaining = min(a.remaining, room)
 	} else {
@@ -82,9 +84,9 @@ func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches 
 		case len(entries) == 0:
 			a.planFirstDelivery(part)
 		case entries[0].state != Available:
-			part = rest.intersect(entries[0].Range)
-		case entries[0].chunk == Range{}:
-			part = rest.intersect(entries[0].Range)
+			part = rest.intersect(entries[0].OffsetRange)
+		case entries[0].chunk == OffsetRange{}:
+			part = rest.intersect(entries[0].OffsetRange)
 			a.planFirstDelivery(part)
 		default:
 			part = rest.intersect(entries[0].chunk)
@@ -98,35 +100,35 @@ func (w *Window) Acquire(now time.Duration, rules Rules, demand Demand, batches 
 // acquisitionPlan lists the records that one call of Acquire will lock for a member. Acquire completes
 // the plan before it changes any state.
 type acquisitionPlan struct {
-	Demand
+	AcquireRequest
 	maxDeliveries int16
-	batches       []Batch
+	batches       []LogBatch
 	remaining     int64 // How many more records may be planned.
 
-	newChunks []Range
-	planned   []Range
+	newChunks []OffsetRange
+	planned   []OffsetRange
 }
 
 // planFirstDelivery chooses records for the member from the start of an offset range that has never
 // been delivered.
-func (a *acquisitionPlan) planFirstDelivery(free Range) {
-	exact := Range{free.First, free.First + min(free.Len(), a.remaining)}
-	first, last := BatchIndexOf(a.batches, exact.First), BatchIndexOf(a.batches, exact.End-1)
-	chunk := Range{free.First, min(free.End, max(exact.End, a.batches[last].End))}
+func (a *acquisitionPlan) planFirstDelivery(free OffsetRange) {
+	exact := OffsetRange{free.First, free.First + min(free.Len(), a.remaining)}
+	first, last := BatchIndexForOffset(a.batches, exact.First), BatchIndexForOffset(a.batches, exact.End-1)
+	chunk := OffsetRange{free.First, min(free.End, max(exact.End, a.batches[last].End))}
 	if a.Exact {
 		a.newChunks = append(a.newChunks, chunk)
-		a.addToPlan(exact)
+		a.addRange(exact)
 		return
 	}
 	for _, b := range a.batches[first+1 : last+1] {
-		if full := (Range{chunk.First, b.First}); full.Len() >= a.ChunkRecords {
+		if full := (OffsetRange{chunk.First, b.First}); full.Len() >= a.ChunkRecords {
 			a.newChunks = append(a.newChunks, full)
-			a.addToPlan(full)
+			a.addRange(full)
 			chunk.First = b.First
 		}
 	}
 	a.newChunks = append(a.newChunks, chunk)
-	a.addToPlan(chunk)
+	a.addRange(chunk)
 }
 
 // planRedelivery selects records to deliver again from one chunk (a range of records that were
@@ -135,9 +137,9 @@ func (a *acquisitionPlan) planFirstDelivery(free Range) {
 // A record that crashes its consumer must not use up the delivery attempts of nearby records. So
 // once half of the attempts are used, the chunk is delivered separately, in smaller pieces each
 // time. In the last attempt, each record is delivered alone.
-func (a *acquisitionPlan) planRedelivery(part Range, entries []rangeWithStatus) {
+func (a *acquisitionPlan) planRedelivery(part OffsetRange, entries []windowEntry) {
 	threshold := max(2, (a.maxDeliveries+1)/2)
-	hasFailedOften := func(e rangeWithStatus) bool { return e.state == Available && e.deliveries >= threshold }
+	hasFailedOften := func(e windowEntry) bool { return e.state == Available && e.deliveries >= threshold }
 	if slices.ContainsFunc(entries, hasFailedOften) {
 		defer func() { a.remaining = 0 }()
 		if len(a.planned) > 0 {
@@ -160,50 +162,50 @@ func (a *acquisitionPlan) planRedelivery(part Range, entries []rangeWithStatus) 
 		if taken >= limit {
 			return
 		}
-		r := part.intersect(e.Range)
+		r := part.intersect(e.OffsetRange)
 		r.End = r.First + min(r.Len(), limit-taken)
-		a.addToPlan(r)
+		a.addRange(r)
 		taken += r.Len()
 	}
 }
 
-func (a *acquisitionPlan) addToPlan(r Range) {
+func (a *acquisitionPlan) addRange(r OffsetRange) {
 	a.planned = append(a.planned, r)
 	a.remaining -= r.Len()
 }
 
 // lockPlannedRecords locks the records that were chosen for a member, and returns their offset
 // ranges. It archives the records of aborted transactions instead of delivering them.
-func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisitionPlan) (deliveries []Delivery) {
+func (w *Window) lockPlannedRecords(expiry time.Duration, a *acquisitionPlan) (deliveries []AcquiredRange) {
 	if n := len(a.newChunks); n > 0 {
 		w.extendTo(a.newChunks[n-1].End)
-		w.modifyRanges(a.newChunks, func(i int, e *rangeWithStatus) { e.chunk = a.newChunks[i] })
+		w.updateEntriesInRanges(a.newChunks, func(i int, e *windowEntry) { e.chunk = a.newChunks[i] })
 	}
-	var aborted []Range
+	var aborted []OffsetRange
 	for _, b := range a.batches {
 		if b.Aborted {
-			aborted = append(aborted, b.Range)
+			aborted = append(aborted, b.OffsetRange)
 		}
 	}
-	w.modifyRanges(aborted, archiveIfAvailable)
-	w.modifyRanges(a.planned, func(_ int, e *rangeWithStatus) {
+	w.updateEntriesInRanges(aborted, archiveIfAvailable)
+	w.updateEntriesInRanges(a.planned, func(_ int, e *windowEntry) {
 		if e.state == Available {
 			e.state, e.owner, e.lockExpiry = Acquired, a.Member, expiry
 			e.deliveries++
-			deliveries = append(deliveries, Delivery{e.Range, e.deliveries})
+			deliveries = append(deliveries, AcquiredRange{e.OffsetRange, e.deliveries})
 		}
 	})
-	w.compact()
+	w.trimAndMergeEntries()
 	return deliveries
 }
 
-func archiveIfAvailable(_ int, e *rangeWithStatus) {
+func archiveIfAvailable(_ int, e *windowEntry) {
 	if e.state == Available {
 		e.state = Archived
 	}
 }
 
-// BatchIndexOf returns the index of the last batch that begins at or before the offset, or -1.
-func BatchIndexOf(batches []Batch, offset int64) int {
+// BatchIndexForOffset returns the index of the last batch that begins at or before the offset, or -1.
+func BatchIndexForOffset(batches []LogBatch, offset int64) int {
 	return sort.Search(len(batches), func(i int) bool { return batches[i].First > offset }) - 1
 }

@@ -19,7 +19,7 @@ type modelRecord struct {
 	accepted        bool // A member has sent Accept.
 	confirmed       bool // A member has learned that its Accept or Reject was stored.
 	deadLettered    bool
-	stored          StoredRange
+	stored          StateBatch
 }
 
 // pendingAck is an acknowledgement whose member waits for a write.
@@ -32,12 +32,12 @@ type pendingAck struct {
 // simulation drives a Window as its owner does, and checks it against one model record per offset.
 type simulation struct {
 	window          *Window
-	rules           Rules
+	rules           DeliveryPolicy
 	now             time.Duration
-	log             []Batch
+	log             []LogBatch
 	records         []modelRecord
 	storedStart     int64
-	update          *Update
+	update          *StateUpdate
 	queued, written []pendingAck
 }
 
@@ -48,7 +48,7 @@ var anyMember = rapid.SampledFrom([]string{"a", "b"})
 // owner can acknowledge, and in the end each record is accepted or has a dead letter.
 func TestDeliveryGuarantees(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := &simulation{window: new(Window), rules: Rules{
+		s := &simulation{window: new(Window), rules: DeliveryPolicy{
 			LockDuration: 10, AllowRenewal: true, UseDeadLetters: rapid.Bool().Draw(t, "dead letters"),
 			MaxDeliveries: rapid.Int16Range(2, 5).Draw(t, "deliveries"), MaxInFlight: rapid.Int64Range(3, 30).Draw(t, "in flight"),
 		}}
@@ -75,23 +75,23 @@ func (s *simulation) appendBatch(t *rapid.T) {
 	s.records = append(s.records, make([]modelRecord, rapid.IntRange(0, 2).Draw(t, "compacted"))...)
 	first, aborted := int64(len(s.records)), rapid.IntRange(0, 4).Draw(t, "aborted") == 4
 	s.records = append(s.records, slices.Repeat([]modelRecord{{exists: true, aborted: aborted}}, rapid.IntRange(1, 6).Draw(t, "records"))...)
-	s.log = append(s.log, Batch{Range{first, int64(len(s.records))}, aborted})
+	s.log = append(s.log, LogBatch{OffsetRange{first, int64(len(s.records))}, aborted})
 }
 
 func (s *simulation) acquireSome(t *rapid.T) {
-	s.acquire(t, Demand{
+	s.acquire(t, AcquireRequest{
 		anyMember.Draw(t, "member"), rapid.Int64Range(1, 12).Draw(t, "max"), rapid.Int64Range(0, 8).Draw(t, "chunk"), rapid.Bool().Draw(t, "exact"),
 	}, rapid.IntRange(1, 6).Draw(t, "batches"))
 }
 
-func (s *simulation) acquire(t *rapid.T, demand Demand, maxBatches int) []Delivery {
+func (s *simulation) acquire(t *rapid.T, demand AcquireRequest, maxBatches int) []AcquiredRange {
 	wanted := s.window.OffsetsToRead(s.rules, demand.MaxRecords)
-	first := slices.IndexFunc(s.log, func(b Batch) bool { return b.End > wanted.First })
+	first := slices.IndexFunc(s.log, func(b LogBatch) bool { return b.End > wanted.First })
 	if wanted.Len() == 0 || first < 0 {
 		return nil
 	}
-	batches := s.log[first:min(first+maxBatches, max(first, BatchIndexOf(s.log, wanted.End-1))+1)]
-	s.window.SkipCompactedOffsets(Range{wanted.First, batches[0].First})
+	batches := s.log[first:min(first+maxBatches, max(first, BatchIndexForOffset(s.log, wanted.End-1))+1)]
+	s.window.SkipCompactedOffsets(OffsetRange{wanted.First, batches[0].First})
 	deliveries := s.window.Acquire(s.now, s.rules, demand, batches)
 	for _, d := range deliveries {
 		if demand.MaxRecords -= d.Len(); demand.Exact && demand.MaxRecords < 0 || d.First < batches[0].First || d.End > batches[len(batches)-1].End {
@@ -144,7 +144,7 @@ func (s *simulation) advanceWrite(t *rapid.T) {
 }
 
 func (s *simulation) beginWrite() {
-	s.update, s.written, s.queued = new(s.window.BeginWrite()), s.queued, nil
+	s.update, s.written, s.queued = new(s.window.BeginStateWrite()), s.queued, nil
 }
 
 func (s *simulation) finishWrite(stored, confirmed bool) {
@@ -152,7 +152,7 @@ func (s *simulation) finishWrite(stored, confirmed bool) {
 		s.storedStart = s.update.Start
 		for _, r := range s.update.Ranges {
 			for offset := r.First; offset < r.End; offset++ {
-				s.records[offset].stored = StoredRange{Range{offset, offset + 1}, r.State, r.Deliveries}
+				s.records[offset].stored = StateBatch{OffsetRange{offset, offset + 1}, r.State, r.Deliveries}
 			}
 		}
 	}
@@ -161,7 +161,7 @@ func (s *simulation) finishWrite(stored, confirmed bool) {
 			a.record.owner = a.member
 		}
 	}
-	s.window.FinishWrite(confirmed)
+	s.window.FinishStateWrite(confirmed)
 	s.update, s.written = nil, nil
 }
 
@@ -188,7 +188,7 @@ func (s *simulation) closeSession(t *rapid.T) {
 }
 
 func (s *simulation) writeSomeDeadLetters(t *rapid.T) {
-	letters := s.window.DeadLetters()
+	letters := s.window.PendingDeadLetters()
 	if len(letters) == 0 {
 		return
 	}
@@ -205,7 +205,7 @@ func (s *simulation) crash(t *rapid.T) {
 	if s.update != nil {
 		s.finishWrite(rapid.Bool().Draw(t, "stored"), false)
 	}
-	var stored []StoredRange
+	var stored []StateBatch
 	for i := range s.records {
 		r := &s.records[i]
 		r.owner, r.deliveries = "", r.stored.Deliveries
@@ -213,7 +213,7 @@ func (s *simulation) crash(t *rapid.T) {
 			stored = append(stored, r.stored)
 		}
 	}
-	window, err := Restore(s.storedStart, stored, s.rules)
+	window, err := RestoreWindow(s.storedStart, stored, s.rules)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,7 +226,7 @@ func (s *simulation) drain(t *rapid.T) {
 		if round > 20+2*len(s.records) {
 			t.Fatalf("the window is stuck: %+v", s.window)
 		}
-		for _, d := range s.acquire(t, Demand{Member: "a", MaxRecords: 99}, len(s.log)) {
+		for _, d := range s.acquire(t, AcquireRequest{Member: "a", MaxRecords: 99}, len(s.log)) {
 			s.acknowledge(t, "a", Acknowledgement{d.First, d.End - 1, []int8{Accept}})
 		}
 		s.passTime(t)

@@ -11,8 +11,8 @@
 //	released, or the lock expired
 //
 // Acquisitions are not stored, so a new leader delivers acquired records again. Every change from
-// Acquired or Archiving is first queued, then written to the share coordinator (BeginWrite), and takes
-// effect only afterwards (FinishWrite). No member can acquire or acknowledge the record in between.
+// Acquired or Archiving is first queued, then written to the share coordinator (BeginStateWrite), and takes
+// effect only afterwards (FinishStateWrite). No member can acquire or acknowledge the record in between.
 //
 // Times are durations since any fixed moment, on a monotonic clock. Begin with Window, then read
 // acquire.go, acknowledge.go and write.go.
@@ -26,59 +26,59 @@ import (
 	"time"
 )
 
-// State is the delivery state of a record. The values are Kafka's.
-type State int8
+// RecordState is the delivery state of a record. The values are Kafka's.
+type RecordState int8
 
 // The delivery states.
 const (
-	Available    State = iota // A member may acquire the record.
-	Acquired                  // A member holds the record's lock.
-	Acknowledged              // A member has processed the record.
-	Archiving                 // The record must be written to the dead-letter topic (KIP-1191).
-	Archived                  // The record is not delivered again.
+	Available    RecordState = iota // A member may acquire the record.
+	Acquired                        // A member holds the record's lock.
+	Acknowledged                    // A member has processed the record.
+	Archiving                       // The record must be written to the dead-letter topic (KIP-1191).
+	Archived                        // The record is not delivered again.
 )
 
-func (s State) isFinal() bool { return s == Acknowledged || s == Archived }
+func (s RecordState) isFinal() bool { return s == Acknowledged || s == Archived }
 
-// Rules are the settings of a share group that a Window follows. They may change between calls.
-type Rules struct {
+// DeliveryPolicy are the settings of a share group that a Window follows. They may change between calls.
+type DeliveryPolicy struct {
 	LockDuration   time.Duration // share.record.lock.duration.ms
 	MaxDeliveries  int16         // share.delivery.count.limit
-	MaxInFlight    int64         // share.partition.max.record.locks
+	MaxInFlight    int64         // share.sharePartition.max.record.locks
 	AllowRenewal   bool          // share.renew.acknowledge.enable
 	UseDeadLetters bool          // The group has a dead-letter topic.
 }
 
-// Range holds the offsets from First up to, but not including, End.
-type Range struct{ First, End int64 }
+// OffsetRange holds the offsets from First up to, but not including, End.
+type OffsetRange struct{ First, End int64 }
 
 // Len returns the number of offsets.
-func (r Range) Len() int64 { return r.End - r.First }
+func (r OffsetRange) Len() int64 { return r.End - r.First }
 
-func (r Range) intersect(other Range) Range {
-	return Range{max(r.First, other.First), min(r.End, other.End)}
+func (r OffsetRange) intersect(other OffsetRange) OffsetRange {
+	return OffsetRange{max(r.First, other.First), min(r.End, other.End)}
 }
 
-// rangeWithStatus is a range of offsets that have the same status.
-type rangeWithStatus struct {
-	Range
-	status
+// windowEntry is a range of offsets that have the same status.
+type windowEntry struct {
+	OffsetRange
+	deliveryStatus
 }
 
-type status struct {
+type deliveryStatus struct {
 	// chunk is the range of offsets that a member acquired together at their first delivery. They are
 	// also redelivered together. It is zero if this leader does not know of any delivery.
-	chunk      Range
+	chunk      OffsetRange
 	owner      string        // The member id, in the state Acquired.
 	lockExpiry time.Duration // Set in the state Acquired.
 	deliveries int16
-	state      State
+	state      RecordState
 	rejected   bool // In the state Archiving: a member rejected the record.
-	change     pendingChange
+	change     pendingStateChange
 }
 
-// hasStableState reports whether the offsets have the given state and no change is under way.
-func (s *status) hasStableState(state State) bool {
+// isStableInState reports whether the offsets have the given state and no change is under way.
+func (s *deliveryStatus) isStableInState(state RecordState) bool {
 	return s.state == state && s.change.stage == noChange
 }
 
@@ -91,15 +91,15 @@ func (s *status) hasStableState(state State) bool {
 // the number of records.
 type Window struct {
 	start, end int64
-	entries    []rangeWithStatus
+	entries    []windowEntry
 	// logStart is the start of the log. It is above start while deleted records wait for a write or for
 	// the dead-letter topic.
 	logStart int64
 }
 
-// Restore rebuilds a Window from the state that the share coordinator has stored. The ranges must
+// RestoreWindow rebuilds a Window from the state that the share coordinator has stored. The ranges must
 // be sorted. Offsets in the gaps between them are available for delivery.
-func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
+func RestoreWindow(start int64, stored []StateBatch, rules DeliveryPolicy) (*Window, error) {
 	w := &Window{start: start, end: start}
 	for _, s := range stored {
 		if s.First < w.end || s.End <= s.First || s.State < Available || s.State > Archived || s.Deliveries < 0 {
@@ -112,10 +112,10 @@ func Restore(start int64, stored []StoredRange, rules Rules) (*Window, error) {
 		// The stored state does not say why a record goes to the dead-letter topic. As Kafka does, assume
 		// that a consumer rejected the record if it has not reached the delivery limit.
 		rejected := s.State == Archiving && s.Deliveries < rules.MaxDeliveries
-		w.entries = append(w.entries, rangeWithStatus{s.Range, status{chunk: s.Range, deliveries: s.Deliveries, state: s.State, rejected: rejected}})
+		w.entries = append(w.entries, windowEntry{s.OffsetRange, deliveryStatus{chunk: s.OffsetRange, deliveries: s.Deliveries, state: s.State, rejected: rejected}})
 		w.end = s.End
 	}
-	w.compact()
+	w.trimAndMergeEntries()
 	return w, nil
 }
 
@@ -125,7 +125,7 @@ func (w *Window) StartOffset() int64 { return w.start }
 // IsIdle reports whether no record is locked by a member or waits to be copied to the dead-letter
 // topic. An idle Window may be discarded.
 func (w *Window) IsIdle() bool {
-	return !slices.ContainsFunc(w.entries, func(e rangeWithStatus) bool { return e.state == Acquired || e.state == Archiving })
+	return !slices.ContainsFunc(w.entries, func(e windowEntry) bool { return e.state == Acquired || e.state == Archiving })
 }
 
 // SkipDeletedOffsets archives the offsets before the start of the log, even if a member has
@@ -133,49 +133,49 @@ func (w *Window) IsIdle() bool {
 // from advancing.
 func (w *Window) SkipDeletedOffsets(logStart int64) {
 	w.logStart = logStart
-	w.skipOffsets(Range{0, logStart}, func(_ int, e *rangeWithStatus) {
-		if e.state == Available || e.hasStableState(Acquired) {
+	w.skipOffsets(OffsetRange{0, logStart}, func(_ int, e *windowEntry) {
+		if e.state == Available || e.isStableInState(Acquired) {
 			e.state = Archived
 		}
 	})
 }
 
 // SkipCompactedOffsets archives the available offsets of a range that has no records.
-func (w *Window) SkipCompactedOffsets(gap Range) { w.skipOffsets(gap, archiveIfAvailable) }
+func (w *Window) SkipCompactedOffsets(gap OffsetRange) { w.skipOffsets(gap, archiveIfAvailable) }
 
 // skipOffsets archives a range of offsets that has no records. The change is not sent to the share
 // coordinator, because the next leader will see the same gap in the log.
-func (w *Window) skipOffsets(gap Range, archive func(int, *rangeWithStatus)) {
+func (w *Window) skipOffsets(gap OffsetRange, archive func(int, *windowEntry)) {
 	if gap.End <= max(gap.First, w.start) {
 		return
 	}
 	w.extendTo(gap.End)
-	w.modifyRanges([]Range{gap}, archive)
-	w.compact()
+	w.updateEntriesInRanges([]OffsetRange{gap}, archive)
+	w.trimAndMergeEntries()
 }
 
 // extendTo adds offsets that were never delivered to the end of the window.
 func (w *Window) extendTo(end int64) {
 	if end > w.end {
-		w.entries = append(w.entries, rangeWithStatus{Range: Range{w.end, end}})
+		w.entries = append(w.entries, windowEntry{OffsetRange: OffsetRange{w.end, end}})
 		w.end = end
 	}
 }
 
 // findOverlappingEntries returns the part of the sorted entries that has offsets in r.
-func findOverlappingEntries(entries []rangeWithStatus, r Range) []rangeWithStatus {
+func findOverlappingEntries(entries []windowEntry, r OffsetRange) []windowEntry {
 	entries = entries[sort.Search(len(entries), func(i int) bool { return entries[i].End > r.First }):]
 	return entries[:sort.Search(len(entries), func(i int) bool { return entries[i].First >= r.End })]
 }
 
-// modifyRanges splits entries at the bounds of the ranges, which must be sorted and disjoint. It then
+// updateEntriesInRanges splits entries at the bounds of the ranges, which must be sorted and disjoint. It then
 // calls modify for each entry within a range, with the index of that range.
-func (w *Window) modifyRanges(ranges []Range, modify func(int, *rangeWithStatus)) {
+func (w *Window) updateEntriesInRanges(ranges []OffsetRange, modify func(int, *windowEntry)) {
 	// New entries are appended and sorted once, because inserting each would take quadratic time.
 	sorted := len(w.entries)
 	for _, r := range slices.Backward(ranges) {
 		for _, bound := range [...]int64{r.End, r.First} {
-			if around := findOverlappingEntries(w.entries[:sorted], Range{bound, bound}); len(around) > 0 {
+			if around := findOverlappingEntries(w.entries[:sorted], OffsetRange{bound, bound}); len(around) > 0 {
 				upper := around[0]
 				around[0].End, upper.First = bound, bound
 				w.entries = append(w.entries, upper)
@@ -183,7 +183,7 @@ func (w *Window) modifyRanges(ranges []Range, modify func(int, *rangeWithStatus)
 		}
 	}
 	if len(w.entries) > sorted {
-		slices.SortFunc(w.entries, func(a, b rangeWithStatus) int { return cmp.Compare(a.First, b.First) })
+		slices.SortFunc(w.entries, func(a, b windowEntry) int { return cmp.Compare(a.First, b.First) })
 	}
 	for i, r := range ranges {
 		within := findOverlappingEntries(w.entries, r)
@@ -193,9 +193,9 @@ func (w *Window) modifyRanges(ranges []Range, modify func(int, *rangeWithStatus)
 	}
 }
 
-// compact advances the start offset past finished records, and merges adjacent entries that have
+// trimAndMergeEntries advances the start offset past finished records, and merges adjacent entries that have
 // the same status.
-func (w *Window) compact() {
+func (w *Window) trimAndMergeEntries() {
 	kept, next := w.entries[:0], w.start
 	for _, e := range w.entries {
 		if e.First != next || e.End <= e.First {
@@ -203,19 +203,19 @@ func (w *Window) compact() {
 		}
 		next = e.End
 		if e.state.isFinal() {
-			e.status = status{state: Archived} // Finished records need not be told apart.
+			e.deliveryStatus = deliveryStatus{state: Archived} // Finished records need not be told apart.
 		}
 		switch last := len(kept) - 1; {
 		case last < 0 && e.state.isFinal():
 			w.start = e.End
-		case last >= 0 && kept[last].status == e.status:
+		case last >= 0 && kept[last].deliveryStatus == e.deliveryStatus:
 			kept[last].End = e.End
 		default:
 			kept = append(kept, e)
 		}
 	}
 	if cap(kept) > 16+4*len(kept) {
-		kept = append([]rangeWithStatus(nil), kept...) // Free the memory of a window that was fragmented.
+		kept = append([]windowEntry(nil), kept...) // Free the memory of a window that was fragmented.
 	}
 	w.entries = kept
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-var defaultRules = Rules{LockDuration: 30 * time.Second, MaxDeliveries: 5, MaxInFlight: 2000, AllowRenewal: true}
+var defaultRules = DeliveryPolicy{LockDuration: 30 * time.Second, MaxDeliveries: 5, MaxInFlight: 2000, AllowRenewal: true}
 
-func equalBatches(count, records int64) (batches []Batch) {
+func equalBatches(count, records int64) (batches []LogBatch) {
 	for i := range count {
-		batches = append(batches, Batch{Range: Range{i * records, (i + 1) * records}})
+		batches = append(batches, LogBatch{OffsetRange: OffsetRange{i * records, (i + 1) * records}})
 	}
 	return batches
 }
 
 // formatDeliveries writes each delivery as first-last#count.
-func formatDeliveries(deliveries []Delivery) string {
+func formatDeliveries(deliveries []AcquiredRange) string {
 	var parts []string
 	for _, d := range deliveries {
 		parts = append(parts, fmt.Sprintf("%d-%d#%d", d.First, d.End-1, d.Count))
@@ -32,29 +32,29 @@ func formatDeliveries(deliveries []Delivery) string {
 func TestAcquire(t *testing.T) {
 	for name, c := range map[string]struct {
 		start   int64
-		stored  []StoredRange
-		batches []Batch
-		demand  Demand
+		stored  []StateBatch
+		batches []LogBatch
+		demand  AcquireRequest
 		want    string
 	}{
-		"the last batch is completed":      {0, nil, equalBatches(3, 10), Demand{MaxRecords: 11, ChunkRecords: 500}, "0-19#1"},
-		"the limit is at a batch boundary": {0, nil, equalBatches(3, 10), Demand{MaxRecords: 10, ChunkRecords: 500}, "0-9#1"},
-		"an exact limit splits a batch":    {0, nil, equalBatches(3, 10), Demand{MaxRecords: 11, Exact: true}, "0-10#1"},
-		"chunks end at batch boundaries":   {0, nil, equalBatches(3, 10), Demand{MaxRecords: 30, ChunkRecords: 11}, "0-19#1 20-29#1"},
-		"the start lies within a batch":    {4, nil, equalBatches(2, 10), Demand{MaxRecords: 7}, "4-9#1 10-19#1"},
-		"the window limits the records":    {0, nil, equalBatches(3, 1000), Demand{MaxRecords: 3000, Exact: true}, "0-1999#1"},
+		"the last batch is completed":      {0, nil, equalBatches(3, 10), AcquireRequest{MaxRecords: 11, ChunkRecords: 500}, "0-19#1"},
+		"the limit is at a batch boundary": {0, nil, equalBatches(3, 10), AcquireRequest{MaxRecords: 10, ChunkRecords: 500}, "0-9#1"},
+		"an exact limit splits a batch":    {0, nil, equalBatches(3, 10), AcquireRequest{MaxRecords: 11, Exact: true}, "0-10#1"},
+		"chunks end at batch boundaries":   {0, nil, equalBatches(3, 10), AcquireRequest{MaxRecords: 30, ChunkRecords: 11}, "0-19#1 20-29#1"},
+		"the start lies within a batch":    {4, nil, equalBatches(2, 10), AcquireRequest{MaxRecords: 7}, "4-9#1 10-19#1"},
+		"the window limits the records":    {0, nil, equalBatches(3, 1000), AcquireRequest{MaxRecords: 3000, Exact: true}, "0-1999#1"},
 		"an aborted batch is left out": {
-			0, nil, []Batch{{Range{0, 2}, false}, {Range{2, 4}, true}, {Range{4, 5}, false}}, Demand{MaxRecords: 9, ChunkRecords: 9}, "0-1#1 4-4#1",
+			0, nil, []LogBatch{{OffsetRange{0, 2}, false}, {OffsetRange{2, 4}, true}, {OffsetRange{4, 5}, false}}, AcquireRequest{MaxRecords: 9, ChunkRecords: 9}, "0-1#1 4-4#1",
 		},
 		"holes in the stored state are delivered": {
-			0, []StoredRange{{Range{2, 4}, Acknowledged, 1}, {Range{5, 7}, Available, 2}}, equalBatches(1, 10), Demand{MaxRecords: 99}, "0-1#1 4-4#1 5-6#3 7-9#1",
+			0, []StateBatch{{OffsetRange{2, 4}, Acknowledged, 1}, {OffsetRange{5, 7}, Available, 2}}, equalBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-1#1 4-4#1 5-6#3 7-9#1",
 		},
-		"the fourth attempt delivers half of a chunk": {0, []StoredRange{{Range{0, 8}, Available, 3}}, equalBatches(1, 10), Demand{MaxRecords: 99}, "0-3#4"},
-		"the last attempt delivers one record":        {0, []StoredRange{{Range{0, 8}, Available, 4}}, equalBatches(1, 10), Demand{MaxRecords: 99}, "0-0#5"},
-		"a suspect chunk does not join other records": {0, []StoredRange{{Range{2, 8}, Available, 3}}, equalBatches(1, 10), Demand{MaxRecords: 99}, "0-1#1"},
+		"the fourth attempt delivers half of a chunk": {0, []StateBatch{{OffsetRange{0, 8}, Available, 3}}, equalBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-3#4"},
+		"the last attempt delivers one record":        {0, []StateBatch{{OffsetRange{0, 8}, Available, 4}}, equalBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-0#5"},
+		"a suspect chunk does not join other records": {0, []StateBatch{{OffsetRange{2, 8}, Available, 3}}, equalBatches(1, 10), AcquireRequest{MaxRecords: 99}, "0-1#1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w, err := Restore(c.start, c.stored, defaultRules)
+			w, err := RestoreWindow(c.start, c.stored, defaultRules)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -81,8 +81,8 @@ func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var w Window
-			w.Acquire(0, defaultRules, Demand{Member: "a", MaxRecords: 1}, equalBatches(2, 10))
-			w.Acquire(0, defaultRules, Demand{Member: "b", MaxRecords: 1}, equalBatches(2, 10))
+			w.Acquire(0, defaultRules, AcquireRequest{Member: "a", MaxRecords: 1}, equalBatches(2, 10))
+			w.Acquire(0, defaultRules, AcquireRequest{Member: "b", MaxRecords: 1}, equalBatches(2, 10))
 			acks := []Acknowledgement{{0, 1, []int8{Accept}}, c.second}
 			err := ValidateAcknowledgements(acks, false)
 			if err == nil {
@@ -91,7 +91,7 @@ func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 			if !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
-			if diff := cmp.Diff(Update{}, w.BeginWrite()); diff != "" {
+			if diff := cmp.Diff(StateUpdate{}, w.BeginStateWrite()); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -102,29 +102,29 @@ func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 func TestDeletedRecordsDoNotFailAnAcknowledgement(t *testing.T) {
 	for name, c := range map[string]struct {
 		ack     Acknowledgement
-		want    []StoredRange
+		want    []StateBatch
 		wantErr error
 	}{
-		"some records are deleted":   {Acknowledgement{10, 19, []int8{Accept}}, []StoredRange{{Range{15, 20}, Acknowledged, 1}}, nil},
+		"some records are deleted":   {Acknowledgement{10, 19, []int8{Accept}}, []StateBatch{{OffsetRange{15, 20}, Acknowledged, 1}}, nil},
 		"all records are deleted":    {Acknowledgement{10, 14, []int8{Release}}, nil, nil},
-		"a type for each offset":     {Acknowledgement{14, 15, []int8{Release, Accept}}, []StoredRange{{Range{15, 16}, Acknowledged, 1}}, nil},
+		"a type for each offset":     {Acknowledgement{14, 15, []int8{Release, Accept}}, []StateBatch{{OffsetRange{15, 16}, Acknowledged, 1}}, nil},
 		"another member has records": {Acknowledgement{10, 20, []int8{Accept}}, nil, ErrRecordState},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var w Window
 			for _, member := range []string{"a", "b", "c"} {
-				w.Acquire(0, defaultRules, Demand{Member: member, MaxRecords: 1}, equalBatches(3, 10))
+				w.Acquire(0, defaultRules, AcquireRequest{Member: member, MaxRecords: 1}, equalBatches(3, 10))
 			}
 			if _, err := w.Acknowledge(0, defaultRules, "a", []Acknowledgement{{0, 9, []int8{Accept}}}); err != nil {
 				t.Fatal(err)
 			}
-			w.BeginWrite()
+			w.BeginStateWrite()
 			w.SkipDeletedOffsets(15)
 			if _, err := w.Acknowledge(0, defaultRules, "b", []Acknowledgement{c.ack}); !errors.Is(err, c.wantErr) {
 				t.Errorf("got %v, want %v", err, c.wantErr)
 			}
-			w.FinishWrite(true)
-			if diff := cmp.Diff(c.want, w.BeginWrite().Ranges); diff != "" {
+			w.FinishStateWrite(true)
+			if diff := cmp.Diff(c.want, w.BeginStateWrite().Ranges); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -132,22 +132,22 @@ func TestDeletedRecordsDoNotFailAnAcknowledgement(t *testing.T) {
 }
 
 func TestRestoreRejectsOverlappingRanges(t *testing.T) {
-	if _, err := Restore(0, []StoredRange{{Range: Range{0, 2}}, {Range: Range{1, 3}}}, defaultRules); err == nil {
+	if _, err := RestoreWindow(0, []StateBatch{{OffsetRange: OffsetRange{0, 2}}, {OffsetRange: OffsetRange{1, 3}}}, defaultRules); err == nil {
 		t.Error("the ranges were accepted")
 	}
 }
 
 func TestRecordsAcknowledgedOneByOneNeedNoMemory(t *testing.T) {
 	var w Window
-	w.Acquire(0, defaultRules, Demand{MaxRecords: 2000}, equalBatches(1, 2000))
+	w.Acquire(0, defaultRules, AcquireRequest{MaxRecords: 2000}, equalBatches(1, 2000))
 	for offset := int64(1); offset < 2000; offset++ {
 		if _, err := w.Acknowledge(0, defaultRules, "", []Acknowledgement{{offset, offset, []int8{Accept}}}); err != nil {
 			t.Fatal(err)
 		}
-		w.BeginWrite()
-		w.FinishWrite(true)
+		w.BeginStateWrite()
+		w.FinishStateWrite(true)
 	}
-	if finished := w.BeginWrite().Finished; len(w.entries) != 2 || finished != 1999 {
+	if finished := w.BeginStateWrite().Finished; len(w.entries) != 2 || finished != 1999 {
 		t.Errorf("the window has %d entries and %d finished records, want 2 and 1999", len(w.entries), finished)
 	}
 }

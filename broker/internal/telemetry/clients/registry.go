@@ -46,8 +46,8 @@ func (r *Registry) SetSubscriptions(all []Subscription) {
 }
 
 // HandleGetSubscriptions decides a GetTelemetrySubscriptions request.
-func (r *Registry) HandleGetSubscriptions(now time.Time, c Client) (MergedSubscription, *kerr.Error) {
-	in := r.findOrRegister(now, c)
+func (r *Registry) HandleGetSubscriptions(now time.Time, c ClientInfo) (MergedSubscription, *kerr.Error) {
+	in := r.findOrRegisterClient(now, c)
 	if !now.Before(in.nextSubscribe) {
 		// Allow the first push at any time, because clients send it after a random delay.
 		in.nextSubscribe, in.nextPush = now.Add(in.assignment.Interval), time.Time{}
@@ -59,11 +59,11 @@ func (r *Registry) HandleGetSubscriptions(now time.Time, c Client) (MergedSubscr
 }
 
 // AdmitTelemetryPush accepts or rejects a PushTelemetry request. It runs its checks in the same order as Kafka.
-func (r *Registry) AdmitTelemetryPush(now time.Time, c Client, req *kmsg.PushTelemetryRequest) (MergedSubscription, *kerr.Error) {
+func (r *Registry) AdmitTelemetryPush(now time.Time, c ClientInfo, req *kmsg.PushTelemetryRequest) (MergedSubscription, *kerr.Error) {
 	if c.InstanceID == (InstanceID{}) || c.InstanceID == (InstanceID{15: 1}) { // Kafka reserves these ids.
 		return MergedSubscription{}, kerr.InvalidRequest
 	}
-	in := r.findOrRegister(now, c)
+	in := r.findOrRegisterClient(now, c)
 	wasTerminated := in.terminated
 	in.terminated, in.mustResubscribe = req.Terminating, false
 	switch {
@@ -88,8 +88,8 @@ func (r *Registry) AdmitTelemetryPush(now time.Time, c Client, req *kmsg.PushTel
 	return in.assignment, nil
 }
 
-// findOrRegister returns the state of a client and extends its lifetime.
-func (r *Registry) findOrRegister(now time.Time, c Client) *clientInstance {
+// findOrRegisterClient returns the state of a client and extends its lifetime.
+func (r *Registry) findOrRegisterClient(now time.Time, c ClientInfo) *clientInstance {
 	element, ok := r.byID[c.InstanceID]
 	if !ok {
 		if len(r.byID) == maxInstances {

@@ -33,14 +33,14 @@ func TestMatchingSubscriptionsAreMerged(t *testing.T) {
 		"shops":  {Prefixes: []string{"b"}, Interval: maxInterval},
 		"debug1": {Prefixes: []string{"*"}, Interval: maxInterval},
 	} {
-		if got := mergeMatchingSubscriptions(all, Client{ID: id}); !slices.Equal(got.Prefixes, want.Prefixes) || got.Interval != want.Interval {
+		if got := mergeMatchingSubscriptions(all, ClientInfo{ID: id}); !slices.Equal(got.Prefixes, want.Prefixes) || got.Interval != want.Interval {
 			t.Errorf("%s: got %v, want %v", id, got, want)
 		}
 	}
 }
 
 func TestRequestSequences(t *testing.T) {
-	client, all := Client{InstanceID: InstanceID{7}}, parseAll(t, map[string]string{"interval.ms": "1000"})
+	client, all := ClientInfo{InstanceID: InstanceID{7}}, parseAll(t, map[string]string{"interval.ms": "1000"})
 	id, throttled := mergeMatchingSubscriptions(all, client).ID, kerr.ThrottlingQuotaExceeded
 	type request = kmsg.PushTelemetryRequest
 	var subscribe *request
@@ -77,7 +77,7 @@ func TestRequestSequences(t *testing.T) {
 func TestLeastRecentlyUsedInstanceIsEvicted(t *testing.T) {
 	r := NewRegistry(1)
 	isKnown := func(i int) bool {
-		_, throttled := r.HandleGetSubscriptions(time.UnixMilli(0), Client{InstanceID: InstanceID{byte(i), byte(i >> 8)}})
+		_, throttled := r.HandleGetSubscriptions(time.UnixMilli(0), ClientInfo{InstanceID: InstanceID{byte(i), byte(i >> 8)}})
 		return throttled != nil
 	}
 	for i := range maxInstances {

@@ -31,8 +31,8 @@ type InstanceID [16]byte
 // String formats the id as Kafka does.
 func (id InstanceID) String() string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-// Client describes the sender of a request.
-type Client struct {
+// ClientInfo describes the sender of a request.
+type ClientInfo struct {
 	InstanceID                    InstanceID
 	ID, Principal                 string
 	SoftwareName, SoftwareVersion string
@@ -40,7 +40,7 @@ type Client struct {
 }
 
 // matchableProperties returns the values that the setting "match" can refer to.
-func (c Client) matchableProperties() map[string]string {
+func (c ClientInfo) matchableProperties() map[string]string {
 	return map[string]string{
 		"client_instance_id": c.InstanceID.String(), "client_id": c.ID,
 		"client_software_name": c.SoftwareName, "client_software_version": c.SoftwareVersion,
@@ -67,7 +67,7 @@ func ParseSubscription(settings map[string]string) (Subscription, error) {
 	}
 	for _, entry := range config.SplitList(settings["match"]) {
 		property, expression, _ := strings.Cut(entry, "=")
-		compiled, err := pattern.Compile(strings.TrimSpace(expression))
+		compiled, err := pattern.CompileFullMatchRegexp(strings.TrimSpace(expression))
 		if err != nil {
 			return Subscription{}, fmt.Errorf("match: %w", err)
 		}
@@ -97,7 +97,7 @@ type MergedSubscription struct {
 	Interval time.Duration
 }
 
-func mergeMatchingSubscriptions(subscriptions []Subscription, c Client) MergedSubscription {
+func mergeMatchingSubscriptions(subscriptions []Subscription, c ClientInfo) MergedSubscription {
 	a, properties := MergedSubscription{Interval: maxInterval}, c.matchableProperties()
 	for _, s := range subscriptions {
 		if s.matches(properties) {

@@ -84,9 +84,9 @@ func Commands() []*cobra.Command {
 		flags := c.PersistentFlags()
 		flags.StringVarP(&a.bootstrap, "bootstrap", "b", "localhost:9092", "bootstrap brokers as `HOST:PORT[,...]`")
 		flags.DurationVar(&a.timeout, "timeout", 30*time.Second, "give up if the cluster does not answer for this time")
-		a.security.register(c)
+		a.security.registerFlags(c)
 	}
-	return append(cmds, listKnownConfigsCommand(a), dumpLogCommand(), testCommand())
+	return append(cmds, listKnownConfigsCommand(a), dumpLogCommand(), testAPICommand())
 }
 
 // addFormatFlag adds the flag --format.
@@ -178,8 +178,8 @@ func requireAtLeastOneArg(name string) cobra.PositionalArgs {
 	}
 }
 
-// parentCommand returns a command that only has subcommands.
-func parentCommand(use, short string, subs ...*cobra.Command) *cobra.Command {
+// newParentCommand returns a command that only has subcommands.
+func newParentCommand(use, short string, subs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return usageErrorf("%s has no command %q; see %[1]s --help", cmd.CommandPath(), args[0])

@@ -29,9 +29,9 @@ func clusterCommand(a *app) *cobra.Command {
 			}
 			return a.runWithClient(cmd, func(ctx context.Context, cl *cluster.Client) error {
 				if watch {
-					return a.watchCluster(cmd, cl, interval)
+					return a.watchClusterHealth(cmd, cl, interval)
 				}
-				return a.showCluster(ctx, cmd.OutOrStdout(), cl)
+				return a.printClusterHealth(ctx, cmd.OutOrStdout(), cl)
 			})
 		},
 	}
@@ -40,14 +40,14 @@ func clusterCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-// watchCluster prints the cluster's state whenever it changes, until the command is
+// watchClusterHealth prints the cluster's state whenever it changes, until the command is
 // interrupted. It prints errors and continues, because users often watch a cluster while its
 // nodes are failing.
-func (a *app) watchCluster(cmd *cobra.Command, cl *cluster.Client, interval time.Duration) error {
+func (a *app) watchClusterHealth(cmd *cobra.Command, cl *cluster.Client, interval time.Duration) error {
 	ctx := cmd.Context()
 	for last := ""; ; {
 		var state bytes.Buffer
-		err := a.showCluster(ctx, &state, cl)
+		err := a.printClusterHealth(ctx, &state, cl)
 		text, to := state.String(), cmd.OutOrStdout()
 		if err != nil {
 			text, to = a.addErrorHint(err).Error()+"\n", cmd.ErrOrStderr()
@@ -69,7 +69,7 @@ func (a *app) watchCluster(cmd *cobra.Command, cl *cluster.Client, interval time
 	}
 }
 
-func (a *app) showCluster(ctx context.Context, w io.Writer, cl *cluster.Client) error {
+func (a *app) printClusterHealth(ctx context.Context, w io.Writer, cl *cluster.Client) error {
 	h, err := cl.Health(ctx)
 	if err != nil {
 		return err

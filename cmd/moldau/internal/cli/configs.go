@@ -16,7 +16,7 @@ import (
 )
 
 func configsCommand(a *app) *cobra.Command {
-	return parentCommand("configs", "Describe and alter settings of topics and brokers", configsDescribeCommand(a), configsAlterCommand(a))
+	return newParentCommand("configs", "Describe and alter settings of topics and brokers", configsDescribeCommand(a), configsAlterCommand(a))
 }
 
 // configResource is the topic or the broker whose settings a command reads or changes.
@@ -68,7 +68,7 @@ func configsDescribeCommand(a *app) *cobra.Command {
 				t := newTable("SETTING", "VALUE", "SOURCE")
 				for _, rc := range got {
 					if rc.Err != nil {
-						return wrapIfNotFoundError("topic", rc.Name, rc.Err)
+						return wrapTopicOrGroupError("topic", rc.Name, rc.Err)
 					}
 					slices.SortFunc(rc.Configs, func(x, y kadm.Config) int { return strings.Compare(x.Key, y.Key) })
 					for _, c := range rc.Configs {
@@ -139,7 +139,7 @@ func listKnownConfigsCommand(a *app) *cobra.Command {
 			found := map[string]bool{}
 			for _, kind := range []struct {
 				of   string
-				defs []*config.Definition
+				defs []*config.SettingDefinition
 			}{{"broker", config.BrokerSettings()}, {"topic", config.TopicSettings()}, {"group", config.GroupSettings()}} {
 				for _, d := range kind.defs {
 					if len(names) > 0 && !slices.Contains(names, d.Name) {

@@ -55,7 +55,7 @@ The output format may contain
 }
 
 func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
-	layout, err := parseOutputFormat(f.format)
+	layout, err := parseRecordFormat(f.format)
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	r := newTopicReader(topic, layout, f, cmd.OutOrStdout())
 	defer r.out.Flush() //nolint:errcheck // An earlier write has already returned the error.
 	if f.group != "" {
-		reset, err := groupStartOffset(f.from)
+		reset, err := parseGroupStartOffset(f.from)
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		opts = append(opts, r.rebalanceCallbacks()...)
 	}
 	if f.group == "" || !f.follow {
-		starts, ends, err := a.startAndEndOffsets(cmd, topic, f)
+		starts, ends, err := a.resolveConsumeRange(cmd, topic, f)
 		if err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 		return err
 	}
 	defer cl.Close()
-	err = r.read(cmd.Context(), cl.Raw, a.timeout)
+	err = r.pollAndPrintRecords(cmd.Context(), cl.Raw, a.timeout)
 	if f.group != "" && len(r.last) > 0 {
 		// Commit the offsets of the printed records, even after an interrupt or a timeout.
 		err = errors.Join(err, cl.Raw.CommitRecords(context.WithoutCancel(cmd.Context()), slices.Collect(maps.Values(r.last))...))
@@ -106,9 +106,9 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	return a.addErrorHint(err)
 }
 
-// groupStartOffset converts the --from flag to the offset at which a consumer group starts reading
+// parseGroupStartOffset converts the --from flag to the offset at which a consumer group starts reading
 // if it has no committed offsets.
-func groupStartOffset(from string) (kgo.Offset, error) {
+func parseGroupStartOffset(from string) (kgo.Offset, error) {
 	switch from {
 	case "", "beginning":
 		return kgo.NewOffset().AtStart(), nil
@@ -128,9 +128,9 @@ func toKgoOffsets(starts map[int32]int64) map[int32]kgo.Offset {
 	return out
 }
 
-// startAndEndOffsets returns the offset at which to start reading each partition, and the
+// resolveConsumeRange returns the offset at which to start reading each partition, and the
 // current end offset of each partition that has records to read.
-func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlags) (starts, ends map[int32]int64, err error) {
+func (a *app) resolveConsumeRange(cmd *cobra.Command, topic string, f consumeFlags) (starts, ends map[int32]int64, err error) {
 	starts, ends = map[int32]int64{}, map[int32]int64{}
 	if f.group != "" {
 		f.from = "beginning" // The client looks up the committed offsets itself.
@@ -145,10 +145,10 @@ func (a *app) startAndEndOffsets(cmd *cobra.Command, topic string, f consumeFlag
 			return err
 		}
 		if first.Error() != nil {
-			return wrapIfNotFoundError("topic", topic, first.Error())
+			return wrapTopicOrGroupError("topic", topic, first.Error())
 		}
 		if last.Error() != nil { // Ignoring this error would make the partition look empty.
-			return wrapIfNotFoundError("topic", topic, last.Error())
+			return wrapTopicOrGroupError("topic", topic, last.Error())
 		}
 		at, err := resolveStartOffsets(ctx, adm, topic, f.from, first, last)
 		if err != nil {
@@ -222,9 +222,9 @@ func resolveStartOffsets(ctx context.Context, adm *cluster.Client, topic, from s
 // literal text.
 type recordFieldWriter func(io.Writer, *kgo.Record) error
 
-// parseOutputFormat parses the format string for printing records. It returns one writer for each %
+// parseRecordFormat parses the format string for printing records. It returns one writer for each %
 // placeholder and each piece of literal text.
-func parseOutputFormat(format string) ([]recordFieldWriter, error) {
+func parseRecordFormat(format string) ([]recordFieldWriter, error) {
 	var out []recordFieldWriter
 	var plain strings.Builder
 	flush := func() {

@@ -117,7 +117,7 @@ func dumpBatches(w io.Writer, in []byte, decode recordDecoder, records bool) err
 	position := 0
 	var errs []error
 	for len(in) > 0 {
-		b, rest, err := batch.ParseNext(in)
+		b, rest, err := batch.ParseFirstBatch(in)
 		if err != nil {
 			return errors.Join(append(errs, fmt.Errorf("at byte %d: %w", position, err))...)
 		}
@@ -127,7 +127,7 @@ func dumpBatches(w io.Writer, in []byte, decode recordDecoder, records bool) err
 		}
 		fmt.Fprintf(w, "  offsets %d to %d, %d records, epoch %d, %s, producer %d/%d seq %d, time %d%s, %d bytes at %d, %s\n",
 			b.BaseOffset(), b.LastOffset(), b.RecordCount(), b.LeaderEpoch(), b.Codec(), b.ProducerID(), b.ProducerEpoch(),
-			b.BaseSequence(), b.MaxTimestamp(), batchFlagsText(b), b.Size(), position, state)
+			b.BaseSequence(), b.MaxTimestamp(), formatBatchFlags(b), b.Size(), position, state)
 		if records || decode != nil || b.IsControl() {
 			if err := dumpRecords(w, b, decode); err != nil {
 				errs = append(errs, fmt.Errorf("at byte %d: %w", position, err)) // The next batch may be fine.
@@ -139,7 +139,7 @@ func dumpBatches(w io.Writer, in []byte, decode recordDecoder, records bool) err
 	return errors.Join(errs...)
 }
 
-func batchFlagsText(b batch.Batch) string {
+func formatBatchFlags(b batch.Batch) string {
 	var s string
 	if b.IsTransactional() {
 		s += ", transactional"
@@ -200,7 +200,7 @@ func decodeControlRecord(key, value []byte) string {
 	case batch.ControlCommit:
 		return "COMMIT"
 	}
-	r, err := metadata.DecodeControl(typ, value)
+	r, err := metadata.DecodeControlRecord(typ, value)
 	if err != nil {
 		return err.Error()
 	}
@@ -209,7 +209,7 @@ func decodeControlRecord(key, value []byte) string {
 }
 
 func decodeMetadataRecord(_, value []byte) string {
-	r, version, err := metadata.DecodeWithVersion(value)
+	r, version, err := metadata.DecodeRecordAndVersion(value)
 	if err != nil {
 		return err.Error()
 	}

@@ -23,7 +23,7 @@ func TestDumpLogHidesSecrets(t *testing.T) {
 		"a deletion is shown":           {&metadata.ConfigRecord{Name: "ssl.key.password"}, `"Value":null`},
 		"another setting is shown":      {&metadata.ConfigRecord{Name: "retention.ms", Value: new("5")}, `"Value":"5"`},
 	} {
-		if got := decodeMetadataRecord(nil, metadata.Encode(tc.record, 0)); !strings.Contains(got, tc.want) {
+		if got := decodeMetadataRecord(nil, metadata.EncodeRecord(tc.record, 0)); !strings.Contains(got, tc.want) {
 			t.Errorf("%s: %s lacks %s", name, got, tc.want)
 		}
 	}

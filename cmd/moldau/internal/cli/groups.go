@@ -14,8 +14,8 @@ import (
 )
 
 func groupsCommand(a *app) *cobra.Command {
-	return parentCommand("groups", "List, describe, move and delete consumer groups",
-		groupsListCommand(a), groupsDescribeCommand(a), groupsResetCommand(a), groupsDeleteCommand(a))
+	return newParentCommand("groups", "List, describe, move and delete consumer groups",
+		groupsListCommand(a), groupsDescribeCommand(a), groupsResetOffsetsCommand(a), groupsDeleteCommand(a))
 }
 
 func groupsListCommand(a *app) *cobra.Command {
@@ -50,14 +50,14 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 				for _, name := range names {
 					g, err := adm.DescribeGroupOfAnyType(ctx, name)
 					if err != nil {
-						return wrapIfNotFoundError("group", name, err)
+						return wrapTopicOrGroupError("group", name, err)
 					}
 					groups = append(groups, g)
 				}
 				if members {
-					return a.printTable(cmd, membersTable(groups))
+					return a.printTable(cmd, buildMembersTable(groups))
 				}
-				t, err := lagTable(ctx, adm, groups)
+				t, err := buildLagTable(ctx, adm, groups)
 				if err != nil {
 					return err
 				}
@@ -69,7 +69,7 @@ func groupsDescribeCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-func lagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) (*table, error) {
+func buildLagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) (*table, error) {
 	t := newTable("GROUP", "STATE", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "HOST")
 	for _, g := range groups {
 		rows, err := adm.GroupLag(ctx, g)
@@ -82,22 +82,22 @@ func lagTable(ctx context.Context, adm *cluster.Client, groups []cluster.Group) 
 			if r.Member != nil {
 				member, host = r.Member.ID, r.Member.Host
 			}
-			t.addRow(g.Name, g.State, r.Partition.Topic, r.Partition.Partition, dereferenceOrNil(r.Committed), dereferenceOrNil(r.End), dereferenceOrNil(r.Lag), member, host)
+			t.addRow(g.Name, g.State, r.Partition.Topic, r.Partition.Partition, derefOrNil(r.Committed), derefOrNil(r.End), derefOrNil(r.Lag), member, host)
 		}
 	}
 	return t, nil
 }
 
-// dereferenceOrNil returns *v, or an untyped nil if v is nil. A table prints an untyped nil as an empty
+// derefOrNil returns *v, or an untyped nil if v is nil. A table prints an untyped nil as an empty
 // cell.
-func dereferenceOrNil[T any](v *T) any {
+func derefOrNil[T any](v *T) any {
 	if v == nil {
 		return nil
 	}
 	return *v
 }
 
-func membersTable(groups []cluster.Group) *table {
+func buildMembersTable(groups []cluster.Group) *table {
 	t := newTable("GROUP", "MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS")
 	for _, g := range groups {
 		for _, m := range g.Members {
@@ -111,7 +111,7 @@ func membersTable(groups []cluster.Group) *table {
 	return t
 }
 
-func groupsResetCommand(a *app) *cobra.Command {
+func groupsResetOffsetsCommand(a *app) *cobra.Command {
 	var to string
 	var topics []string
 	var dryRun bool
@@ -137,7 +137,7 @@ func groupsResetCommand(a *app) *cobra.Command {
 func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster.Client, name, to string, topics []string, dryRun bool) error {
 	committed, err := adm.FetchOffsets(ctx, name)
 	if err != nil {
-		return wrapIfNotFoundError("group", name, err)
+		return wrapTopicOrGroupError("group", name, err)
 	}
 	if len(topics) == 0 {
 		topics = slices.Sorted(maps.Keys(committed))
@@ -145,8 +145,10 @@ func (a *app) resetOffsets(ctx context.Context, cmd *cobra.Command, adm *cluster
 	if len(topics) == 0 {
 		return &NotFoundError{fmt.Sprintf("group %s has no committed offsets; name topics with --topic", name)}
 	}
-	current := map[cluster.Partition]int64{}
-	committed.Each(func(o kadm.OffsetResponse) { current[cluster.Partition{Topic: o.Topic, Partition: o.Partition}] = o.At })
+	current := map[cluster.TopicPartition]int64{}
+	committed.Each(func(o kadm.OffsetResponse) {
+		current[cluster.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = o.At
+	})
 	plan, err := adm.PlanOffsetReset(ctx, topics, current, to)
 	if errors.Is(err, cluster.ErrInvalidResetTarget) {
 		return usageErrorf("--to %s: %w", to, err)
@@ -179,7 +181,7 @@ func groupsDeleteCommand(a *app) *cobra.Command {
 				var errs []error
 				for _, r := range resps.Sorted() {
 					if r.Err != nil {
-						errs = append(errs, wrapIfNotFoundError("group", r.Group, r.Err))
+						errs = append(errs, wrapTopicOrGroupError("group", r.Group, r.Err))
 						continue
 					}
 					fmt.Fprintf(cmd.OutOrStdout(), "deleted group %s\n", r.Group)

@@ -24,7 +24,7 @@ func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client,
 	}
 	topic := topics[r.topic]
 	for p, offset := range next {
-		at, waiting, err := r.fetchOnce(ctx, cl.Broker(int(topic.Partitions[p].Leader)), topic.ID, p, offset)
+		at, waiting, err := r.probePartition(ctx, cl.Broker(int(topic.Partitions[p].Leader)), topic.ID, p, offset)
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			at, err = logStartOffset(ctx, adm, r.topic, p)
 		}
@@ -37,10 +37,10 @@ func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client,
 	return hasRecords
 }
 
-// fetchOnce checks, with one fetch that does not wait, whether a partition has records at or after
+// probePartition checks, with one fetch that does not wait, whether a partition has records at or after
 // the given offset. It returns true if so. Otherwise it returns the offset to which the reader can
 // skip.
-func (r *topicReader) fetchOnce(ctx context.Context, leader *kgo.Broker, id [16]byte, partition int32, offset int64) (at int64, waiting bool, err error) {
+func (r *topicReader) probePartition(ctx context.Context, leader *kgo.Broker, id [16]byte, partition int32, offset int64) (at int64, waiting bool, err error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = 0, 1, 1<<20, -1
 	level := kgo.ReadUncommitted()

@@ -91,19 +91,19 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	}
 	defer cl.Close()
 
-	s := &textInputProducer{cl: cl.Raw, f: f, began: time.Now()}
+	s := &lineProducer{cl: cl.Raw, f: f, began: time.Now()}
 	for k, v := range headers {
 		s.headers = append(s.headers, kgo.RecordHeader{Key: k, Value: []byte(v)})
 	}
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
 	s.fail = cancel
-	defer s.watchForStall(a.timeout)()
+	defer s.startAckTimeoutMonitor(a.timeout)()
 	if !f.quiet && isTerminal(cmd.ErrOrStderr()) {
 		stop := s.reportProgress(cmd.ErrOrStderr())
 		defer stop()
 	}
-	err = s.send(ctx, in)
+	err = s.produceLines(ctx, in)
 	if ferr := cl.Raw.Flush(ctx); err == nil {
 		err = ferr
 	}
@@ -116,8 +116,8 @@ func (a *app) produce(cmd *cobra.Command, topic string, f produceFlags) error {
 	return a.addErrorHint(err)
 }
 
-// textInputProducer produces one Kafka record for each input line.
-type textInputProducer struct {
+// lineProducer produces one Kafka record for each input line.
+type lineProducer struct {
 	cl          *kgo.Client
 	f           produceFlags
 	headers     []kgo.RecordHeader
@@ -126,7 +126,7 @@ type textInputProducer struct {
 	sent, acked atomic.Int64
 }
 
-func (s *textInputProducer) send(ctx context.Context, in io.Reader) error {
+func (s *lineProducer) produceLines(ctx context.Context, in io.Reader) error {
 	lines := bufio.NewReaderSize(in, 1<<20)
 	for ctx.Err() == nil {
 		line, err := readLine(lines)
@@ -156,10 +156,10 @@ func (s *textInputProducer) send(ctx context.Context, in io.Reader) error {
 	return ctx.Err()
 }
 
-// watchForStall calls s.fail if records are outstanding and the broker acknowledges none of
+// startAckTimeoutMonitor calls s.fail if records are outstanding and the broker acknowledges none of
 // them within timeout. This is needed because the Kafka client retries forever while a
 // record's outcome is unknown. Call stop to end the monitoring.
-func (s *textInputProducer) watchForStall(timeout time.Duration) (stop func()) {
+func (s *lineProducer) startAckTimeoutMonitor(timeout time.Duration) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		tick := time.NewTicker(max(timeout/10, time.Millisecond))
@@ -204,7 +204,7 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 }
 
 // reportProgress prints the number of records three times a second until stop is called.
-func (s *textInputProducer) reportProgress(w io.Writer) (stop func()) {
+func (s *lineProducer) reportProgress(w io.Writer) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -51,12 +51,12 @@ func newTopicReader(topic string, layout []recordFieldWriter, f consumeFlags, ou
 func (r *topicReader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 	r.ends = ends
 	if alone {
-		r.assign(starts)
+		r.assignPartitions(starts)
 	}
 }
 
-// assign assigns partitions to the reader, with the given start offsets.
-func (r *topicReader) assign(starts map[int32]int64) {
+// assignPartitions assigns partitions to the reader, with the given start offsets.
+func (r *topicReader) assignPartitions(starts map[int32]int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.next == nil {
@@ -75,12 +75,12 @@ func (r *topicReader) assign(starts map[int32]int64) {
 func (r *topicReader) rebalanceCallbacks() []kgo.Opt {
 	given := func(_ context.Context, _ *kgo.Client, parts map[string][]int32) {
 		if len(parts[r.topic]) == 0 {
-			r.assign(nil)
+			r.assignPartitions(nil)
 			return
 		}
-		r.unassign(nil) // The assignment is incomplete until the committed offsets are fetched.
+		r.unassignPartitions(nil) // The assignment is incomplete until the committed offsets are fetched.
 	}
-	taken := func(_ context.Context, _ *kgo.Client, parts map[string][]int32) { r.unassign(parts[r.topic]) }
+	taken := func(_ context.Context, _ *kgo.Client, parts map[string][]int32) { r.unassignPartitions(parts[r.topic]) }
 	fetched := func(_ context.Context, at map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 		starts := map[int32]int64{}
 		for p, offset := range at[r.topic] {
@@ -92,7 +92,7 @@ func (r *topicReader) rebalanceCallbacks() []kgo.Opt {
 				starts[p] = exact
 			}
 		}
-		r.assign(starts)
+		r.assignPartitions(starts)
 		return at, nil
 	}
 	return []kgo.Opt{
@@ -100,9 +100,9 @@ func (r *topicReader) rebalanceCallbacks() []kgo.Opt {
 	}
 }
 
-// unassign removes partitions from the reader's assignment. The reader then waits for the consumer
+// unassignPartitions removes partitions from the reader's assignment. The reader then waits for the consumer
 // group to send a new assignment.
-func (r *topicReader) unassign(parts []int32) {
+func (r *topicReader) unassignPartitions(parts []int32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.assigned = false
@@ -124,8 +124,8 @@ func (r *topicReader) setNextOffset(partition int32, next int64) {
 	}
 }
 
-// unfinishedPartitionOffsets returns the next offset of each partition that is not at its end.
-func (r *topicReader) unfinishedPartitionOffsets() (next map[int32]int64, assigned bool) {
+// nextOffsetsToRead returns the next offset of each partition that is not at its end.
+func (r *topicReader) nextOffsetsToRead() (next map[int32]int64, assigned bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.mu.next), r.mu.assigned
@@ -140,13 +140,13 @@ func (r *topicReader) isDone() bool {
 	if r.ends == nil {
 		return false
 	}
-	next, assigned := r.unfinishedPartitionOffsets()
+	next, assigned := r.nextOffsetsToRead()
 	return assigned && len(next) == 0
 }
 
-// read prints records until it reaches the record limit or the end offsets. It fails if records
+// pollAndPrintRecords prints records until it reaches the record limit or the end offsets. It fails if records
 // remain but none arrive within the given timeout.
-func (r *topicReader) read(ctx context.Context, cl *kgo.Client, patience time.Duration) error {
+func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, patience time.Duration) error {
 	heard := time.Now()
 	for !r.isDone() {
 		poll, cancel := context.WithTimeout(ctx, time.Second)
@@ -158,7 +158,7 @@ func (r *topicReader) read(ctx context.Context, cl *kgo.Client, patience time.Du
 		if err := r.printRecords(fs); err != nil {
 			return err
 		}
-		next, assigned := r.unfinishedPartitionOffsets()
+		next, assigned := r.nextOffsetsToRead()
 		switch {
 		case fs.NumRecords() > 0 || r.ends == nil || !assigned:
 			heard = time.Now()
@@ -213,7 +213,7 @@ func (r *topicReader) printRecord(rec *kgo.Record) error {
 // timeoutError returns an error that lists the partitions that were not read up to their end
 // offset.
 func (r *topicReader) timeoutError(patience time.Duration) error {
-	next, _ := r.unfinishedPartitionOffsets()
+	next, _ := r.nextOffsetsToRead()
 	var all []string
 	for _, p := range slices.Sorted(maps.Keys(next)) {
 		all = append(all, fmt.Sprintf("partition %d has reached offset %d of %d", p, next[p], r.ends[p]))

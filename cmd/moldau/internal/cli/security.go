@@ -24,7 +24,7 @@ type securityFlags struct {
 	tls                                 bool
 }
 
-func (f *securityFlags) register(c *cobra.Command) {
+func (f *securityFlags) registerFlags(c *cobra.Command) {
 	flags := c.PersistentFlags()
 	flags.StringVar(&f.configFile, "client-config", "", "read Kafka's client settings for TLS and SASL from this properties `file`")
 	flags.StringVar(&f.user, "user", "", "log in with this `name` and the password in $"+passwordVariable)

@@ -24,12 +24,12 @@ import (
 
 const testSummary = "Control a broker that runs with --test-api: faults, waits, resets"
 
-// testCommand returns `moldau test`. It builds its subcommands only when it runs, so that they cost a broker
+// testAPICommand returns `moldau test`. It builds its subcommands only when it runs, so that they cost a broker
 // neither time nor memory.
-func testCommand() *cobra.Command {
+func testAPICommand() *cobra.Command {
 	run := func(cmd *cobra.Command, args []string) error {
 		root := &cobra.Command{Use: cmd.Root().Use, SilenceUsage: true, SilenceErrors: true}
-		root.AddCommand(buildTestCommands())
+		root.AddCommand(buildTestAPICommandTree())
 		root.SetFlagErrorFunc(cmd.FlagErrorFunc())
 		root.SetOut(cmd.OutOrStdout())
 		root.SetArgs(append([]string{"test"}, args...))
@@ -40,9 +40,9 @@ func testCommand() *cobra.Command {
 	return cmd
 }
 
-// buildTestCommands returns a command for each operation of the test API.
-func buildTestCommands() *cobra.Command {
-	test := parentCommand("test", testSummary)
+// buildTestAPICommandTree returns a command for each operation of the test API.
+func buildTestAPICommandTree() *cobra.Command {
+	test := newParentCommand("test", testSummary)
 	test.Long = testSummary + ".\n\nEach command prints the JSON response. See docs/test-api.md."
 	address := test.PersistentFlags().String("admin", "127.0.0.1:"+testapi.DefaultPort,
 		"`HOST:PORT` of the broker's admin listener; MOLDAU_ADMIN sets the default")
@@ -52,7 +52,7 @@ func buildTestCommands() *cobra.Command {
 		"topics": "Create, show and delete topics", "wait": "Wait for topics, records, groups, transactions or nodes",
 		"faults": "Disturb or observe requests of clients", "snapshots": "Save, restore and fork the data", "clusters": "Run further clusters",
 	} {
-		parents[name] = parentCommand(name, summary)
+		parents[name] = newParentCommand(name, summary)
 		test.AddCommand(parents[name])
 	}
 	for _, op := range testapi.Operations() {
@@ -60,29 +60,29 @@ func buildTestCommands() *cobra.Command {
 		if !nested {
 			parent, name = "", parent
 		}
-		parents[parent].AddCommand(operationCommand(name, op, address))
+		parents[parent].AddCommand(testAPIOperationCommand(name, op, address))
 	}
 	return test
 }
 
-// operationCommand builds the CLI command for a test API operation. Required input fields become
+// testAPIOperationCommand builds the CLI command for a test API operation. Required input fields become
 // positional arguments, and the others become flags. If the last required field is a list, it takes
 // all remaining arguments.
-func operationCommand(name string, op *testapi.Operation, address *string) *cobra.Command {
+func testAPIOperationCommand(name string, op *testapi.Operation, address *string) *cobra.Command {
 	input, required := map[string]any{}, op.Input.Required
 	cmd := &cobra.Command{Use: name, Short: op.Summary, Long: op.Summary + ".\n"}
 	takesList := false
 	for _, field := range required {
-		f := &inputField{input, field, op.Input.Properties[field]}
+		f := &testAPIInputFlag{input, field, op.Input.Properties[field]}
 		placeholder := strings.ToUpper(toFlagName(field))
-		cmd.Use, takesList = cmd.Use+" "+placeholder, f.schema.Is("array")
-		if help := f.describe(); help != "" {
+		cmd.Use, takesList = cmd.Use+" "+placeholder, f.schema.HasType("array")
+		if help := f.helpText(); help != "" {
 			cmd.Long += "\n" + placeholder + ": " + help
 		}
 	}
 	for field, property := range op.Input.Properties {
-		if f := (&inputField{input, field, property}); !slices.Contains(required, field) {
-			if defined := cmd.Flags().VarPF(f, toFlagName(field), "", f.describe()); property.Is("boolean") {
+		if f := (&testAPIInputFlag{input, field, property}); !slices.Contains(required, field) {
+			if defined := cmd.Flags().VarPF(f, toFlagName(field), "", f.helpText()); property.HasType("boolean") {
 				defined.NoOptDefVal = "true"
 			}
 		}
@@ -93,15 +93,15 @@ func operationCommand(name string, op *testapi.Operation, address *string) *cobr
 		}
 		for i, arg := range args {
 			field := required[min(i, len(required)-1)]
-			if err := (&inputField{input, field, op.Input.Properties[field]}).Set(arg); err != nil {
+			if err := (&testAPIInputFlag{input, field, op.Input.Properties[field]}).Set(arg); err != nil {
 				return &UsageError{err}
 			}
 		}
-		req, err := buildOperationRequest(cmd.Context(), *address, op, input)
+		req, err := buildTestAPIRequest(cmd.Context(), *address, op, input)
 		if err != nil {
 			return usageErrorf("--admin %s: %w", *address, err)
 		}
-		return sendOperationRequest(req, cmd.OutOrStdout())
+		return sendTestAPIRequest(req, cmd.OutOrStdout())
 	}
 	return cmd
 }
@@ -111,48 +111,50 @@ func toFlagName(field string) string {
 	return strings.ToLower(regexp.MustCompile(`[A-Z]`).ReplaceAllString(field, "-$0"))
 }
 
-// inputField sets one field of an operation's input. It implements pflag.Value. The server validates the value.
-type inputField struct {
+// testAPIInputFlag sets one field of an operation's input. It implements pflag.Value. The server validates the value.
+type testAPIInputFlag struct {
 	input  map[string]any
 	name   string
 	schema *schema.Schema
 }
 
-func (f *inputField) describe() string {
+func (f *testAPIInputFlag) helpText() string {
 	const maxListedValues = 10
 	help := f.schema.Description
 	switch s := f.schema; {
 	case s.Enum != nil && len(s.Enum) <= maxListedValues:
 		help += " One of " + strings.Join(s.Enum, ", ") + "."
-	case s.Is("object"):
+	case s.HasType("object"):
 		help += " A JSON object, or NAME=VALUE (may be repeated)."
-	case s.Is("array") && s.Items.Is("object"):
+	case s.HasType("array") && s.Items.HasType("object"):
 		help += " A JSON object (may be repeated)."
 		if s.Items.Properties != nil {
 			help += " Its fields: " + strings.Join(slices.Sorted(maps.Keys(s.Items.Properties)), ", ") + "."
 		}
-	case s.Is("array"):
+	case s.HasType("array"):
 		help += " Separated by commas."
 	}
 	return strings.TrimSpace(help)
 }
 
 // Type implements pflag.Value.
-func (f *inputField) Type() string { return strings.Replace(f.schema.Types[0], "boolean", "bool", 1) }
+func (f *testAPIInputFlag) Type() string {
+	return strings.Replace(f.schema.Types[0], "boolean", "bool", 1)
+}
 
 // String returns the default value.
-func (f *inputField) String() string { return fmt.Sprint(cmp.Or[any](f.schema.Default, "")) }
+func (f *testAPIInputFlag) String() string { return fmt.Sprint(cmp.Or[any](f.schema.Default, "")) }
 
 // Set implements pflag.Value.
-func (f *inputField) Set(text string) error {
+func (f *testAPIInputFlag) Set(text string) error {
 	list, _ := f.input[f.name].([]any)
 	values, isMap := f.schema.Additional.(*schema.Schema)
 	switch {
-	case f.schema.Is("array") && f.schema.Items.Is("object"):
-		f.input[f.name] = append(list, f.schema.Items.ParseText(text))
-	case f.schema.Is("array"):
+	case f.schema.HasType("array") && f.schema.Items.HasType("object"):
+		f.input[f.name] = append(list, f.schema.Items.ParseParameter(text))
+	case f.schema.HasType("array"):
 		for item := range strings.SplitSeq(text, ",") {
-			list = append(list, f.schema.Items.ParseText(item))
+			list = append(list, f.schema.Items.ParseParameter(item))
 		}
 		f.input[f.name] = list
 	case isMap && !strings.HasPrefix(text, "{"):
@@ -164,14 +166,14 @@ func (f *inputField) Set(text string) error {
 		if !ok {
 			object = map[string]any{}
 		}
-		object[key], f.input[f.name] = values.ParseText(value), object
+		object[key], f.input[f.name] = values.ParseParameter(value), object
 	default:
-		f.input[f.name] = f.schema.ParseText(text)
+		f.input[f.name] = f.schema.ParseParameter(text)
 	}
 	return nil
 }
 
-func buildOperationRequest(ctx context.Context, address string, op *testapi.Operation, input map[string]any) (*http.Request, error) {
+func buildTestAPIRequest(ctx context.Context, address string, op *testapi.Operation, input map[string]any) (*http.Request, error) {
 	path, query, fields := op.Path, url.Values{}, map[string]any{}
 	for name, value := range input {
 		switch op.FieldLocation(name) {
@@ -191,9 +193,9 @@ func buildOperationRequest(ctx context.Context, address string, op *testapi.Oper
 	return http.NewRequestWithContext(ctx, op.Method, target, bytes.NewReader(body))
 }
 
-// sendOperationRequest sends a request to the test API and prints the response. If a wait operation
+// sendTestAPIRequest sends a request to the test API and prints the response. If a wait operation
 // times out, it prints the last state that the server observed.
-func sendOperationRequest(req *http.Request, out io.Writer) error {
+func sendTestAPIRequest(req *http.Request, out io.Writer) error {
 	const hint = "start the broker with `moldau serve --test-api`, or name its admin listener by --admin"
 	req.Close = true
 	resp, err := http.DefaultClient.Do(req)

@@ -15,7 +15,7 @@ import (
 )
 
 func topicsCommand(a *app) *cobra.Command {
-	return parentCommand("topics", "Create, list, describe, alter and delete topics",
+	return newParentCommand("topics", "Create, list, describe, alter and delete topics",
 		topicsListCommand(a), topicsCreateCommand(a), topicsDescribeCommand(a), topicsAlterCommand(a), topicsDeleteCommand(a))
 }
 
@@ -140,7 +140,7 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 				t := newTable("TOPIC", "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
 				for _, d := range topics.Sorted() {
 					if d.Err != nil {
-						return wrapIfNotFoundError("topic", d.Topic, d.Err)
+						return wrapTopicOrGroupError("topic", d.Topic, d.Err)
 					}
 					for _, p := range d.Partitions.Sorted() {
 						start, _ := starts.Lookup(d.Topic, p.Partition)
@@ -155,8 +155,8 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-// wrapIfNotFoundError returns a NotFoundError if err means that the topic or group does not exist.
-func wrapIfNotFoundError(kind, name string, err error) error {
+// wrapTopicOrGroupError returns a NotFoundError if err means that the topic or group does not exist.
+func wrapTopicOrGroupError(kind, name string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.GroupIDNotFound) {
 		return &NotFoundError{fmt.Sprintf("%s %s does not exist", kind, name)}
 	}
@@ -242,7 +242,7 @@ func topicsDeleteCommand(a *app) *cobra.Command {
 					switch {
 					case ifExists && errors.Is(r.Err, kerr.UnknownTopicOrPartition):
 					case r.Err != nil:
-						errs = append(errs, wrapIfNotFoundError("topic", r.Topic, r.Err))
+						errs = append(errs, wrapTopicOrGroupError("topic", r.Topic, r.Err))
 					default:
 						fmt.Fprintf(cmd.OutOrStdout(), "deleted topic %s\n", r.Topic)
 					}

@@ -14,7 +14,7 @@ import (
 )
 
 func usersCommand(a *app) *cobra.Command {
-	return parentCommand("users", "List, create and delete users, and change passwords", usersListCommand(a), usersSetCommand(a), usersDeleteCommand(a))
+	return newParentCommand("users", "List, create and delete users, and change passwords", usersListCommand(a), usersSetPasswordCommand(a), usersDeleteCommand(a))
 }
 
 func usersListCommand(a *app) *cobra.Command {
@@ -38,7 +38,7 @@ func usersListCommand(a *app) *cobra.Command {
 	})
 }
 
-func usersSetCommand(a *app) *cobra.Command {
+func usersSetPasswordCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "set NAME", Short: "Create a user or change a password", Args: requireArgs("NAME"),
 		Long: "Create a user or change a password, for SCRAM-SHA-256 and SCRAM-SHA-512. The password\n" +

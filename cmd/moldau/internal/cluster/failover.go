@@ -15,9 +15,9 @@ import (
 // controller quorum is down too. franz-go gives up after a few refused connections, so the
 // functions in this file add further retries.
 
-// requestFromAnyBroker sends a request that any broker can answer. If the first broker is unreachable, it
+// sendToAnyBroker sends a request that any broker can answer. If the first broker is unreachable, it
 // tries the other known brokers.
-func requestFromAnyBroker[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
+func sendToAnyBroker[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
 	resp, err := SendRequest[R](ctx, cl, req)
 	if !isNetworkError(err) {
 		return resp, err

@@ -23,13 +23,13 @@ func (cl *Client) DescribeShareGroupMembers(ctx context.Context, name string) (G
 	group := Group{Name: name, IsShare: true, State: g.GroupState, Assignor: g.Assignor, Epoch: &g.GroupEpoch, TargetEpoch: &g.AssignmentEpoch}
 	group.Coordinator.NodeID, group.Coordinator.Host, group.Coordinator.Port = coordinator.NodeID, coordinator.Host, coordinator.Port
 	for _, m := range g.Members {
-		member := Member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
+		member := GroupMember{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
 		for _, t := range m.Assignment.TopicPartitions {
 			for _, p := range t.Partitions {
-				member.Assigned = append(member.Assigned, Partition{t.Topic, p})
+				member.Assigned = append(member.Assigned, TopicPartition{t.Topic, p})
 			}
 		}
-		slices.SortFunc(member.Assigned, Partition.Compare)
+		slices.SortFunc(member.Assigned, TopicPartition.Compare)
 		group.Members = append(group.Members, member)
 	}
 	return group, ErrorFromCode(g.ErrorCode, g.ErrorMessage)
@@ -61,11 +61,11 @@ func (cl *Client) DescribeStreamsGroupMembers(ctx context.Context, name string) 
 	group := Group{Name: name, State: g.State, Assignor: stringOrEmpty(g.AssignorName)}
 	group.Coordinator.NodeID = coordinator.NodeID
 	for _, m := range g.Members {
-		member := Member{ID: m.MemberID, Instance: stringOrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
+		member := GroupMember{ID: m.MemberID, Instance: stringOrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
 		for _, tasks := range m.Assignment.ActiveTasks {
 			for _, topic := range inputTopics[tasks.SubtopologyID] {
 				for _, p := range tasks.Partitions {
-					member.Assigned = append(member.Assigned, Partition{topic, p})
+					member.Assigned = append(member.Assigned, TopicPartition{topic, p})
 				}
 			}
 		}

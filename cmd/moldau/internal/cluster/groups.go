@@ -18,25 +18,25 @@ type Group struct {
 	Name, State, Assignor string
 	IsShare               bool // A share group (KIP-932) has start offsets instead of committed offsets.
 	Coordinator           kadm.BrokerDetail
-	Members               []Member
+	Members               []GroupMember
 	Epoch, TargetEpoch    *int32 // Nil with the classic protocol.
 }
 
-// Member is one member of a group.
-type Member struct {
+// GroupMember is one member of a group.
+type GroupMember struct {
 	ID, Instance, Client, Host string
-	Assigned, Target           []Partition
+	Assigned, Target           []TopicPartition
 	Epoch                      *int32 // Nil with the classic protocol.
 	// Upgraded is true if the member uses the consumer protocol (KIP-848) instead of the classic
 	// protocol. It is nil if the broker does not report this.
 	Upgraded *bool
 }
 
-// DescribeGroupsOfAnyProtocol describes groups, sorted by name. It returns the error of the first group
+// DescribeClassicOrConsumerGroups describes groups, sorted by name. It returns the error of the first group
 // that cannot be described.
-func (cl *Client) DescribeGroupsOfAnyProtocol(ctx context.Context, names ...string) (found []Group, err error) {
+func (cl *Client) DescribeClassicOrConsumerGroups(ctx context.Context, names ...string) (found []Group, err error) {
 	err = cl.RetryUntilCoordinatorReady(ctx, func() error {
-		found, err = cl.describeGroupsWithFallback(ctx, names)
+		found, err = cl.describeGroupsWithClassicFallback(ctx, names)
 		return err
 	})
 	return found, err
@@ -45,7 +45,7 @@ func (cl *Client) DescribeGroupsOfAnyProtocol(ctx context.Context, names ...stri
 // DescribeGroupOfAnyType describes a classic, consumer, streams or share group. It returns
 // kerr.GroupIDNotFound if the broker describes none of them.
 func (cl *Client) DescribeGroupOfAnyType(ctx context.Context, name string) (Group, error) {
-	switch found, err := cl.DescribeGroupsOfAnyProtocol(ctx, name); {
+	switch found, err := cl.DescribeClassicOrConsumerGroups(ctx, name); {
 	case err == nil && found[0].State != "Dead":
 		return found[0], nil
 	case err != nil && !errors.Is(err, kerr.GroupIDNotFound):
@@ -81,9 +81,9 @@ func (cl *Client) RetryUntilCoordinatorReady(ctx context.Context, f func() error
 	}
 }
 
-// describeGroupsWithFallback first sends ConsumerGroupDescribe for all groups. It then sends the
+// describeGroupsWithClassicFallback first sends ConsumerGroupDescribe for all groups. It then sends the
 // classic DescribeGroups for the groups that the first request could not describe.
-func (cl *Client) describeGroupsWithFallback(ctx context.Context, names []string) ([]Group, error) {
+func (cl *Client) describeGroupsWithClassicFallback(ctx context.Context, names []string) ([]Group, error) {
 	consumer, err := cl.DescribeConsumerGroups(ctx, names...)
 	if err != nil && len(consumer) == 0 {
 		consumer = nil // Older brokers do not support ConsumerGroupDescribe.
@@ -92,7 +92,7 @@ func (cl *Client) describeGroupsWithFallback(ctx context.Context, names []string
 	var rest []string
 	for _, name := range names {
 		if g, ok := consumer[name]; ok && g.Err == nil {
-			found = append(found, convertConsumerGroup(g))
+			found = append(found, groupFromConsumerDescription(g))
 		} else {
 			rest = append(rest, name)
 		}
@@ -110,22 +110,22 @@ func (cl *Client) describeGroupsWithFallback(ctx context.Context, names []string
 			if g.Err != nil {
 				return nil, g.Err
 			}
-			found = append(found, convertClassicGroup(g))
+			found = append(found, groupFromClassicDescription(g))
 		}
 	}
 	slices.SortFunc(found, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
 	return found, nil
 }
 
-func convertConsumerGroup(g kadm.DescribedConsumerGroup) Group {
+func groupFromConsumerDescription(g kadm.DescribedConsumerGroup) Group {
 	group := Group{
 		Name: g.Group, State: g.State, Assignor: g.AssignorName, Coordinator: g.Coordinator, Epoch: &g.Epoch, TargetEpoch: &g.AssignmentEpoch,
 	}
 	for _, m := range g.Members {
 		upgraded := m.MemberType == 1
-		member := Member{
+		member := GroupMember{
 			ID: m.MemberID, Instance: stringOrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost,
-			Assigned: partitionList(m.Assignment), Target: partitionList(m.TargetAssignment), Epoch: &m.MemberEpoch,
+			Assigned: flattenTopicsSet(m.Assignment), Target: flattenTopicsSet(m.TargetAssignment), Epoch: &m.MemberEpoch,
 		}
 		if m.MemberType >= 0 {
 			member.Upgraded = &upgraded
@@ -135,14 +135,14 @@ func convertConsumerGroup(g kadm.DescribedConsumerGroup) Group {
 	return group
 }
 
-func convertClassicGroup(g kadm.DescribedGroup) Group {
+func groupFromClassicDescription(g kadm.DescribedGroup) Group {
 	group := Group{Name: g.Group, State: g.State, Assignor: g.Protocol, Coordinator: g.Coordinator}
 	for _, m := range g.Members {
-		member := Member{ID: m.MemberID, Instance: stringOrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
+		member := GroupMember{ID: m.MemberID, Instance: stringOrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
 		if a, ok := m.Assigned.AsConsumer(); ok {
 			for _, topic := range a.Topics {
 				for _, p := range topic.Partitions {
-					member.Assigned = append(member.Assigned, Partition{topic.Topic, p})
+					member.Assigned = append(member.Assigned, TopicPartition{topic.Topic, p})
 				}
 			}
 		}
@@ -158,11 +158,11 @@ func stringOrEmpty(s *string) string {
 	return *s
 }
 
-func partitionList(s kadm.TopicsSet) []Partition {
-	var out []Partition
+func flattenTopicsSet(s kadm.TopicsSet) []TopicPartition {
+	var out []TopicPartition
 	for topic, partitions := range s {
 		for p := range partitions {
-			out = append(out, Partition{topic, p})
+			out = append(out, TopicPartition{topic, p})
 		}
 	}
 	return out
@@ -171,12 +171,12 @@ func partitionList(s kadm.TopicsSet) []Partition {
 // PartitionLag describes how far a group has consumed one partition. A field is nil if the value
 // does not exist or the broker did not return it.
 type PartitionLag struct {
-	Partition Partition
+	Partition TopicPartition
 	Committed *int64
 	Epoch     *int32 // The leader epoch that was committed with the offset.
 	End       *int64
 	Lag       *int64
-	Member    *Member // Nil if the partition is assigned to no member.
+	Member    *GroupMember // Nil if the partition is assigned to no member.
 }
 
 // GroupLag returns the group's offset and lag for each partition. Assigned partitions come
@@ -190,17 +190,17 @@ func (cl *Client) GroupLag(ctx context.Context, g Group) ([]PartitionLag, error)
 	if err != nil {
 		return nil, err
 	}
-	unassigned := map[Partition]bool{}
+	unassigned := map[TopicPartition]bool{}
 	for topic, partitions := range committed {
 		for p, c := range partitions {
 			if c.At >= 0 {
-				unassigned[Partition{topic, p}] = true
+				unassigned[TopicPartition{topic, p}] = true
 			}
 		}
 	}
 	var rows []PartitionLag
-	add := func(partitions []Partition, m *Member) {
-		slices.SortFunc(partitions, Partition.Compare)
+	add := func(partitions []TopicPartition, m *GroupMember) {
+		slices.SortFunc(partitions, TopicPartition.Compare)
 		for _, p := range partitions {
 			delete(unassigned, p)
 			r := PartitionLag{Partition: p, Member: m}
@@ -214,7 +214,7 @@ func (cl *Client) GroupLag(ctx context.Context, g Group) ([]PartitionLag, error)
 		}
 	}
 	members := slices.Clone(g.Members)
-	slices.SortStableFunc(members, func(a, b Member) int { return cmp.Compare(len(b.Assigned), len(a.Assigned)) })
+	slices.SortStableFunc(members, func(a, b GroupMember) int { return cmp.Compare(len(b.Assigned), len(a.Assigned)) })
 	for i := range members {
 		add(slices.Clone(members[i].Assigned), &members[i])
 	}
@@ -222,7 +222,7 @@ func (cl *Client) GroupLag(ctx context.Context, g Group) ([]PartitionLag, error)
 	if len(rows) == 0 {
 		return nil, nil
 	}
-	partitions := make([]Partition, len(rows))
+	partitions := make([]TopicPartition, len(rows))
 	for i, r := range rows {
 		partitions[i] = r.Partition
 	}
@@ -252,7 +252,7 @@ func (cl *Client) shareGroupLag(ctx context.Context, name string) (rows []Partit
 		return nil, err
 	}
 	described[name].Offsets.Each(func(o kadm.ShareOffset) {
-		row := PartitionLag{Partition: Partition{o.Topic, o.Partition}}
+		row := PartitionLag{Partition: TopicPartition{o.Topic, o.Partition}}
 		if o.Err == nil && o.StartOffset >= 0 {
 			row.Committed = &o.StartOffset
 		}

@@ -23,15 +23,15 @@ type Health struct {
 	// QuorumError is set if the metadata quorum could not be described. The nodes' quorum
 	// roles are then missing.
 	QuorumError string               `json:"quorum_error,omitempty"`
-	Nodes       []Node               `json:"nodes"`    // By id.
+	Nodes       []NodeStatus         `json:"nodes"`    // By id.
 	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
 
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
 }
 
-// Node is the status of one broker or controller in the health report. A broker that is down is
+// NodeStatus is the status of one broker or controller in the health report. A broker that is down is
 // listed if it still has replicas.
-type Node struct {
+type NodeStatus struct {
 	ID       int32  `json:"node"`
 	Address  string `json:"address"` // For clients. Empty unless the broker is up.
 	Rack     string `json:"rack"`
@@ -58,7 +58,7 @@ const quorumSilence = 5 * time.Second
 // Health returns the status of the cluster's nodes and partitions. It succeeds even if the metadata
 // quorum has no leader.
 func (cl *Client) Health(ctx context.Context) (*Health, error) {
-	m, err := requestFromAnyBroker[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
+	m, err := sendToAnyBroker[*kmsg.MetadataResponse](ctx, cl, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -70,8 +70,8 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	}
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			nodes.countLeaderAndReplicas(p)
-			h.recordPartitionHealth(stringOrEmpty(t.Topic), p)
+			nodes.addPartitionToCounts(p)
+			h.addPartitionIfUnhealthy(stringOrEmpty(t.Topic), p)
 		}
 	}
 	slices.SortFunc(h.Problems, func(a, b UnhealthyPartition) int {
@@ -96,7 +96,7 @@ func (cl *Client) Health(ctx context.Context) (*Health, error) {
 	return h, nil
 }
 
-func (h *Health) recordPartitionHealth(topic string, p kmsg.MetadataResponseTopicPartition) {
+func (h *Health) addPartitionIfUnhealthy(topic string, p kmsg.MetadataResponseTopicPartition) {
 	switch {
 	case p.Leader < 0:
 		h.Offline++
@@ -109,16 +109,16 @@ func (h *Health) recordPartitionHealth(topic string, p kmsg.MetadataResponseTopi
 }
 
 // nodeSet merges the information about each node from several responses, keyed by node id.
-type nodeSet map[int32]*Node
+type nodeSet map[int32]*NodeStatus
 
-func (s nodeSet) getOrCreate(id int32) *Node {
+func (s nodeSet) getOrCreate(id int32) *NodeStatus {
 	if s[id] == nil {
-		s[id] = &Node{ID: id}
+		s[id] = &NodeStatus{ID: id}
 	}
 	return s[id]
 }
 
-func (s nodeSet) countLeaderAndReplicas(p kmsg.MetadataResponseTopicPartition) {
+func (s nodeSet) addPartitionToCounts(p kmsg.MetadataResponseTopicPartition) {
 	for _, id := range p.Replicas {
 		n := s.getOrCreate(id)
 		n.Broker = cmp.Or(n.Broker, "down")

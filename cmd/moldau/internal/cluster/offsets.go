@@ -10,19 +10,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Partition identifies a partition by its topic name and partition number.
-type Partition struct {
+// TopicPartition identifies a partition by its topic name and partition number.
+type TopicPartition struct {
 	Topic     string
 	Partition int32
 }
 
 // Compare orders partitions by topic name, then by partition number.
-func (p Partition) Compare(q Partition) int {
+func (p TopicPartition) Compare(q TopicPartition) int {
 	return cmp.Or(strings.Compare(p.Topic, q.Topic), cmp.Compare(p.Partition, q.Partition))
 }
 
 // String returns the name as Kafka prints it: TOPIC-NUMBER.
-func (p Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Partition) }
+func (p TopicPartition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Partition) }
 
 // Timestamps with a special meaning in ListOffsets.
 const (
@@ -30,8 +30,8 @@ const (
 	Earliest = -2
 )
 
-// OffsetResult is the result of an offset lookup in one partition: an offset or an error.
-type OffsetResult struct {
+// OffsetLookupResult is the result of an offset lookup in one partition: an offset or an error.
+type OffsetLookupResult struct {
 	At          int64 // -1 if no record is at or after the timestamp.
 	TimestampMs int64 // Of the record at that offset, after a lookup by time.
 	Err         error
@@ -39,7 +39,7 @@ type OffsetResult struct {
 
 // OffsetsForTimestamp returns, for each partition, the offset of the first record at or after timestamp
 // (in milliseconds). timestamp may also be a special value such as Latest.
-func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []Partition, timestamp int64) (map[Partition]OffsetResult, error) {
+func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []TopicPartition, timestamp int64) (map[TopicPartition]OffsetLookupResult, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
 	byTopic := map[string][]int32{}
@@ -58,7 +58,7 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []Partitio
 	}
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	found := make(map[Partition]OffsetResult, len(partitions))
+	found := make(map[TopicPartition]OffsetLookupResult, len(partitions))
 	err := cl.retryOnLeaderChange(ctx, func() error {
 		for _, shard := range cl.Raw.RequestSharded(ctx, req) {
 			if shard.Err != nil {
@@ -70,7 +70,7 @@ func (cl *Client) OffsetsForTimestamp(ctx context.Context, partitions []Partitio
 					if cl.isFailoverError(err) {
 						return err
 					}
-					found[Partition{rt.Topic, rp.Partition}] = OffsetResult{rp.Offset, rp.Timestamp, err}
+					found[TopicPartition{rt.Topic, rp.Partition}] = OffsetLookupResult{rp.Offset, rp.Timestamp, err}
 				}
 			}
 		}

@@ -15,7 +15,7 @@ func (cl *Client) DescribeMetadataQuorum(ctx context.Context) (*kmsg.DescribeQuo
 	rt.Topic = "__cluster_metadata"
 	rt.Partitions = append(rt.Partitions, kmsg.NewDescribeQuorumRequestTopicPartition())
 	req.Topics = append(req.Topics, rt)
-	resp, err := requestFromAnyBroker[*kmsg.DescribeQuorumResponse](ctx, cl, req)
+	resp, err := sendToAnyBroker[*kmsg.DescribeQuorumResponse](ctx, cl, req)
 	if err != nil {
 		return nil, nil, err
 	}

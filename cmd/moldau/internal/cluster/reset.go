@@ -13,16 +13,16 @@ import (
 // ErrInvalidResetTarget means that PlanOffsetReset cannot parse its target.
 var ErrInvalidResetTarget = errors.New("use beginning, end, an offset, +N, -N, or a time as 2006-01-02T15:04:05Z")
 
-// OffsetChange is the reset of one partition. From is -1 if the group has no offset there.
-type OffsetChange struct {
-	Partition Partition
+// PartitionOffsetReset is the reset of one partition. From is -1 if the group has no offset there.
+type PartitionOffsetReset struct {
+	Partition TopicPartition
 	From, To  int64
 }
 
 // PlanOffsetReset computes a group's new offsets for all partitions of the given topics, and changes nothing.
 // The target is "beginning", "end", an offset, +N or -N from the current offset, or a time in RFC 3339. Each
 // new offset lies within its partition. The plan fails if any partition does not answer.
-func (cl *Client) PlanOffsetReset(ctx context.Context, topics []string, current map[Partition]int64, target string) (plan []OffsetChange, _ error) {
+func (cl *Client) PlanOffsetReset(ctx context.Context, topics []string, current map[TopicPartition]int64, target string) (plan []PartitionOffsetReset, _ error) {
 	starts, err := cl.ListStartOffsets(ctx, topics...)
 	if err = cmp.Or(err, starts.Error()); err != nil {
 		return nil, err
@@ -37,35 +37,35 @@ func (cl *Client) PlanOffsetReset(ctx context.Context, topics []string, current 
 	}
 	for _, topic := range topics {
 		for _, number := range slices.Sorted(maps.Keys(starts[topic])) {
-			p, start, end := Partition{topic, number}, starts[topic][number].Offset, ends[topic][number].Offset
+			p, start, end := TopicPartition{topic, number}, starts[topic][number].Offset, ends[topic][number].Offset
 			from, ok := current[p]
 			if !ok {
 				from = -1
 			}
-			plan = append(plan, OffsetChange{p, from, min(max(choose(p, max(from, start), end), start), end)})
+			plan = append(plan, PartitionOffsetReset{p, from, min(max(choose(p, max(from, start), end), start), end)})
 		}
 	}
 	return plan, nil
 }
 
 // parseResetTarget returns a function that computes a partition's new offset, which may lie outside the log.
-func (cl *Client) parseResetTarget(ctx context.Context, target string, topics []string) (func(p Partition, current, end int64) int64, error) {
+func (cl *Client) parseResetTarget(ctx context.Context, target string, topics []string) (func(p TopicPartition, current, end int64) int64, error) {
 	switch n, err := strconv.ParseInt(target, 10, 64); {
 	case target == "beginning":
-		return func(Partition, int64, int64) int64 { return 0 }, nil
+		return func(TopicPartition, int64, int64) int64 { return 0 }, nil
 	case target == "end":
-		return func(_ Partition, _, end int64) int64 { return end }, nil
+		return func(_ TopicPartition, _, end int64) int64 { return end }, nil
 	case err == nil && (target[0] == '+' || target[0] == '-'):
-		return func(_ Partition, current, end int64) int64 { return current + min(n, end-current) }, nil
+		return func(_ TopicPartition, current, end int64) int64 { return current + min(n, end-current) }, nil
 	case err == nil:
-		return func(Partition, int64, int64) int64 { return n }, nil
+		return func(TopicPartition, int64, int64) int64 { return n }, nil
 	}
 	when, err := time.Parse(time.RFC3339, target)
 	if err != nil {
 		return nil, ErrInvalidResetTarget
 	}
 	byTime, err := cl.ListOffsetsAfterMilli(ctx, max(when.UnixMilli(), 0), topics...)
-	return func(p Partition, _, end int64) int64 {
+	return func(p TopicPartition, _, end int64) int64 {
 		if found, ok := byTime.Lookup(p.Topic, p.Partition); ok && found.Offset >= 0 {
 			return found.Offset
 		}

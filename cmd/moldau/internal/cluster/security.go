@@ -31,11 +31,11 @@ const SetupTimeout = 10 * time.Second
 // SecurityOptions converts the TLS and SASL settings of a Kafka client to franz-go options. The
 // result is empty for PLAINTEXT. setupTimeout limits the time to open a TLS connection.
 func SecurityOptions(settings map[string]string, setupTimeout time.Duration) ([]kgo.Opt, error) {
-	settings, err := config.ResolveProviders(settings)
+	settings, err := config.ResolveProviderReferences(settings)
 	if err != nil {
 		return nil, err
 	}
-	get := keystore.ClientSettings(settings)
+	get := keystore.NewClientSettingLookup(settings)
 	usesTLS, usesSASL, err := ParseSecurityProtocol(get("security.protocol"))
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ var errHandshake = errors.New("TLS handshake failed")
 // tlsDialer opens TLS connections. It is safe for concurrent use.
 type tlsDialer struct {
 	stores  keystore.KeyAndTrustStores
-	get     keystore.Settings
+	get     keystore.SettingLookup
 	timeout time.Duration
 }
 
@@ -97,7 +97,7 @@ func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, er
 	return nil, fmt.Errorf("%s: %w: %w", addr, errHandshake, err)
 }
 
-func newSASLMechanism(get keystore.Settings) (sasl.Mechanism, error) {
+func newSASLMechanism(get keystore.SettingLookup) (sasl.Mechanism, error) {
 	name := cmp.Or(get("sasl.mechanism"), "GSSAPI") // Kafka's default.
 	if name != "PLAIN" && name != "SCRAM-SHA-256" && name != "SCRAM-SHA-512" && name != "OAUTHBEARER" {
 		return nil, fmt.Errorf("sasl.mechanism=%s is not supported by moldau's tools: use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", name)

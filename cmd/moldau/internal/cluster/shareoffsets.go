@@ -9,16 +9,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ShareOffset is the progress of a share group in one partition. Start and Lag are -1 until the group
+// SharePartitionOffset is the progress of a share group in one partition. Start and Lag are -1 until the group
 // has fetched from the partition.
-type ShareOffset struct {
-	Partition   Partition
+type SharePartitionOffset struct {
+	Partition   TopicPartition
 	Start, Lag  int64
 	LeaderEpoch int32
 }
 
 // FetchShareOffsets returns the progress of a share group in all its partitions, sorted by partition.
-func (cl *Client) FetchShareOffsets(ctx context.Context, group string) (offsets []ShareOffset, err error) {
+func (cl *Client) FetchShareOffsets(ctx context.Context, group string) (offsets []SharePartitionOffset, err error) {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}}}
 	resp, err := SendRequest[*kmsg.DescribeShareGroupOffsetsResponse](ctx, cl, req)
 	if err != nil {
@@ -29,18 +29,18 @@ func (cl *Client) FetchShareOffsets(ctx context.Context, group string) (offsets 
 		for _, t := range g.Topics {
 			for _, p := range t.Partitions {
 				err = cmp.Or(err, ErrorFromCode(p.ErrorCode, p.ErrorMessage))
-				offsets = append(offsets, ShareOffset{Partition{t.Topic, p.Partition}, p.StartOffset, p.Lag, p.LeaderEpoch})
+				offsets = append(offsets, SharePartitionOffset{TopicPartition{t.Topic, p.Partition}, p.StartOffset, p.Lag, p.LeaderEpoch})
 			}
 		}
 	}
-	slices.SortFunc(offsets, func(a, b ShareOffset) int { return a.Partition.Compare(b.Partition) })
+	slices.SortFunc(offsets, func(a, b SharePartitionOffset) int { return a.Partition.Compare(b.Partition) })
 	return offsets, err
 }
 
 // AlterShareOffsets sets start offsets of a share group without members. It returns the first error.
-func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets map[Partition]int64) error {
+func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets map[TopicPartition]int64) error {
 	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group}
-	for _, p := range slices.SortedFunc(maps.Keys(offsets), Partition.Compare) {
+	for _, p := range slices.SortedFunc(maps.Keys(offsets), TopicPartition.Compare) {
 		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != p.Topic {
 			req.Topics = append(req.Topics, kmsg.AlterShareGroupOffsetsRequestTopic{Topic: p.Topic})
 		}

@@ -35,7 +35,7 @@ const (
 
 var (
 	errNotLoggedIn      = errors.New("not logged in")
-	errWrongCredentials = &refusal{http.StatusUnauthorized, "These credentials are not correct."}
+	errWrongCredentials = &httpError{http.StatusUnauthorized, "These credentials are not correct."}
 )
 
 func (s *server) usesSASL() bool   { return len(s.node.SASLMechanisms) > 0 }
@@ -51,7 +51,7 @@ func (s *server) checkRemoteAccess(r *http.Request) error {
 	if allowed || s.node.IsLocalRequest(r) {
 		return nil
 	}
-	return newRefusal(http.StatusForbidden, "The console answers only at localhost on the broker's machine. "+
+	return newHTTPError(http.StatusForbidden, "The console answers only at localhost on the broker's machine. "+
 		"To use it from another machine, through a proxy or from outside a container, set %s.", remedy)
 }
 
@@ -72,7 +72,7 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 // logIn checks credentials. To slow down password guessing, a failed login counts against the limit
 // of concurrent logins for failedLoginDelay, even if the client disconnects.
 func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
-	err = s.logins.runWhenFree(ctx, func() (err error) {
+	err = s.logins.acquireAndRun(ctx, func() (err error) {
 		if user, err = s.checkCredentials(ctx, name, password); err != nil {
 			// The Kafka listener sees only the broker's address, so the client's address is logged here.
 			s.node.Logger.Info("a console login failed", slog.String("user", fmt.Sprintf("%.100s", name)), slog.String("client", clientAddress), slog.Any("err", err))
@@ -94,7 +94,7 @@ func (s *server) checkCredentials(ctx context.Context, name, password string) (*
 	if name == "" || password == "" {
 		return nil, errWrongCredentials
 	}
-	failure := newRefusal(http.StatusUnauthorized, "The console needs a listener with SCRAM or PLAIN. Name one in %s.", config.ConsoleListener)
+	failure := newHTTPError(http.StatusUnauthorized, "The console needs a listener with SCRAM or PLAIN. Name one in %s.", config.ConsoleListener)
 	// Try each mechanism, because a user may have a password for only one of them.
 	auth := scram.Auth{User: name, Pass: password}
 	for _, mechanism := range []sasl.Mechanism{auth.AsSha512Mechanism(), auth.AsSha256Mechanism(), plain.Auth{User: name, Pass: password}.AsMechanism()} {
@@ -117,7 +117,7 @@ func (s *server) serveLogin(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxLoginFormBytes)
 	next := r.PostFormValue("next")
 	// Go only to pages of the console. Browsers read a backslash as a slash.
-	if !strings.HasPrefix(next, ui.Root) || strings.HasPrefix(next, actionURL("")) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
+	if !strings.HasPrefix(next, ui.Root) || strings.HasPrefix(next, formActionURL("")) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
 		next = ui.Root
 	}
 	user, err := s.logIn(ctx, r.RemoteAddr, r.PostFormValue("user"), r.PostFormValue("password"))
@@ -153,7 +153,7 @@ func (s *server) setSessionCookie(w http.ResponseWriter, r *http.Request, token 
 }
 
 func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next string, reason error) {
-	_, failure := explainError(reason)
+	_, failure := httpStatusAndNoticeForError(reason)
 	page := ui.Page{Title: "Log in", Content: g.Group{
 		g.If(!errors.Is(reason, errNotLoggedIn), failure),
 		ui.PostForm(ui.Root+"login", h.Class("card stacked"), ui.HiddenInput("next", next),
@@ -162,8 +162,8 @@ func (s *server) writeLoginPage(w http.ResponseWriter, r *http.Request, next str
 				ui.Input("User", "user", "", h.Required(), h.AutoFocus(), h.AutoComplete("username")),
 			}),
 			ui.Input("Password", "password", "", h.Type("password"), h.Required(), g.If(!s.usesSASL(), h.AutoFocus()), h.AutoComplete("current-password")),
-			ui.Submit("Log in"),
+			ui.SubmitButton("Log in"),
 		),
 	}}
-	writeCompressed(w, r, http.StatusUnauthorized, htmlMediaType, ui.Document(page, nil, nil))
+	writeCompressedResponse(w, r, http.StatusUnauthorized, htmlMediaType, ui.HTMLDocument(page, nil, nil))
 }

@@ -32,7 +32,7 @@ func TestEveryActionIsProtected(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *brokertest.Cluster) {
 		readOnly, locked, otherSite := openConsole(t, c), openConsole(t, c, readWrite, "moldau.console.password=p"), openConsole(t, c, readWrite)
 		otherSite.header.Set("Origin", "http://localhost:8080")
-		for name := range actionsByName() {
+		for name := range formActionsByName() {
 			readOnly.post("actions/"+name, "topic=t").expect(http.StatusForbidden, "is read-only")
 			locked.post("actions/"+name, "topic=t").expect(http.StatusUnauthorized)
 			otherSite.post("actions/"+name, "topic=t").expect(http.StatusForbidden, "cross-origin")

@@ -45,16 +45,16 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 	}
 	all = searchAndSort(v, all, func(a aclRow) string { return a.searchText })
 	shown, pageLinks := paginate(v, all)
-	table := ui.NewTable("ACLs", "No ACLs found.", v.withActionColumn("Principal", "Permission", "Operation", "Resource", "Name", "Pattern", "Host")...)
+	table := ui.NewTable("ACLs", "No ACLs found.", v.addActionColumnUnlessReadOnly("Principal", "Permission", "Operation", "Resource", "Name", "Pattern", "Host")...)
 	lower := func(s fmt.Stringer) string { return strings.ToLower(s.String()) }
 	for _, a := range shown {
 		permission, operation := lower(a.PermissionType), lower(a.Operation)
 		kind, name, pattern := lower(a.resource.ResourceType), a.resource.ResourceName, lower(a.resource.ResourcePatternType)
-		url := actionURL("delete-acl", "principal", a.Principal, "permission", permission, "operation", operation, "type", kind, "name", name, "pattern", pattern, "host", a.Host)
-		table.AddRow(a.Principal, stateBadge(permission), operation, kind, ui.Code(name), pattern, a.Host,
-			v.dialogUnlessReadOnly(ui.Bad, "Delete", url, h.P(ui.Text(fmt.Sprintf("This deletes the ACL: %s %s on %s %s for %s.", permission, operation, kind, name, a.Principal)))))
+		url := formActionURL("delete-acl", "principal", a.Principal, "permission", permission, "operation", operation, "type", kind, "name", name, "pattern", pattern, "host", a.Host)
+		table.AddRow(a.Principal, renderStateBadge(permission), operation, kind, ui.MonospaceText(name), pattern, a.Host,
+			v.renderDialogUnlessReadOnly(ui.Bad, "Delete", url, h.P(ui.TruncatedText(fmt.Sprintf("This deletes the ACL: %s %s on %s %s for %s.", permission, operation, kind, name, a.Principal)))))
 	}
-	create := v.dialogUnlessReadOnly(ui.Neutral, "Create ACL", actionURL("create-acl"),
+	create := v.renderDialogUnlessReadOnly(ui.Neutral, "Create ACL", formActionURL("create-acl"),
 		ui.Input("Principal", "principal", "", h.Required(), h.Placeholder("User:alice")),
 		ui.Select("Permission", "permission", "", "allow", "deny"),
 		ui.Select("Operation", "operation", "", "read", "write", "create", "delete", "alter", "describe", "describe_configs", "alter_configs",
@@ -63,7 +63,7 @@ func aclsPage(v *userRequest) (ui.Page, error) {
 		ui.Input("Name", "name", "", h.Required(), h.Placeholder("A name, * or kafka-cluster")),
 		ui.Select("Pattern", "pattern", "", "literal", "prefixed"),
 		ui.Input("Host", "host", "*", h.Required()))
-	return ui.Page{Title: "ACLs", Badges: countBadge(len(all)), Actions: create, Content: g.Group{v.searchBar("Principal or resource"), table, pageLinks}}, nil
+	return ui.Page{Title: "ACLs", Badges: renderCountBadge(len(all)), Actions: create, Content: g.Group{v.renderSearchBar("Principal or resource"), table, pageLinks}}, nil
 }
 
 func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
@@ -72,7 +72,7 @@ func (v *userRequest) parseACL() (kmsg.CreateACLsRequestCreation, error) {
 		a.PermissionType.UnmarshalText([]byte(v.param("permission"))), a.Operation.UnmarshalText([]byte(v.param("operation"))),
 		a.ResourceType.UnmarshalText([]byte(v.param("type"))), a.ResourcePatternType.UnmarshalText([]byte(v.param("pattern"))),
 	); err != nil {
-		return a, newRefusal(http.StatusBadRequest, "The ACL is not valid: %v.", err)
+		return a, newHTTPError(http.StatusBadRequest, "The ACL is not valid: %v.", err)
 	}
 	return a, nil
 }
@@ -103,7 +103,7 @@ func deleteACL(v *userRequest) (string, error) {
 	}
 	result := resp.Results[0]
 	if result.ErrorCode == 0 && len(result.MatchingACLs) == 0 {
-		return "", newRefusal(http.StatusNotFound, "This ACL does not exist.")
+		return "", newHTTPError(http.StatusNotFound, "This ACL does not exist.")
 	}
 	return aclsURL, cluster.ErrorFromCode(result.ErrorCode, result.ErrorMessage)
 }

@@ -25,93 +25,93 @@ const (
 	detailFieldBytes                          = 64 << 10
 )
 
-func recordsPage(v *userRequest) (ui.Page, error) {
+func recordListPage(v *userRequest) (ui.Page, error) {
 	t, err := v.loadTopic()
 	if err != nil {
 		return ui.Page{}, err
 	}
 	if !v.showsRecords {
-		return v.topicPage(t, v.produceDialog(t), ui.EmptyState(hiddenRecordsMessage)), nil
+		return v.newTopicPageWithTabs(t, v.renderProduceDialog(t), ui.EmptyState(hiddenRecordsMessage)), nil
 	}
-	sel, err := v.selectRecords(t)
+	sel, err := v.buildRecordSelection(t)
 	var page records.Page
 	if err == nil {
-		v.narrowToPage(&sel)
+		v.applyPagingParams(&sel)
 		sel.Limit, sel.KeepBytes = rowsPerPage, listFieldBytes
 		page, err = records.Scan(v.ctx, sel.fetch, sel.Query)
 	}
 	if err != nil {
-		return v.topicPage(t, nil, v.recordsToolbar()), err
+		return v.newTopicPageWithTabs(t, nil, v.renderRecordFilterToolbar()), err
 	}
 	table := ui.NewTable("Records", "No records found.", "Offset", "Partition", "Time (UTC)", "Key", "Value", "Size")
 	for _, r := range page.Records {
-		table.AddRow(ui.Link(strconv.FormatInt(r.Offset, 10), v.recordURL(t.name, "record", r.Partition, r.Offset)), r.Partition, ui.Time(r.TimestampMs),
-			renderFieldInline(r.Key.Truncate(listKeyBytes), sel.Filter.KeyFormat), valueCell(r, sel.Filter.ValueFormat), ui.Bytes(max(r.Key.Size, 0)+max(r.Value.Size, 0)))
+		table.AddRow(ui.Link(strconv.FormatInt(r.Offset, 10), v.recordURL(t.name, "record", r.Partition, r.Offset)), r.Partition, ui.Timestamp(r.TimestampMs),
+			renderRecordFieldPreview(r.Key.Truncate(listKeyBytes), sel.Filter.KeyFormat), renderRecordValueCell(r, sel.Filter.ValueFormat), ui.FormatBytes(max(r.Key.Size, 0)+max(r.Value.Size, 0)))
 	}
-	if v.param("tail") != "" && page.RemainingOffsets() > 0 {
-		table.AddRow(nil, nil, nil, nil, ui.Badge(ui.Warning, "The live tail skipped "+ui.Plural(page.RemainingOffsets(), "offset")), nil)
+	if v.param("tail") != "" && page.CountRemainingOffsets() > 0 {
+		table.AddRow(nil, nil, nil, nil, ui.Badge(ui.Warning, "The live tail skipped "+ui.FormatCountWithNoun(page.CountRemainingOffsets(), "offset")), nil)
 	}
 	exportURL := topicURL(t.name) + "/export?" + v.request.URL.RawQuery
 	actions := g.Group{
 		g.If(sel.NewestFirst && v.param("end") == "", h.Button(h.ID("tail"), h.Class("needs-script"), h.Aria("pressed", "false"), g.Text("Live tail"))),
-		ui.ButtonLink("Export JSON", withParams(exportURL, "format", "jsonl")), ui.ButtonLink("Export CSV", withParams(exportURL, "format", "csv")),
-		v.produceDialog(t),
+		ui.ButtonLink("Export JSON", setQueryParams(exportURL, "format", "jsonl")), ui.ButtonLink("Export CSV", setQueryParams(exportURL, "format", "csv")),
+		v.renderProduceDialog(t),
 	}
-	tailURL := v.currentURL("start", formatCursor(sel.Ranges, rangeEnd), "tail", "true")
-	return v.topicPage(t, actions, v.recordsToolbar(),
-		g.If(page.OutOfBudget, ui.Notice(ui.Neutral, "This page stopped reading early, to keep the load on the broker low. The next page continues from there.")),
-		h.Div(h.ID("records"), h.Data("tail", tailURL), table), v.recordsFooter(page, sel.NewestFirst)), nil
+	tailURL := v.currentURL("start", formatPageCursor(sel.Ranges, rangeEnd), "tail", "true")
+	return v.newTopicPageWithTabs(t, actions, v.renderRecordFilterToolbar(),
+		g.If(page.OutOfBudget, ui.NoticeBox(ui.Neutral, "This page stopped reading early, to keep the load on the broker low. The next page continues from there.")),
+		h.Div(h.ID("records"), h.Data("tail", tailURL), table), v.renderRecordPagination(page, sel.NewestFirst)), nil
 }
 
-func (v *userRequest) recordsToolbar() g.Node {
+func (v *userRequest) renderRecordFilterToolbar() g.Node {
 	return ui.Toolbar("Apply",
-		ui.Input("From offset or time", "from", v.param("from"), h.Placeholder("newest"), suggestionListAttrs("starts")),
-		suggestionList("starts", "newest", "beginning"),
+		ui.Input("From offset or time", "from", v.param("from"), h.Placeholder("newest"), autocompleteAttrs("starts")),
+		offsetSuggestionList("starts", "newest", "beginning"),
 		ui.Input("Partition", "partition", v.param("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
 		ui.Input("Key contains", "key", v.param("key")),
 		ui.Input("Value contains", "value", v.param("value"), h.Type("search")),
 		ui.Input("Header", "header", v.param("header"), h.Placeholder("name=text")),
-		v.keyValueFormatDropdowns(),
+		v.renderFormatDropdowns(),
 	)
 }
 
-func suggestionListAttrs(listID string) g.Node {
+func autocompleteAttrs(listID string) g.Node {
 	return g.Group{g.Attr("list", listID), h.AutoComplete("off")}
 }
 
-// suggestionList returns an HTML datalist for an input field. It suggests the given log positions
+// offsetSuggestionList returns an HTML datalist for an input field. It suggests the given log positions
 // and some example times.
-func suggestionList(id string, positions ...string) g.Node {
+func offsetSuggestionList(id string, positions ...string) g.Node {
 	positions = append(positions, "15m ago", "24h ago", time.Now().UTC().Format("2006-01-02 15:00"))
 	return h.DataList(h.ID(id), g.Map(positions, func(p string) g.Node { return h.Option(h.Value(p)) }))
 }
 
-func (v *userRequest) keyValueFormatDropdowns() g.Node {
-	formats := []records.Format{records.Auto, records.Text, records.JSON, records.Integer, records.Float, records.Hex, records.Base64}
+func (v *userRequest) renderFormatDropdowns() g.Node {
+	formats := []records.DisplayFormat{records.Auto, records.Text, records.JSON, records.Integer, records.Float, records.Hex, records.Base64}
 	return g.Group{
-		ui.Select("Key as", "key-as", records.Format(v.param("key-as")), formats...),
-		ui.Select("Value as", "value-as", records.Format(v.param("value-as")), formats...),
+		ui.Select("Key as", "key-as", records.DisplayFormat(v.param("key-as")), formats...),
+		ui.Select("Value as", "value-as", records.DisplayFormat(v.param("value-as")), formats...),
 	}
 }
 
-func (v *userRequest) recordsFooter(page records.Page, newestFirst bool) g.Node {
+func (v *userRequest) renderRecordPagination(page records.Page, newestFirst bool) g.Node {
 	first := g.If(v.param("start")+v.param("end") != "", ui.ButtonLink("First page", v.currentURL("start", "", "end", "")))
-	switch rest := page.RemainingOffsets(); {
+	switch rest := page.CountRemainingOffsets(); {
 	case rest == 0:
 		return ui.Footer("", first)
 	case newestFirst:
-		return ui.Footer(ui.Plural(rest, "older offset"), first, ui.ButtonLink("Older", v.currentURL("end", formatCursor(page.Rest, rangeEnd))))
+		return ui.Footer(ui.FormatCountWithNoun(rest, "older offset"), first, ui.ButtonLink("Older", v.currentURL("end", formatPageCursor(page.Rest, rangeEnd))))
 	default:
-		return ui.Footer(ui.Plural(rest, "newer offset"), first, ui.ButtonLink("Newer", v.currentURL("start", formatCursor(page.Rest, rangeStart))))
+		return ui.Footer(ui.FormatCountWithNoun(rest, "newer offset"), first, ui.ButtonLink("Newer", v.currentURL("start", formatPageCursor(page.Rest, rangeStart))))
 	}
 }
 
 func (v *userRequest) recordURL(topic, view string, partition int32, offset int64) string {
-	return withParams(topicURL(topic)+"/"+view, "partition", strconv.Itoa(int(partition)), "offset", strconv.FormatInt(offset, 10),
+	return setQueryParams(topicURL(topic)+"/"+view, "partition", strconv.Itoa(int(partition)), "offset", strconv.FormatInt(offset, 10),
 		"key-as", v.param("key-as"), "value-as", v.param("value-as"))
 }
 
-func renderFieldInline(f records.Field, format records.Format) g.Node {
+func renderRecordFieldPreview(f records.Field, format records.DisplayFormat) g.Node {
 	switch f.Size {
 	case -1:
 		return ui.MutedText("null")
@@ -119,12 +119,12 @@ func renderFieldInline(f records.Field, format records.Format) g.Node {
 		return ui.MutedText("empty")
 	}
 	text, used := f.Decode(format)
-	return h.Code(g.If(used == records.Hex, ui.MutedText("0x")), ui.Text(text), g.If(f.IsTruncated(), ui.MutedText("…")))
+	return h.Code(g.If(used == records.Hex, ui.MutedText("0x")), ui.TruncatedText(text), g.If(f.IsTruncated(), ui.MutedText("…")))
 }
 
-func valueCell(r records.Record, format records.Format) g.Node {
+func renderRecordValueCell(r records.Record, format records.DisplayFormat) g.Node {
 	if r.Problem != "" {
-		return ui.Notice(ui.Warning, r.Problem)
+		return ui.NoticeBox(ui.Warning, r.Problem)
 	}
 	var headers []string
 	for _, header := range r.Headers[:min(len(r.Headers), listHeaders)] {
@@ -135,8 +135,8 @@ func valueCell(r records.Record, format records.Format) g.Node {
 		headers = append(headers, fmt.Sprintf("%d more", more))
 	}
 	return g.Group{
-		renderFieldInline(r.Value, format), g.If(r.Outcome != records.Committed, stateBadge(string(r.Outcome))),
-		g.If(headers != nil, h.Small(ui.Text(strings.Join(headers, " · ")))),
+		renderRecordFieldPreview(r.Value, format), g.If(r.Outcome != records.Committed, renderStateBadge(string(r.Outcome))),
+		g.If(headers != nil, h.Small(ui.TruncatedText(strings.Join(headers, " · ")))),
 	}
 }
 
@@ -145,77 +145,77 @@ func (v *userRequest) loadRecord(keepBytes int) (t topic, r records.Record, err 
 	if t, err = v.loadTopic(); err != nil {
 		return t, r, err
 	}
-	offset, offsetErr := v.numberParam("offset", 64)
-	sel, err := v.selectRecords(t)
-	if err = cmp.Or(err, offsetErr, sel.requireAllPartitions()); err != nil {
+	offset, offsetErr := v.parseIntParam("offset", 64)
+	sel, err := v.buildRecordSelection(t)
+	if err = cmp.Or(err, offsetErr, sel.checkPartitionsAvailable()); err != nil {
 		return t, r, err
 	}
 	var page records.Page
 	if only := sel.Ranges[0]; offset >= only.Start && offset < only.End {
 		only.Start, only.End = offset, offset+1
-		page, err = records.Scan(v.ctx, sel.fetch, records.Query{Ranges: []records.Range{only}, Limit: 1, KeepBytes: keepBytes})
+		page, err = records.Scan(v.ctx, sel.fetch, records.Query{Ranges: []records.OffsetRange{only}, Limit: 1, KeepBytes: keepBytes})
 	}
 	if len(page.Records) == 0 {
-		return t, r, cmp.Or(err, newRefusal(http.StatusNotFound, "There is no record at this offset. Retention or compaction may have removed it."))
+		return t, r, cmp.Or(err, newHTTPError(http.StatusNotFound, "There is no record at this offset. Retention or compaction may have removed it."))
 	}
 	return t, page.Records[0], nil
 }
 
-func (sel recordSelection) requireAllPartitions() error {
+func (sel recordSelection) checkPartitionsAvailable() error {
 	if sel.unavailablePartitions > 0 {
-		return newRefusal(http.StatusServiceUnavailable, "No leader answers for %s.", ui.Plural(sel.unavailablePartitions, "partition"))
+		return newHTTPError(http.StatusServiceUnavailable, "No leader answers for %s.", ui.FormatCountWithNoun(sel.unavailablePartitions, "partition"))
 	}
 	return nil
 }
 
-func recordPage(v *userRequest) (ui.Page, error) {
+func recordDetailPage(v *userRequest) (ui.Page, error) {
 	t, r, err := v.loadRecord(detailFieldBytes)
 	if err != nil {
 		return ui.Page{}, err
 	}
 	headers := ui.NewTable("Headers", "", "Name", "Value")
 	for _, header := range r.Headers {
-		headers.AddRow(renderFieldInline(header.Key.Truncate(listFieldBytes), records.Auto), renderFieldInline(header.Value.Truncate(4*listFieldBytes), records.Auto))
+		headers.AddRow(renderRecordFieldPreview(header.Key.Truncate(listFieldBytes), records.Auto), renderRecordFieldPreview(header.Value.Truncate(4*listFieldBytes), records.Auto))
 	}
 	downloadURL := v.recordURL(t.name, "download", r.Partition, r.Offset)
 	return ui.Page{
-		Title: fmt.Sprintf("Offset %d", r.Offset), Badges: stateBadge(string(r.Outcome)),
+		Title: fmt.Sprintf("Offset %d", r.Offset), Badges: renderStateBadge(string(r.Outcome)),
 		Parents: []ui.NavLink{{Label: "Topics", URL: topicsURL}, {Label: t.name, URL: topicURL(t.name)}},
-		Actions: ui.ButtonLink("Read from here", withParams(topicURL(t.name), "partition", v.param("partition"), "from", v.param("offset"))),
+		Actions: ui.ButtonLink("Read from here", setQueryParams(topicURL(t.name), "partition", v.param("partition"), "from", v.param("offset"))),
 		Content: g.Group{
-			g.If(r.Problem != "", ui.Notice(ui.Warning, r.Problem)),
-			ui.Stats(ui.StatCard("Time (UTC)", ui.Time(r.TimestampMs)), ui.StatCard("Partition", r.Partition), ui.StatCard("Compression", r.Codec.String())),
-			ui.Toolbar("Apply", ui.HiddenInput("partition", v.param("partition")), ui.HiddenInput("offset", v.param("offset")), v.keyValueFormatDropdowns()),
-			keyOrValueSection("Key", r.Key, records.Format(v.param("key-as")), withParams(downloadURL, "field", "key")),
-			keyOrValueSection("Value", r.Value, records.Format(v.param("value-as")), downloadURL),
+			g.If(r.Problem != "", ui.NoticeBox(ui.Warning, r.Problem)),
+			ui.StatCardRow(ui.StatCard("Time (UTC)", ui.Timestamp(r.TimestampMs)), ui.StatCard("Partition", r.Partition), ui.StatCard("Compression", r.Codec.String())),
+			ui.Toolbar("Apply", ui.HiddenInput("partition", v.param("partition")), ui.HiddenInput("offset", v.param("offset")), v.renderFormatDropdowns()),
+			renderKeyOrValueSection("Key", r.Key, records.DisplayFormat(v.param("key-as")), setQueryParams(downloadURL, "field", "key")),
+			renderKeyOrValueSection("Value", r.Value, records.DisplayFormat(v.param("value-as")), downloadURL),
 			g.If(len(r.Headers) > 0, ui.Section("Headers", headers)),
 		},
 	}, nil
 }
 
-func keyOrValueSection(title string, f records.Field, format records.Format, downloadURL string) g.Node {
+func renderKeyOrValueSection(title string, f records.Field, format records.DisplayFormat, downloadURL string) g.Node {
 	if f.Size <= 0 {
-		return ui.Section(title, h.Pre(h.Class("card"), renderFieldInline(f, format)))
+		return ui.Section(title, h.Pre(h.Class("card"), renderRecordFieldPreview(f, format)))
 	}
 	text, used := f.Decode(format)
-	content, size := ui.LongText(text), ui.Bytes(f.Size)
+	content, size := ui.SanitizedText(text), ui.FormatBytes(f.Size)
 	switch used {
 	case records.JSON:
-		content = ui.JSON(text)
+		content = ui.HighlightedJSON(text)
 	case records.Hex:
 		content = g.Text(hex.Dump(f.Bytes))
 	}
 	if f.IsTruncated() {
-		size = "first " + ui.Bytes(len(f.Bytes)) + " of " + size
+		size = "first " + ui.FormatBytes(len(f.Bytes)) + " of " + size
 	}
 	return ui.Section(title, h.Pre(h.Class("card "+string(used)), h.TabIndex("0"), content),
 		ui.MutedText(fmt.Sprintf("%s, %s", used, size)), ui.ButtonLink("Download "+strings.ToLower(title), downloadURL))
 }
 
-func downloadField(v *userRequest) (fileDownload, error) {
+func downloadRecordKeyOrValue(v *userRequest) (fileDownload, error) {
 	t, r, err := v.loadRecord(records.MaxBatchBytes)
 	if r.Problem != "" {
-		err = newRefusal(http.StatusUnprocessableEntity, "%s", r.Problem)
+		err = newHTTPError(http.StatusUnprocessableEntity, "%s", r.Problem)
 	}
 	name, field := "value", r.Value
 	if v.param("field") == "key" {
@@ -232,8 +232,8 @@ func exportRecords(v *userRequest) (fileDownload, error) {
 	if err != nil {
 		return fileDownload{}, err
 	}
-	sel, err := v.selectRecords(t)
-	if err = cmp.Or(err, sel.requireAllPartitions()); err != nil {
+	sel, err := v.buildRecordSelection(t)
+	if err = cmp.Or(err, sel.checkPartitionsAvailable()); err != nil {
 		return fileDownload{}, err
 	}
 	// Fetch once now, because an authorization error cannot be reported after the download has begun.
@@ -247,16 +247,16 @@ func exportRecords(v *userRequest) (fileDownload, error) {
 	}}, err
 }
 
-func (v *userRequest) produceDialog(t topic) g.Node {
-	return g.If(!t.isInternal, v.dialogUnlessReadOnly(ui.Neutral, "Produce", actionURL("produce", "topic", t.name),
+func (v *userRequest) renderProduceDialog(t topic) g.Node {
+	return g.If(!t.isInternal, v.renderDialogUnlessReadOnly(ui.Neutral, "Produce", formActionURL("produce", "topic", t.name),
 		ui.Input("Key", "key", "", h.Placeholder("null")), ui.TextArea("Value", "value", "null (a tombstone)"),
 		ui.TextArea("Headers, one per line", "headers", "name=value"),
 		ui.Input("Partition", "partition", "", h.Type("number"), h.Min("0"), h.Max(strconv.Itoa(len(t.partitions)-1)), h.Placeholder("Chosen by the key"))))
 }
 
 func produceRecord(v *userRequest) (string, error) {
-	partition, partitionErr := v.numberParam("partition", 32)
-	headers, err := parsePairs(v.param("headers"))
+	partition, partitionErr := v.parseIntParam("partition", 32)
+	headers, err := parseNameValueLines(v.param("headers"))
 	if err = cmp.Or(err, partitionErr); err != nil {
 		return "", err
 	}

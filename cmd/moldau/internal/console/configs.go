@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
 )
 
-// configTable shows the settings of a topic or a broker. Settings that are not defaults come first.
-func (v *userRequest) configTable(kind kmsg.ConfigResourceType, name string) (g.Group, error) {
+// renderConfigTable shows the settings of a topic or a broker. Settings that are not defaults come first.
+func (v *userRequest) renderConfigTable(kind kmsg.ConfigResourceType, name string) (g.Group, error) {
 	type setting = kmsg.DescribeConfigsResponseResourceConfig
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}}
@@ -28,22 +28,22 @@ func (v *userRequest) configTable(kind kmsg.ConfigResourceType, name string) (g.
 	slices.SortStableFunc(settings, func(a, b setting) int { return cmp.Compare(a.Source, b.Source) })
 	columns := []string{"Setting", "Value", "Source"}
 	if kind == kmsg.ConfigResourceTypeTopic {
-		columns = v.withActionColumn(columns...)
+		columns = v.addActionColumnUnlessReadOnly(columns...)
 	}
 	table := ui.NewTable("Settings", "No settings found.", columns...)
 	for _, s := range settings {
 		text := *cmp.Or(s.Value, new(string))
-		value, source := g.If(text != "", ui.Code(text)), ui.MutedText("default")
+		value, source := g.If(text != "", ui.MonospaceText(text)), ui.MutedText("default")
 		if s.IsSensitive {
 			value = ui.MutedText("hidden")
 		}
 		if s.Source != kmsg.ConfigSourceDefaultConfig {
 			source = ui.Badge(ui.Good, strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(s.Source.String(), "_CONFIG"), "_", " ")))
 		}
-		table.AddRow(s.Name, value, source, v.dialogUnlessReadOnly(ui.Neutral, "Change", actionURL("set-config", "topic", name, "setting", s.Name),
+		table.AddRow(s.Name, value, source, v.renderDialogUnlessReadOnly(ui.Neutral, "Change", formActionURL("set-config", "topic", name, "setting", s.Name),
 			ui.Input(s.Name, "value", text), ui.MutedText("An empty value restores the default.")))
 	}
-	return g.Group{v.searchBar("Setting"), table}, cluster.ErrorFromCode(resource.ErrorCode, resource.ErrorMessage)
+	return g.Group{v.renderSearchBar("Setting"), table}, cluster.ErrorFromCode(resource.ErrorCode, resource.ErrorMessage)
 }
 
 func topicConfigPage(v *userRequest) (ui.Page, error) {
@@ -51,9 +51,9 @@ func topicConfigPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	settings, err := v.configTable(kmsg.ConfigResourceTypeTopic, t.name)
-	return v.topicPage(t, v.dialogUnlessReadOnly(ui.Bad, "Delete topic", actionURL("delete-topic", "topic", t.name),
-		h.P(ui.Text("This deletes all records of "+t.name+". It cannot be undone.")),
+	settings, err := v.renderConfigTable(kmsg.ConfigResourceTypeTopic, t.name)
+	return v.newTopicPageWithTabs(t, v.renderDialogUnlessReadOnly(ui.Bad, "Delete topic", formActionURL("delete-topic", "topic", t.name),
+		h.P(ui.TruncatedText("This deletes all records of "+t.name+". It cannot be undone.")),
 		ui.Input("Type the name of the topic", "confirmation", "", h.Required(), h.AutoComplete("off"))), settings), err
 }
 
@@ -64,7 +64,7 @@ func setTopicConfig(v *userRequest) (string, error) {
 	}
 	results, err := v.kafka.AlterTopicConfigs(v.ctx, []kadm.AlterConfig{change}, v.param("topic"))
 	for _, r := range results {
-		err = cmp.Or(err, withBrokerMessage(r.Err, r.ErrMessage))
+		err = cmp.Or(err, wrapWithBrokerMessage(r.Err, r.ErrMessage))
 	}
 	return topicURL(v.param("topic")) + "/configuration", err
 }

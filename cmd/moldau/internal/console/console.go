@@ -8,7 +8,7 @@
 // A request takes this way:
 //
 //  1. ServeHTTP refuses other machines (access.go), and forms that other web sites send.
-//  2. withVisit finds the session, waits for a free slot and borrows a Kafka client (session.go).
+//  2. runAsAuthenticatedUser finds the session, waits for a free slot and borrows a Kafka client (session.go).
 //  3. A function from the tables in newRouter does the work. A page only reads, and returns a ui.Page. An
 //     action changes the cluster, and returns the URL to show next.
 //  4. writePage renders and compresses the document.
@@ -91,7 +91,7 @@ type formAction struct {
 	doneMessage string
 }
 
-func actionsByName() map[string]formAction {
+func formActionsByName() map[string]formAction {
 	return map[string]formAction{
 		"create-topic":   {createTopic, "The topic was created."},
 		"delete-topic":   {deleteTopic, "The topic was deleted."},
@@ -113,38 +113,38 @@ func (s *server) newRouter() http.Handler {
 		"{$}":                          overviewPage,
 		"nodes/{node}":                 nodePage,
 		"topics":                       topicsPage,
-		"topics/{topic}":               recordsPage,
-		"topics/{topic}/record":        recordPage,
+		"topics/{topic}":               recordListPage,
+		"topics/{topic}/record":        recordDetailPage,
 		"topics/{topic}/partitions":    partitionsPage,
-		"topics/{topic}/consumers":     consumersPage,
+		"topics/{topic}/consumers":     topicConsumersPage,
 		"topics/{topic}/configuration": topicConfigPage,
 		"groups":                       groupsPage,
 		"groups/details":               groupPage, // The id is a query parameter, because it may be "..".
-		"groups/reset":                 resetPage,
+		"groups/reset":                 resetOffsetsPage,
 		"transactions":                 transactionsPage,
 		"acls":                         aclsPage,
 		"users":                        usersPage,
 		"": func(*userRequest) (ui.Page, error) {
-			return ui.Page{}, newRefusal(http.StatusNotFound, "This page does not exist.")
+			return ui.Page{}, newHTTPError(http.StatusNotFound, "This page does not exist.")
 		},
 	} {
 		mux.Handle("GET "+ui.Root+path, s.servePage(build))
 	}
-	for name, a := range actionsByName() {
-		mux.Handle("POST "+actionURL(name), s.serveAction(name, a))
+	for name, a := range formActionsByName() {
+		mux.Handle("POST "+formActionURL(name), s.formActionHandler(name, a))
 	}
 	mux.Handle("GET /console", s.servePage(overviewPage))
 	mux.Handle("GET /console/topics/{topic}/export", s.serveDownload(exportRecords))
-	mux.Handle("GET /console/topics/{topic}/download", s.serveDownload(downloadField))
+	mux.Handle("GET /console/topics/{topic}/download", s.serveDownload(downloadRecordKeyOrValue))
 	mux.HandleFunc("GET /console/assets/{name}", serveAsset)
 	mux.HandleFunc("POST /console/login", s.serveLogin)
 	mux.HandleFunc("POST /console/logout", s.serveLogout)
 	return http.NewCrossOriginProtection().Handler(mux)
 }
 
-// withVisit authenticates an HTTP request and calls the given function with a Kafka client for that
+// runAsAuthenticatedUser authenticates an HTTP request and calls the given function with a Kafka client for that
 // user. If either step fails, it writes the login page or an error page and returns nil.
-func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit concurrencyLimiter, timeout time.Duration, work func(*userRequest) error) *userRequest {
+func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, limit concurrencyLimiter, timeout time.Duration, work func(*userRequest) error) *userRequest {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	user, err := s.authenticate(ctx, r)
@@ -153,9 +153,9 @@ func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit concurr
 		return nil
 	}
 	v := &userRequest{server: s, ctx: ctx, request: r, user: user}
-	err = limit.runWhenFree(ctx, func() error {
+	err = limit.acquireAndRun(ctx, func() error {
 		if err := r.ParseForm(); err != nil {
-			return newRefusal(http.StatusBadRequest, "The form cannot be read: %v.", err)
+			return newHTTPError(http.StatusBadRequest, "The form cannot be read: %v.", err)
 		}
 		return user.withClient(s.node, func(cl *cluster.Client) error {
 			v.kafka = cl
@@ -168,7 +168,7 @@ func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit concurr
 	case s.usesSASL() && cluster.IsLoginError(err): // The password has changed since the login.
 		s.writeLoginPage(w, r, r.URL.RequestURI(), errNotLoggedIn)
 	default:
-		status, notice := explainError(err)
+		status, notice := httpStatusAndNoticeForError(err)
 		v.page.Title, v.notices = cmp.Or(v.page.Title, http.StatusText(status)), append(v.notices, notice)
 		v.writePage(w, status)
 	}
@@ -177,9 +177,9 @@ func (s *server) withVisit(w http.ResponseWriter, r *http.Request, limit concurr
 
 func (s *server) servePage(build func(*userRequest) (ui.Page, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		v := s.withVisit(w, r, s.pages, pageTimeout, func(v *userRequest) (err error) {
-			if a, ok := actionsByName()[v.param("done")]; ok {
-				v.notices = append(v.notices, ui.Notice(ui.Good, a.doneMessage))
+		v := s.runAsAuthenticatedUser(w, r, s.pages, pageTimeout, func(v *userRequest) (err error) {
+			if a, ok := formActionsByName()[v.param("done")]; ok {
+				v.notices = append(v.notices, ui.NoticeBox(ui.Good, a.doneMessage))
 			}
 			v.page, err = build(v)
 			return err
@@ -190,11 +190,11 @@ func (s *server) servePage(build func(*userRequest) (ui.Page, error)) http.Handl
 	}
 }
 
-func (s *server) serveAction(name string, a formAction) http.HandlerFunc {
+func (s *server) formActionHandler(name string, a formAction) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		s.withVisit(w, r, s.pages, pageTimeout, func(v *userRequest) error {
+		s.runAsAuthenticatedUser(w, r, s.pages, pageTimeout, func(v *userRequest) error {
 			if !s.mayChange {
-				return newRefusal(http.StatusForbidden, readOnlyMessage)
+				return newHTTPError(http.StatusForbidden, readOnlyMessage)
 			}
 			next, err := a.run(v)
 			if err != nil {
@@ -202,7 +202,7 @@ func (s *server) serveAction(name string, a formAction) http.HandlerFunc {
 			}
 			s.node.Logger.Info("a console user changed the cluster", slog.String("action", name), slog.String("target", v.describeActionTarget()),
 				slog.String("user", v.user.name), slog.String("client", r.RemoteAddr))
-			http.Redirect(w, r, withParams(next, "done", name), http.StatusSeeOther)
+			http.Redirect(w, r, setQueryParams(next, "done", name), http.StatusSeeOther)
 			return nil
 		})
 	}
@@ -216,7 +216,7 @@ type fileDownload struct {
 
 func (s *server) serveDownload(prepare func(*userRequest) (fileDownload, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		s.withVisit(w, r, s.downloads, downloadTimeout, func(v *userRequest) error {
+		s.runAsAuthenticatedUser(w, r, s.downloads, downloadTimeout, func(v *userRequest) error {
 			file, err := prepare(v)
 			if err != nil {
 				return err
@@ -234,20 +234,20 @@ func (s *server) serveDownload(prepare func(*userRequest) (fileDownload, error))
 }
 
 func serveAsset(w http.ResponseWriter, r *http.Request) {
-	content, mediaType := ui.Asset(r.PathValue("name"))
+	content, mediaType := ui.LookupAsset(r.PathValue("name"))
 	if content == "" {
 		http.NotFound(w, r)
 		return
 	}
 	w.Header().Set("Cache-Control", "max-age=31536000, immutable")
-	writeCompressed(w, r, http.StatusOK, mediaType, g.Raw(content))
+	writeCompressedResponse(w, r, http.StatusOK, mediaType, g.Raw(content))
 }
 
 const htmlMediaType = "text/html; charset=utf-8"
 
-// writeCompressed sends a response, with gzip if the client accepts it. It ignores write errors, which
+// writeCompressedResponse sends a response, with gzip if the client accepts it. It ignores write errors, which
 // mean that the client is gone.
-func writeCompressed(w http.ResponseWriter, r *http.Request, status int, mediaType string, body g.Node) {
+func writeCompressedResponse(w http.ResponseWriter, r *http.Request, status int, mediaType string, body g.Node) {
 	w.Header().Set("Content-Type", mediaType)
 	w.Header().Set("Vary", "Accept-Encoding")
 	out := bufio.NewWriter(w)
@@ -265,12 +265,12 @@ func writeCompressed(w http.ResponseWriter, r *http.Request, status int, mediaTy
 // concurrencyLimiter limits how many functions run at the same time.
 type concurrencyLimiter chan struct{}
 
-func (s concurrencyLimiter) runWhenFree(ctx context.Context, work func() error) error {
+func (s concurrencyLimiter) acquireAndRun(ctx context.Context, work func() error) error {
 	select {
 	case s <- struct{}{}:
 		defer func() { <-s }()
 		return work()
 	case <-ctx.Done():
-		return newRefusal(http.StatusServiceUnavailable, "The console is busy. Try again later.")
+		return newHTTPError(http.StatusServiceUnavailable, "The console is busy. Try again later.")
 	}
 }

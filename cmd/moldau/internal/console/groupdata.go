@@ -19,7 +19,7 @@ type group struct {
 	id, state string
 	kind      string // classic, consumer, share or streams.
 	// loadOffsetsAndLags fills these two. A share group has start offsets instead of committed offsets.
-	offsets, lags partitionValues
+	offsets, lags int64ByPartition
 }
 
 func (gr *group) isShare() bool { return gr.kind == "share" }
@@ -41,7 +41,7 @@ func (gr *group) totalLag(topic string) (total *int64) {
 	return total
 }
 
-func (values partitionValues) topicNames() []string {
+func (values int64ByPartition) topicNames() []string {
 	names := map[string]bool{}
 	for p := range values {
 		names[p.Topic] = true
@@ -59,7 +59,7 @@ func (v *userRequest) loadGroups() (groups []*group, _ error) {
 			continue
 		}
 		resp := shard.Resp.(*kmsg.ListGroupsResponse)
-		v.warnIfFailed("Some groups", kerr.ErrorForCode(resp.ErrorCode))
+		v.warnIfLoadFailed("Some groups", kerr.ErrorForCode(resp.ErrorCode))
 		for _, listed := range resp.Groups {
 			groups = append(groups, &group{id: listed.Group, state: listed.GroupState, kind: strings.ToLower(listed.GroupType)})
 		}
@@ -67,7 +67,7 @@ func (v *userRequest) loadGroups() (groups []*group, _ error) {
 	if len(failures) == len(shards) {
 		return nil, errors.Join(failures...)
 	}
-	v.warnIfFailed("Some groups", errors.Join(failures...))
+	v.warnIfLoadFailed("Some groups", errors.Join(failures...))
 	return groups, nil
 }
 
@@ -99,11 +99,11 @@ func (v *userRequest) loadGroupOffsets(groups ...*group) (err error) {
 	}
 	for _, gr := range groups {
 		err = cmp.Or(err, committed[gr.id].Err, shared[gr.id].Err)
-		gr.offsets, gr.lags = partitionValues{}, partitionValues{}
-		committed[gr.id].Fetched.Each(func(o kadm.OffsetResponse) { gr.offsets.setIfKnown(o.Topic, o.Partition, o.At, o.Err) })
+		gr.offsets, gr.lags = int64ByPartition{}, int64ByPartition{}
+		committed[gr.id].Fetched.Each(func(o kadm.OffsetResponse) { gr.offsets.setIfValid(o.Topic, o.Partition, o.At, o.Err) })
 		shared[gr.id].Offsets.Each(func(o kadm.ShareOffset) {
-			gr.offsets.setIfKnown(o.Topic, o.Partition, o.StartOffset, o.Err)
-			gr.lags.setIfKnown(o.Topic, o.Partition, o.Lag, o.Err)
+			gr.offsets.setIfValid(o.Topic, o.Partition, o.StartOffset, o.Err)
+			gr.lags.setIfValid(o.Topic, o.Partition, o.Lag, o.Err)
 		})
 	}
 	return err
@@ -111,9 +111,9 @@ func (v *userRequest) loadGroupOffsets(groups ...*group) (err error) {
 
 // loadOffsetsAndLags fills the offsets and lags of groups, and returns the end offsets of their partitions. After an
 // error, some offsets are missing.
-func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends partitionValues, err error) {
+func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends int64ByPartition, err error) {
 	err = v.loadGroupOffsets(groups...)
-	consumed := partitionValues{}
+	consumed := int64ByPartition{}
 	for _, gr := range groups {
 		maps.Copy(consumed, gr.offsets)
 	}
@@ -124,15 +124,15 @@ func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends partitionValues
 	ends = v.loadOffsets(onlinePartitions(topics...), cluster.Latest)
 	for _, gr := range groups {
 		if !gr.isShare() {
-			gr.lags = gr.offsets.countOffsetsUpTo(ends)
+			gr.lags = gr.offsets.countOffsetsUntilEnd(ends)
 		}
 	}
 	return ends, cmp.Or(err, topicsErr)
 }
 
-func (values partitionValues) setIfKnown(topic string, partition int32, value int64, err error) {
+func (values int64ByPartition) setIfValid(topic string, partition int32, value int64, err error) {
 	if err == nil && value >= 0 {
-		values[cluster.Partition{Topic: topic, Partition: partition}] = value
+		values[cluster.TopicPartition{Topic: topic, Partition: partition}] = value
 	}
 }
 
@@ -144,7 +144,7 @@ func (v *userRequest) describeGroup(gr *group) (cluster.Group, error) {
 	case "streams":
 		return v.kafka.DescribeStreamsGroupMembers(v.ctx, gr.id)
 	}
-	found, err := v.kafka.DescribeGroupsOfAnyProtocol(v.ctx, gr.id)
+	found, err := v.kafka.DescribeClassicOrConsumerGroups(v.ctx, gr.id)
 	if err != nil {
 		return cluster.Group{}, err
 	}

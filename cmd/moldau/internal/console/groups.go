@@ -21,7 +21,7 @@ const (
 	maxSearchedGroups = 1000
 )
 
-func groupURL(id string) string { return withParams(groupsURL+"/details", "id", id) }
+func groupURL(id string) string { return setQueryParams(groupsURL+"/details", "id", id) }
 func groupID(gr *group) string  { return gr.id }
 
 func (gr *group) displayName() string { return cmp.Or(strings.TrimSpace(gr.id), strconv.Quote(gr.id)) }
@@ -34,13 +34,13 @@ func groupsPage(v *userRequest) (ui.Page, error) {
 	all = searchAndSort(v, all, groupID)
 	shown, pageLinks := paginate(v, all)
 	_, err = v.loadOffsetsAndLags(shown...)
-	v.warnIfFailed("Some offsets", err)
-	return ui.Page{Title: "Groups", Badges: countBadge(len(all)), Content: g.Group{
-		v.searchBar("Group id"), ui.AutoRefresh(groupsTable(shown, "", "No groups found."), pageLinks),
+	v.warnIfLoadFailed("Some offsets", err)
+	return ui.Page{Title: "Groups", Badges: renderCountBadge(len(all)), Content: g.Group{
+		v.renderSearchBar("Group id"), ui.AutoRefreshRegion(renderGroupsTable(shown, "", "No groups found."), pageLinks),
 	}}, nil
 }
 
-func consumersPage(v *userRequest) (ui.Page, error) {
+func topicConsumersPage(v *userRequest) (ui.Page, error) {
 	t, err := v.loadTopic()
 	if err != nil {
 		return ui.Page{}, err
@@ -51,16 +51,16 @@ func consumersPage(v *userRequest) (ui.Page, error) {
 	}
 	if groups = searchAndSort(v, groups, groupID); len(groups) > maxSearchedGroups {
 		groups = groups[:maxSearchedGroups]
-		v.notices = append(v.notices, ui.Notice(ui.Warning, "Only the first "+ui.Plural(maxSearchedGroups, "group")+" were checked. Search to check others."))
+		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, "Only the first "+ui.FormatCountWithNoun(maxSearchedGroups, "group")+" were checked. Search to check others."))
 	}
 	_, err = v.loadOffsetsAndLags(groups...)
-	v.warnIfFailed("Some offsets", err)
+	v.warnIfLoadFailed("Some offsets", err)
 	shown, pageLinks := paginate(v, slices.DeleteFunc(groups, func(gr *group) bool { return !slices.Contains(gr.offsets.topicNames(), t.name) }))
-	return v.topicPage(t, nil, v.searchBar("Group id"), groupsTable(shown, t.name, "No groups with offsets in this topic found."), pageLinks), nil
+	return v.newTopicPageWithTabs(t, nil, v.renderSearchBar("Group id"), renderGroupsTable(shown, t.name, "No groups with offsets in this topic found."), pageLinks), nil
 }
 
-// groupsTable shows groups with their lag in one topic, or in all topics if topic is empty.
-func groupsTable(groups []*group, topic, emptyText string) g.Node {
+// renderGroupsTable shows groups with their lag in one topic, or in all topics if topic is empty.
+func renderGroupsTable(groups []*group, topic, emptyText string) g.Node {
 	var largest int64
 	for _, gr := range groups {
 		if lag := gr.totalLag(topic); lag != nil {
@@ -69,16 +69,16 @@ func groupsTable(groups []*group, topic, emptyText string) g.Node {
 	}
 	table := ui.NewTable("Groups", emptyText, "Group", "State", "Lag", "Type", "Topics")
 	for _, gr := range groups {
-		table.AddRow(ui.Link(gr.displayName(), groupURL(gr.id)), stateBadge(gr.state), lagBar(gr.totalLag(topic), largest), gr.kind, abbreviateNameList(gr.offsets.topicNames()))
+		table.AddRow(ui.Link(gr.displayName(), groupURL(gr.id)), renderStateBadge(gr.state), renderLagBar(gr.totalLag(topic), largest), gr.kind, abbreviateNameList(gr.offsets.topicNames()))
 	}
 	return table
 }
 
-func lagBar(lag *int64, largest int64) g.Node {
+func renderLagBar(lag *int64, largest int64) g.Node {
 	if lag == nil {
 		return nil
 	}
-	return ui.Bar(*lag, largest)
+	return ui.CountWithBar(*lag, largest)
 }
 
 func abbreviateNameList(names []string) string {
@@ -99,29 +99,29 @@ func groupPage(v *userRequest) (ui.Page, error) {
 		return ui.Page{}, err
 	}
 	ends, err := v.loadOffsetsAndLags(gr)
-	v.warnIfFailed("Offsets", err)
+	v.warnIfLoadFailed("Offsets", err)
 	members := ui.NewTable("Members", "This group has no members.", "Client", "Host", "Member id", "Instance id", "Partitions")
 	for _, m := range described.Members {
-		members.AddRow(m.Client, strings.TrimPrefix(m.Host, "/"), ui.Code(m.ID), m.Instance, len(m.Assigned))
+		members.AddRow(m.Client, strings.TrimPrefix(m.Host, "/"), ui.MonospaceText(m.ID), m.Instance, len(m.Assigned))
 	}
 	return ui.Page{
 		Title: gr.displayName(), Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}}, Badges: ui.Badge(ui.Neutral, gr.kind),
 		Actions: g.If(v.mayChange, g.Group{
-			ui.ButtonLink("Reset offsets", withParams(groupsURL+"/reset", "id", gr.id)),
-			ui.Dialog(ui.Bad, "Delete group", actionURL("delete-group", "id", gr.id), h.P(g.Text("This deletes the group and its offsets. It cannot be undone."))),
+			ui.ButtonLink("Reset offsets", setQueryParams(groupsURL+"/reset", "id", gr.id)),
+			ui.Dialog(ui.Bad, "Delete group", formActionURL("delete-group", "id", gr.id), h.P(g.Text("This deletes the group and its offsets. It cannot be undone."))),
 		}),
-		Content: g.Group{ui.AutoRefresh(
-			ui.Stats(ui.StatCard("State", described.State), ui.StatCard("Lag", gr.totalLag("")), ui.StatCard("Members", len(described.Members)),
+		Content: g.Group{ui.AutoRefreshRegion(
+			ui.StatCardRow(ui.StatCard("State", described.State), ui.StatCard("Lag", gr.totalLag("")), ui.StatCard("Members", len(described.Members)),
 				ui.StatCard("Assignor", described.Assignor), ui.StatCard("Coordinator", fmt.Sprintf("Node %d", described.Coordinator.NodeID))),
-			ui.Section("Offsets", v.groupOffsetsTable(gr, described.Members, ends)), ui.Section("Members", members),
+			ui.Section("Offsets", v.renderGroupOffsetsTable(gr, described.Members, ends)), ui.Section("Members", members),
 		)},
 	}, nil
 }
 
-// groupOffsetsTable shows the partitions that have an offset or a member.
-func (v *userRequest) groupOffsetsTable(gr *group, members []cluster.Member, ends partitionValues) g.Node {
+// renderGroupOffsetsTable shows the partitions that have an offset or a member.
+func (v *userRequest) renderGroupOffsetsTable(gr *group, members []cluster.GroupMember, ends int64ByPartition) g.Node {
 	var largestLag int64
-	clients := map[cluster.Partition][]string{}
+	clients := map[cluster.TopicPartition][]string{}
 	for p := range gr.offsets {
 		clients[p], largestLag = nil, max(largestLag, gr.lags[p])
 	}
@@ -135,10 +135,10 @@ func (v *userRequest) groupOffsetsTable(gr *group, members []cluster.Member, end
 		offsetLabel = "Start offset"
 	}
 	table := ui.NewTable("Offsets", "This group has no offsets.", "Topic", "Partition", "Client", offsetLabel, "End offset", "Lag")
-	shown, pageLinks := paginate(v, slices.SortedFunc(maps.Keys(clients), cluster.Partition.Compare))
+	shown, pageLinks := paginate(v, slices.SortedFunc(maps.Keys(clients), cluster.TopicPartition.Compare))
 	for _, p := range shown {
-		unread := withParams(topicURL(p.Topic), "partition", strconv.Itoa(int(p.Partition)), "from", strconv.FormatInt(gr.offsets[p], 10))
-		table.AddRow(ui.Link(p.Topic, unread), p.Partition, abbreviateNameList(clients[p]), gr.offsets.find(p), ends.find(p), lagBar(gr.lags.find(p), largestLag))
+		unread := setQueryParams(topicURL(p.Topic), "partition", strconv.Itoa(int(p.Partition)), "from", strconv.FormatInt(gr.offsets[p], 10))
+		table.AddRow(ui.Link(p.Topic, unread), p.Partition, abbreviateNameList(clients[p]), gr.offsets.getOrNil(p), ends.getOrNil(p), renderLagBar(gr.lags.getOrNil(p), largestLag))
 	}
 	return g.Group{table, pageLinks}
 }

@@ -30,24 +30,24 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 		if n.Broker == "up" {
 			name = ui.Link(fmt.Sprintf("Node %d", n.ID), fmt.Sprintf("%snodes/%d", ui.Root, n.ID))
 		}
-		nodes.AddRow(name, stateBadge(n.Broker), stateBadge(n.Quorum), n.Address, n.Rack, n.Leads, n.Replicas)
+		nodes.AddRow(name, renderStateBadge(n.Broker), renderStateBadge(n.Quorum), n.Address, n.Rack, n.Leads, n.Replicas)
 	}
 	problems := ui.NewTable("Partitions that need attention", "", "Topic", "Partition", "State", "Replicas")
 	shown, pageLinks := paginate(v, health.Problems)
 	for _, p := range shown {
 		problems.AddRow(ui.Link(p.Topic, topicURL(p.Topic)+"/partitions"), p.Partition,
-			stateBadge(partitionState(p.Leader, p.Replicas, p.ISR)), replicaBadges(p.Replicas, p.ISR))
+			renderStateBadge(partitionHealth(p.Leader, p.Replicas, p.ISR)), renderReplicaBadges(p.Replicas, p.ISR))
 	}
-	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefresh(
-		healthNotices(health, mayDescribeCluster),
-		ui.Stats(ui.StatCard("Brokers", health.Brokers), ui.StatCard("Topics", health.Topics), ui.StatCard("Partitions", partitions),
+	return ui.Page{Title: "Overview", Actions: ui.MutedText("Cluster " + health.ID), Content: g.Group{ui.AutoRefreshRegion(
+		renderHealthNotices(health, mayDescribeCluster),
+		ui.StatCardRow(ui.StatCard("Brokers", health.Brokers), ui.StatCard("Topics", health.Topics), ui.StatCard("Partitions", partitions),
 			ui.StatCard("Under-replicated", health.UnderReplicated), ui.StatCard("Offline", health.Offline)),
 		g.Iff(mayDescribeCluster, func() g.Node {
-			return ui.Section(fmt.Sprintf("Throughput of node %d", v.node.ID), throughputCharts(v.node.Traffic()))
+			return ui.Section(fmt.Sprintf("Throughput of node %d", v.node.ID), renderThroughputCharts(v.node.Traffic()))
 		}),
 		ui.Section("Nodes", nodes),
 		g.If(len(shown) > 0, ui.Section("Partitions that need attention", g.Group{problems, pageLinks})),
-		quorumSection(health.Quorum),
+		renderQuorumSection(health.Quorum),
 	)}}, nil
 }
 
@@ -58,39 +58,39 @@ func (v *userRequest) mayDescribeCluster() bool {
 	return err == nil && resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) != 0
 }
 
-// healthNotices says what is wrong with the cluster, the worst first.
-func healthNotices(health *cluster.Health, mayDescribeCluster bool) g.Node {
+// renderHealthNotices says what is wrong with the cluster, the worst first.
+func renderHealthNotices(health *cluster.Health, mayDescribeCluster bool) g.Node {
 	var notices g.Group
-	addIf := func(condition bool, tone ui.Tone, text string) {
+	addIf := func(condition bool, tone ui.StatusColor, text string) {
 		if condition {
-			notices = append(notices, ui.Notice(tone, text))
+			notices = append(notices, ui.NoticeBox(tone, text))
 		}
 	}
 	addIf(health.QuorumError != "" && mayDescribeCluster, ui.Bad, "The metadata quorum cannot be described: "+health.QuorumError)
-	addIf(health.Offline > 0, ui.Bad, "Clients cannot use "+ui.Plural(health.Offline, "partition")+" without a leader. Start the brokers that have the replicas.")
+	addIf(health.Offline > 0, ui.Bad, "Clients cannot use "+ui.FormatCountWithNoun(health.Offline, "partition")+" without a leader. Start the brokers that have the replicas.")
 	for _, n := range health.Nodes {
-		addIf(n.Broker == "down", ui.Bad, fmt.Sprintf("Broker %d is down. It holds %s.", n.ID, ui.Plural(n.Replicas, "replica")))
+		addIf(n.Broker == "down", ui.Bad, fmt.Sprintf("Broker %d is down. It holds %s.", n.ID, ui.FormatCountWithNoun(n.Replicas, "replica")))
 		addIf(n.Quorum == "silent voter", ui.Warning, fmt.Sprintf("Controller %d does not follow the metadata log.", n.ID))
 	}
-	addIf(health.UnderReplicated > 0, ui.Warning, "Replicas are out of sync in "+ui.Plural(health.UnderReplicated, "partition")+".")
+	addIf(health.UnderReplicated > 0, ui.Warning, "Replicas are out of sync in "+ui.FormatCountWithNoun(health.UnderReplicated, "partition")+".")
 	addIf(len(notices) == 0, ui.Good, "Every partition has a leader, and all replicas are in sync.")
 	return notices
 }
 
-func quorumSection(q *kmsg.DescribeQuorumResponseTopicPartition) g.Node {
+func renderQuorumSection(q *kmsg.DescribeQuorumResponseTopicPartition) g.Node {
 	if q == nil {
 		return nil
 	}
 	t := ui.NewTable("Metadata quorum", "", "Node", "Last caught up (UTC)", "End offset", "Lag")
 	for _, r := range slices.Concat(q.CurrentVoters, q.Observers) {
 		end := max(r.LogEndOffset, 0)
-		t.AddRow(fmt.Sprintf("Node %d", r.ReplicaID), ui.Time(r.LastCaughtUpTimestamp), end, max(q.HighWatermark-end, 0))
+		t.AddRow(fmt.Sprintf("Node %d", r.ReplicaID), ui.Timestamp(r.LastCaughtUpTimestamp), end, max(q.HighWatermark-end, 0))
 	}
 	return ui.Section("Metadata quorum", t, ui.MutedText(fmt.Sprintf("Node %d leads in epoch %d", q.LeaderID, q.LeaderEpoch)))
 }
 
-// stateBadge shows the state of a node, partition, group, transaction or ACL. It returns nil for an empty state.
-func stateBadge(state string) g.Node {
+// renderStateBadge shows the state of a node, partition, group, transaction or ACL. It returns nil for an empty state.
+func renderStateBadge(state string) g.Node {
 	switch strings.ToLower(state) {
 	case "":
 		return nil
@@ -107,8 +107,8 @@ func stateBadge(state string) g.Node {
 func nodePage(v *userRequest) (ui.Page, error) {
 	id, err := strconv.ParseInt(v.request.PathValue("node"), 10, 32)
 	if err != nil || id < 0 {
-		return ui.Page{}, newRefusal(http.StatusNotFound, "This node does not exist.")
+		return ui.Page{}, newHTTPError(http.StatusNotFound, "This node does not exist.")
 	}
-	settings, err := v.configTable(kmsg.ConfigResourceTypeBroker, strconv.FormatInt(id, 10))
+	settings, err := v.renderConfigTable(kmsg.ConfigResourceTypeBroker, strconv.FormatInt(id, 10))
 	return ui.Page{Title: fmt.Sprintf("Node %d", id), Parents: []ui.NavLink{{Label: "Overview", URL: ui.Root}}, Content: settings}, err
 }

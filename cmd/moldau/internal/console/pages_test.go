@@ -193,7 +193,7 @@ func TestHostileTextIsEscaped(t *testing.T) {
 }
 
 func TestDeepJSONStaysSmall(t *testing.T) {
-	if size := len(fmt.Sprint(ui.JSON(strings.Repeat("[", 5000)))); size > 40*5000 {
+	if size := len(fmt.Sprint(ui.HighlightedJSON(strings.Repeat("[", 5000)))); size > 40*5000 {
 		t.Errorf("5,000 brackets became %d bytes", size)
 	}
 }

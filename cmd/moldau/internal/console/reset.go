@@ -24,9 +24,9 @@ const (
 	plannedOffsetFormat = "%s %d %d\n"
 )
 
-// resetPage shows the preview of an offset reset. Its form carries the offsets themselves, so the reset does
+// resetOffsetsPage shows the preview of an offset reset. Its form carries the offsets themselves, so the reset does
 // exactly what the preview shows, even if records arrive in between.
-func resetPage(v *userRequest) (ui.Page, error) {
+func resetOffsetsPage(v *userRequest) (ui.Page, error) {
 	gr, err := v.loadGroup()
 	if err != nil {
 		return ui.Page{}, err
@@ -36,18 +36,18 @@ func resetPage(v *userRequest) (ui.Page, error) {
 	}
 	page := ui.Page{Title: "Reset offsets", Parents: []ui.NavLink{{Label: "Groups", URL: groupsURL}, {Label: gr.displayName(), URL: groupURL(gr.id)}}}
 	page.Content = g.Group{
-		g.If(!v.mayChange, ui.Notice(ui.Neutral, readOnlyMessage)), g.If(gr.state != "Empty", ui.Notice(ui.Warning, activeGroupMessage)),
+		g.If(!v.mayChange, ui.NoticeBox(ui.Neutral, readOnlyMessage)), g.If(gr.state != "Empty", ui.NoticeBox(ui.Warning, activeGroupMessage)),
 		ui.Toolbar("Preview", ui.HiddenInput("id", gr.id),
 			ui.Select("Topic", "topic", v.param("topic"), append([]string{allTopics}, gr.offsets.topicNames()...)...),
 			ui.Input("Partition", "partition", v.param("partition"), h.Type("number"), h.Min("0"), h.Placeholder("all")),
-			ui.Input("Reset to", "to", v.param("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), suggestionListAttrs("targets")),
-			suggestionList("targets", "beginning", "end")),
+			ui.Input("Reset to", "to", v.param("to"), h.Required(), h.Placeholder("beginning, end, an offset, +N, -N or a time"), autocompleteAttrs("targets")),
+			offsetSuggestionList("targets", "beginning", "end")),
 	}
 	if v.param("to") == "" {
 		page.Content = append(page.Content, ui.EmptyState("Choose where the group continues. Nothing changes until you apply the preview."))
 		return page, nil
 	}
-	plan, err := v.planReset(gr)
+	plan, err := v.planOffsetReset(gr)
 	if err != nil {
 		return page, err
 	}
@@ -55,19 +55,19 @@ func resetPage(v *userRequest) (ui.Page, error) {
 	shown, pageLinks := paginate(v, plan)
 	for _, change := range shown {
 		p := change.Partition
-		table.AddRow(p.Topic, p.Partition, gr.offsets.find(p), change.To, describeOffsetChange(change))
+		table.AddRow(p.Topic, p.Partition, gr.offsets.getOrNil(p), change.To, renderOffsetChange(change))
 	}
 	var planned strings.Builder
 	for _, change := range plan {
 		fmt.Fprintf(&planned, plannedOffsetFormat, change.Partition.Topic, change.Partition.Partition, change.To)
 	}
-	apply := ui.PostForm(actionURL("reset-offsets", "id", gr.id), ui.HiddenInput("offsets", planned.String()), ui.Submit("Apply these offsets"))
-	page.Content = append(page.Content, table, pageLinks, ui.Footer(summarizeReset(plan), g.If(v.mayChange && len(plan) > 0, apply)))
+	apply := ui.PostForm(formActionURL("reset-offsets", "id", gr.id), ui.HiddenInput("offsets", planned.String()), ui.SubmitButton("Apply these offsets"))
+	page.Content = append(page.Content, table, pageLinks, ui.Footer(summarizeResetPlan(plan), g.If(v.mayChange && len(plan) > 0, apply)))
 	return page, nil
 }
 
-// summarizeReset describes the whole plan, because the table shows only one page of it.
-func summarizeReset(plan []cluster.OffsetChange) string {
+// summarizeResetPlan describes the whole plan, because the table shows only one page of it.
+func summarizeResetPlan(plan []cluster.PartitionOffsetReset) string {
 	var skipped, repeated int64
 	for _, c := range plan {
 		if c.From >= 0 {
@@ -75,15 +75,15 @@ func summarizeReset(plan []cluster.OffsetChange) string {
 		}
 	}
 	return fmt.Sprintf("Nothing has changed yet. In %s, the group would skip %s and read %s again.",
-		ui.Plural(len(plan), "partition"), ui.Plural(skipped, "record"), ui.Plural(repeated, "record"))
+		ui.FormatCountWithNoun(len(plan), "partition"), ui.FormatCountWithNoun(skipped, "record"), ui.FormatCountWithNoun(repeated, "record"))
 }
 
-func (v *userRequest) planReset(gr *group) ([]cluster.OffsetChange, error) {
+func (v *userRequest) planOffsetReset(gr *group) ([]cluster.PartitionOffsetReset, error) {
 	topics := gr.offsets.topicNames()
 	if name := cmp.Or(v.param("topic"), allTopics); name != allTopics {
 		topics = []string{name}
 	}
-	partition, err := v.numberParam("partition", 32)
+	partition, err := v.parseIntParam("partition", 32)
 	if err != nil || len(topics) == 0 {
 		return nil, err
 	}
@@ -93,19 +93,21 @@ func (v *userRequest) planReset(gr *group) ([]cluster.OffsetChange, error) {
 	}
 	plan, err := v.kafka.PlanOffsetReset(v.ctx, topics, gr.offsets, target)
 	if errors.Is(err, cluster.ErrInvalidResetTarget) {
-		return nil, newRefusal(http.StatusBadRequest, "Offsets cannot be reset to %q. Use beginning, end, an offset, +N, -N, or %s.", target, timeExamples)
+		return nil, newHTTPError(http.StatusBadRequest, "Offsets cannot be reset to %q. Use beginning, end, an offset, +N, -N, or %s.", target, timeExamples)
 	}
-	return slices.DeleteFunc(plan, func(c cluster.OffsetChange) bool { return partition >= 0 && int64(c.Partition.Partition) != partition }), err
+	return slices.DeleteFunc(plan, func(c cluster.PartitionOffsetReset) bool {
+		return partition >= 0 && int64(c.Partition.Partition) != partition
+	}), err
 }
 
-func describeOffsetChange(c cluster.OffsetChange) g.Node {
+func renderOffsetChange(c cluster.PartitionOffsetReset) g.Node {
 	switch {
 	case c.From < 0:
 		return ui.MutedText("first offset of this group")
 	case c.To < c.From:
-		return ui.Badge(ui.Warning, "reads "+ui.Plural(c.From-c.To, "record")+" again")
+		return ui.Badge(ui.Warning, "reads "+ui.FormatCountWithNoun(c.From-c.To, "record")+" again")
 	case c.To > c.From:
-		return ui.Badge(ui.Bad, "skips "+ui.Plural(c.To-c.From, "record"))
+		return ui.Badge(ui.Bad, "skips "+ui.FormatCountWithNoun(c.To-c.From, "record"))
 	}
 	return ui.MutedText("no change")
 }
@@ -119,7 +121,7 @@ func resetOffsets(v *userRequest) (string, error) {
 	for line := range strings.SplitSeq(strings.TrimSpace(v.param("offsets")), "\n") {
 		o := kadm.Offset{LeaderEpoch: -1}
 		if _, err := fmt.Sscanf(line, plannedOffsetFormat, &o.Topic, &o.Partition, &o.At); err != nil || o.At < 0 {
-			return "", newRefusal(http.StatusBadRequest, "The offsets in the form are not valid. Open the preview again.")
+			return "", newHTTPError(http.StatusBadRequest, "The offsets in the form are not valid. Open the preview again.")
 		}
 		offsets.Add(o)
 	}

@@ -29,14 +29,14 @@ type recordSelection struct {
 	unavailablePartitions int
 }
 
-// selectRecords determines which records of a topic the request asks for. It fails if the console
+// buildRecordSelection determines which records of a topic the request asks for. It fails if the console
 // is configured to hide records. All pages get records through it, so no other check is needed.
-func (v *userRequest) selectRecords(t topic) (sel recordSelection, _ error) {
+func (v *userRequest) buildRecordSelection(t topic) (sel recordSelection, _ error) {
 	if !v.showsRecords {
-		return sel, newRefusal(http.StatusForbidden, hiddenRecordsMessage)
+		return sel, newHTTPError(http.StatusForbidden, hiddenRecordsMessage)
 	}
-	sel.fetch = records.FetchFromLeaders(v.kafka.Raw, kmsg.MetadataResponseTopic{Topic: &t.name, TopicID: t.id, Partitions: t.partitions})
-	switch number, err := v.numberParam("partition", 32); {
+	sel.fetch = records.NewLeaderFetchFunc(v.kafka.Raw, kmsg.MetadataResponseTopic{Topic: &t.name, TopicID: t.id, Partitions: t.partitions})
+	switch number, err := v.parseIntParam("partition", 32); {
 	case err != nil:
 		return sel, err
 	case number >= int64(len(t.partitions)):
@@ -51,31 +51,31 @@ func (v *userRequest) selectRecords(t topic) (sel recordSelection, _ error) {
 	if err != nil {
 		return sel, err
 	}
-	counts := wanted.countOffsetsUpTo(ends)
+	counts := wanted.countOffsetsUntilEnd(ends)
 	for _, p := range partitions {
-		if starts.find(p) != nil && counts.find(p) != nil {
-			sel.Ranges = append(sel.Ranges, records.Range{Partition: p.Partition, Start: max(starts[p], ends[p]-counts[p]), End: ends[p]})
+		if starts.getOrNil(p) != nil && counts.getOrNil(p) != nil {
+			sel.Ranges = append(sel.Ranges, records.OffsetRange{Partition: p.Partition, Start: max(starts[p], ends[p]-counts[p]), End: ends[p]})
 		}
 	}
 	sel.unavailablePartitions = len(t.partitions) - len(sel.Ranges)
 	sel.NewestFirst, sel.BudgetBytes = from == "" || from == "newest", records.DefaultBudgetBytes
 	sel.Filter = records.Filter{
 		Key: v.param("key"), Value: v.param("value"), Header: v.param("header"),
-		KeyFormat: records.Format(v.param("key-as")), ValueFormat: records.Format(v.param("value-as")),
+		KeyFormat: records.DisplayFormat(v.param("key-as")), ValueFormat: records.DisplayFormat(v.param("value-as")),
 	}
 	return sel, nil
 }
 
 // resolveStartOffsets converts the parameter "from" to the lowest selected offset of each partition.
-func (v *userRequest) resolveStartOffsets(from string, partitions []cluster.Partition) (partitionValues, error) {
+func (v *userRequest) resolveStartOffsets(from string, partitions []cluster.TopicPartition) (int64ByPartition, error) {
 	if at, ok := parseTime(from, time.Now()); ok {
 		return v.loadOffsets(partitions, at.UnixMilli()), nil
 	}
 	offset, err := strconv.ParseUint(strings.ReplaceAll(from, ",", ""), 10, 63)
 	if err != nil && !slices.Contains([]string{"", "newest", "beginning"}, from) {
-		return nil, newRefusal(http.StatusBadRequest, "Records cannot begin at %q. Use newest, beginning, an offset, or %s.", from, timeExamples)
+		return nil, newHTTPError(http.StatusBadRequest, "Records cannot begin at %q. Use newest, beginning, an offset, or %s.", from, timeExamples)
 	}
-	offsets := partitionValues{}
+	offsets := int64ByPartition{}
 	for _, p := range partitions {
 		offsets[p] = int64(offset)
 	}
@@ -107,10 +107,10 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 // offset for each of them, and must stay below the 8 KiB that proxies accept.
 const maxBrowsedPartitions = 256
 
-func rangeStart(r records.Range) int64 { return r.Start }
-func rangeEnd(r records.Range) int64   { return r.End }
+func rangeStart(r records.OffsetRange) int64 { return r.Start }
+func rangeEnd(r records.OffsetRange) int64   { return r.End }
 
-func formatCursor(ranges []records.Range, offset func(records.Range) int64) string {
+func formatPageCursor(ranges []records.OffsetRange, offset func(records.OffsetRange) int64) string {
 	parts := make([]string, len(ranges))
 	for i, r := range ranges {
 		parts[i] = fmt.Sprintf("%d-%d", r.Partition, offset(r))
@@ -118,8 +118,8 @@ func formatCursor(ranges []records.Range, offset func(records.Range) int64) stri
 	return strings.Join(parts, ".")
 }
 
-// parseCursor ignores invalid parts.
-func parseCursor(text string) map[int32]int64 {
+// parsePageCursor ignores invalid parts.
+func parsePageCursor(text string) map[int32]int64 {
 	offsets := map[int32]int64{}
 	for part := range strings.SplitSeq(text, ".") {
 		var partition int32
@@ -131,19 +131,19 @@ func parseCursor(text string) map[int32]int64 {
 	return offsets
 }
 
-// narrowToPage limits the selected offsets to the request's paging parameters "start" and "end". It
+// applyPagingParams limits the selected offsets to the request's paging parameters "start" and "end". It
 // shows a warning if the page omits partitions.
-func (v *userRequest) narrowToPage(sel *recordSelection) {
+func (v *userRequest) applyPagingParams(sel *recordSelection) {
 	if sel.unavailablePartitions > 0 {
-		v.notices = append(v.notices, ui.Notice(ui.Warning, "This page leaves out "+ui.Plural(sel.unavailablePartitions, "unavailable partition")+"."))
+		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, "This page leaves out "+ui.FormatCountWithNoun(sel.unavailablePartitions, "unavailable partition")+"."))
 	}
-	sel.Ranges = slices.DeleteFunc(sel.Ranges, func(r records.Range) bool { return r.End == 0 })
+	sel.Ranges = slices.DeleteFunc(sel.Ranges, func(r records.OffsetRange) bool { return r.End == 0 })
 	if len(sel.Ranges) > maxBrowsedPartitions {
 		sel.Ranges = sel.Ranges[:maxBrowsedPartitions]
-		v.notices = append(v.notices, ui.Notice(ui.Warning,
+		v.notices = append(v.notices, ui.NoticeBox(ui.Warning,
 			fmt.Sprintf("This page reads partitions up to %d. Enter a partition to read another one.", sel.Ranges[len(sel.Ranges)-1].Partition)))
 	}
-	starts, ends := parseCursor(v.param("start")), parseCursor(v.param("end"))
+	starts, ends := parsePageCursor(v.param("start")), parsePageCursor(v.param("end"))
 	for i := range sel.Ranges {
 		r := &sel.Ranges[i]
 		r.Start = max(r.Start, starts[r.Partition])

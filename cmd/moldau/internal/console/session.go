@@ -33,10 +33,10 @@ type session struct {
 	name      string         // Empty without SASL.
 	mechanism sasl.Mechanism // Holds the password. Nil without SASL.
 	expiresAt time.Time      // Zero unless the session is in a sessionStore.
-	idle      atomic.Pointer[sessionClient]
+	idle      atomic.Pointer[cachedKafkaClient]
 }
 
-type sessionClient struct {
+type cachedKafkaClient struct {
 	*cluster.Client
 
 	expiresAt time.Time
@@ -51,7 +51,7 @@ func (s *session) withClient(node broker.ConsoleNode, work func(*cluster.Client)
 		if err != nil {
 			return err
 		}
-		cl = &sessionClient{fresh, time.Now().Add(clientLifetime)}
+		cl = &cachedKafkaClient{fresh, time.Now().Add(clientLifetime)}
 	}
 	reusable := false
 	defer func() {

@@ -48,12 +48,12 @@ func (v *userRequest) loadTopic() (topic, error) {
 	return topics[0], topics[0].err
 }
 
-func (t topic) partition(number int32) cluster.Partition {
-	return cluster.Partition{Topic: t.name, Partition: number}
+func (t topic) partition(number int32) cluster.TopicPartition {
+	return cluster.TopicPartition{Topic: t.name, Partition: number}
 }
 
 // onlinePartitions returns the partitions that have a leader.
-func onlinePartitions(topics ...topic) (online []cluster.Partition) {
+func onlinePartitions(topics ...topic) (online []cluster.TopicPartition) {
 	for _, t := range topics {
 		for _, p := range t.partitions {
 			if p.Leader >= 0 {
@@ -64,10 +64,10 @@ func onlinePartitions(topics ...topic) (online []cluster.Partition) {
 	return online
 }
 
-// partitionValues has an offset, a count or a size for each partition. Unknown values are missing.
-type partitionValues map[cluster.Partition]int64
+// int64ByPartition has an offset, a count or a size for each partition. Unknown values are missing.
+type int64ByPartition map[cluster.TopicPartition]int64
 
-func (values partitionValues) find(p cluster.Partition) *int64 {
+func (values int64ByPartition) getOrNil(p cluster.TopicPartition) *int64 {
 	if n, ok := values[p]; ok {
 		return &n
 	}
@@ -75,7 +75,7 @@ func (values partitionValues) find(p cluster.Partition) *int64 {
 }
 
 // sum returns nil if the value of any partition of the topic is unknown.
-func (values partitionValues) sum(t topic) *int64 {
+func (values int64ByPartition) sum(t topic) *int64 {
 	var total int64
 	for _, p := range t.partitions {
 		n, ok := values[t.partition(p.Partition)]
@@ -87,10 +87,10 @@ func (values partitionValues) sum(t topic) *int64 {
 	return &total
 }
 
-// countOffsetsUpTo returns, for each partition, the end offset minus the offset in the receiver. An offset
+// countOffsetsUntilEnd returns, for each partition, the end offset minus the offset in the receiver. An offset
 // of -1 means the end of the partition, and gives 0.
-func (values partitionValues) countOffsetsUpTo(ends partitionValues) partitionValues {
-	counts := make(partitionValues, len(values))
+func (values int64ByPartition) countOffsetsUntilEnd(ends int64ByPartition) int64ByPartition {
+	counts := make(int64ByPartition, len(values))
 	for p, start := range values {
 		if end, ok := ends[p]; ok && start >= 0 {
 			counts[p] = max(end-start, 0)
@@ -103,13 +103,13 @@ func (values partitionValues) countOffsetsUpTo(ends partitionValues) partitionVa
 
 // loadOffsets returns each partition's offset at a timestamp, which may also be cluster.Earliest or
 // cluster.Latest. If the request fails, the page shows a warning.
-func (v *userRequest) loadOffsets(partitions []cluster.Partition, timestampMs int64) partitionValues {
-	offsets := make(partitionValues, len(partitions))
+func (v *userRequest) loadOffsets(partitions []cluster.TopicPartition, timestampMs int64) int64ByPartition {
+	offsets := make(int64ByPartition, len(partitions))
 	if len(partitions) == 0 || v.offsetsFailed {
 		return offsets
 	}
 	found, err := v.kafka.OffsetsForTimestamp(v.ctx, partitions, timestampMs)
-	v.warnIfFailed("Offsets", err)
+	v.warnIfLoadFailed("Offsets", err)
 	v.offsetsFailed = err != nil
 	for p, result := range found {
 		if result.Err == nil {
@@ -121,7 +121,7 @@ func (v *userRequest) loadOffsets(partitions []cluster.Partition, timestampMs in
 
 // loadPartitionSizes returns the size in bytes of each partition's leader replica. The user needs permission
 // to describe the cluster.
-func (v *userRequest) loadPartitionSizes(topics ...topic) partitionValues {
+func (v *userRequest) loadPartitionSizes(topics ...topic) int64ByPartition {
 	requests := map[int32]*kmsg.DescribeLogDirsRequest{}
 	for _, t := range topics {
 		for _, p := range t.partitions {
@@ -137,17 +137,17 @@ func (v *userRequest) loadPartitionSizes(topics ...topic) partitionValues {
 		}
 	}
 	delete(requests, -1)
-	sizes := make(partitionValues, len(topics))
+	sizes := make(int64ByPartition, len(topics))
 	for leader, req := range requests {
 		resp, err := req.RequestWith(v.ctx, v.kafka.Raw.Broker(int(leader)))
 		if err != nil {
-			v.warnIfFailed("Sizes", err)
+			v.warnIfLoadFailed("Sizes", err)
 			continue
 		}
 		for _, dir := range resp.Dirs {
 			for _, t := range dir.Topics {
 				for _, p := range t.Partitions {
-					sizes[cluster.Partition{Topic: t.Topic, Partition: p.Partition}] = p.Size
+					sizes[cluster.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = p.Size
 				}
 			}
 		}
@@ -159,31 +159,31 @@ func (v *userRequest) loadPartitionSizes(topics ...topic) partitionValues {
 // lookup reads a batch.
 const maxTimeLookups = 500
 
-// loadRateHistory returns a topic's records per second during the given time before now, oldest first. It
+// loadRecordRateHistory returns a topic's records per second during the given time before now, oldest first. It
 // looks up offsets by time, so it needs no stored samples, but relies on the timestamps of the records.
-func (v *userRequest) loadRateHistory(t topic, ends partitionValues, window time.Duration) []float64 {
+func (v *userRequest) loadRecordRateHistory(t topic, ends int64ByPartition, window time.Duration) []float64 {
 	const maxPeriods = 30
 	rates := make([]float64, min(maxPeriods, maxTimeLookups/len(t.partitions)))
 	if len(rates) < 2 || ends.sum(t) == nil {
 		return nil
 	}
 	start, period := time.Now().Add(-window), window/time.Duration(len(rates))
-	found := map[cluster.Partition]cluster.OffsetResult{}
+	found := map[cluster.TopicPartition]cluster.OffsetLookupResult{}
 	recordsSince := make([]int64, len(rates)+1)
 	for i := range rates {
 		atMs := start.Add(time.Duration(i) * period).UnixMilli()
 		// Query a partition again only if necessary. The lookup for the previous timestamp is still valid
 		// if it found no record, or a record at or after atMs.
-		outdated := slices.DeleteFunc(onlinePartitions(t), func(p cluster.Partition) bool { return found[p].At < 0 || found[p].TimestampMs >= atMs })
+		outdated := slices.DeleteFunc(onlinePartitions(t), func(p cluster.TopicPartition) bool { return found[p].At < 0 || found[p].TimestampMs >= atMs })
 		if len(outdated) > 0 {
 			fresh, err := v.kafka.OffsetsForTimestamp(v.ctx, outdated, atMs)
-			if v.warnIfFailed("The rate", err); err != nil {
+			if v.warnIfLoadFailed("The rate", err); err != nil {
 				return nil
 			}
 			maps.Copy(found, fresh)
 		}
 		for p, result := range found {
-			if v.warnIfFailed("The rate", result.Err); result.Err != nil {
+			if v.warnIfLoadFailed("The rate", result.Err); result.Err != nil {
 				return nil
 			} else if result.At >= 0 {
 				recordsSince[i] += max(ends[p]-result.At, 0)

@@ -39,28 +39,28 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 		slices.SortStableFunc(all, func(a, b topic) int { return cmp.Compare(sizes[b.name], sizes[a.name]) })
 	}
 	shown, pageLinks := paginate(v, all)
-	measured := selectTopicsToMeasure(shown)
+	measured := topicsWithinPartitionLimit(shown)
 	partitions := onlinePartitions(measured...)
 	ends, sizes := v.loadOffsets(partitions, cluster.Latest), v.loadPartitionSizes(measured...)
-	counts := v.loadOffsets(partitions, cluster.Earliest).countOffsetsUpTo(ends)
-	recent := v.loadOffsets(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).countOffsetsUpTo(ends)
+	counts := v.loadOffsets(partitions, cluster.Earliest).countOffsetsUntilEnd(ends)
+	recent := v.loadOffsets(partitions[:min(len(partitions), maxTimeLookups)], time.Now().Add(-rateWindow).UnixMilli()).countOffsetsUntilEnd(ends)
 	table := ui.NewTable("Topics", "No topics found.", "Topic", "State", "Partitions", "Replicas", "Records", "Size", "Rate (5 min)")
 	for _, t := range shown {
 		var rate any
 		if n := recent.sum(t); n != nil {
-			rate = ui.Rate(float64(*n) / rateWindow.Seconds())
+			rate = ui.FormatRate(float64(*n) / rateWindow.Seconds())
 		}
-		table.AddRow(ui.Link(t.name, topicURL(t.name)), stateBadge(t.state()), len(t.partitions), len(t.partitions[0].Replicas),
-			counts.sum(t), optionalBytes(sizes.sum(t)), rate)
+		table.AddRow(ui.Link(t.name, topicURL(t.name)), renderStateBadge(t.worstPartitionHealth()), len(t.partitions), len(t.partitions[0].Replicas),
+			counts.sum(t), formatSizeOrNil(sizes.sum(t)), rate)
 	}
 	positiveNumber := g.Group{h.Type("number"), h.Min("1"), h.Placeholder("The broker's default")}
 	return ui.Page{
-		Title: "Topics", Badges: countBadge(len(all)),
-		Actions: v.dialogUnlessReadOnly(ui.Neutral, "Create topic", actionURL("create-topic"), ui.Input("Name", "topic", "", h.Required()),
+		Title: "Topics", Badges: renderCountBadge(len(all)),
+		Actions: v.renderDialogUnlessReadOnly(ui.Neutral, "Create topic", formActionURL("create-topic"), ui.Input("Name", "topic", "", h.Required()),
 			ui.Input("Partitions", "partitions", "", positiveNumber), ui.Input("Replicas", "replicas", "", positiveNumber),
 			ui.TextArea("Settings, one per line", "settings", "cleanup.policy=compact")),
 		Content: g.Group{
-			v.searchBar("Name", ui.Select("Sort by", "sort", v.param("sort"), "name", "size"), ui.Select("Internal topics", "internal", v.param("internal"), "hidden", "shown")),
+			v.renderSearchBar("Name", ui.Select("Sort by", "sort", v.param("sort"), "name", "size"), ui.Select("Internal topics", "internal", v.param("internal"), "hidden", "shown")),
 			table, pageLinks,
 		},
 	}, nil
@@ -69,9 +69,9 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 // maxMeasuredPartitions limits the CPU time of the list of topics. Each partition needs three lookups.
 const maxMeasuredPartitions = 5000
 
-// selectTopicsToMeasure returns the topics for which the list shows records and sizes. It leaves out
+// topicsWithinPartitionLimit returns the topics for which the list shows records and sizes. It leaves out
 // a topic if its partitions would exceed maxMeasuredPartitions.
-func selectTopicsToMeasure(topics []topic) (selected []topic) {
+func topicsWithinPartitionLimit(topics []topic) (selected []topic) {
 	left := maxMeasuredPartitions
 	for _, t := range topics {
 		if len(t.partitions) <= left {
@@ -81,16 +81,16 @@ func selectTopicsToMeasure(topics []topic) (selected []topic) {
 	return selected
 }
 
-func countBadge(n int) g.Node { return ui.Badge(ui.Neutral, string(ui.Count(n))) }
+func renderCountBadge(n int) g.Node { return ui.Badge(ui.Neutral, string(ui.FormatCount(n))) }
 
-func optionalBytes(size *int64) any {
+func formatSizeOrNil(size *int64) any {
 	if size == nil {
 		return nil
 	}
-	return ui.Bytes(*size)
+	return ui.FormatBytes(*size)
 }
 
-func partitionState(leader int32, replicas, inSync []int32) string {
+func partitionHealth(leader int32, replicas, inSync []int32) string {
 	switch {
 	case leader < 0:
 		return "offline"
@@ -100,18 +100,18 @@ func partitionState(leader int32, replicas, inSync []int32) string {
 	return "in sync"
 }
 
-// state returns the worst state of the topic's partitions.
-func (t topic) state() string {
+// worstPartitionHealth returns the worst state of the topic's partitions.
+func (t topic) worstPartitionHealth() string {
 	worst := "in sync"
 	for _, p := range t.partitions {
 		if worst == "in sync" || p.Leader < 0 {
-			worst = partitionState(p.Leader, p.Replicas, p.ISR)
+			worst = partitionHealth(p.Leader, p.Replicas, p.ISR)
 		}
 	}
 	return worst
 }
 
-func replicaBadges(replicas, inSync []int32) g.Node {
+func renderReplicaBadges(replicas, inSync []int32) g.Node {
 	return g.Map(replicas, func(id int32) g.Node {
 		if !slices.Contains(inSync, id) {
 			return ui.Badge(ui.Bad, fmt.Sprintf("%d out of sync", id))
@@ -120,14 +120,14 @@ func replicaBadges(replicas, inSync []int32) g.Node {
 	})
 }
 
-// topicPage returns a page with the tabs of a topic.
-func (v *userRequest) topicPage(t topic, actions g.Node, content ...g.Node) ui.Page {
+// newTopicPageWithTabs returns a page with the tabs of a topic.
+func (v *userRequest) newTopicPageWithTabs(t topic, actions g.Node, content ...g.Node) ui.Page {
 	tab := func(label, path string) ui.NavLink {
 		return ui.NavLink{Label: label, URL: topicURL(t.name) + path, Current: v.request.URL.Path == topicURL(t.name)+path}
 	}
 	tabs := []ui.NavLink{tab("Records", ""), tab("Partitions", "/partitions"), tab("Consumers", "/consumers"), tab("Configuration", "/configuration")}
 	return ui.Page{
-		Title: t.name, Parents: []ui.NavLink{{Label: "Topics", URL: topicsURL}}, Badges: stateBadge(t.state()), Actions: actions,
+		Title: t.name, Parents: []ui.NavLink{{Label: "Topics", URL: topicsURL}}, Badges: renderStateBadge(t.worstPartitionHealth()), Actions: actions,
 		Content: append(g.Group{ui.Tabs(tabs)}, content...),
 	}
 }
@@ -138,45 +138,45 @@ func partitionsPage(v *userRequest) (ui.Page, error) {
 		return ui.Page{}, err
 	}
 	starts, ends := v.loadOffsets(onlinePartitions(t), cluster.Earliest), v.loadOffsets(onlinePartitions(t), cluster.Latest)
-	counts, sizes := starts.countOffsetsUpTo(ends), v.loadPartitionSizes(t)
+	counts, sizes := starts.countOffsetsUntilEnd(ends), v.loadPartitionSizes(t)
 	table := ui.NewTable("Partitions", "", "Partition", "Leader", "Replicas", "First offset", "End offset", "Records", "Size")
 	shown, pageLinks := paginate(v, t.partitions)
 	for _, p := range shown {
 		id, number, leader := t.partition(p.Partition), strconv.Itoa(int(p.Partition)), g.Textf("Node %d", p.Leader)
 		if p.Leader < 0 {
-			leader = stateBadge("offline")
+			leader = renderStateBadge("offline")
 		}
-		table.AddRow(ui.Link(number, withParams(topicURL(t.name), "partition", number)), leader, replicaBadges(p.Replicas, p.ISR),
-			starts.find(id), ends.find(id), counts.find(id), optionalBytes(sizes.find(id)))
+		table.AddRow(ui.Link(number, setQueryParams(topicURL(t.name), "partition", number)), leader, renderReplicaBadges(p.Replicas, p.ISR),
+			starts.getOrNil(id), ends.getOrNil(id), counts.getOrNil(id), formatSizeOrNil(sizes.getOrNil(id)))
 	}
 	var chart g.Node
-	if rates := v.loadRateHistory(t, ends, time.Hour); rates != nil {
-		chart = ui.Stats(ui.StatCard("Records in", ui.Rate(rates[len(rates)-1]), ui.Sparkline(rates, "last hour, by record timestamps", ui.Rate)))
+	if rates := v.loadRecordRateHistory(t, ends, time.Hour); rates != nil {
+		chart = ui.StatCardRow(ui.StatCard("Records in", ui.FormatRate(rates[len(rates)-1]), ui.Sparkline(rates, "last hour, by record timestamps", ui.FormatRate)))
 	}
-	add := v.dialogUnlessReadOnly(ui.Neutral, "Add partitions", actionURL("add-partitions", "topic", t.name),
+	add := v.renderDialogUnlessReadOnly(ui.Neutral, "Add partitions", formActionURL("add-partitions", "topic", t.name),
 		ui.MutedText("Keys then map to other partitions. Partitions cannot be removed."),
 		ui.Input("New total", "partitions", "", h.Type("number"), h.Min(strconv.Itoa(len(t.partitions)+1)), h.Required()))
-	return v.topicPage(t, add,
-		ui.Stats(ui.StatCard("Partitions", len(t.partitions)), ui.StatCard("Records", counts.sum(t)), ui.StatCard("Size", optionalBytes(sizes.sum(t)))),
+	return v.newTopicPageWithTabs(t, add,
+		ui.StatCardRow(ui.StatCard("Partitions", len(t.partitions)), ui.StatCard("Records", counts.sum(t)), ui.StatCard("Size", formatSizeOrNil(sizes.sum(t)))),
 		chart, table, pageLinks), nil
 }
 
-// parsePairs parses lines of the form NAME=VALUE.
-func parsePairs(text string) (pairs [][2]string, _ error) {
+// parseNameValueLines parses lines of the form NAME=VALUE.
+func parseNameValueLines(text string) (pairs [][2]string, _ error) {
 	for line := range strings.Lines(text) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
 			pairs = append(pairs, [2]string{strings.TrimSpace(name), strings.TrimSpace(value)})
 		} else if name != "" {
-			return nil, newRefusal(http.StatusBadRequest, "Write %q as name=value.", name)
+			return nil, newHTTPError(http.StatusBadRequest, "Write %q as name=value.", name)
 		}
 	}
 	return pairs, nil
 }
 
 func createTopic(v *userRequest) (string, error) {
-	partitions, partitionsErr := v.numberParam("partitions", 32)
-	replicas, replicasErr := v.numberParam("replicas", 16)
-	pairs, settingsErr := parsePairs(v.param("settings"))
+	partitions, partitionsErr := v.parseIntParam("partitions", 32)
+	replicas, replicasErr := v.parseIntParam("replicas", 16)
+	pairs, settingsErr := parseNameValueLines(v.param("settings"))
 	if err := cmp.Or(partitionsErr, replicasErr, settingsErr); err != nil {
 		return "", err
 	}
@@ -186,23 +186,23 @@ func createTopic(v *userRequest) (string, error) {
 	}
 	result, err := v.kafka.CreateTopic(v.ctx, int32(partitions), int16(replicas), settings, v.param("topic"))
 	// Show the list, because the topic's own page fails until its leaders are ready.
-	return withParams(topicsURL, "search", v.param("topic")), withBrokerMessage(err, result.ErrMessage)
+	return setQueryParams(topicsURL, "search", v.param("topic")), wrapWithBrokerMessage(err, result.ErrMessage)
 }
 
 func deleteTopic(v *userRequest) (string, error) {
 	if v.param("confirmation") != v.param("topic") {
-		return "", newRefusal(http.StatusBadRequest, "The topic was not deleted, because the typed name is not the name of the topic.")
+		return "", newHTTPError(http.StatusBadRequest, "The topic was not deleted, because the typed name is not the name of the topic.")
 	}
 	result, err := v.kafka.DeleteTopic(v.ctx, v.param("topic"))
-	return topicsURL, withBrokerMessage(err, result.ErrMessage)
+	return topicsURL, wrapWithBrokerMessage(err, result.ErrMessage)
 }
 
 func addPartitions(v *userRequest) (string, error) {
-	total, err := v.numberParam("partitions", 32)
+	total, err := v.parseIntParam("partitions", 32)
 	if err != nil {
 		return "", err
 	}
 	name := v.param("topic")
 	results, err := v.kafka.UpdatePartitions(v.ctx, max(int(total), 0), name)
-	return topicURL(name) + "/partitions", cmp.Or(err, withBrokerMessage(results[name].Err, results[name].ErrMessage))
+	return topicURL(name) + "/partitions", cmp.Or(err, wrapWithBrokerMessage(results[name].Err, results[name].ErrMessage))
 }

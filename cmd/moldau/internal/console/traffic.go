@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/console/ui"
 )
 
-func throughputCharts(samples []broker.TrafficSample) g.Node {
-	chart := func(label string, format func(float64) ui.Number, total func(broker.TrafficSample) int64) g.Node {
+func renderThroughputCharts(samples []broker.TrafficSample) g.Node {
+	chart := func(label string, format func(float64) ui.FormattedNumber, total func(broker.TrafficSample) int64) g.Node {
 		var rates []float64
 		for i := 1; i < len(samples); i++ {
 			if seconds := samples[i].At.Sub(samples[i-1].At).Seconds(); seconds > 0 {
@@ -24,9 +24,9 @@ func throughputCharts(samples []broker.TrafficSample) g.Node {
 		period := fmt.Sprintf("last %.0f min", math.Ceil(samples[len(samples)-1].At.Sub(samples[1].At).Minutes()))
 		return ui.StatCard(label, format(rates[len(rates)-1]), ui.Sparkline(rates, period, format))
 	}
-	byteRate := func(perSecond float64) ui.Number { return ui.Bytes(perSecond) + "/s" }
-	return ui.Stats(
-		chart("Records in", ui.Rate, func(s broker.TrafficSample) int64 { return s.RecordsIn }),
+	byteRate := func(perSecond float64) ui.FormattedNumber { return ui.FormatBytes(perSecond) + "/s" }
+	return ui.StatCardRow(
+		chart("Records in", ui.FormatRate, func(s broker.TrafficSample) int64 { return s.RecordsIn }),
 		chart("Bytes in", byteRate, func(s broker.TrafficSample) int64 { return s.BytesIn }),
 		chart("Bytes out", byteRate, func(s broker.TrafficSample) int64 { return s.BytesOut }),
 	)

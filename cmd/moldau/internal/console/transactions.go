@@ -18,7 +18,7 @@ func transactionsPage(v *userRequest) (ui.Page, error) {
 		wantedStates = openStates
 	}
 	listed, err := v.kafka.ListTransactions(v.ctx, nil, wantedStates)
-	if err := v.keepPartialResult("Some transactions", err); err != nil {
+	if err := v.toleratePartialFailure("Some transactions", err); err != nil {
 		return ui.Page{}, err
 	}
 	all := searchAndSort(v, listed.TransactionalIDs(), func(id string) string { return id })
@@ -26,22 +26,22 @@ func transactionsPage(v *userRequest) (ui.Page, error) {
 	var described kadm.DescribedTransactions
 	if len(shown) > 0 { // Without ids, kadm describes all transactions.
 		described, err = v.kafka.DescribeTransactions(v.ctx, shown...)
-		v.warnIfFailed("Some transactions", err)
+		v.warnIfLoadFailed("Some transactions", err)
 	}
 	table := ui.NewTable("Transactions", "No transactional ids found.", "Transactional id", "State", "Open for", "Timeout", "Topics", "Producer id", "Epoch")
 	for _, t := range described.Sorted() {
 		if t.Err != nil {
-			table.AddRow(t.TxnID, stateBadge(listed[t.TxnID].State), nil, nil, nil, nil, nil)
+			table.AddRow(t.TxnID, renderStateBadge(listed[t.TxnID].State), nil, nil, nil, nil, nil)
 			continue
 		}
 		var age string
 		if slices.Contains(openStates, t.State) && t.StartTimestamp >= 0 {
 			age = time.Since(time.UnixMilli(t.StartTimestamp)).Round(time.Second).String()
 		}
-		table.AddRow(t.TxnID, stateBadge(t.State), age, (time.Duration(t.TimeoutMillis) * time.Millisecond).String(),
-			abbreviateNameList(slices.Sorted(slices.Values(t.Topics.Topics()))), ui.Number(strconv.FormatInt(t.ProducerID, 10)), int(t.ProducerEpoch))
+		table.AddRow(t.TxnID, renderStateBadge(t.State), age, (time.Duration(t.TimeoutMillis) * time.Millisecond).String(),
+			abbreviateNameList(slices.Sorted(slices.Values(t.Topics.Topics()))), ui.FormattedNumber(strconv.FormatInt(t.ProducerID, 10)), int(t.ProducerEpoch))
 	}
-	return ui.Page{Title: "Transactions", Badges: countBadge(len(all)), Content: g.Group{
-		v.searchBar("Transactional id", ui.Select("State", "state", v.param("state"), "all", "open")), ui.AutoRefresh(table, pageLinks),
+	return ui.Page{Title: "Transactions", Badges: renderCountBadge(len(all)), Content: g.Group{
+		v.renderSearchBar("Transactional id", ui.Select("State", "state", v.param("state"), "all", "open")), ui.AutoRefreshRegion(table, pageLinks),
 	}}, nil
 }

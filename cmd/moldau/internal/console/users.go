@@ -19,22 +19,22 @@ func usersPage(v *userRequest) (ui.Page, error) {
 	}
 	all := searchAndSort(v, users.Sorted(), func(u kadm.DescribedUserSCRAM) string { return u.User })
 	shown, pageLinks := paginate(v, all)
-	table := ui.NewTable("Users", "No SCRAM users found.", v.withActionColumn("User", "Mechanisms", "Rights")...)
+	table := ui.NewTable("Users", "No SCRAM users found.", v.addActionColumnUnlessReadOnly("User", "Mechanisms", "Rights")...)
 	for _, u := range shown {
 		table.AddRow(u.User, g.Map(u.CredInfos, func(c kadm.CredInfo) g.Node { return ui.Badge(ui.Neutral, c.Mechanism.String()) }),
-			ui.Link("ACLs", withParams(aclsURL, "search", "User:"+u.User)),
-			v.dialogUnlessReadOnly(ui.Bad, "Delete", actionURL("delete-user", "user", u.User),
-				h.P(ui.Text("This deletes the user "+u.User+". Its ACLs, tokens and open connections remain."))))
+			ui.Link("ACLs", setQueryParams(aclsURL, "search", "User:"+u.User)),
+			v.renderDialogUnlessReadOnly(ui.Bad, "Delete", formActionURL("delete-user", "user", u.User),
+				h.P(ui.TruncatedText("This deletes the user "+u.User+". Its ACLs, tokens and open connections remain."))))
 	}
-	set := v.dialogUnlessReadOnly(ui.Neutral, "Set user", actionURL("set-user"), ui.MutedText("This creates a user, or changes the password of a user."),
+	set := v.renderDialogUnlessReadOnly(ui.Neutral, "Set user", formActionURL("set-user"), ui.MutedText("This creates a user, or changes the password of a user."),
 		ui.Input("User", "user", "", h.Required(), h.AutoComplete("off")),
 		ui.Input("Password", "password", "", h.Type("password"), h.Required(), h.AutoComplete("new-password")))
-	return ui.Page{Title: "Users", Badges: countBadge(len(all)), Actions: set, Content: g.Group{v.searchBar("Name"), table, pageLinks}}, nil
+	return ui.Page{Title: "Users", Badges: renderCountBadge(len(all)), Actions: set, Content: g.Group{v.renderSearchBar("Name"), table, pageLinks}}, nil
 }
 
 func setUserPassword(v *userRequest) (string, error) {
 	if v.param("password") == "" {
-		return "", newRefusal(http.StatusBadRequest, "The password must not be empty.")
+		return "", newHTTPError(http.StatusBadRequest, "The password must not be empty.")
 	}
 	return usersURL, v.kafka.SetUserPassword(v.ctx, v.param("user"), v.param("password"))
 }
@@ -42,7 +42,7 @@ func setUserPassword(v *userRequest) (string, error) {
 func deleteUser(v *userRequest) (string, error) {
 	found, err := v.kafka.DeleteUser(v.ctx, v.param("user"))
 	if err == nil && !found {
-		err = newRefusal(http.StatusNotFound, "This user does not exist.")
+		err = newHTTPError(http.StatusNotFound, "This user does not exist.")
 	}
 	return usersURL, err
 }

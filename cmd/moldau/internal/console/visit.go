@@ -40,15 +40,15 @@ type userRequest struct {
 // param returns a query parameter or a form field.
 func (v *userRequest) param(name string) string { return v.request.Form.Get(name) }
 
-// numberParam parses a request parameter as a non-negative integer of the given bit size. It
+// parseIntParam parses a request parameter as a non-negative integer of the given bit size. It
 // returns -1 if the parameter is empty.
-func (v *userRequest) numberParam(name string, bits int) (int64, error) {
+func (v *userRequest) parseIntParam(name string, bits int) (int64, error) {
 	if v.param(name) == "" {
 		return -1, nil
 	}
 	n, err := strconv.ParseInt(v.param(name), 10, bits)
 	if err != nil || n < 0 {
-		return 0, newRefusal(http.StatusBadRequest, "%q is not a valid number for %s.", v.param(name), name)
+		return 0, newHTTPError(http.StatusBadRequest, "%q is not a valid number for %s.", v.param(name), name)
 	}
 	return n, nil
 }
@@ -65,28 +65,28 @@ func (v *userRequest) describeActionTarget() string {
 	return strings.Join(parts, " ")
 }
 
-// warnIfFailed adds a notice that a part of the page is missing. A part that the user may not see needs no notice.
-func (v *userRequest) warnIfFailed(part string, err error) {
+// warnIfLoadFailed adds a notice that a part of the page is missing. A part that the user may not see needs no notice.
+func (v *userRequest) warnIfLoadFailed(part string, err error) {
 	if err != nil && !isAuthorizationError(err) {
-		v.notices = append(v.notices, ui.Notice(ui.Warning, fmt.Sprintf("%s could not be loaded: %v", part, err)))
+		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, fmt.Sprintf("%s could not be loaded: %v", part, err)))
 	}
 }
 
-// dialogUnlessReadOnly returns a ui.Dialog, or nil if the console is read-only.
-func (v *userRequest) dialogUnlessReadOnly(tone ui.Tone, label, url string, fields ...g.Node) g.Node {
+// renderDialogUnlessReadOnly returns a ui.Dialog, or nil if the console is read-only.
+func (v *userRequest) renderDialogUnlessReadOnly(tone ui.StatusColor, label, url string, fields ...g.Node) g.Node {
 	return g.If(v.mayChange, ui.Dialog(tone, label, url, fields...))
 }
 
-// withActionColumn adds a column for buttons, unless the console is read-only.
-func (v *userRequest) withActionColumn(columns ...string) []string {
+// addActionColumnUnlessReadOnly adds a column for buttons, unless the console is read-only.
+func (v *userRequest) addActionColumnUnlessReadOnly(columns ...string) []string {
 	if v.mayChange {
 		return append(columns, "Action")
 	}
 	return columns
 }
 
-// withParams sets query parameters, given as names and values in turn. An empty value removes the parameter.
-func withParams(address string, pairs ...string) string {
+// setQueryParams sets query parameters, given as names and values in turn. An empty value removes the parameter.
+func setQueryParams(address string, pairs ...string) string {
 	path, rawQuery, _ := strings.Cut(address, "?")
 	query, _ := url.ParseQuery(rawQuery) // Invalid parameters are dropped.
 	for pair := range slices.Chunk(pairs, 2) {
@@ -99,14 +99,14 @@ func withParams(address string, pairs ...string) string {
 
 // currentURL returns the URL of this page with changed parameters.
 func (v *userRequest) currentURL(pairs ...string) string {
-	return withParams(v.request.URL.RequestURI(), append(pairs, "done", "")...)
+	return setQueryParams(v.request.URL.RequestURI(), append(pairs, "done", "")...)
 }
 
-func actionURL(name string, pairs ...string) string {
-	return withParams(ui.Root+"actions/"+name, pairs...)
+func formActionURL(name string, pairs ...string) string {
+	return setQueryParams(ui.Root+"actions/"+name, pairs...)
 }
 
-func (v *userRequest) searchBar(label string, moreFields ...g.Node) g.Node {
+func (v *userRequest) renderSearchBar(label string, moreFields ...g.Node) g.Node {
 	return ui.Toolbar("Search", ui.Input(label, "search", v.param("search"), h.Type("search"), h.Placeholder("Press / to search")), g.Group(moreFields))
 }
 
@@ -126,7 +126,7 @@ func paginate[T any](v *userRequest, items []T) (shown []T, links g.Node) {
 	page, _ := strconv.Atoi(v.param("page")) // An invalid number means the first page.
 	page = min(max(page, 1), (len(items)-1)/rowsPerPage+1)
 	start, end := (page-1)*rowsPerPage, min(page*rowsPerPage, len(items))
-	return items[start:end], ui.Footer(fmt.Sprintf("%s–%s of %s", ui.Count(start+1), ui.Count(end), ui.Count(len(items))),
+	return items[start:end], ui.Footer(fmt.Sprintf("%s–%s of %s", ui.FormatCount(start+1), ui.FormatCount(end), ui.FormatCount(len(items))),
 		g.If(start > 0, ui.ButtonLink("Previous", v.currentURL("page", strconv.Itoa(page-1)))),
 		g.If(end < len(items), ui.ButtonLink("Next", v.currentURL("page", strconv.Itoa(page+1)))),
 	)
@@ -144,22 +144,22 @@ func (v *userRequest) writePage(w http.ResponseWriter, status int) {
 	current := slices.IndexFunc(sections[1:], func(l ui.NavLink) bool { return strings.HasPrefix(v.request.URL.Path, l.URL) })
 	sections[current+1].Current = true
 	v.page.Content = slices.Concat(v.notices, v.page.Content)
-	writeCompressed(w, v.request, status, htmlMediaType, ui.Document(v.page, sections, g.Group{
-		g.If(v.needsLogin(), ui.PostForm(ui.Root+"logout", h.Strong(ui.Text(v.user.name)), h.Button(h.Class("quiet"), g.Text("Log out")))),
+	writeCompressedResponse(w, v.request, status, htmlMediaType, ui.HTMLDocument(v.page, sections, g.Group{
+		g.If(v.needsLogin(), ui.PostForm(ui.Root+"logout", h.Strong(ui.TruncatedText(v.user.name)), h.Button(h.Class("quiet"), g.Text("Log out")))),
 		ui.Badge(ui.Neutral, v.node.Settings(config.ConsoleMode)),
 	}))
 }
 
-// refusal is an error with an HTTP status and a message for the user.
-type refusal struct {
+// httpError is an error with an HTTP status and a message for the user.
+type httpError struct {
 	status  int
 	message string
 }
 
-func (r *refusal) Error() string { return r.message }
+func (r *httpError) Error() string { return r.message }
 
-func newRefusal(status int, format string, args ...any) error {
-	return &refusal{status, fmt.Sprintf(format, args...)}
+func newHTTPError(status int, format string, args ...any) error {
+	return &httpError{status, fmt.Sprintf(format, args...)}
 }
 
 func isAuthorizationError(err error) bool {
@@ -167,17 +167,17 @@ func isAuthorizationError(err error) bool {
 	return ok && strings.HasSuffix(known.Message, "_AUTHORIZATION_FAILED")
 }
 
-// withBrokerMessage adds the broker's explanation to an error that kadm returns.
-func withBrokerMessage(err error, message string) error {
+// wrapWithBrokerMessage adds the broker's explanation to an error that kadm returns.
+func wrapWithBrokerMessage(err error, message string) error {
 	if known, ok := errors.AsType[*kerr.Error](err); ok {
 		return &cluster.BrokerError{Err: known, Message: message}
 	}
 	return err
 }
 
-// keepPartialResult handles the error of a request to several brokers. If only some of them failed,
+// toleratePartialFailure handles the error of a request to several brokers. If only some of them failed,
 // it adds a warning to the page and returns nil. It returns any other error.
-func (v *userRequest) keepPartialResult(part string, err error) error {
+func (v *userRequest) toleratePartialFailure(part string, err error) error {
 	shards, ok := errors.AsType[*kadm.ShardErrors](err)
 	if !ok {
 		return err
@@ -185,14 +185,14 @@ func (v *userRequest) keepPartialResult(part string, err error) error {
 	if shards.AllFailed {
 		return shards.Errs[0].Err
 	}
-	v.warnIfFailed(part, err)
+	v.warnIfLoadFailed(part, err)
 	return nil
 }
 
-// explainError returns the HTTP status and the message for an error.
-func explainError(err error) (status int, notice g.Node) {
+// httpStatusAndNoticeForError returns the HTTP status and the message for an error.
+func httpStatusAndNoticeForError(err error) (status int, notice g.Node) {
 	status, message := http.StatusServiceUnavailable, "The request to the cluster failed: "+err.Error()
-	own, isOwn := errors.AsType[*refusal](err)
+	own, isOwn := errors.AsType[*httpError](err)
 	fromKafka, isFromKafka := errors.AsType[*kerr.Error](err)
 	switch {
 	case isOwn:
@@ -210,5 +210,5 @@ func explainError(err error) (status int, notice g.Node) {
 	case isFromKafka && !fromKafka.Retriable:
 		status, message = http.StatusBadRequest, err.Error()
 	}
-	return status, ui.Notice(ui.Bad, message)
+	return status, ui.NoticeBox(ui.Bad, message)
 }

@@ -35,7 +35,7 @@ func (c securityEnvConverter) convertBitnamiVariables() error {
 		return strings.HasPrefix(name, bitnamiPrefix) || isBitnamiSecurityVariable(name)
 	})
 	if (hasVariables || c.src.FileAlone) && len(saslListeners(c.settings)) > 0 {
-		c.setUnlessOverridden(config.JAASFile, c.findBitnamiFile("kafka_jaas.conf"))
+		c.setUnlessOverridden(config.JAASFile, c.findBitnamiConfigFile("kafka_jaas.conf"))
 	}
 	if hasVariables && !c.src.FileAlone {
 		if err := cmp.Or(c.convertBitnamiTLS(), c.convertBitnamiUsers()); err != nil {
@@ -64,8 +64,8 @@ func (c securityEnvConverter) getEnvAndMarkUsed(name string) string {
 	return c.env[name]
 }
 
-// findBitnamiFile returns the path of a file in Bitnami's config directories, or "" if there is none.
-func (c securityEnvConverter) findBitnamiFile(name string) string {
+// findBitnamiConfigFile returns the path of a file in Bitnami's config directories, or "" if there is none.
+func (c securityEnvConverter) findBitnamiConfigFile(name string) string {
 	for _, dir := range []string{"/bitnami/kafka/config/", "/opt/bitnami/kafka/config/"} {
 		if _, err := c.src.ReadFile(dir + name); !errors.Is(err, fs.ErrNotExist) {
 			return dir + name
@@ -75,12 +75,12 @@ func (c securityEnvConverter) findBitnamiFile(name string) string {
 }
 
 func (c securityEnvConverter) convertBitnamiTLS() error {
-	listeners := listenersWithProtocol(c.settings, "SSL", "SASL_SSL")
+	listeners := listenerNamesForProtocols(c.settings, "SSL", "SASL_SSL")
 	if len(listeners) == 0 {
 		return nil
 	}
 	format := strings.ToLower(cmp.Or(c.env["KAFKA_TLS_TYPE"], "JKS"))
-	keystore := c.findBitnamiFile("certs/kafka.keystore." + format)
+	keystore := c.findBitnamiConfigFile("certs/kafka.keystore." + format)
 	if keystore == "" {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (c securityEnvConverter) convertBitnamiTLS() error {
 	for _, l := range listeners {
 		c.setUnlessOverridden(listenerSettingPrefix(l)+"ssl.client.auth", c.getEnvAndMarkUsed("KAFKA_TLS_"+l+"_CLIENT_AUTH"))
 	}
-	c.setUnlessOverridden("ssl.truststore.location", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_TRUSTSTORE_FILE"), c.findBitnamiFile("certs/kafka.truststore."+format)))
+	c.setUnlessOverridden("ssl.truststore.location", cmp.Or(c.getEnvAndMarkUsed("KAFKA_TLS_TRUSTSTORE_FILE"), c.findBitnamiConfigFile("certs/kafka.truststore."+format)))
 	password := c.getEnvAndMarkUsed("KAFKA_CERTIFICATE_PASSWORD")
 	c.setUnlessOverridden("ssl.key.password", password)
 	if format != "pem" {
@@ -110,7 +110,7 @@ func (c securityEnvConverter) convertBitnamiTLS() error {
 	return nil
 }
 
-type user struct{ name, password string }
+type userCredentials struct{ name, password string }
 
 // convertBitnamiUsers converts the user variables of Bitnami's container image into JAAS login
 // modules for each SASL listener and into the initial SCRAM users.
@@ -155,7 +155,7 @@ func (c securityEnvConverter) convertBitnamiUsers() error {
 // readUsers returns the users that an environment variable lists, with their passwords. If the last
 // argument is false, it reads no variable and returns nil. Unlike in Bitnami's container image,
 // there is no default user or password.
-func (c securityEnvConverter) readUsers(variable string, needed bool) ([]user, error) {
+func (c securityEnvConverter) readUsers(variable string, needed bool) ([]userCredentials, error) {
 	if !needed {
 		return nil, nil
 	}
@@ -166,9 +166,9 @@ func (c securityEnvConverter) readUsers(variable string, needed bool) ([]user, e
 	if len(names) != len(passwords) {
 		return nil, fmt.Errorf("%s and %s have %d and %d entries; give each user one password", variable, passwordVariable, len(names), len(passwords))
 	}
-	users := make([]user, len(names))
+	users := make([]userCredentials, len(names))
 	for i, name := range names {
-		users[i] = user{name, passwords[i]}
+		users[i] = userCredentials{name, passwords[i]}
 	}
 	return users, nil
 }
@@ -176,8 +176,8 @@ func (c securityEnvConverter) readUsers(variable string, needed bool) ([]user, e
 // setJAASLoginModules sets the JAAS login modules of a listener, unless a JAAS file is mounted. The
 // PLAIN module accepts the users of both given lists. If the first list is not empty, this node
 // uses its first user to log in to other nodes.
-func (c securityEnvConverter) setJAASLoginModules(listener string, own, others []user) {
-	if len(own)+len(others) == 0 || c.findBitnamiFile("kafka_jaas.conf") != "" {
+func (c securityEnvConverter) setJAASLoginModules(listener string, own, others []userCredentials) {
+	if len(own)+len(others) == 0 || c.findBitnamiConfigFile("kafka_jaas.conf") != "" {
 		return
 	}
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace
@@ -194,7 +194,7 @@ func (c securityEnvConverter) setJAASLoginModules(listener string, own, others [
 	c.setUnlessOverridden(listenerSettingPrefix(listener)+"plain.sasl.jaas.config", strings.Join(parts, " ")+";")
 }
 
-func (c securityEnvConverter) setInitialUsersConfig(users []user) error {
+func (c securityEnvConverter) setInitialUsersConfig(users []userCredentials) error {
 	if len(users) > 0 && cmp.Or(c.env["MOLDAU_USERS"], c.named[config.FirstUsers]) != "" {
 		return errors.New("MOLDAU_USERS and Bitnami's variables, such as KAFKA_CLIENT_USERS, both list users; remove one of the two")
 	}

@@ -66,8 +66,8 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	if err != nil {
 		return StartupConfig{}, err
 	}
-	start := StartupConfig{ClusterID: clusterID(env), Topics: topics}
-	start.LogLevel, start.Warnings = logLevel(env["KAFKA_LOG4J_ROOT_LOGLEVEL"])
+	start := StartupConfig{ClusterID: clusterIDFromEnv(env), Topics: topics}
+	start.LogLevel, start.Warnings = log4jToSlogLevel(env["KAFKA_LOG4J_ROOT_LOGLEVEL"])
 
 	var named map[string]string
 	if !src.FileAlone {
@@ -85,13 +85,13 @@ func BuildStartupConfig(src ConfigSources) (StartupConfig, error) {
 	}
 	maps.Copy(start.Settings, named)
 	addDefaultListeners(start.Settings)
-	repairListenerSettingNames(named, start.Settings)
+	normalizeListenerSettingNames(named, start.Settings)
 	warnings, err := src.addSecuritySettings(env, named, start.Settings)
 	if err != nil {
 		return StartupConfig{}, err
 	}
 	start.Warnings = append(start.Warnings, warnings...)
-	start.Warnings = append(start.Warnings, loopbackListenerWarnings(src.listenersVariableName(env), start.Settings)...)
+	start.Warnings = append(start.Warnings, loopbackListenerWarnings(src.listenersEnvVarName(env), start.Settings)...)
 	if start.Settings["log.dirs"] == "" && start.Settings["log.dir"] == "" {
 		start.Settings["log.dirs"] = chooseDataDir(src.Mounts)
 	}
@@ -164,7 +164,7 @@ func settingsFromEnv(env map[string]string) (map[string]string, []string) {
 	}
 	for _, name := range names {
 		if strings.HasPrefix(name, bitnamiPrefix) && !isIgnoredVariable(name) {
-			out[bitnamiSettingName(name)] = env[name]
+			out[bitnamiEnvVarToSettingName(name)] = env[name]
 		}
 	}
 	if len(links) > 0 {
@@ -174,9 +174,9 @@ func settingsFromEnv(env map[string]string) (map[string]string, []string) {
 	return out, warnings
 }
 
-// clusterID returns the cluster ID from the environment. If several variables set it, the first one
+// clusterIDFromEnv returns the cluster ID from the environment. If several variables set it, the first one
 // in clusterIDs wins.
-func clusterID(env map[string]string) string {
+func clusterIDFromEnv(env map[string]string) string {
 	for _, name := range clusterIDs {
 		if id := strings.TrimSpace(env[name]); id != "" {
 			return id
@@ -185,9 +185,9 @@ func clusterID(env map[string]string) string {
 	return ""
 }
 
-// logLevel converts a log4j level name to a log/slog level name. It returns a warning if the level
+// log4jToSlogLevel converts a log4j level name to a log/slog level name. It returns a warning if the level
 // is unknown.
-func logLevel(level string) (string, []string) {
+func log4jToSlogLevel(level string) (string, []string) {
 	switch strings.ToUpper(strings.TrimSpace(level)) {
 	case "":
 		return "", nil

@@ -31,7 +31,7 @@ func TestNames(t *testing.T) {
 		"KAFKA_CFG_LISTENER_NAME_SASL_SSL_SCRAM___X":                     "listener.name.sasl_ssl.scram...x",
 		"KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_SASL_ENABLED_MECHANISMS": "listener.name.sasl_plaintext.sasl.enabled.mechanisms",
 	} {
-		if got := bitnamiSettingName(variable); got != want {
+		if got := bitnamiEnvVarToSettingName(variable); got != want {
 			t.Errorf("%s: %q, want %q", variable, got, want)
 		}
 	}
@@ -256,7 +256,7 @@ func TestDataDir(t *testing.T) {
 		"a line that is short": {"37 35", "/var/lib/kafka/data"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := chooseDataDir(mountPoints(tc.mountinfo)); got != tc.want {
+			if got := chooseDataDir(parseMountPoints(tc.mountinfo)); got != tc.want {
 				t.Errorf("data directory %s, want %s", got, tc.want)
 			}
 		})

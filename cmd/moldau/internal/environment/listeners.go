@@ -18,7 +18,7 @@ func addDefaultListeners(settings map[string]string) {
 		return
 	}
 	if told := settings["advertised.listeners"]; told != "" {
-		settings["listeners"] = ListenersOnAllInterfaces(told)
+		settings["listeners"] = SetListenerHostsToWildcard(told)
 		return
 	}
 	settings["listeners"] = "PLAINTEXT://:" + cmp.Or(settings["port"], "9092")
@@ -27,8 +27,8 @@ func addDefaultListeners(settings map[string]string) {
 // hostPart matches the host in NAME://HOST:PORT. An IPv6 address keeps its brackets.
 var hostPart = regexp.MustCompile(`://(\[[^\]]*\]|[^:,]*):`)
 
-// ListenersOnAllInterfaces replaces each host in a list of listeners by 0.0.0.0.
-func ListenersOnAllInterfaces(listeners string) string {
+// SetListenerHostsToWildcard replaces each host in a list of listeners by 0.0.0.0.
+func SetListenerHostsToWildcard(listeners string) string {
 	return hostPart.ReplaceAllString(listeners, "://0.0.0.0:")
 }
 
@@ -78,9 +78,9 @@ func loopbackClientListeners(listeners []string, settings map[string]string) []s
 	})
 }
 
-// listenersVariableName returns the name of the environment variable that configures the listeners, or
+// listenersEnvVarName returns the name of the environment variable that configures the listeners, or
 // "listeners" if the value comes from the mounted file.
-func (src ConfigSources) listenersVariableName(env map[string]string) string {
+func (src ConfigSources) listenersEnvVarName(env map[string]string) string {
 	for _, name := range []string{bitnamiPrefix + "LISTENERS", prefix + "LISTENERS"} {
 		if _, ok := env[name]; ok && !src.FileAlone {
 			return name
@@ -134,8 +134,8 @@ func listenerNames(settings map[string]string) []string {
 	return slices.Compact(names)
 }
 
-// listenersWithProtocol returns the names of the listeners that use one of the security protocols.
-func listenersWithProtocol(settings map[string]string, protocols ...string) []string {
+// listenerNamesForProtocols returns the names of the listeners that use one of the security protocols.
+func listenerNamesForProtocols(settings map[string]string, protocols ...string) []string {
 	byName := map[string]string{}
 	for _, entry := range config.SplitList(strings.ToUpper(settings["listener.security.protocol.map"])) {
 		name, protocol, _ := strings.Cut(entry, ":")
@@ -145,7 +145,7 @@ func listenersWithProtocol(settings map[string]string, protocols ...string) []st
 }
 
 func saslListeners(settings map[string]string) []string {
-	return listenersWithProtocol(settings, "SASL_PLAINTEXT", "SASL_SSL")
+	return listenerNamesForProtocols(settings, "SASL_PLAINTEXT", "SASL_SSL")
 }
 
 // listenerSettingPrefix returns the prefix of the settings that apply to one listener.

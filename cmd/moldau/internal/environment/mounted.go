@@ -47,7 +47,7 @@ func ReadContainerConfig(base string) (ConfigSources, error) {
 	// Only Linux has /proc/self/mountinfo. On other systems Mounts stays empty, and the
 	// default data directory is used.
 	if text, err := os.ReadFile("/proc/self/mountinfo"); err == nil {
-		src.Mounts = mountPoints(string(text))
+		src.Mounts = parseMountPoints(string(text))
 	}
 	if base != "" {
 		var err error
@@ -74,9 +74,9 @@ func ReadPropertiesFile(path string) (map[string]string, error) {
 	return config.ParseProperties(path, text)
 }
 
-// mountPoints extracts the mount points from the text of /proc/self/mountinfo. The mount point is
+// parseMountPoints extracts the mount points from the text of /proc/self/mountinfo. The mount point is
 // the fifth field of each line. The file encodes white space in paths as octal escapes.
-func mountPoints(text string) []string {
+func parseMountPoints(text string) []string {
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 	var out []string
 	for line := range strings.Lines(text) {

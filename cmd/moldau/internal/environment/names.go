@@ -24,9 +24,9 @@ func envVarToSettingName(variable string) string {
 	return strings.ReplaceAll(name, "..", "_")
 }
 
-// bitnamiSettingName converts the name of a KAFKA_CFG_ environment variable to a setting name, as
+// bitnamiEnvVarToSettingName converts the name of a KAFKA_CFG_ environment variable to a setting name, as
 // the Bitnami image does. Each underscore becomes a dot, except in sasl_ssl and sasl_plaintext.
-func bitnamiSettingName(variable string) string {
+func bitnamiEnvVarToSettingName(variable string) string {
 	name := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(variable, bitnamiPrefix), "_", "."))
 	name = strings.ReplaceAll(name, "sasl.ssl", "sasl_ssl")
 	return strings.ReplaceAll(name, "sasl.plaintext", "sasl_plaintext")
@@ -40,13 +40,13 @@ var (
 	mechanismSetting = regexp.MustCompile(`^sasl\.(jaas|login|server\.callback)\.`)
 )
 
-// repairListenerSettingNames repairs the keys of per-listener settings in both maps. A key derived
+// normalizeListenerSettingNames repairs the keys of per-listener settings in both maps. A key derived
 // from an environment variable may have lost the underscores or dashes in its listener name or SASL
 // mechanism name. Kafka ignores such a key, even if it is a security setting.
-func repairListenerSettingNames(named, settings map[string]string) {
+func normalizeListenerSettingNames(named, settings map[string]string) {
 	listeners := listenerNames(settings)
 	for _, name := range slices.Sorted(maps.Keys(named)) {
-		correct := listenerSettingName(name, listeners)
+		correct := normalizeListenerSettingName(name, listeners)
 		if _, exists := named[correct]; !exists {
 			named[correct], settings[correct] = named[name], named[name]
 			delete(named, name)
@@ -55,10 +55,10 @@ func repairListenerSettingNames(named, settings map[string]string) {
 	}
 }
 
-// listenerSettingName corrects the separators in the name of a per-listener setting, for example
+// normalizeListenerSettingName corrects the separators in the name of a per-listener setting, for example
 // "scram.sha.256" to "scram-sha-256". It returns other names unchanged. The list of listeners must
 // be sorted.
-func listenerSettingName(name string, listeners []string) string {
+func normalizeListenerSettingName(name string, listeners []string) string {
 	dotted := nameSeparators.ReplaceAllString(name, ".")
 	for _, l := range slices.Backward(listeners) { // Try OUT_SSL before OUT.
 		rest, hasPrefix := strings.CutPrefix(dotted, nameSeparators.ReplaceAllString(listenerSettingPrefix(l), "."))

@@ -54,7 +54,7 @@ func (src ConfigSources) addSecuritySettings(env, named, settings map[string]str
 	if _, ok := settings[config.AdminListener]; !ok && strings.EqualFold(strings.TrimSpace(settings[config.GenerateTLS]), "true") {
 		settings[config.AdminListener] = defaultAdminListener
 	}
-	for _, step := range []func() error{c.convertJAASOption, c.convertSecretFiles, c.convertBitnamiVariables} {
+	for _, step := range []func() error{c.setJAASFileFromJVMOptions, c.convertSecretFileVariables, c.convertBitnamiVariables} {
 		if err := step(); err != nil {
 			return nil, err
 		}
@@ -73,7 +73,7 @@ func (c securityEnvConverter) setUnlessOverridden(name, value string) {
 	}
 }
 
-func (c securityEnvConverter) convertJAASOption() error {
+func (c securityEnvConverter) setJAASFileFromJVMOptions() error {
 	for _, variable := range []string{"JAVA_TOOL_OPTIONS", "KAFKA_OPTS"} { // As in the JVM, the last option wins.
 		matches := jaasOption.FindAllStringSubmatch(c.env[variable], -1)
 		if len(matches) != strings.Count(c.env[variable], "java.security.auth.login.config") {
@@ -86,7 +86,7 @@ func (c securityEnvConverter) convertJAASOption() error {
 	return nil
 }
 
-func (c securityEnvConverter) convertSecretFiles() (err error) {
+func (c securityEnvConverter) convertSecretFileVariables() (err error) {
 	for _, variable := range slices.Sorted(maps.Keys(secretFileVariables)) {
 		name, value := secretFileVariables[variable], secretsDir+c.env[variable]
 		if c.env[variable] == "" || c.named[name] != "" {

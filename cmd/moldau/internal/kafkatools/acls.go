@@ -21,8 +21,8 @@ type aclTool struct {
 	answers *bufio.Scanner // Reads the user's answers from standard input.
 }
 
-// aclsToolMain implements kafka-acls.
-func aclsToolMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaACLs implements kafka-acls.
+func runKafkaACLs(ctx context.Context, e *Env, args []string) error {
 	o, err := parseACLArgs(e, args)
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (t *aclTool) list(ctx context.Context, filters aclsByResourcePattern) error
 
 // printACLs prints the ACLs of one principal, or all ACLs if principal is empty.
 func (t *aclTool) printACLs(acls aclsByResourcePattern, principal string) {
-	for _, pattern := range keysSortedByText(acls) {
+	for _, pattern := range keysSortedAsStrings(acls) {
 		entries := maps.Clone(acls[pattern])
 		maps.DeleteFunc(entries, func(a aclEntry, _ bool) bool { return principal != "" && a.principal != principal })
 		if len(entries) > 0 {
@@ -116,13 +116,13 @@ func (t *aclTool) printACLs(acls aclsByResourcePattern, principal string) {
 }
 
 func (t *aclTool) add(ctx context.Context, acls aclsByResourcePattern) error {
-	for _, p := range keysSortedByText(acls) {
+	for _, p := range keysSortedAsStrings(acls) {
 		existing, err := t.fetchMatchingACLs(ctx, p)
 		if err != nil {
 			return err
 		}
 		req, added := kmsg.NewPtrCreateACLsRequest(), aclEntries{}
-		for _, a := range keysSortedByText(acls[p]) {
+		for _, a := range keysSortedAsStrings(acls[p]) {
 			if existing[p][a] {
 				fmt.Fprintf(t.e.Out, "Acl (pattern=%v, entry=%v) already exists.\n", p, a)
 				continue
@@ -153,7 +153,7 @@ func (t *aclTool) add(ctx context.Context, acls aclsByResourcePattern) error {
 // remove deletes the given ACLs. If no ACLs are listed for a resource pattern, it deletes all ACLs
 // that match the pattern.
 func (t *aclTool) remove(ctx context.Context, acls aclsByResourcePattern) error {
-	for _, p := range keysSortedByText(acls) {
+	for _, p := range keysSortedAsStrings(acls) {
 		req := kmsg.NewPtrDeleteACLsRequest()
 		f := kmsg.DeleteACLsRequestFilter{
 			ResourceType: p.resource, ResourceName: &p.name, ResourcePatternType: p.patternType,

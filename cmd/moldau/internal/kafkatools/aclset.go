@@ -46,7 +46,7 @@ type aclEntries map[aclEntry]bool
 
 func (entries aclEntries) String() string {
 	var lines strings.Builder
-	for _, a := range keysSortedByText(entries) {
+	for _, a := range keysSortedAsStrings(entries) {
 		fmt.Fprintf(&lines, "\t%v\n", a)
 	}
 	return lines.String()
@@ -73,6 +73,6 @@ func (op aclOperation) String() string {
 	return kmsg.ACLOperation(op).String()
 }
 
-func keysSortedByText[K comparable, V any](m map[K]V) []K {
+func keysSortedAsStrings[K comparable, V any](m map[K]V) []K {
 	return slices.SortedFunc(maps.Keys(m), func(a, b K) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 }

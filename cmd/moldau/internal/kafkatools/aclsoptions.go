@@ -69,7 +69,7 @@ func parseACLArgs(e *Env, args []string) (*parsedOptions, error) {
 	switch {
 	case !o.has("bootstrap-server"):
 		return nil, e.exitWithUsage(aclOptions, "One of --bootstrap-server or --bootstrap-controller must be specified")
-	case o.countPresent("list", "add", "remove") != 1:
+	case o.countGivenOptions("list", "add", "remove") != 1:
 		return nil, e.exitWithUsage(aclOptions, "Command must include exactly one action: --list, --add, --remove. ")
 	}
 	for _, rule := range [][]string{ // The first option excludes the others.
@@ -88,7 +88,7 @@ func parseACLArgs(e *Env, args []string) (*parsedOptions, error) {
 		return nil, e.exitWithUsage(aclOptions, "With --producer you must specify a --topic")
 	case o.has("idempotent") && !o.has("producer"):
 		return nil, e.exitWithUsage(aclOptions, "The --idempotent option is only available if --producer is set")
-	case o.has("consumer") && (o.countPresent("topic", "group") < 2 || !o.has("producer") && o.countPresent("cluster", "transactional-id") > 0):
+	case o.has("consumer") && (o.countGivenOptions("topic", "group") < 2 || !o.has("producer") && o.countGivenOptions("cluster", "transactional-id") > 0):
 		return nil, e.exitWithUsage(aclOptions,
 			"With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.")
 	}
@@ -101,7 +101,7 @@ func (t *aclTool) requestedACLs() (aclsByResourcePattern, error) {
 	if err := t.o.validatePrincipals("principal", "allow-principal", "deny-principal"); err != nil {
 		return nil, err
 	}
-	patterns, err := t.requestedPatterns()
+	patterns, err := t.requestedResourcePatterns()
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (t *aclTool) requestedACLs() (aclsByResourcePattern, error) {
 	return acls, nil
 }
 
-func (t *aclTool) requestedPatterns() ([]aclResourcePattern, error) {
+func (t *aclTool) requestedResourcePatterns() ([]aclResourcePattern, error) {
 	given := cmp.Or(t.o.stringValue("resource-pattern-type"), "literal")
 	patternType, err := kmsg.ParseACLResourcePatternType(given)
 	if err != nil {
@@ -135,7 +135,7 @@ func (t *aclTool) requestedPatterns() ([]aclResourcePattern, error) {
 		return nil, t.e.exitWithUsage(aclOptions, "A '--resource-pattern-type' value of '%v' is not valid when adding acls.", patternType)
 	}
 	var patterns []aclResourcePattern
-	for _, resource := range keysSortedByText(aclResources) {
+	for _, resource := range keysSortedAsStrings(aclResources) {
 		for _, name := range t.o.allValues(aclResources[resource].option) {
 			if resource != kmsg.ACLResourceTypeTransactionalId {
 				name = strings.TrimSpace(name)
@@ -156,7 +156,7 @@ func (t *aclTool) requestedPatterns() ([]aclResourcePattern, error) {
 }
 
 func (t *aclTool) requestedOperations(resource kmsg.ACLResourceType) []string {
-	if t.o.countPresent("operation", "producer", "consumer") == 0 {
+	if t.o.countGivenOptions("operation", "producer", "consumer") == 0 {
 		return []string{"ALL"}
 	}
 	operations := t.o.trimmedValues("operation")

@@ -20,8 +20,8 @@ var allGroupsOptions = []optionSpec{
 	{name: "streams", help: "Only streams groups."},
 }
 
-// allGroupsMain implements kafka-groups.
-func allGroupsMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaGroups implements kafka-groups.
+func runKafkaGroups(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(allGroupsOptions, args)
 	if err != nil {
 		return e.exitWithUsage(allGroupsOptions, "%v", err)
@@ -35,7 +35,7 @@ func allGroupsMain(ctx context.Context, e *Env, args []string) error {
 	case !o.has("list"):
 		return e.exitWithUsage(allGroupsOptions, "Command must include exactly one action: --list.")
 	case o.has("group-type") && !slices.Contains([]string{"classic", "consumer", "share", "streams"}, strings.ToLower(o.stringValue("group-type"))):
-		return e.exitWithError(illegalArgumentException("--group-type must be a valid group type."))
+		return e.exitWithErrorMessage(newIllegalArgumentException("--group-type must be a valid group type."))
 	}
 	filters := []string{"consumer", "share", "streams", "group-type", "protocol"}
 	for i, filter := range filters[:3] {

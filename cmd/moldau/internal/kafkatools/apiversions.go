@@ -29,12 +29,12 @@ var clientAPIs = [][2]int16{
 
 const apiVersionsClient = "admin-1"
 
-// apiVersionsMain implements kafka-broker-api-versions. Unlike the other tools, it does not wait
+// runKafkaBrokerAPIVersions implements kafka-broker-api-versions. Unlike the other tools, it does not wait
 // for a broker to become available, because health checks need an immediate result.
-func apiVersionsMain(ctx context.Context, e *Env, args []string) error {
+func runKafkaBrokerAPIVersions(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(apiVersionOptions, args)
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	if err := e.handleHelpOrVersion(o, args, "This tool helps to retrieve broker version information."); err != nil {
 		return err
@@ -43,7 +43,7 @@ func apiVersionsMain(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	if err := o.validateValues("command-config", "bootstrap-server"); err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	settings, err := loadProperties(o.stringValue("command-config"))
 	var seeds []string
@@ -51,18 +51,18 @@ func apiVersionsMain(ctx context.Context, e *Env, args []string) error {
 		seeds, err = e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	}
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	cl, err := e.connect(ctx, connectionConfig{
 		seeds: seeds, settings: settings, clientID: apiVersionsClient, opts: []kgo.Opt{kgo.RequestRetries(0)},
 	})
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	defer cl.Close()
 	brokers, err := cl.ListBrokers(ctx)
 	if cluster.IsLoginError(err) {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	if err != nil {
 		return e.reportMetadataFailure(seeds)

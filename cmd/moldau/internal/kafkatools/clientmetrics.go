@@ -28,8 +28,8 @@ var subscriptionSettings = map[string]string{"interval": "interval.ms", "match":
 // subscriptionEntity is the entity type of subscriptions in kafka-configs.
 const subscriptionEntity = "client-metrics"
 
-// clientMetricsMain implements kafka-client-metrics.
-func clientMetricsMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaClientMetrics implements kafka-client-metrics.
+func runKafkaClientMetrics(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(clientMetricsOptions, args)
 	if err != nil {
 		return e.exitWithUsage(clientMetricsOptions, "%v", err)
@@ -40,7 +40,7 @@ func clientMetricsMain(ctx context.Context, e *Env, args []string) error {
 	if err := e.checkClientMetricsOptions(o); err != nil {
 		return err
 	}
-	if err := (&configTool{e: e, o: o}).runClientMetrics(ctx); err != nil {
+	if err := (&configTool{e: e, o: o}).runClientMetricsCommand(ctx); err != nil {
 		fmt.Fprintf(e.Out, "Error while executing client metrics command : %s\n", toJavaException(err).message)
 		return &exitError{code: 1}
 	}
@@ -48,8 +48,8 @@ func clientMetricsMain(ctx context.Context, e *Env, args []string) error {
 }
 
 func (e *Env) checkClientMetricsOptions(o *parsedOptions) error {
-	reject := func(message string) error { return e.exitWithError(illegalArgumentException(message)) }
-	if o.countPresent("alter", "delete", "describe", "list") != 1 {
+	reject := func(message string) error { return e.exitWithErrorMessage(newIllegalArgumentException(message)) }
+	if o.countGivenOptions("alter", "delete", "describe", "list") != 1 {
 		return e.exitWithUsage(clientMetricsOptions, "Command must include exactly one action: --alter, --delete, --describe or --list.")
 	}
 	if !o.has("bootstrap-server") {
@@ -65,7 +65,7 @@ func (e *Env) checkClientMetricsOptions(o *parsedOptions) error {
 	}
 	_, intervalErr := strconv.ParseInt(o.stringValue("interval"), 10, 32)
 	switch {
-	case o.has("alter") && o.countPresent("name", "generate-name") != 1:
+	case o.has("alter") && o.countGivenOptions("name", "generate-name") != 1:
 		return reject("One of --name or --generate-name must be specified with --alter.")
 	case o.stringValue("interval") != "" && intervalErr != nil:
 		return reject("Invalid interval value. Enter an integer, or leave empty to reset.")
@@ -75,7 +75,7 @@ func (e *Env) checkClientMetricsOptions(o *parsedOptions) error {
 	return nil
 }
 
-func (t *configTool) runClientMetrics(ctx context.Context) (err error) {
+func (t *configTool) runClientMetricsCommand(ctx context.Context) (err error) {
 	if err := t.o.validateValues("bootstrap-server", "command-config", "name", "interval"); err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func (t *configTool) runClientMetrics(ctx context.Context) (err error) {
 func (t *configTool) changeMetricsSubscription(ctx context.Context) error {
 	name, verb := t.o.stringValue("name"), "Altered"
 	if t.o.has("generate-name") {
-		name = randomID()
+		name = randomBase64UUID()
 	}
 	if t.o.has("delete") {
 		verb = "Deleted"
@@ -130,7 +130,7 @@ func (t *configTool) changeMetricsSubscription(ctx context.Context) error {
 
 func (t *configTool) describeMetricsSubscriptions(ctx context.Context, names ...string) error {
 	for _, name := range names {
-		described, err := t.describeEntity(ctx, subscriptionEntity, name)
+		described, err := t.fetchEntityConfigs(ctx, subscriptionEntity, name)
 		if err != nil {
 			return err
 		}

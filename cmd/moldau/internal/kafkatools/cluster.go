@@ -14,20 +14,20 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-var clusterCommand = &command{prog: "kafka-cluster", help: "Show information about a cluster.", subs: []*command{
-	{prog: "kafka-cluster cluster-id", help: "Print the id of the cluster.", params: commonClusterToolArgSpecs()},
-	{prog: "kafka-cluster unregister", help: "Remove the registration of a broker.", params: append(commonClusterToolArgSpecs(),
-		commandLineArgSpec{long: "--id", short: "-i", required: true, help: "the broker's id"})},
-	{prog: "kafka-cluster list-endpoints", help: "Print the addresses of the brokers.", params: append(commonClusterToolArgSpecs(),
-		commandLineArgSpec{long: "--include-fenced-brokers", flag: true, help: "also those that are fenced"})},
-	{prog: "kafka-cluster api-versions", help: "Print the API versions of the brokers.", params: commonClusterToolArgSpecs()},
-	{prog: "kafka-cluster unregister-controller", help: "Remove the registration of a controller.", params: append(commonClusterToolArgSpecs(),
-		commandLineArgSpec{long: "--id", short: "-i", required: true, help: "the controller's id"})},
+var clusterCommand = &commandSpec{prog: "kafka-cluster", help: "Show information about a cluster.", subs: []*commandSpec{
+	{prog: "kafka-cluster cluster-id", help: "Print the id of the cluster.", params: commonClusterArgSpecs()},
+	{prog: "kafka-cluster unregister", help: "Remove the registration of a broker.", params: append(commonClusterArgSpecs(),
+		argumentSpec{long: "--id", short: "-i", required: true, help: "the broker's id"})},
+	{prog: "kafka-cluster list-endpoints", help: "Print the addresses of the brokers.", params: append(commonClusterArgSpecs(),
+		argumentSpec{long: "--include-fenced-brokers", flag: true, help: "also those that are fenced"})},
+	{prog: "kafka-cluster api-versions", help: "Print the API versions of the brokers.", params: commonClusterArgSpecs()},
+	{prog: "kafka-cluster unregister-controller", help: "Remove the registration of a controller.", params: append(commonClusterArgSpecs(),
+		argumentSpec{long: "--id", short: "-i", required: true, help: "the controller's id"})},
 }}
 
-// commonClusterToolArgSpecs returns the parameters that all kafka-cluster subcommands share.
-func commonClusterToolArgSpecs() []commandLineArgSpec {
-	return []commandLineArgSpec{
+// commonClusterArgSpecs returns the parameters that all kafka-cluster subcommands share.
+func commonClusterArgSpecs() []argumentSpec {
+	return []argumentSpec{
 		{long: "--config", help: "the older name of --command-config"},
 		{long: "--command-config", short: "-c", help: "a properties file for the admin client"},
 		{long: "--bootstrap-server", short: "-b", help: "bootstrap brokers, HOST:PORT[,...]"},
@@ -35,8 +35,8 @@ func commonClusterToolArgSpecs() []commandLineArgSpec {
 	}
 }
 
-// clusterToolMain implements the kafka-cluster command.
-func clusterToolMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaCluster implements the kafka-cluster command.
+func runKafkaCluster(ctx context.Context, e *Env, args []string) error {
 	p, err := clusterCommand.parse(e, args)
 	if _, ok := errors.AsType[*exitError](err); ok {
 		return &exitError{1} // Exits with 1 even for --help, unlike Kafka's other argparse4j tools.
@@ -44,14 +44,14 @@ func clusterToolMain(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return exitIfUnsupportedOption(e, err)
 	}
-	err = runClusterTool(ctx, e, p)
+	err = dispatchClusterSubcommand(ctx, e, p)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.exitWithError(err)
+	return e.exitWithErrorMessage(err)
 }
 
-func runClusterTool(ctx context.Context, e *Env, p *parsedArgs) error {
+func dispatchClusterSubcommand(ctx context.Context, e *Env, p *parsedArgs) error {
 	sub := clusterCommand.subcommand(p.command)
 	if !p.has("--bootstrap-server") {
 		return sub.usageError(e, "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required")
@@ -101,7 +101,7 @@ func connectAdminClient(ctx context.Context, e *Env, p *parsedArgs, call string)
 	}
 	seeds, err := e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server"))
 	if err != nil {
-		return nil, clientCreationError(noAdminClient)
+		return nil, newClientCreationException(noAdminClient)
 	}
 	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {

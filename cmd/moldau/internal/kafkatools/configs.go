@@ -79,8 +79,8 @@ type configTool struct {
 	cl    *cluster.Client
 }
 
-// configsToolMain implements the kafka-configs command.
-func configsToolMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaConfigs implements the kafka-configs command.
+func runKafkaConfigs(ctx context.Context, e *Env, args []string) error {
 	t := &configTool{e: e}
 	err := t.run(ctx, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
@@ -94,11 +94,11 @@ func configsToolMain(ctx context.Context, e *Env, args []string) error {
 	case "java.lang.IllegalArgumentException", errorsPackage + "InvalidConfigurationException", errorsPackage + "UnsupportedVersionException",
 		errorsPackage + "InvalidTopicException":
 		if _, local := errors.AsType[*brokerError](err); !local {
-			return e.exitWithError(err)
+			return e.exitWithErrorMessage(err)
 		}
 	}
 	if strings.HasPrefix(f.class, "joptsimple.") {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	fmt.Fprintf(e.Err, "Error while executing config command with args '%s'\n", strings.Join(hideSecretArgs(args), " "))
 	if _, ok := errors.AsType[*brokerError](err); ok {
@@ -150,15 +150,15 @@ func (t *configTool) run(ctx context.Context, args []string) error {
 		return err
 	}
 	if t.o.has("alter") && len(t.types) != len(t.names) {
-		return illegalArgumentException("An entity name must be specified for every entity type")
+		return newIllegalArgumentException("An entity name must be specified for every entity type")
 	}
 	seeds, err := t.e.parseBootstrapServers(ctx, t.o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientCreationError(noAdminClient)
+		return newClientCreationException(noAdminClient)
 	}
 	var set properties
 	if t.o.has("alter") {
-		if set, err = t.parseAddedConfigs(); err != nil {
+		if set, err = t.parseConfigsToAdd(); err != nil {
 			return err
 		}
 	}
@@ -199,26 +199,26 @@ func (t *configTool) validateOptions() error {
 	seen := map[string]bool{}
 	for _, kind := range t.types {
 		if seen[kind] {
-			return illegalArgumentException("Duplicate entity type(s) specified: " + kind)
+			return newIllegalArgumentException("Duplicate entity type(s) specified: " + kind)
 		}
 		seen[kind] = true
 	}
 	if !o.has("bootstrap-server") {
-		return illegalArgumentException("Either --bootstrap-server or --bootstrap-controller must be specified.")
+		return newIllegalArgumentException("Either --bootstrap-server or --bootstrap-controller must be specified.")
 	}
 	for _, kind := range t.types {
 		if !slices.Contains(entityTypes, kind) {
-			return illegalArgumentException(fmt.Sprintf("Invalid entity type %s, the entity type must be one of %s with a "+
+			return newIllegalArgumentException(fmt.Sprintf("Invalid entity type %s, the entity type must be one of %s with a "+
 				"--bootstrap-server or --bootstrap-controller argument", kind, strings.Join(entityTypes, ", ")))
 		}
 	}
 	switch {
 	case len(t.types) == 0:
-		return illegalArgumentException("At least one entity type must be specified")
+		return newIllegalArgumentException("At least one entity type must be specified")
 	case len(t.types) > 2, len(t.types) == 2 && (!seen["users"] || !seen["clients"]):
-		return illegalArgumentException("Only 'users' and 'clients' entity types may be specified together")
+		return newIllegalArgumentException("Only 'users' and 'clients' entity types may be specified together")
 	case (o.has("entity-name") || o.has("entity-type") || o.has("entity-default")) && t.hasEntityOption():
-		return illegalArgumentException("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
+		return newIllegalArgumentException("--entity-{type,name,default} should not be used in conjunction with specific entity flags")
 	}
 	if err := o.validateValues("bootstrap-server", "command-config", "add-config", "add-config-file"); err != nil {
 		return err
@@ -232,34 +232,34 @@ func (t *configTool) validateEntities() error {
 	if named && strings.HasPrefix(kind, "broker") {
 		for _, name := range t.names {
 			if _, err := strconv.ParseInt(name, 10, 32); err != nil && name != "" {
-				return illegalArgumentException(fmt.Sprintf("The entity name for %s must be a valid integer broker id, but it is: %s", kind, name))
+				return newIllegalArgumentException(fmt.Sprintf("The entity name for %s must be a valid integer broker id, but it is: %s", kind, name))
 			}
 		}
 	}
 	if named && kind == "ips" {
 		if _, err := net.LookupHost(t.names[0]); err != nil {
-			return illegalArgumentException("The entity name for ips must be a valid IP or resolvable host, but it is: " + t.names[0])
+			return newIllegalArgumentException("The entity name for ips must be a valid IP or resolvable host, but it is: " + t.names[0])
 		}
 	}
 	hasDefault := slices.Contains(typesWithDefault, kind)
 	if o.has("describe") {
 		switch {
 		case !hasDefault && o.has("entity-default"):
-			return illegalArgumentException("--entity-default must not be specified with --describe of " + kind)
+			return newIllegalArgumentException("--entity-default must not be specified with --describe of " + kind)
 		case kind == "broker-loggers" && !named:
-			return illegalArgumentException("An entity name must be specified with --describe of " + kind)
+			return newIllegalArgumentException("An entity name must be specified with --describe of " + kind)
 		}
 		return nil
 	}
 	switch {
 	case hasDefault && len(t.names) == 0:
-		return illegalArgumentException("An entity-name or default entity must be specified with --alter of users, clients, brokers or ips")
+		return newIllegalArgumentException("An entity-name or default entity must be specified with --alter of users, clients, brokers or ips")
 	case !hasDefault && !named:
-		return illegalArgumentException("An entity name must be specified with --alter of " + kind)
+		return newIllegalArgumentException("An entity name must be specified with --alter of " + kind)
 	case o.has("add-config") && o.has("add-config-file"):
-		return illegalArgumentException("Only one of --add-config or --add-config-file must be specified")
+		return newIllegalArgumentException("Only one of --add-config or --add-config-file must be specified")
 	case !o.has("add-config") && !o.has("add-config-file") && !o.has("delete-config"):
-		return illegalArgumentException("At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter")
+		return newIllegalArgumentException("At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter")
 	}
 	return nil
 }
@@ -302,8 +302,8 @@ func (t *configTool) hasEntityOption() bool {
 
 var configKey = regexp.MustCompile(`^[$a-zA-Z0-9._-]*$`)
 
-// parseAddedConfigs reads --add-config and --add-config-file.
-func (t *configTool) parseAddedConfigs() (properties, error) {
+// parseConfigsToAdd reads --add-config and --add-config-file.
+func (t *configTool) parseConfigsToAdd() (properties, error) {
 	set, err := loadProperties(t.o.stringValue("add-config-file"))
 	if err != nil {
 		return nil, err
@@ -312,7 +312,7 @@ func (t *configTool) parseAddedConfigs() (properties, error) {
 		for _, pair := range splitOutsideBrackets(t.o.stringValue("add-config"), ',') {
 			parts := splitOutsideBrackets(pair, '=')
 			if len(parts) != 2 {
-				return nil, illegalArgumentException(`Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" ` +
+				return nil, newIllegalArgumentException(`Invalid entity config: all configs to be added must be in the format "key=val" or  "key=[val1,val2]" ` +
 					`to group values which contain commas.`)
 			}
 			set[strings.TrimSpace(parts[0])] = strings.TrimSpace(strings.NewReplacer("[", "", "]", "").Replace(parts[1]))
@@ -320,7 +320,7 @@ func (t *configTool) parseAddedConfigs() (properties, error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		if !configKey.MatchString(name) {
-			return nil, illegalArgumentException("Invalid character found for config key: " + name)
+			return nil, newIllegalArgumentException("Invalid character found for config key: " + name)
 		}
 	}
 	return set, nil

@@ -42,7 +42,7 @@ func (t *configTool) describe(ctx context.Context) error {
 		default:
 			fmt.Fprintf(t.e.Out, "Dynamic configs for %s %s are:\n", singular, name)
 		}
-		resp, err := t.describeEntity(ctx, kind, name)
+		resp, err := t.fetchEntityConfigs(ctx, kind, name)
 		if err != nil {
 			return err
 		}
@@ -64,8 +64,8 @@ func formatSynonyms(of []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
 	return strings.Join(out, ", ")
 }
 
-// describeEntity returns the settings of one entity, and the source of each.
-func (t *configTool) describeEntity(ctx context.Context, kind, name string) (*kmsg.DescribeConfigsResponseResource, error) {
+// fetchEntityConfigs returns the settings of one entity, and the source of each.
+func (t *configTool) fetchEntityConfigs(ctx context.Context, kind, name string) (*kmsg.DescribeConfigsResponseResource, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
 	r := kmsg.NewDescribeConfigsRequestResource()

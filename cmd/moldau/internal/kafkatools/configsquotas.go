@@ -19,35 +19,35 @@ var quotaEntityTypes = map[string]string{"users": "user", "clients": "client-id"
 // hasQuotaEntity reports whether the command line is about users, clients or IP addresses.
 func (t *configTool) hasQuotaEntity() bool { return quotaEntityTypes[t.types[0]] != "" }
 
-func isClientQuota(name string) bool {
+func isClientQuotaKey(name string) bool {
 	return slices.Contains([]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"}, name)
 }
 
 // alterQuotasOrCredentials changes either quotas or SCRAM credentials.
 func (t *configTool) alterQuotasOrCredentials(ctx context.Context, set properties, remove []string) error {
 	added := slices.Sorted(maps.Keys(set))
-	if err := t.checkQuotaEntitySettings(added, remove); err != nil {
+	if err := t.validateQuotaConfigNames(added, remove); err != nil {
 		return err
 	}
 	switch names := slices.Concat(added, remove); {
 	case !slices.ContainsFunc(names, isSCRAMMechanism):
 		return t.alterQuotas(ctx, set, remove)
 	case t.names[0] == "":
-		return illegalArgumentException("The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using --bootstrap-server.")
-	case slices.ContainsFunc(names, isClientQuota):
-		return illegalArgumentException("Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.")
+		return newIllegalArgumentException("The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using --bootstrap-server.")
+	case slices.ContainsFunc(names, isClientQuotaKey):
+		return newIllegalArgumentException("Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.")
 	}
 	return t.alterSCRAMCredentials(ctx, set, remove)
 }
 
-// checkQuotaEntitySettings returns an error if any added or removed setting is not valid for the
+// validateQuotaConfigNames returns an error if any added or removed setting is not valid for the
 // entity type.
-func (t *configTool) checkQuotaEntitySettings(added, removed []string) error {
+func (t *configTool) validateQuotaConfigNames(added, removed []string) error {
 	const message = "Only %s configs can be %s for '%s' using --bootstrap-server. Unexpected config names: %s"
 	if t.types[0] == "ips" {
 		unknown := slices.DeleteFunc(slices.Concat(added, removed), func(name string) bool { return name == "connection_creation_rate" })
 		if len(unknown) > 0 {
-			return illegalArgumentException(fmt.Sprintf(message, "connection quota", "added", "ips", strings.Join(unknown, ",")))
+			return newIllegalArgumentException(fmt.Sprintf(message, "connection quota", "added", "ips", strings.Join(unknown, ",")))
 		}
 		return nil
 	}
@@ -55,12 +55,12 @@ func (t *configTool) checkQuotaEntitySettings(added, removed []string) error {
 	if slices.Contains(t.types, "clients") {
 		kind, allowed = "clients", "quota"
 	}
-	isKnown := func(name string) bool { return isClientQuota(name) || kind == "users" && isSCRAMMechanism(name) }
+	isKnown := func(name string) bool { return isClientQuotaKey(name) || kind == "users" && isSCRAMMechanism(name) }
 	if unknown := slices.DeleteFunc(slices.Clone(added), isKnown); len(unknown) > 0 {
-		return illegalArgumentException(fmt.Sprintf(message, allowed, "added", kind, strings.Join(unknown, ",")))
+		return newIllegalArgumentException(fmt.Sprintf(message, allowed, "added", kind, strings.Join(unknown, ",")))
 	}
 	if unknown := slices.DeleteFunc(slices.Clone(removed), isKnown); len(unknown) > 0 {
-		return illegalArgumentException(fmt.Sprintf(message, allowed, "deleted", kind, strings.Join(unknown, ",")))
+		return newIllegalArgumentException(fmt.Sprintf(message, allowed, "deleted", kind, strings.Join(unknown, ",")))
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (t *configTool) alterQuotas(ctx context.Context, set properties, remove []s
 	for _, key := range slices.Sorted(maps.Keys(set)) {
 		value, err := strconv.ParseFloat(strings.TrimSpace(set[key]), 64)
 		if err != nil {
-			return illegalArgumentException(fmt.Sprintf("Cannot parse quota configuration value for %s: %s", key, set[key]))
+			return newIllegalArgumentException(fmt.Sprintf("Cannot parse quota configuration value for %s: %s", key, set[key]))
 		}
 		entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: key, Value: value})
 	}
@@ -132,7 +132,7 @@ func (t *configTool) listQuotas(ctx context.Context) ([]kmsg.DescribeClientQuota
 // describeQuotaEntities shows quotas and, for users, also SCRAM credentials.
 func (t *configTool) describeQuotaEntities(ctx context.Context) error {
 	if len(t.names) > len(t.types) {
-		return illegalArgumentException("More entity names specified than entity types")
+		return newIllegalArgumentException("More entity names specified than entity types")
 	}
 	entries, err := t.listQuotas(ctx)
 	if err != nil {

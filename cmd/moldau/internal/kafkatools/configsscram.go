@@ -40,14 +40,14 @@ func (t *configTool) alterSCRAMCredentials(ctx context.Context, set properties, 
 		}
 		parts := credentialPattern.FindStringSubmatch(value)
 		if parts == nil {
-			return illegalArgumentException(fmt.Sprintf("Invalid credential property %v=%s; use [password=...] or [iterations=N,password=...]", m, cluster.Hidden))
+			return newIllegalArgumentException(fmt.Sprintf("Invalid credential property %v=%s; use [password=...] or [iterations=N,password=...]", m, cluster.Hidden))
 		}
 		iterations := int32(scram.MinIterations)
 		if n, err := strconv.ParseInt(parts[1], 10, 32); err == nil && n != -1 {
 			iterations = int32(n)
 		}
 		if iterations < scram.MinIterations {
-			return illegalArgumentException(fmt.Sprintf("Iterations %d is less than the minimum %d required for %v", iterations, scram.MinIterations, m))
+			return newIllegalArgumentException(fmt.Sprintf("Iterations %d is less than the minimum %d required for %v", iterations, scram.MinIterations, m))
 		}
 		upserts = append(upserts, kadm.UpsertSCRAM{User: t.names[0], Mechanism: kadm.ScramMechanism(m), Iterations: iterations, Password: parts[2]})
 	}

@@ -76,8 +76,8 @@ func (p properties) securityOptions() ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-// newProducerOrConsumer creates a producer or consumer. It fails if a broker refuses the login.
-func newProducerOrConsumer(ctx context.Context, seeds []string, settings properties, opts []kgo.Opt) (*kgo.Client, error) {
+// newClientAndCheckLogin creates a producer or consumer. It fails if a broker refuses the login.
+func newClientAndCheckLogin(ctx context.Context, seeds []string, settings properties, opts []kgo.Opt) (*kgo.Client, error) {
 	security, err := settings.securityOptions()
 	if err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (e *Env) connectAdmin(ctx context.Context, o *parsedOptions, call string) (
 	}
 	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return nil, clientCreationError(noAdminClient)
+		return nil, newClientCreationException(noAdminClient)
 	}
 	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: call})
 	if err != nil {
@@ -201,7 +201,7 @@ func (e *Env) parseBootstrapServers(ctx context.Context, servers string) ([]stri
 		}
 		m := serverPattern.FindStringSubmatch(server)
 		if m == nil {
-			return nil, invalidServersError("Invalid url in bootstrap.servers: " + server)
+			return nil, newConfigException("Invalid url in bootstrap.servers: " + server)
 		}
 		if _, err := net.DefaultResolver.LookupHost(ctx, m[1]); err != nil {
 			e.log("WARN", "org.apache.kafka.clients.ClientUtils",
@@ -211,22 +211,22 @@ func (e *Env) parseBootstrapServers(ctx context.Context, servers string) ([]stri
 		seeds = append(seeds, net.JoinHostPort(m[1], m[2]))
 	}
 	if len(seeds) == 0 {
-		return nil, invalidServersError("No resolvable bootstrap urls given in bootstrap.servers")
+		return nil, newConfigException("No resolvable bootstrap urls given in bootstrap.servers")
 	}
 	return seeds, nil
 }
 
-func invalidServersError(message string) error {
+func newConfigException(message string) error {
 	return &javaException{"org.apache.kafka.common.config.ConfigException", message}
 }
 
-// clientCreationError returns the error for a client with invalid settings. The message omits the
+// newClientCreationException returns the error for a client with invalid settings. The message omits the
 // cause, because Kafka's tools show the cause only in the stack trace.
-func clientCreationError(client string) error {
+func newClientCreationException(client string) error {
 	return &javaException{"org.apache.kafka.common.KafkaException", client}
 }
 
-// Error messages for clientCreationError.
+// Error messages for newClientCreationException.
 const (
 	noAdminClient = "Failed to create new KafkaAdminClient"
 	noProducer    = "Failed to construct kafka producer"
@@ -239,18 +239,18 @@ func formatBase64ID(id [16]byte) string { return base64.RawURLEncoding.EncodeToS
 // parseBase64ID parses an ID in Kafka's base64 format. Its error messages match Java's.
 func parseBase64ID(s string) (id [16]byte, err error) {
 	if len(s) > 24 {
-		return id, illegalArgumentException(fmt.Sprintf("Input string with prefix `%s` is too long to be decoded as a base64 UUID", s[:24]))
+		return id, newIllegalArgumentException(fmt.Sprintf("Input string with prefix `%s` is too long to be decoded as a base64 UUID", s[:24]))
 	}
 	digits := strings.TrimRight(s, "=")
 	b, err := base64.RawURLEncoding.DecodeString(digits)
 	if at, ok := errors.AsType[base64.CorruptInputError](err); ok && int(at) < len(digits) && len(digits)%4 != 1 {
-		return id, illegalArgumentException(fmt.Sprintf("Illegal base64 character %x", digits[at]))
+		return id, newIllegalArgumentException(fmt.Sprintf("Illegal base64 character %x", digits[at]))
 	}
 	if len(digits)%4 == 1 {
-		return id, illegalArgumentException("Last unit does not have enough valid bits")
+		return id, newIllegalArgumentException("Last unit does not have enough valid bits")
 	}
 	if len(b) != len(id) {
-		return id, illegalArgumentException(fmt.Sprintf("Input string `%s` decoded as %d bytes, which is not equal to the expected 16 bytes "+
+		return id, newIllegalArgumentException(fmt.Sprintf("Input string `%s` decoded as %d bytes, which is not equal to the expected 16 bytes "+
 			"of a base64-encoded UUID", s, len(b)))
 	}
 	return [16]byte(b), nil

@@ -43,8 +43,8 @@ var consumerOptions = []optionSpec{
 	{name: "group", arity: argument, help: "The consumer group to be a member of."},
 }
 
-// consoleConsumerMain implements kafka-console-consumer.
-func consoleConsumerMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaConsoleConsumer implements kafka-console-consumer.
+func runKafkaConsoleConsumer(ctx context.Context, e *Env, args []string) error {
 	o, err := parseConsumerArgs(e, args)
 	if err != nil {
 		return e.exitWithUncaughtException(err)
@@ -300,9 +300,9 @@ func (c *consoleConsumerTool) clientOptions() ([]kgo.Opt, error) {
 func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	seeds, err := c.e.parseBootstrapServers(ctx, c.o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientCreationError(noConsumer)
+		return newClientCreationException(noConsumer)
 	}
-	cl, err := newProducerOrConsumer(ctx, seeds, c.settings, opts)
+	cl, err := newClientAndCheckLogin(ctx, seeds, c.settings, opts)
 	if err != nil {
 		return err
 	}
@@ -342,7 +342,7 @@ func (c *consoleConsumerTool) pollAndPrintRecords(ctx context.Context, cl *kgo.C
 			c.count++
 			err := c.format.write(c.out, r)
 			if err != nil {
-				if c.o.countPresent("skip-message-on-error", "reject-message-on-error") == 0 {
+				if c.o.countGivenOptions("skip-message-on-error", "reject-message-on-error") == 0 {
 					return errors.Join(err, c.out.Flush())
 				}
 				c.e.log("ERROR", c.logger, "Error processing message, skipping this message: ")
@@ -382,7 +382,7 @@ func firstFatalFetchError(fetches kgo.Fetches) *javaException {
 		f := toJavaException(e.Err)
 		place := e.Topic
 		if e.Partition >= 0 {
-			place = cluster.Partition{Topic: e.Topic, Partition: e.Partition}.String()
+			place = cluster.TopicPartition{Topic: e.Topic, Partition: e.Partition}.String()
 		}
 		if strings.Contains(f.message, "no prior committed offset") { // franz-go does not export this error.
 			return &javaException{

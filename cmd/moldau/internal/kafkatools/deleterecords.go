@@ -21,8 +21,8 @@ var deleteRecordsOptions = []optionSpec{
 	adminConfig,
 }
 
-// offsetJSONFile is the content of --offset-json-file.
-type offsetJSONFile struct {
+// deleteRecordsJSONFile is the content of --offset-json-file.
+type deleteRecordsJSONFile struct {
 	Version    *int `json:"version"`
 	Partitions *[]struct {
 		Topic     string `json:"topic"`
@@ -31,16 +31,16 @@ type offsetJSONFile struct {
 	} `json:"partitions"`
 }
 
-// deleteRecordsMain implements kafka-delete-records.
-func deleteRecordsMain(ctx context.Context, e *Env, args []string) error {
-	err := runDeleteRecords(ctx, e, args)
+// runKafkaDeleteRecords implements kafka-delete-records.
+func runKafkaDeleteRecords(ctx context.Context, e *Env, args []string) error {
+	err := parseArgsAndDeleteRecords(ctx, e, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.exitWithError(err)
+	return e.exitWithErrorMessage(err)
 }
 
-func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
+func parseArgsAndDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(deleteRecordsOptions, args)
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 	}
 	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientCreationError(noAdminClient)
+		return newClientCreationException(noAdminClient)
 	}
 	offsets, err := readOffsetJSONFile(o.stringValue("offset-json-file"))
 	if err != nil {
@@ -78,7 +78,7 @@ func runDeleteRecords(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	for _, r := range resps.Sorted() {
-		p := cluster.Partition{Topic: r.Topic, Partition: r.Partition}
+		p := cluster.TopicPartition{Topic: r.Topic, Partition: r.Partition}
 		if r.Err != nil {
 			fmt.Fprintf(e.Out, "partition: %s\terror: %s\n", p, toJavaException(r.Err).String())
 		} else {
@@ -101,7 +101,7 @@ func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	invalid := func(message string) error {
 		return &javaException{"org.apache.kafka.server.common.AdminOperationException", message}
 	}
-	var plan offsetJSONFile
+	var plan deleteRecordsJSONFile
 	if err := json.Unmarshal(content, &plan); err != nil {
 		return nil, invalid("The input string is not a valid JSON")
 	}
@@ -115,7 +115,7 @@ func readOffsetJSONFile(file string) (kadm.Offsets, error) {
 	var twice []string
 	for _, p := range *plan.Partitions {
 		if _, ok := offsets.Lookup(p.Topic, p.Partition); ok {
-			twice = append(twice, cluster.Partition{Topic: p.Topic, Partition: p.Partition}.String())
+			twice = append(twice, cluster.TopicPartition{Topic: p.Topic, Partition: p.Partition}.String())
 		}
 		offsets.AddOffset(p.Topic, p.Partition, p.Offset, -1)
 	}

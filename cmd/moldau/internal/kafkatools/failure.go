@@ -30,8 +30,8 @@ func (f *javaException) String() string {
 	return f.class + ": " + f.message
 }
 
-// illegalArgumentException returns an error that represents Java's IllegalArgumentException.
-func illegalArgumentException(message string) error {
+// newIllegalArgumentException returns an error that represents Java's IllegalArgumentException.
+func newIllegalArgumentException(message string) error {
 	return &javaException{"java.lang.IllegalArgumentException", message}
 }
 

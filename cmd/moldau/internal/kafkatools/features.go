@@ -16,40 +16,40 @@ import (
 )
 
 var (
-	releaseVersionArg  = commandLineArgSpec{long: "--release-version", help: "use the feature levels of this Kafka release"}
-	featureLevelArg    = commandLineArgSpec{long: "--feature", help: "the level of one feature, as NAME=LEVEL"}
-	unsafeDowngradeArg = commandLineArgSpec{long: "--unsafe", flag: true, help: "allow the loss of metadata"}
-	dryRunArg          = commandLineArgSpec{long: "--dry-run", flag: true, help: "only validate the change"}
+	releaseVersionArg  = argumentSpec{long: "--release-version", help: "use the feature levels of this Kafka release"}
+	featureLevelArg    = argumentSpec{long: "--feature", help: "the level of one feature, as NAME=LEVEL"}
+	unsafeDowngradeArg = argumentSpec{long: "--unsafe", flag: true, help: "allow the loss of metadata"}
+	dryRunArg          = argumentSpec{long: "--dry-run", flag: true, help: "only validate the change"}
 )
 
-var featuresCommand = &command{
+var featuresCommand = &commandSpec{
 	prog: "kafka-features", help: "Show or change the feature levels of a cluster.",
-	params: []commandLineArgSpec{
+	params: []argumentSpec{
 		{long: "--command-config", help: "a properties file for the admin client"},
 		{long: "--bootstrap-server", required: true, help: "bootstrap brokers, HOST:PORT[,...]"},
 		{long: "--bootstrap-controller", refused: "use --bootstrap-server"},
 	},
-	subs: []*command{
+	subs: []*commandSpec{
 		{prog: "kafka-features describe", help: "Show the supported and the current levels."},
-		{prog: "kafka-features upgrade", help: "Raise levels.", params: []commandLineArgSpec{releaseVersionArg, featureLevelArg, dryRunArg}},
-		{prog: "kafka-features downgrade", help: "Lower levels.", params: []commandLineArgSpec{
+		{prog: "kafka-features upgrade", help: "Raise levels.", params: []argumentSpec{releaseVersionArg, featureLevelArg, dryRunArg}},
+		{prog: "kafka-features downgrade", help: "Lower levels.", params: []argumentSpec{
 			releaseVersionArg, featureLevelArg, unsafeDowngradeArg, dryRunArg,
 		}},
-		{prog: "kafka-features disable", help: "Set levels to 0.", params: []commandLineArgSpec{
+		{prog: "kafka-features disable", help: "Set levels to 0.", params: []argumentSpec{
 			{long: "--feature", help: "the name of a feature"}, unsafeDowngradeArg, dryRunArg,
 		}},
 	},
 }
 
-// featuresToolMain implements kafka-features.
-func featuresToolMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaFeatures implements kafka-features.
+func runKafkaFeatures(ctx context.Context, e *Env, args []string) error {
 	p, err := featuresCommand.parse(e, args)
 	if err != nil {
 		return exitIfUnsupportedOption(e, err)
 	}
 	cl, err := connectAdminClient(ctx, e, p, "describeFeatures")
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	defer cl.Close()
 	if p.command == "describe" {
@@ -68,7 +68,7 @@ func featuresToolMain(ctx context.Context, e *Env, args []string) error {
 func describeFeatures(ctx context.Context, e *Env, cl *cluster.Client) error {
 	resp, err := cluster.SendRequest[*kmsg.ApiVersionsResponse](ctx, cl, newAPIVersionsRequest())
 	if err != nil {
-		return e.exitWithError(wrapInExecutionException(err))
+		return e.exitWithErrorMessage(wrapInExecutionException(err))
 	}
 	finalized := map[string]int16{}
 	for _, f := range resp.FinalizedFeatures {

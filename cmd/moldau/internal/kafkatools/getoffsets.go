@@ -25,8 +25,8 @@ var getOffsetsOptions = []optionSpec{
 	{name: "max-wait-ms", arity: argument, kind: integer, help: "Without effect, as in Kafka 3. Kafka 4 has removed it."},
 }
 
-// getOffsetsMain implements kafka-get-offsets.
-func getOffsetsMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaGetOffsets implements kafka-get-offsets.
+func runKafkaGetOffsets(ctx context.Context, e *Env, args []string) error {
 	failed := func(err error) error {
 		if _, ok := errors.AsType[*exitError](err); ok {
 			return err
@@ -58,7 +58,7 @@ func getOffsetsMain(ctx context.Context, e *Env, args []string) error {
 
 func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	if o.has("topic-partitions") && (o.has("topic") || o.has("partitions")) {
-		return illegalArgumentException("--topic-partitions cannot be used with --topic or --partitions")
+		return newIllegalArgumentException("--topic-partitions cannot be used with --topic or --partitions")
 	}
 	if err := o.validateValues("time", "topic-partitions", "topic", "partitions", "command-config"); err != nil {
 		return err
@@ -67,7 +67,7 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	if err != nil {
 		return err
 	}
-	wanted, err := partitionFilter(o)
+	wanted, err := buildPartitionFilter(o)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	}
 	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientCreationError(noAdminClient)
+		return newClientCreationException(noAdminClient)
 	}
 	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "GetOffsetShell", call: "listTopics"})
 	if err != nil {
@@ -88,21 +88,21 @@ func printOffsets(ctx context.Context, e *Env, o *parsedOptions) error {
 	if err != nil {
 		return err
 	}
-	var partitions []cluster.Partition
+	var partitions []cluster.TopicPartition
 	for _, d := range topics {
 		if o.has("exclude-internal-topics") && (d.IsInternal || isInternalTopic(d.Topic)) {
 			continue
 		}
 		for p := range d.Partitions {
 			if wanted(d.Topic, p) {
-				partitions = append(partitions, cluster.Partition{Topic: d.Topic, Partition: p})
+				partitions = append(partitions, cluster.TopicPartition{Topic: d.Topic, Partition: p})
 			}
 		}
 	}
 	if len(partitions) == 0 {
-		return illegalArgumentException("Could not match any topic-partitions with the specified filters")
+		return newIllegalArgumentException("Could not match any topic-partitions with the specified filters")
 	}
-	slices.SortFunc(partitions, func(a, b cluster.Partition) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(partitions, func(a, b cluster.TopicPartition) int { return strings.Compare(a.String(), b.String()) })
 	offsets, err := cl.OffsetsForTimestamp(ctx, partitions, at)
 	if err != nil {
 		return err
@@ -134,7 +134,7 @@ func parseTimeOption(given string) (int64, error) {
 	}
 	at, err := strconv.ParseInt(given, 10, 64)
 	if err != nil {
-		return 0, illegalArgumentException("Malformed time argument " + given + ". Please use -1 or latest / -2 or earliest / -3 or max-timestamp / " +
+		return 0, newIllegalArgumentException("Malformed time argument " + given + ". Please use -1 or latest / -2 or earliest / -3 or max-timestamp / " +
 			"-4 or earliest-local / -5 or latest-tiered / -6 or earliest-pending-upload, or a specified long format timestamp")
 	}
 	return at, nil
@@ -143,16 +143,16 @@ func parseTimeOption(given string) (int64, error) {
 // rulePattern matches an item of --topic-partitions.
 var rulePattern = regexp.MustCompile(`^([^:,]*)(?::(?:([0-9]*)|(?:([0-9]*)-([0-9]*))))?$`)
 
-// partitionFilter returns a filter for the partitions that the options select.
-func partitionFilter(o *parsedOptions) (func(topic string, partition int32) bool, error) {
+// buildPartitionFilter returns a filter for the partitions that the options select.
+func buildPartitionFilter(o *parsedOptions) (func(topic string, partition int32) bool, error) {
 	if !o.has("topic-partitions") {
-		return topicAndPartitionsFilter(o)
+		return parseTopicAndPartitionsOptions(o)
 	}
 	var rules []func(string, int32) bool
 	for rule := range strings.SplitSeq(strings.TrimRight(o.stringValue("topic-partitions"), ","), ",") {
 		m := rulePattern.FindStringSubmatch(rule)
 		if m == nil {
-			return nil, illegalArgumentException("org.apache.kafka.tools.TerseException: Invalid rule specification: " + rule)
+			return nil, newIllegalArgumentException("org.apache.kafka.tools.TerseException: Invalid rule specification: " + rule)
 		}
 		expr := m[1]
 		if expr == "" {
@@ -182,7 +182,7 @@ func partitionFilter(o *parsedOptions) (func(topic string, partition int32) bool
 	}, nil
 }
 
-func topicAndPartitionsFilter(o *parsedOptions) (func(topic string, partition int32) bool, error) {
+func parseTopicAndPartitionsOptions(o *parsedOptions) (func(topic string, partition int32) bool, error) {
 	expr := ".*"
 	if o.has("topic") {
 		expr = o.stringValue("topic")
@@ -196,7 +196,7 @@ func topicAndPartitionsFilter(o *parsedOptions) (func(topic string, partition in
 		for item := range strings.SplitSeq(strings.TrimRight(list, ","), ",") {
 			n, err := strconv.ParseInt(item, 10, 32)
 			if err != nil {
-				return nil, illegalArgumentException("--partitions expects a comma separated list of numeric partition ids, but received: " + list)
+				return nil, newIllegalArgumentException("--partitions expects a comma separated list of numeric partition ids, but received: " + list)
 			}
 			numbers = append(numbers, int32(n))
 		}

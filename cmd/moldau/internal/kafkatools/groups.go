@@ -61,9 +61,9 @@ type groupTool struct {
 	cl *cluster.Client
 }
 
-// consumerGroupsMain implements kafka-consumer-groups. Like Kafka's tool, it exits with code 0
+// runKafkaConsumerGroups implements kafka-consumer-groups. Like Kafka's tool, it exits with code 0
 // even if a request fails.
-func consumerGroupsMain(ctx context.Context, e *Env, args []string) error {
+func runKafkaConsumerGroups(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(groupOptions, args)
 	if err != nil {
 		return e.exitWithUncaughtException(err)
@@ -122,7 +122,7 @@ func (t *groupTool) validateOptions(args []string) error {
 		{"verbose", []string{"describe"}},
 		{"type", []string{"list"}},
 	} {
-		if o.has(r.name) && o.countPresent(r.with...) == 0 {
+		if o.has(r.name) && o.countGivenOptions(r.with...) == 0 {
 			unavailable = append(unavailable, r.name)
 		}
 	}
@@ -142,7 +142,7 @@ func (t *groupTool) validateOptions(args []string) error {
 	switch {
 	case o.has("describe") && !grouped:
 		return e.exitWithUsage(groupOptions, "Option [describe] takes one of these options: [group], [all-groups]")
-	case o.has("describe") && o.countPresent("members", "offsets", "state") > 1:
+	case o.has("describe") && o.countGivenOptions("members", "offsets", "state") > 1:
 		return e.exitWithUsage(groupOptions, "Option [describe] takes at most one of these options: [members], [offsets], [state]")
 	case o.has("describe") && o.stringValue("state") != "":
 		return e.exitWithUsage(groupOptions, "Option [describe] does not take a value for [state]")
@@ -156,7 +156,7 @@ func (t *groupTool) validateOptions(args []string) error {
 	if err := t.validateResetOptions(); err != nil {
 		return err
 	}
-	if o.countPresent(groupActions...) != 1 {
+	if o.countGivenOptions(groupActions...) != 1 {
 		return e.exitWithUsage(groupOptions, "Command must include exactly one action: --%s", strings.Join(groupActions, ", --"))
 	}
 	return nil
@@ -204,7 +204,7 @@ func (t *groupTool) readConnectionOptions(ctx context.Context) (connectionConfig
 	}
 	seeds, err := t.e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return connectionConfig{}, clientCreationError(noAdminClient)
+		return connectionConfig{}, newClientCreationException(noAdminClient)
 	}
 	return connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "listGroups"}, nil
 }
@@ -222,7 +222,7 @@ func (t *groupTool) run(ctx context.Context) error {
 	t.cl, err = t.e.connect(ctx, connection)
 	if err != nil {
 		if o.has("list") || o.has("all-groups") {
-			return kafkaException("java.util.concurrent.ExecutionException: org.apache.kafka.common.KafkaException: Failed to find brokers to send ListGroups")
+			return newKafkaException("java.util.concurrent.ExecutionException: org.apache.kafka.common.KafkaException: Failed to find brokers to send ListGroups")
 		}
 		return wrapBrokerError(err)
 	}
@@ -249,7 +249,7 @@ func (t *groupTool) parseListFilters() (types, states []string, err error) {
 		}
 		i := slices.IndexFunc(groupStates, func(s string) bool { return strings.EqualFold(s, item) })
 		if i < 0 {
-			return nil, nil, illegalArgumentException(fmt.Sprintf("Invalid state list '%s'. Valid states are: %s", t.o.stringValue("state"), strings.Join(groupStates, ", ")))
+			return nil, nil, newIllegalArgumentException(fmt.Sprintf("Invalid state list '%s'. Valid states are: %s", t.o.stringValue("state"), strings.Join(groupStates, ", ")))
 		}
 		states = append(states, groupStates[i])
 	}
@@ -260,7 +260,7 @@ func (t *groupTool) parseListFilters() (types, states []string, err error) {
 		}
 		i := slices.IndexFunc(groupTypes, func(s string) bool { return strings.EqualFold(s, item) })
 		if i < 0 {
-			return nil, nil, illegalArgumentException(fmt.Sprintf("Invalid types list '%s'. Valid types are: %s", strings.ToLower(t.o.stringValue("type")), strings.Join(groupTypes, ", ")))
+			return nil, nil, newIllegalArgumentException(fmt.Sprintf("Invalid types list '%s'. Valid types are: %s", strings.ToLower(t.o.stringValue("type")), strings.Join(groupTypes, ", ")))
 		}
 		types = append(types, groupTypes[i])
 	}
@@ -350,11 +350,11 @@ func (t *groupTool) delete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return t.deleteAndReport(ctx, "consumer", names, map[string]error{})
+	return t.deleteGroupsAndPrintResults(ctx, "consumer", names, map[string]error{})
 }
 
-// deleteAndReport deletes groups and prints the results, together with earlier failures.
-func (t *groupTool) deleteAndReport(ctx context.Context, groupType string, names []string, failed map[string]error) error {
+// deleteGroupsAndPrintResults deletes groups and prints the results, together with earlier failures.
+func (t *groupTool) deleteGroupsAndPrintResults(ctx context.Context, groupType string, names []string, failed map[string]error) error {
 	var resps kadm.DeleteGroupResponses
 	if err := t.cl.RetryUntilCoordinatorReady(ctx, func() (err error) {
 		if resps, err = t.cl.DeleteGroups(ctx, names...); err == nil && len(names) == 1 {
@@ -392,9 +392,9 @@ func (t *groupTool) deleteOffsets(ctx context.Context) error {
 		return err
 	}
 	group := t.o.stringValue("group")
-	outcome := map[cluster.Partition]error{}
+	outcome := map[cluster.TopicPartition]error{}
 	partitions, err := t.resolvePartitionArgs(ctx, t.o.allValues("topic"), func(topic string, err error) error {
-		outcome[cluster.Partition{Topic: topic, Partition: -1}] = err
+		outcome[cluster.TopicPartition{Topic: topic, Partition: -1}] = err
 		return nil
 	})
 	if err != nil {
@@ -416,14 +416,14 @@ func (t *groupTool) deleteOffsets(ctx context.Context) error {
 		}
 		outcome[p] = err
 	}
-	return t.printDeletedOffsets(group, outcome)
+	return t.printOffsetDeletionResults(group, outcome)
 }
 
-// printDeletedOffsets prints, for each partition, whether the group's committed offset was deleted.
-func (t *groupTool) printDeletedOffsets(group string, outcome map[cluster.Partition]error) error {
+// printOffsetDeletionResults prints, for each partition, whether the group's committed offset was deleted.
+func (t *groupTool) printOffsetDeletionResults(group string, outcome map[cluster.TopicPartition]error) error {
 	var first error
 	width := 15
-	parts := slices.SortedFunc(maps.Keys(outcome), func(a, b cluster.Partition) int {
+	parts := slices.SortedFunc(maps.Keys(outcome), func(a, b cluster.TopicPartition) int {
 		return strings.Compare(fmt.Sprint(a.Topic, a.Partition), fmt.Sprint(b.Topic, b.Partition))
 	})
 	for _, p := range parts {

@@ -14,7 +14,7 @@ import (
 
 // fetchGroupDescriptions describes the named groups.
 func (t *groupTool) fetchGroupDescriptions(ctx context.Context, names []string) ([]cluster.Group, error) {
-	found, err := t.cl.DescribeGroupsOfAnyProtocol(ctx, names...)
+	found, err := t.cl.DescribeClassicOrConsumerGroups(ctx, names...)
 	if _, ok := errors.AsType[*cluster.BrokerError](err); ok {
 		err = wrapBrokerError(err)
 	}
@@ -35,7 +35,7 @@ func (t *groupTool) describe(ctx context.Context) error {
 		case t.o.has("members"):
 			t.printMembers(g)
 		case t.o.has("state"):
-			t.printState(g)
+			t.printGroupState(g)
 		default:
 			err = t.printOffsets(ctx, g)
 		}
@@ -60,7 +60,7 @@ func (t *groupTool) shouldPrintGroupTable(g cluster.Group, rows int) bool {
 	return g.State != "Dead" && rows > 0
 }
 
-func (t *groupTool) printState(g cluster.Group) {
+func (t *groupTool) printGroupState(g cluster.Group) {
 	if !t.shouldPrintGroupTable(g, 1) {
 		return
 	}
@@ -121,7 +121,7 @@ func (t *groupTool) printMembers(g cluster.Group) {
 }
 
 // formatAssignment formats partitions as TOPIC:PARTITION,PARTITION;TOPIC:PARTITION.
-func formatAssignment(partitions []cluster.Partition) string {
+func formatAssignment(partitions []cluster.TopicPartition) string {
 	if len(partitions) == 0 {
 		return "-"
 	}
@@ -132,7 +132,7 @@ func formatAssignment(partitions []cluster.Partition) string {
 	var out []string
 	for topic, numbers := range byTopic {
 		slices.Sort(numbers)
-		out = append(out, topic+":"+joinIDs(numbers))
+		out = append(out, topic+":"+joinIDsWithCommas(numbers))
 	}
 	slices.Sort(out)
 	return strings.Join(out, ";")
@@ -148,7 +148,7 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	}
 	w := struct{ group, topic, id, host int }{max(15, len(g.Name)), 15, 15, 15}
 	for _, r := range rows {
-		m := memberAssignedToPartition(r)
+		m := assignedMemberOrPlaceholder(r)
 		w.topic, w.id, w.host = max(w.topic, len(r.Partition.Topic)), max(w.id, len(m.ID)), max(w.host, len(m.Host))
 	}
 	line := func(group, topic, partition, epoch, at, end, lag, id, host, client string) {
@@ -160,18 +160,18 @@ func (t *groupTool) printOffsets(ctx context.Context, g cluster.Group) error {
 	}
 	line("GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID")
 	for _, r := range rows {
-		p, m := r.Partition, memberAssignedToPartition(r)
+		p, m := r.Partition, assignedMemberOrPlaceholder(r)
 		line(g.Name, p.Topic, strconv.Itoa(int(p.Partition)), valueOrDash(r.Epoch), valueOrDash(r.Committed), valueOrDash(r.End), valueOrDash(r.Lag), m.ID, m.Host, m.Client)
 	}
 	fmt.Fprintln(t.e.Out)
 	return nil
 }
 
-// memberAssignedToPartition returns the member that a partition is assigned to. For an unassigned partition it
+// assignedMemberOrPlaceholder returns the member that a partition is assigned to. For an unassigned partition it
 // returns a placeholder whose fields are "-".
-func memberAssignedToPartition(p cluster.PartitionLag) cluster.Member {
+func assignedMemberOrPlaceholder(p cluster.PartitionLag) cluster.GroupMember {
 	if p.Member == nil {
-		return cluster.Member{ID: "-", Host: "-", Client: "-"}
+		return cluster.GroupMember{ID: "-", Host: "-", Client: "-"}
 	}
 	return *p.Member
 }

@@ -21,8 +21,8 @@ import (
 
 // resolvePartitionArgs converts arguments of the form TOPIC or TOPIC:PARTITION[,...] to a list of
 // partitions. It invokes the callback for each topic that it looks up and does not find.
-func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.Partition, error) {
-	var out []cluster.Partition
+func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.TopicPartition, error) {
+	var out []cluster.TopicPartition
 	var whole []string
 	for _, arg := range args {
 		if !strings.Contains(arg, ":") {
@@ -31,14 +31,14 @@ func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, mis
 		}
 		parts := strings.Split(arg, ":")
 		if len(parts) != 2 {
-			return nil, illegalArgumentException("Invalid topic arg '" + arg + "', expected topic name and partitions")
+			return nil, newIllegalArgumentException("Invalid topic arg '" + arg + "', expected topic name and partitions")
 		}
 		for number := range strings.SplitSeq(parts[1], ",") {
 			p, err := strconv.ParseInt(number, 10, 32)
 			if err != nil {
-				return nil, illegalArgumentException("Invalid partition '" + number + "' specified in topic arg '" + arg + "''")
+				return nil, newIllegalArgumentException("Invalid partition '" + number + "' specified in topic arg '" + arg + "''")
 			}
-			out = append(out, cluster.Partition{Topic: parts[0], Partition: int32(p)})
+			out = append(out, cluster.TopicPartition{Topic: parts[0], Partition: int32(p)})
 		}
 	}
 	if len(whole) == 0 {
@@ -55,16 +55,16 @@ func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, mis
 			}
 		}
 		for _, p := range d.Partitions.Sorted() {
-			out = append(out, cluster.Partition{Topic: d.Topic, Partition: p.Partition})
+			out = append(out, cluster.TopicPartition{Topic: d.Topic, Partition: p.Partition})
 		}
 	}
 	return out, nil
 }
 
-// groupOffsets holds the offsets to which a consumer group will be reset.
-type groupOffsets struct {
+// groupResetPlan holds the offsets to which a consumer group will be reset.
+type groupResetPlan struct {
 	group string
-	to    map[cluster.Partition]int64
+	to    map[cluster.TopicPartition]int64
 }
 
 func (t *groupTool) resetOffsets(ctx context.Context) error {
@@ -72,9 +72,9 @@ func (t *groupTool) resetOffsets(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var moves []groupOffsets
+	var moves []groupResetPlan
 	for _, name := range names {
-		m := groupOffsets{group: name}
+		m := groupResetPlan{group: name}
 		switch state, err := t.fetchGroupState(ctx, name); {
 		case err != nil:
 			return err
@@ -111,7 +111,7 @@ func (t *groupTool) fetchGroupState(ctx context.Context, name string) (string, e
 	return groups[0].State, nil
 }
 
-func (t *groupTool) commitOffsets(ctx context.Context, m groupOffsets) error {
+func (t *groupTool) commitOffsets(ctx context.Context, m groupResetPlan) error {
 	offsets := kadm.Offsets{}
 	for p, at := range m.to {
 		offsets.AddOffset(p.Topic, p.Partition, at, -1)
@@ -124,11 +124,11 @@ func (t *groupTool) commitOffsets(ctx context.Context, m groupOffsets) error {
 
 // sortedPartitions returns the keys of m, sorted by topic and partition number. This differs from
 // Kafka's tool, which prints partitions in hash map order.
-func sortedPartitions(m map[cluster.Partition]int64) []cluster.Partition {
-	return slices.SortedFunc(maps.Keys(m), cluster.Partition.Compare)
+func sortedPartitions(m map[cluster.TopicPartition]int64) []cluster.TopicPartition {
+	return slices.SortedFunc(maps.Keys(m), cluster.TopicPartition.Compare)
 }
 
-func (t *groupTool) printNewOffsets(moves []groupOffsets) {
+func (t *groupTool) printNewOffsets(moves []groupResetPlan) {
 	group, topic := 15, 15
 	for _, m := range moves {
 		for p := range m.to {
@@ -150,7 +150,7 @@ func (t *groupTool) printNewOffsets(moves []groupOffsets) {
 }
 
 // exportOffsetsAsCSV prints the offsets in the CSV format that the --from-file option reads.
-func (t *groupTool) exportOffsetsAsCSV(moves []groupOffsets) error {
+func (t *groupTool) exportOffsetsAsCSV(moves []groupResetPlan) error {
 	w := csv.NewWriter(t.e.Out)
 	for _, m := range moves {
 		for _, p := range sortedPartitions(m.to) {
@@ -171,7 +171,7 @@ func (t *groupTool) exportOffsetsAsCSV(moves []groupOffsets) error {
 // computeResetOffsets returns the offsets that a group should be reset to.
 func (t *groupTool) computeResetOffsets(ctx context.Context, group string,
 	fetchCurrent func(ctx context.Context, group string) (kadm.OffsetResponses, error),
-) (map[cluster.Partition]int64, error) {
+) (map[cluster.TopicPartition]int64, error) {
 	o := t.o
 	committed := kadm.OffsetResponses{}
 	var err error
@@ -189,17 +189,17 @@ func (t *groupTool) computeResetOffsets(ctx context.Context, group string,
 	}
 	switch {
 	case o.has("to-offset"):
-		return t.clampOffsetsToLogRange(ctx, sameOffsetForAllPartitions(partitions, o.intValue("to-offset", 0)))
+		return t.clampOffsetsToLogRange(ctx, mapPartitionsToOffset(partitions, o.intValue("to-offset", 0)))
 	case o.has("to-earliest"):
 		return t.listOffsetsAtTimestamp(ctx, partitions, cluster.Earliest)
 	case o.has("to-latest"):
 		return t.listOffsetsAtTimestamp(ctx, partitions, cluster.Latest)
 	case o.has("shift-by"):
-		want := map[cluster.Partition]int64{}
+		want := map[cluster.TopicPartition]int64{}
 		for _, p := range partitions {
 			c, ok := committed.Lookup(p.Topic, p.Partition)
 			if !ok || c.At < 0 {
-				return nil, illegalArgumentException(fmt.Sprintf("Cannot shift offset for partition %s since there is no current committed offset", p))
+				return nil, newIllegalArgumentException(fmt.Sprintf("Cannot shift offset for partition %s since there is no current committed offset", p))
 			}
 			want[p] = c.At + o.intValue("shift-by", 0)
 		}
@@ -209,13 +209,13 @@ func (t *groupTool) computeResetOffsets(ctx context.Context, group string,
 		if err != nil {
 			return nil, err
 		}
-		return t.offsetsForTime(ctx, partitions, at)
+		return t.offsetsAtTimeOrLogEnd(ctx, partitions, at)
 	case o.has("by-duration"):
 		ago, err := parseDuration(o.stringValue("by-duration"))
 		if err != nil {
 			return nil, err
 		}
-		return t.offsetsForTime(ctx, partitions, time.Now().Add(-ago))
+		return t.offsetsAtTimeOrLogEnd(ctx, partitions, time.Now().Add(-ago))
 	case o.has("from-file"):
 		want, err := t.readOffsetsFile(group)
 		if err != nil {
@@ -229,13 +229,13 @@ func (t *groupTool) computeResetOffsets(ctx context.Context, group string,
 }
 
 // selectedPartitions returns the partitions that the options select.
-func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.OffsetResponses) ([]cluster.Partition, error) {
+func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.OffsetResponses) ([]cluster.TopicPartition, error) {
 	switch {
 	case t.o.has("all-topics"):
-		var out []cluster.Partition
+		var out []cluster.TopicPartition
 		for topic, partitions := range committed {
 			for p := range partitions {
-				out = append(out, cluster.Partition{Topic: topic, Partition: p})
+				out = append(out, cluster.TopicPartition{Topic: topic, Partition: p})
 			}
 		}
 		return out, nil
@@ -248,7 +248,7 @@ func (t *groupTool) selectedPartitions(ctx context.Context, committed kadm.Offse
 }
 
 // checkPartitionsExist returns an error if a partition does not exist.
-func (t *groupTool) checkPartitionsExist(ctx context.Context, partitions []cluster.Partition) error {
+func (t *groupTool) checkPartitionsExist(ctx context.Context, partitions []cluster.TopicPartition) error {
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -275,8 +275,8 @@ func (t *groupTool) checkPartitionsExist(ctx context.Context, partitions []clust
 	return nil
 }
 
-func sameOffsetForAllPartitions(partitions []cluster.Partition, at int64) map[cluster.Partition]int64 {
-	out := map[cluster.Partition]int64{}
+func mapPartitionsToOffset(partitions []cluster.TopicPartition, at int64) map[cluster.TopicPartition]int64 {
+	out := map[cluster.TopicPartition]int64{}
 	for _, p := range partitions {
 		out[p] = at
 	}
@@ -284,8 +284,8 @@ func sameOffsetForAllPartitions(partitions []cluster.Partition, at int64) map[cl
 }
 
 // listOffsetsAtTimestamp returns the offset of each partition at a timestamp, for example cluster.Latest.
-func (t *groupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []cluster.Partition, place int64) (map[cluster.Partition]int64, error) {
-	out := map[cluster.Partition]int64{}
+func (t *groupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []cluster.TopicPartition, place int64) (map[cluster.TopicPartition]int64, error) {
+	out := map[cluster.TopicPartition]int64{}
 	if len(partitions) == 0 {
 		return out, nil
 	}
@@ -304,7 +304,7 @@ func (t *groupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []clu
 
 // clampOffsetsToLogRange limits each offset to the range between the earliest and the latest offset of its
 // partition.
-func (t *groupTool) clampOffsetsToLogRange(ctx context.Context, want map[cluster.Partition]int64) (map[cluster.Partition]int64, error) {
+func (t *groupTool) clampOffsetsToLogRange(ctx context.Context, want map[cluster.TopicPartition]int64) (map[cluster.TopicPartition]int64, error) {
 	partitions := sortedPartitions(want)
 	first, err := t.listOffsetsAtTimestamp(ctx, partitions, cluster.Earliest)
 	if err != nil {
@@ -331,9 +331,9 @@ func (t *groupTool) warnOffsetOutOfRange(format string, args ...any) {
 	t.e.log("WARN", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", fmt.Sprintf(format, args...))
 }
 
-// offsetsForTime returns, for each partition, the offset of the first record at or after the given
+// offsetsAtTimeOrLogEnd returns, for each partition, the offset of the first record at or after the given
 // time. If there is no such record, it returns the partition's end offset.
-func (t *groupTool) offsetsForTime(ctx context.Context, partitions []cluster.Partition, at time.Time) (map[cluster.Partition]int64, error) {
+func (t *groupTool) offsetsAtTimeOrLogEnd(ctx context.Context, partitions []cluster.TopicPartition, at time.Time) (map[cluster.TopicPartition]int64, error) {
 	out, err := t.listOffsetsAtTimestamp(ctx, partitions, at.UnixMilli())
 	if err != nil {
 		return nil, err
@@ -343,7 +343,7 @@ func (t *groupTool) offsetsForTime(ctx context.Context, partitions []cluster.Par
 			continue
 		}
 		fmt.Fprintf(t.e.Out, "\nWarn: Partition %d from topic %s is empty. Falling back to latest known offset.\n", p.Partition, p.Topic)
-		end, err := t.listOffsetsAtTimestamp(ctx, []cluster.Partition{p}, cluster.Latest)
+		end, err := t.listOffsetsAtTimestamp(ctx, []cluster.TopicPartition{p}, cluster.Latest)
 		if err != nil {
 			return nil, err
 		}
@@ -352,9 +352,9 @@ func (t *groupTool) offsetsForTime(ctx context.Context, partitions []cluster.Par
 	return out, nil
 }
 
-func (t *groupTool) committedOrEndOffsets(ctx context.Context, partitions []cluster.Partition, committed kadm.OffsetResponses) (map[cluster.Partition]int64, error) {
-	var without []cluster.Partition
-	out := map[cluster.Partition]int64{}
+func (t *groupTool) committedOrEndOffsets(ctx context.Context, partitions []cluster.TopicPartition, committed kadm.OffsetResponses) (map[cluster.TopicPartition]int64, error) {
+	var without []cluster.TopicPartition
+	out := map[cluster.TopicPartition]int64{}
 	for _, p := range partitions {
 		if c, ok := committed.Lookup(p.Topic, p.Partition); ok && c.At >= 0 {
 			out[p] = c.At
@@ -368,7 +368,7 @@ func (t *groupTool) committedOrEndOffsets(ctx context.Context, partitions []clus
 }
 
 // readOffsetsFile reads one group's target offsets from the CSV file given with --from-file.
-func (t *groupTool) readOffsetsFile(group string) (map[cluster.Partition]int64, error) {
+func (t *groupTool) readOffsetsFile(group string) (map[cluster.TopicPartition]int64, error) {
 	content, err := os.ReadFile(t.o.stringValue("from-file"))
 	if err != nil {
 		return nil, err
@@ -379,7 +379,7 @@ func (t *groupTool) readOffsetsFile(group string) (map[cluster.Partition]int64, 
 	if err != nil {
 		return nil, err
 	}
-	out := map[cluster.Partition]int64{}
+	out := map[cluster.TopicPartition]int64{}
 	found := false
 	for _, rec := range records {
 		if len(rec) == 4 {
@@ -397,7 +397,7 @@ func (t *groupTool) readOffsetsFile(group string) (map[cluster.Partition]int64, 
 			return nil, err
 		}
 		found = true
-		out[cluster.Partition{Topic: strings.TrimSpace(rec[0]), Partition: int32(p)}] = at
+		out[cluster.TopicPartition{Topic: strings.TrimSpace(rec[0]), Partition: int32(p)}] = at
 	}
 	if !found {
 		t.printError("No reset plan for group %s found.", group)

@@ -29,16 +29,16 @@ var electionOptions = []optionSpec{
 
 var electionTypes = map[string]kadm.ElectLeadersHow{"PREFERRED": kadm.ElectPreferredReplica, "UNCLEAN": kadm.ElectLiveReplica}
 
-// leaderElectionMain implements kafka-leader-election.
-func leaderElectionMain(ctx context.Context, e *Env, args []string) error {
-	err := runLeaderElection(ctx, e, args)
+// runKafkaLeaderElection implements kafka-leader-election.
+func runKafkaLeaderElection(ctx context.Context, e *Env, args []string) error {
+	err := parseArgsAndElectLeaders(ctx, e, args)
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
 		return err
 	}
-	return e.exitWithError(err)
+	return e.exitWithErrorMessage(err)
 }
 
-func runLeaderElection(ctx context.Context, e *Env, args []string) error {
+func parseArgsAndElectLeaders(ctx context.Context, e *Env, args []string) error {
 	o, err := parseElectionArgs(e, args)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func runLeaderElection(ctx context.Context, e *Env, args []string) error {
 	}
 	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return clientCreationError(noAdminClient)
+		return newClientCreationException(noAdminClient)
 	}
 	cl, err := e.connect(ctx, connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1", call: "electLeaders"})
 	if err != nil {
@@ -94,7 +94,7 @@ func parseElectionArgs(e *Env, args []string) (*parsedOptions, error) {
 	switch missing := slices.DeleteFunc([]string{"bootstrap-server", "election-type"}, o.has); {
 	case len(missing) > 0:
 		return nil, exitWithMessage(e, "Missing required option(s): %s", strings.Join(missing, ", "))
-	case o.countPresent("topic", "all-topic-partitions", "path-to-json-file") != 1:
+	case o.countGivenOptions("topic", "all-topic-partitions", "path-to-json-file") != 1:
 		return nil, exitWithMessage(e, "One and only one of the following options is required: topic, all-topic-partitions, path-to-json-file")
 	case o.has("topic") && !o.has("partition"):
 		return nil, exitWithMessage(e, "Missing required option(s): partition")
@@ -143,7 +143,7 @@ func printElectionResults(e *Env, kind string, results kadm.ElectLeadersResults)
 	var elected, unchanged, failed []string
 	for _, topic := range slices.Sorted(maps.Keys(results)) {
 		for _, n := range slices.Sorted(maps.Keys(results[topic])) {
-			r, name := results[topic][n], cluster.Partition{Topic: topic, Partition: n}.String()
+			r, name := results[topic][n], cluster.TopicPartition{Topic: topic, Partition: n}.String()
 			switch known, refused := errors.AsType[*kerr.Error](r.Err); {
 			case !refused:
 				elected = append(elected, name)

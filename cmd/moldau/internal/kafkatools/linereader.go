@@ -19,7 +19,7 @@ type textRecordParser struct {
 	hasNullMarker bool
 }
 
-func kafkaException(format string, args ...any) error {
+func newKafkaException(format string, args ...any) error {
 	return &javaException{"org.apache.kafka.common.KafkaException", fmt.Sprintf(format, args...)}
 }
 
@@ -56,7 +56,7 @@ func newTextRecordParser(p properties) (*textRecordParser, error) {
 	}
 	for _, pair := range pairs {
 		if pair[0][1] == pair[1][1] {
-			return nil, kafkaException("%s and %s may not be equal", pair[0][0], pair[1][0])
+			return nil, newKafkaException("%s and %s may not be equal", pair[0][0], pair[1][0])
 		}
 	}
 	var err error
@@ -78,7 +78,7 @@ func (r *textRecordParser) parseRecord(line string, number int) (*kgo.Record, er
 			if r.ignoreError {
 				return "", false, nil
 			}
-			return "", false, kafkaException("No %s found on line number %d: '%s'", name, number, line)
+			return "", false, newKafkaException("No %s found on line number %d: '%s'", name, number, line)
 		}
 		rest = after
 		return before, true, nil
@@ -91,9 +91,9 @@ func (r *textRecordParser) parseRecord(line string, number int) (*kgo.Record, er
 	if err != nil {
 		return nil, err
 	}
-	rec := &kgo.Record{Value: r.bytesUnlessNullMarker(rest)}
+	rec := &kgo.Record{Value: r.parseNullableField(rest)}
 	if hasKey {
-		rec.Key = r.bytesUnlessNullMarker(key)
+		rec.Key = r.parseNullableField(key)
 	}
 	if hasHeaders && !(r.hasNullMarker && headers == r.nullMarker) {
 		rec.Headers, err = r.parseHeaderList(headers, number)
@@ -101,9 +101,9 @@ func (r *textRecordParser) parseRecord(line string, number int) (*kgo.Record, er
 	return rec, err
 }
 
-// bytesUnlessNullMarker returns the field as bytes. It returns nil if the field equals the text that the user
+// parseNullableField returns the field as bytes. It returns nil if the field equals the text that the user
 // configured to mean null (null.marker).
-func (r *textRecordParser) bytesUnlessNullMarker(field string) []byte {
+func (r *textRecordParser) parseNullableField(field string) []byte {
 	if r.hasNullMarker && field == r.nullMarker {
 		return nil
 	}
@@ -122,11 +122,11 @@ func (r *textRecordParser) parseHeaderList(text string, number int) ([]kgo.Recor
 		case !ok && r.ignoreError:
 			out = append(out, kgo.RecordHeader{Key: pair})
 		case !ok:
-			return nil, kafkaException("No header key separator found in pair '%s' on line number %d", pair, number)
+			return nil, newKafkaException("No header key separator found in pair '%s' on line number %d", pair, number)
 		case r.hasNullMarker && key == r.nullMarker:
-			return nil, kafkaException("Header keys should not be equal to the null marker '%s' as they can't be null", r.nullMarker)
+			return nil, newKafkaException("Header keys should not be equal to the null marker '%s' as they can't be null", r.nullMarker)
 		default:
-			out = append(out, kgo.RecordHeader{Key: key, Value: r.bytesUnlessNullMarker(value)})
+			out = append(out, kgo.RecordHeader{Key: key, Value: r.parseNullableField(value)})
 		}
 	}
 	return out, nil

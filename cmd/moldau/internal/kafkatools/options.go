@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// optionArgRequirement says whether an option takes an argument.
-type optionArgRequirement int8
+// optionArity says whether an option takes an argument.
+type optionArity int8
 
 const (
-	flagOnly optionArgRequirement = iota // --list
-	argument                             // --topic x, --topic=x
-	optional                             // --compression-codec, --compression-codec zstd
+	flagOnly optionArity = iota // --list
+	argument                    // --topic x, --topic=x
+	optional                    // --compression-codec, --compression-codec zstd
 )
 
 // optionArgType is the type of an option's argument.
@@ -34,7 +34,7 @@ type optionSpec struct {
 	// it.
 	formerly string
 
-	arity optionArgRequirement
+	arity optionArity
 	kind  optionArgType
 	// commas is true if the argument is a comma-separated list.
 	commas bool
@@ -82,7 +82,7 @@ func parseOptions(known []optionSpec, words []string) (*parsedOptions, error) {
 		var err error
 		switch {
 		case word == "--":
-			return o, o.rejectUnsupported()
+			return o, o.rejectUnsupportedOptions()
 		case strings.HasPrefix(word, "--"):
 			words, err = o.parseLongOption(word[2:], words)
 		case strings.HasPrefix(word, "-") && word != "-":
@@ -92,7 +92,7 @@ func parseOptions(known []optionSpec, words []string) (*parsedOptions, error) {
 			return nil, err
 		}
 	}
-	return o, o.rejectUnsupported()
+	return o, o.rejectUnsupportedOptions()
 }
 
 func (o *parsedOptions) findSpec(name string) (optionSpec, bool) {
@@ -150,8 +150,8 @@ func (o *parsedOptions) looksLikeOption(word string) bool {
 	return strings.HasPrefix(word, "-") && word != "-"
 }
 
-// rejectUnsupported returns an error if the command line has an option that Moldau does not support.
-func (o *parsedOptions) rejectUnsupported() error {
+// rejectUnsupportedOptions returns an error if the command line has an option that Moldau does not support.
+func (o *parsedOptions) rejectUnsupportedOptions() error {
 	for _, name := range o.given {
 		if opt, _ := o.findSpec(name); opt.refused != "" {
 			return &unsupportedOptionError{name, opt.refused}
@@ -180,7 +180,7 @@ func (o *parsedOptions) validatePrincipals(names ...string) error {
 	for _, name := range names {
 		for _, value := range o.trimmedValues(name) {
 			if !strings.Contains(value, ":") {
-				return illegalArgumentException("expected a string in format principalType:principalName but got " + value)
+				return newIllegalArgumentException("expected a string in format principalType:principalName but got " + value)
 			}
 		}
 	}
@@ -242,12 +242,12 @@ func (r *unsupportedOptionError) Error() string {
 // tools exit with code 1 even for --help.
 func (e *Env) exitWithUsage(known []optionSpec, format string, args ...any) error {
 	fmt.Fprintf(e.Err, format+"\n", args...)
-	printOptions(e.Err, slices.Concat(defaultOptions, known))
+	printOptionsHelp(e.Err, slices.Concat(defaultOptions, known))
 	return &exitError{1}
 }
 
-// printOptions prints a line for each option, sorted by name.
-func printOptions(w io.Writer, known []optionSpec) {
+// printOptionsHelp prints a line for each option, sorted by name.
+func printOptionsHelp(w io.Writer, known []optionSpec) {
 	known = slices.SortedFunc(slices.Values(known), func(a, b optionSpec) int { return strings.Compare(a.name, b.name) })
 	width := len("Option")
 	left := make([]string, len(known))
@@ -300,8 +300,8 @@ func (e *Env) checkRequiredOptions(o *parsedOptions, names ...string) error {
 	return nil
 }
 
-// countPresent returns how many of these options the command line has.
-func (o *parsedOptions) countPresent(names ...string) int {
+// countGivenOptions returns how many of these options the command line has.
+func (o *parsedOptions) countGivenOptions(names ...string) int {
 	n := 0
 	for _, name := range names {
 		if o.has(name) {

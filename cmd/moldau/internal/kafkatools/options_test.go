@@ -70,8 +70,8 @@ func TestParseOptions(t *testing.T) {
 
 // The parser behaves as argparse4j, but for the layout of its messages.
 func TestParseSubcommands(t *testing.T) {
-	tool := &command{prog: "tool", params: []commandLineArgSpec{{long: "--server", required: true}}, subs: []*command{{
-		prog: "tool do", params: []commandLineArgSpec{
+	tool := &commandSpec{prog: "tool", params: []argumentSpec{{long: "--server", required: true}}, subs: []*commandSpec{{
+		prog: "tool do", params: []argumentSpec{
 			{long: "--name", short: "-n", required: true},
 			{long: "--nothing", short: "-x", flag: true},
 			{long: "--quick", short: "-q", flag: true},

@@ -31,7 +31,7 @@ func findBrokerProcesses(proc string) ([]brokerProcess, error) {
 			continue // The process has ended, or belongs to another user.
 		}
 		args := strings.Split(strings.TrimRight(string(line), "\x00"), "\x00")
-		file, ok := brokerConfigFromArgs(args)
+		file, ok := brokerConfigPathFromArgs(args)
 		if !ok {
 			continue
 		}
@@ -47,8 +47,8 @@ func findBrokerProcesses(proc string) ([]brokerProcess, error) {
 	return found, nil
 }
 
-// brokerConfigFromArgs reports whether a command line runs a broker, and returns its settings file.
-func brokerConfigFromArgs(args []string) (file string, ok bool) {
+// brokerConfigPathFromArgs reports whether a command line runs a broker, and returns its settings file.
+func brokerConfigPathFromArgs(args []string) (file string, ok bool) {
 	program := strings.TrimSuffix(filepath.Base(args[0]), ".sh")
 	switch {
 	case program == "kafka-server-start" && len(args) > 1:

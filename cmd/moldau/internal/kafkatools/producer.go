@@ -48,14 +48,14 @@ var producerOptions = []optionSpec{
 // deprecatedOptionAlias is an option with an old and a new name. Using both is an error.
 type deprecatedOptionAlias struct{ old, now, warning string }
 
-// consoleProducerMain implements kafka-console-producer. It sends each line of standard input as a
+// runKafkaConsoleProducer implements kafka-console-producer. It sends each line of standard input as a
 // record.
-func consoleProducerMain(ctx context.Context, e *Env, args []string) error {
+func runKafkaConsoleProducer(ctx context.Context, e *Env, args []string) error {
 	o, err := parseProducerArgs(e, args)
 	if err != nil {
 		return err
 	}
-	settings, reader, err := producerSettings(o)
+	settings, reader, err := loadProducerAndReaderConfig(o)
 	var opts []kgo.Opt
 	if err == nil {
 		opts, err = producerClientOptions(settings)
@@ -65,9 +65,9 @@ func consoleProducerMain(ctx context.Context, e *Env, args []string) error {
 	}
 	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return e.exitWithException(clientCreationError(noProducer))
+		return e.exitWithException(newClientCreationException(noProducer))
 	}
-	cl, err := newProducerOrConsumer(ctx, seeds, settings, opts)
+	cl, err := newClientAndCheckLogin(ctx, seeds, settings, opts)
 	if err != nil {
 		return e.exitWithException(err)
 	}
@@ -155,8 +155,8 @@ func (e *Env) validateBootstrapServers(o *parsedOptions) error {
 	return nil
 }
 
-// producerSettings returns the settings of the producer and the line reader.
-func producerSettings(o *parsedOptions) (properties, *textRecordParser, error) {
+// loadProducerAndReaderConfig returns the settings of the producer and the line reader.
+func loadProducerAndReaderConfig(o *parsedOptions) (properties, *textRecordParser, error) {
 	if err := o.validateValues("reader-config"); err != nil {
 		return nil, nil, err
 	}
@@ -285,7 +285,7 @@ func (p *consoleProducerTool) send(ctx context.Context, r *kgo.Record) error {
 		defer cancel()
 		err := p.cl.ProduceSync(limited, r).FirstErr()
 		if err != nil {
-			return p.deliveryException(err)
+			return p.toDeliveryException(err)
 		}
 		return nil
 	}
@@ -298,13 +298,13 @@ func (p *consoleProducerTool) send(ctx context.Context, r *kgo.Record) error {
 		defer p.mu.Unlock()
 		p.e.log("ERROR", callbackLogger, fmt.Sprintf("Error when sending message to topic %s with key: %s, value: %s with error:",
 			r.Topic, formatByteCount(r.Key), formatByteCount(r.Value)))
-		fmt.Fprintln(p.e.Err, p.deliveryException(err).String())
+		fmt.Fprintln(p.e.Err, p.toDeliveryException(err).String())
 	})
 	return nil
 }
 
-// deliveryException returns the exception for a record that was not delivered.
-func (p *consoleProducerTool) deliveryException(err error) *javaException {
+// toDeliveryException returns the exception for a record that was not delivered.
+func (p *consoleProducerTool) toDeliveryException(err error) *javaException {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kgo.ErrRecordTimeout) {
 		return &javaException{
 			errorsPackage + "TimeoutException",

@@ -14,17 +14,17 @@ import (
 
 const oneController = "Moldau cannot change the controllers of a cluster"
 
-var quorumCommand = &command{
+var quorumCommand = &commandSpec{
 	prog: "kafka-metadata-quorum", help: "Show the quorum of the metadata log.",
-	params: []commandLineArgSpec{
+	params: []argumentSpec{
 		{long: "--command-config", help: "a properties file for the admin client"},
 		{long: "--bootstrap-server", required: true, help: "bootstrap brokers, HOST:PORT[,...]"},
 		{long: "--bootstrap-controller", refused: "use --bootstrap-server"},
 	},
-	subs: []*command{
+	subs: []*commandSpec{
 		{
 			prog: "kafka-metadata-quorum describe", help: "Show the leader and the progress of the other nodes.",
-			params: []commandLineArgSpec{
+			params: []argumentSpec{
 				{long: "--status", flag: true, help: "a summary"},
 				{long: "--replication", flag: true, help: "a line for each replica"},
 				{long: "--human-readable", flag: true, help: "with --replication: show how long ago each time was"},
@@ -35,8 +35,8 @@ var quorumCommand = &command{
 	},
 }
 
-// metadataQuorumMain implements kafka-metadata-quorum.
-func metadataQuorumMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaMetadataQuorum implements kafka-metadata-quorum.
+func runKafkaMetadataQuorum(ctx context.Context, e *Env, args []string) error {
 	p, err := quorumCommand.parse(e, args)
 	if err == nil {
 		err = describeQuorum(ctx, e, p)
@@ -47,7 +47,7 @@ func metadataQuorumMain(ctx context.Context, e *Env, args []string) error {
 	if r, ok := errors.AsType[*unsupportedOptionError](err); ok {
 		return exitIfUnsupportedOption(e, r)
 	}
-	return e.exitWithError(err)
+	return e.exitWithErrorMessage(err)
 }
 
 func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
@@ -57,7 +57,7 @@ func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 	}
 	seeds, err := e.parseBootstrapServers(ctx, p.stringValue("--bootstrap-server"))
 	if err != nil {
-		return clientCreationError(noAdminClient)
+		return newClientCreationException(noAdminClient)
 	}
 	switch {
 	case p.has("--status") && p.has("--replication"):
@@ -88,7 +88,7 @@ func describeQuorum(ctx context.Context, e *Env, p *parsedArgs) error {
 		printQuorumStatus(e.Out, meta.Cluster, q, nodes)
 		return nil
 	}
-	printQuorumReplication(e.Out, q, p.has("--human-readable"))
+	printQuorumReplicaTable(e.Out, q, p.has("--human-readable"))
 	return nil
 }
 
@@ -114,8 +114,8 @@ func printQuorumStatus(w io.Writer, clusterID string, q *kmsg.DescribeQuorumResp
 		{"HighWatermark", q.HighWatermark},
 		{"MaxFollowerLag", leader.LogEndOffset - slowest.LogEndOffset},
 		{"MaxFollowerLagTimeMs", behind},
-		{"CurrentVoters", formatReplicas(q.CurrentVoters, nodes)},
-		{"CurrentObservers", formatReplicas(q.Observers, nodes)},
+		{"CurrentVoters", formatQuorumReplicas(q.CurrentVoters, nodes)},
+		{"CurrentObservers", formatQuorumReplicas(q.Observers, nodes)},
 	} {
 		fmt.Fprintf(w, "%-23s %v\n", fmt.Sprint(line[0], ":"), line[1])
 	}
@@ -133,8 +133,8 @@ func findVoterState(q *kmsg.DescribeQuorumResponseTopicPartition, id int32) quor
 	return quorumReplicaState{ReplicaID: id, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1}
 }
 
-// formatReplicas formats a list of quorum replicas as kafka-metadata-quorum does.
-func formatReplicas(replicas []quorumReplicaState, nodes []kmsg.DescribeQuorumResponseNode) string {
+// formatQuorumReplicas formats a list of quorum replicas as kafka-metadata-quorum does.
+func formatQuorumReplicas(replicas []quorumReplicaState, nodes []kmsg.DescribeQuorumResponseNode) string {
 	out := make([]string, len(replicas))
 	for i, r := range replicas {
 		text := fmt.Sprintf(`{"id": %d`, r.ReplicaID)
@@ -158,7 +158,7 @@ func formatReplicas(replicas []quorumReplicaState, nodes []kmsg.DescribeQuorumRe
 	return "[" + strings.Join(out, ", ") + "]"
 }
 
-func printQuorumReplication(w io.Writer, q *kmsg.DescribeQuorumResponseTopicPartition, human bool) {
+func printQuorumReplicaTable(w io.Writer, q *kmsg.DescribeQuorumResponseTopicPartition, human bool) {
 	leader := findVoterState(q, q.LeaderID)
 	rows := [][]string{{"NodeId", "DirectoryId", "LogEndOffset", "Lag", "LastFetchTimestamp", "LastCaughtUpTimestamp", "Status"}}
 	add := func(r quorumReplicaState, status string) {

@@ -14,9 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/environment"
 )
 
-// netcatMain implements a minimal nc for health checks. It supports only "nc -z HOST PORT", which
+// runNetcat implements a minimal nc for health checks. It supports only "nc -z HOST PORT", which
 // tests whether a port is open.
-func netcatMain(ctx context.Context, e *Env, args []string) error {
+func runNetcat(ctx context.Context, e *Env, args []string) error {
 	var rest []string
 	zero, verbose := false, false
 	wait := time.Minute
@@ -71,18 +71,18 @@ func netcatMain(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// confluentCubToolMain implements cub, a helper tool in Confluent's container images. It supports
+// runConfluentCubTool implements cub, a helper tool in Confluent's container images. It supports
 // only "cub kafka-ready -b HOST:PORT BROKERS SECONDS".
-func confluentCubToolMain(ctx context.Context, e *Env, args []string) error {
+func runConfluentCubTool(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 || args[0] != "kafka-ready" {
 		return exitWithMessage(e, "cub: moldau knows only cub kafka-ready [-b HOST:PORT] [-c FILE] BROKERS SECONDS")
 	}
-	return waitForKafkaReady(ctx, e, "cub", args[1:])
+	return runKafkaReadyCommand(ctx, e, "cub", args[1:])
 }
 
-// waitForKafkaReady waits until the requested number of brokers is available or the timeout, given in
+// runKafkaReadyCommand waits until the requested number of brokers is available or the timeout, given in
 // seconds, expires.
-func waitForKafkaReady(ctx context.Context, e *Env, tool string, args []string) error {
+func runKafkaReadyCommand(ctx context.Context, e *Env, tool string, args []string) error {
 	servers, file, protocol := os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), "", ""
 	var rest []string
 	for i := 0; i < len(args); i++ {
@@ -118,7 +118,7 @@ func waitForKafkaReady(ctx context.Context, e *Env, tool string, args []string) 
 	}
 	settings, err := loadProperties(file)
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	settings["security.protocol"] = cmp.Or(settings["security.protocol"], protocol)
 	return awaitBrokers(ctx, e, servers, settings, brokers, time.Duration(seconds)*time.Second)
@@ -154,16 +154,16 @@ func awaitBrokers(ctx context.Context, e *Env, servers string, settings properti
 	}
 }
 
-// confluentUbToolMain implements ub, Confluent's newer tool for containers. It supports the commands that the
+// runConfluentUbTool implements ub, Confluent's newer tool for containers. It supports the commands that the
 // startup scripts of Confluent's images use, except template rendering.
-func confluentUbToolMain(ctx context.Context, e *Env, args []string) error {
+func runConfluentUbTool(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
 		return exitWithMessage(e, "ub: name a command: kafka-ready, ensure, ensure-atleast-one, path or listeners")
 	}
 	rest := args[1:]
 	switch args[0] {
 	case "kafka-ready":
-		return waitForKafkaReady(ctx, e, "ub", rest)
+		return runKafkaReadyCommand(ctx, e, "ub", rest)
 	case "ensure":
 		for _, name := range rest {
 			if _, ok := os.LookupEnv(name); !ok {
@@ -184,7 +184,7 @@ func confluentUbToolMain(ctx context.Context, e *Env, args []string) error {
 		if len(rest) != 1 || rest[0] == "" {
 			return exitWithMessage(e, "ub listeners needs the advertised listeners")
 		}
-		fmt.Fprintln(e.Out, environment.ListenersOnAllInterfaces(rest[0]))
+		fmt.Fprintln(e.Out, environment.SetListenerHostsToWildcard(rest[0]))
 		return nil
 	}
 	return exitWithMessage(e, "ub: %s is not supported by moldau's tools", args[0])

@@ -31,12 +31,12 @@ var toolClasses = map[string]string{
 	"TopicCommand":             "kafka-topics",
 }
 
-// kafkaRunClassMain reads the tools map, so it is registered in init to avoid an initialization cycle.
-func init() { tools["kafka-run-class"] = kafkaRunClassMain }
+// runKafkaRunClass reads the tools map, so it is registered in init to avoid an initialization cycle.
+func init() { tools["kafka-run-class"] = runKafkaRunClass }
 
-// kafkaRunClassMain implements kafka-run-class. It runs the tool that corresponds to the given Java
+// runKafkaRunClass implements kafka-run-class. It runs the tool that corresponds to the given Java
 // class name.
-func kafkaRunClassMain(ctx context.Context, e *Env, args []string) error {
+func runKafkaRunClass(ctx context.Context, e *Env, args []string) error {
 	daemon, output := false, "kafka.out"
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
 		switch {

@@ -14,9 +14,9 @@ import (
 
 var serverOptions = []optionSpec{{name: "override", arity: argument, help: "property=value, overrides the file; may be repeated."}}
 
-// serverStartMain implements kafka-server-start. It runs a broker with the settings from a
+// runKafkaServerStart implements kafka-server-start. It runs a broker with the settings from a
 // server.properties file.
-func serverStartMain(ctx context.Context, e *Env, args []string) error {
+func runKafkaServerStart(ctx context.Context, e *Env, args []string) error {
 	if len(args) == 0 {
 		fmt.Fprintln(e.Out, "USAGE: kafka-server-start [-daemon] server.properties [--override property=value]*")
 		return &exitError{1}
@@ -33,14 +33,14 @@ func serverStartMain(ctx context.Context, e *Env, args []string) error {
 	}
 	o, err := parseOptions(serverOptions, args[1:])
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	if words := positionalArgs(args[1:]); len(words) > 0 {
 		return e.exitWithUsage(serverOptions, "Found non argument parameters: %s", strings.Join(words, ","))
 	}
 	settings, err := loadProperties(args[0])
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	overrides := properties{}.withOverrides(o.allValues("override"))
 	merged := settings.withOverrides(o.allValues("override"))
@@ -94,9 +94,9 @@ func startDaemon(tool, output string, args []string) error {
 	return cmd.Start()
 }
 
-// serverStopMain implements kafka-server-stop. It sends SIGTERM to every broker on this machine.
+// runKafkaServerStop implements kafka-server-stop. It sends SIGTERM to every broker on this machine.
 // With --node-id or --process-role, it stops only the brokers whose settings match.
-func serverStopMain(_ context.Context, e *Env, args []string) error {
+func runKafkaServerStop(_ context.Context, e *Env, args []string) error {
 	var nodeID, role string
 	for _, arg := range args {
 		name, value, _ := strings.Cut(arg, "=")

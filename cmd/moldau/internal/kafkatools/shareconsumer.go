@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// consoleShareConsumerMain implements kafka-console-share-consumer.
-func consoleShareConsumerMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaConsoleShareConsumer implements kafka-console-share-consumer.
+func runKafkaConsoleShareConsumer(ctx context.Context, e *Env, args []string) error {
 	const defaultName = "console-share-consumer"
 	o, err := parseShareConsumerArgs(e, args)
 	if err != nil {
@@ -35,7 +35,7 @@ func consoleShareConsumerMain(ctx context.Context, e *Env, args []string) error 
 
 func parseShareConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 	known := append(
-		optionsExcept(consumerOptions, "include", "partition", "offset", "consumer.config", "from-beginning", "skip-message-on-error", "isolation-level", "group"),
+		excludeOptionSpecs(consumerOptions, "include", "partition", "offset", "consumer.config", "from-beginning", "skip-message-on-error", "isolation-level", "group"),
 		optionSpec{name: "group", arity: argument, help: "The share group. The default is console-share-consumer."},
 		optionSpec{name: "consumer-config", arity: argument, help: "An older name of --command-config."},
 		optionSpec{name: "reject", help: "Reject the printed records instead of accepting them."},

@@ -17,15 +17,15 @@ import (
 // shareGroupTool holds the state of one run of kafka-share-groups.
 type shareGroupTool struct{ groupTool }
 
-// optionsExcept returns the options without the named ones.
-func optionsExcept(options []optionSpec, names ...string) []optionSpec {
+// excludeOptionSpecs returns the options without the named ones.
+func excludeOptionSpecs(options []optionSpec, names ...string) []optionSpec {
 	return slices.DeleteFunc(slices.Clone(options), func(o optionSpec) bool { return slices.Contains(names, o.name) })
 }
 
-// shareGroupsMain implements kafka-share-groups. Like Kafka's tool, it exits with code 0 even if a
+// runKafkaShareGroups implements kafka-share-groups. Like Kafka's tool, it exits with code 0 even if a
 // request fails.
-func shareGroupsMain(ctx context.Context, e *Env, args []string) error {
-	o, err := parseOptions(optionsExcept(groupOptions, "by-duration", "shift-by", "type", "validate-regex"), args)
+func runKafkaShareGroups(ctx context.Context, e *Env, args []string) error {
+	o, err := parseOptions(excludeOptionSpecs(groupOptions, "by-duration", "shift-by", "type", "validate-regex"), args)
 	t := &shareGroupTool{groupTool{e: e, o: o}}
 	if err == nil {
 		err = t.validateOptions(args)
@@ -44,25 +44,25 @@ func (t *shareGroupTool) validateOptions(args []string) error {
 	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return err
 	}
-	groups, scopes := o.countPresent("group", "all-groups"), o.countPresent("topic", "all-topics", "from-file")
+	groups, scopes := o.countGivenOptions("group", "all-groups"), o.countGivenOptions("topic", "all-topics", "from-file")
 	for _, rule := range []struct {
 		action  string
 		broken  bool
 		message string
 	}{
 		{"describe", groups == 0, "takes one of these options: [all-groups], [group]"},
-		{"describe", o.countPresent("members", "offsets", "state") > 1, "takes at most one of these options: [members], [offsets], [state]"},
+		{"describe", o.countGivenOptions("members", "offsets", "state") > 1, "takes at most one of these options: [members], [offsets], [state]"},
 		{"describe", o.stringValue("state") != "", "does not take a value for [state]"},
 		{"delete", groups == 0, "takes the options [group] or [all-groups]."},
 		{"delete", groups == 2, "takes either [group] or [all-groups], not both."},
 		{"delete", scopes > 0, "does not take the options [topic] or [all-topics]."},
-		{"delete-offsets", o.countPresent("group", "topic") < 2, "takes the following options: [group], [topic]"},
-		{"reset-offsets", o.countPresent("dry-run", "execute") == 2, "only accepts one of [execute] and [dry-run]"},
-		{"reset-offsets", o.countPresent("dry-run", "execute") == 0, "takes the option: [execute] or [dry-run]"},
+		{"delete-offsets", o.countGivenOptions("group", "topic") < 2, "takes the following options: [group], [topic]"},
+		{"reset-offsets", o.countGivenOptions("dry-run", "execute") == 2, "only accepts one of [execute] and [dry-run]"},
+		{"reset-offsets", o.countGivenOptions("dry-run", "execute") == 0, "takes the option: [execute] or [dry-run]"},
 		{"reset-offsets", !o.has("group"), "takes the option: [group]"},
 		{"reset-offsets", scopes != 1, "takes one of these options: [all-topics], [from-file], [topic]"},
 		{
-			"reset-offsets", o.countPresent(resetScenarios...) != 1,
+			"reset-offsets", o.countGivenOptions(resetScenarios...) != 1,
 			"takes one of these options: [from-file], [to-current], [to-datetime], [to-earliest], [to-latest], [to-offset]",
 		},
 	} {
@@ -70,7 +70,7 @@ func (t *shareGroupTool) validateOptions(args []string) error {
 			return e.exitWithUsage(o.known, "Option [%s] %s", rule.action, rule.message)
 		}
 	}
-	if o.countPresent(groupActions...) != 1 {
+	if o.countGivenOptions(groupActions...) != 1 {
 		return e.exitWithUsage(o.known, "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.")
 	}
 	return t.validateResetOptions()
@@ -105,7 +105,7 @@ func (t *shareGroupTool) run(ctx context.Context) error {
 func (t *shareGroupTool) list(ctx context.Context) error {
 	states := strings.Fields(strings.ToLower(strings.ReplaceAll(t.o.stringValue("state"), ",", " ")))
 	if slices.ContainsFunc(states, func(s string) bool { return s != "stable" && s != "dead" && s != "empty" }) {
-		return illegalArgumentException("Invalid state list '" + t.o.stringValue("state") + "'. Valid states are: Stable, Dead, Empty")
+		return newIllegalArgumentException("Invalid state list '" + t.o.stringValue("state") + "'. Valid states are: Stable, Dead, Empty")
 	}
 	groups, err := t.cl.ListGroupsByType(ctx, []string{"share"}, states...)
 	if err != nil {
@@ -123,8 +123,8 @@ func (t *shareGroupTool) list(ctx context.Context) error {
 	return nil
 }
 
-// shareColumnLayout returns the minimum width of a column, and whether only --verbose shows it.
-func shareColumnLayout(title string) (width int, verbose bool) {
+// shareGroupColumnLayout returns the minimum width of a column, and whether only --verbose shows it.
+func shareGroupColumnLayout(title string) (width int, verbose bool) {
 	switch title {
 	case "PARTITION", "START-OFFSET", "#PARTITIONS":
 		return len(title) + 1, false
@@ -140,7 +140,7 @@ func shareColumnLayout(title string) (width int, verbose bool) {
 func (t *shareGroupTool) formatTable(rows [][]any, titles ...string) string {
 	lines := make([]string, 1+len(rows))
 	for column, title := range titles {
-		width, verbose := shareColumnLayout(title)
+		width, verbose := shareGroupColumnLayout(title)
 		if verbose && !t.o.has("verbose") {
 			continue
 		}
@@ -182,7 +182,7 @@ func (t *shareGroupTool) describe(ctx context.Context) error {
 		if err != nil {
 			return wrapBrokerError(err)
 		}
-		if t.o.countPresent("members", "state") > 0 {
+		if t.o.countGivenOptions("members", "state") > 0 {
 			t.printStateOrMembers(g)
 		} else if err := t.printOffsets(ctx, name); err != nil {
 			return err
@@ -202,7 +202,7 @@ func (t *shareGroupTool) printStateOrMembers(g cluster.Group) {
 		return
 	}
 	var rows [][]any
-	slices.SortFunc(g.Members, func(a, b cluster.Member) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(g.Members, func(a, b cluster.GroupMember) int { return cmp.Compare(a.ID, b.ID) })
 	for _, m := range g.Members {
 		rows = append(rows, []any{g.Name, m.ID, m.Host, m.Client, len(m.Assigned), *m.Epoch, formatAssignment(m.Assigned)})
 	}
@@ -248,7 +248,7 @@ func (t *shareGroupTool) delete(ctx context.Context) error {
 			failed[name] = exceptionForErrorCode(kerr.NonEmptyGroup, "Share group '"+name+"' is not EMPTY.")
 		}
 	}
-	return t.deleteAndReport(ctx, "share", slices.DeleteFunc(names, func(name string) bool { return failed[name] != nil }), failed)
+	return t.deleteGroupsAndPrintResults(ctx, "share", slices.DeleteFunc(names, func(name string) bool { return failed[name] != nil }), failed)
 }
 
 func (t *shareGroupTool) deleteOffsets(ctx context.Context, group string) error {
@@ -286,9 +286,9 @@ func (t *shareGroupTool) resetOffsets(ctx context.Context, group string) error {
 	case err != nil:
 		return err
 	case t.o.has("export") || len(offsets) == 0: // Without offsets, both forms are an empty line.
-		return t.exportOffsetsAsCSV([]groupOffsets{{group, offsets}})
+		return t.exportOffsetsAsCSV([]groupResetPlan{{group, offsets}})
 	}
-	t.printNewOffsets([]groupOffsets{{group, offsets}})
+	t.printNewOffsets([]groupResetPlan{{group, offsets}})
 	return nil
 }
 

@@ -18,13 +18,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-var storageCommand = &command{prog: "kafka-storage", help: "Show or format the data directory of a broker.", subs: []*command{
+var storageCommand = &commandSpec{prog: "kafka-storage", help: "Show or format the data directory of a broker.", subs: []*commandSpec{
 	{
 		prog: "kafka-storage info", help: "Show the data directory of this node.",
-		params: []commandLineArgSpec{{long: "--config", short: "-c", required: true, help: "the server.properties"}},
+		params: []argumentSpec{{long: "--config", short: "-c", required: true, help: "the server.properties"}},
 	},
 	{
-		prog: "kafka-storage format", help: "Format the data directory for a new cluster.", params: []commandLineArgSpec{
+		prog: "kafka-storage format", help: "Format the data directory for a new cluster.", params: []argumentSpec{
 			{long: "--config", short: "-c", required: true, help: "the server.properties"},
 			{long: "--cluster-id", short: "-t", required: true, help: "the id of the cluster"},
 			{long: "--add-scram", short: "-S", help: "a first user, as SCRAM-SHA-512=[name=NAME,password=PASSWORD]"},
@@ -41,14 +41,14 @@ var storageCommand = &command{prog: "kafka-storage", help: "Show or format the d
 	{prog: "kafka-storage random-uuid", help: "Print a random id."},
 }}
 
-// storageToolMain implements kafka-storage.
-func storageToolMain(_ context.Context, e *Env, args []string) error {
+// runKafkaStorage implements kafka-storage.
+func runKafkaStorage(_ context.Context, e *Env, args []string) error {
 	p, err := storageCommand.parse(e, args)
 	if err != nil {
 		return exitIfUnsupportedOption(e, err)
 	}
 	if p.command == "random-uuid" {
-		fmt.Fprintln(e.Out, randomID())
+		fmt.Fprintln(e.Out, randomBase64UUID())
 		return nil
 	}
 	settings, err := loadProperties(p.stringValue("--config"))
@@ -75,9 +75,9 @@ func exitIfUnsupportedOption(e *Env, err error) error {
 	return err
 }
 
-// randomID returns a random id in Kafka's format. It does not begin with a dash, because a
+// randomBase64UUID returns a random id in Kafka's format. It does not begin with a dash, because a
 // command line would read that as a flag.
-func randomID() string {
+func randomBase64UUID() string {
 	for {
 		var id [16]byte
 		rand.Read(id[:])
@@ -212,7 +212,7 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 	for _, arg := range p.values["--add-scram"] {
 		user, err := parseSCRAMArgument(arg)
 		if err != nil {
-			return e.exitWithError(err)
+			return e.exitWithErrorMessage(err)
 		}
 		users = append(users, user)
 	}

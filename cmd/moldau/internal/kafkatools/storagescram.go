@@ -20,13 +20,13 @@ func parseSCRAMArgument(arg string) (*metadata.UserScramCredentialRecord, error)
 	mechanism, known := scram.ParseMechanism(name)
 	switch {
 	case !hasList:
-		return nil, illegalArgumentException("Failed to find equals sign in SCRAM argument")
+		return nil, newIllegalArgumentException("Failed to find equals sign in SCRAM argument")
 	case !known:
-		return nil, illegalArgumentException("The add-scram mechanism is not supported. Use SCRAM-SHA-256 or SCRAM-SHA-512.")
+		return nil, newIllegalArgumentException("The add-scram mechanism is not supported. Use SCRAM-SHA-256 or SCRAM-SHA-512.")
 	case !strings.HasPrefix(list, "["):
-		return nil, illegalArgumentException("Expected configuration string to start with [")
+		return nil, newIllegalArgumentException("Expected configuration string to start with [")
 	case !strings.HasSuffix(list, "]"):
-		return nil, illegalArgumentException("Expected configuration string to end with ]")
+		return nil, newIllegalArgumentException("Expected configuration string to end with ]")
 	}
 	keys, fields := []string{"name", "password", "iterations", "salt", "saltedpassword"}, properties{}
 	for i, item := range strings.Split(strings.TrimRight(list[1:len(list)-1], ","), ",") {
@@ -74,5 +74,5 @@ func newSCRAMCredential(m scram.Mechanism, fields properties) (*metadata.UserScr
 	default:
 		return m.CredentialFromSaltedPassword(fields["name"], salted, salt, int32(iterations)), nil
 	}
-	return nil, illegalArgumentException(problem)
+	return nil, newIllegalArgumentException(problem)
 }

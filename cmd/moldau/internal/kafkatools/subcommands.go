@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// commandLineArgSpec describes a command-line argument of a Kafka tool that uses the Java library
+// argumentSpec describes a command-line argument of a Kafka tool that uses the Java library
 // argparse4j.
-type commandLineArgSpec struct {
+type argumentSpec struct {
 	long, short string // With dashes. short may be empty.
 	flag        bool   // Takes no value.
 	required    bool
@@ -17,14 +17,14 @@ type commandLineArgSpec struct {
 	refused     string // If not empty, the reason why Moldau does not support this argument.
 }
 
-// command describes a Kafka tool or subcommand that parses its arguments with the Java library
+// commandSpec describes a Kafka tool or subcommand that parses its arguments with the Java library
 // argparse4j. Users may abbreviate an option name to a unique prefix. A value may follow a short
 // option without a space. Unknown arguments are errors.
-type command struct {
+type commandSpec struct {
 	prog   string // The full name, for example "kafka-storage format".
 	help   string
-	params []commandLineArgSpec
-	subs   []*command
+	params []argumentSpec
+	subs   []*commandSpec
 	// refused is the reason why Moldau does not support the subcommand.
 	refused string
 }
@@ -46,12 +46,12 @@ func (p *parsedArgs) stringValue(long string) string {
 
 // parse parses a command line. For an invalid command line or --help, it prints the message
 // itself and returns an error that makes the tool exit.
-func (c *command) parse(e *Env, words []string) (*parsedArgs, error) {
+func (c *commandSpec) parse(e *Env, words []string) (*parsedArgs, error) {
 	p := &parsedArgs{values: map[string][]string{}}
-	return p, c.parseInto(e, p, words)
+	return p, c.parseArgsInto(e, p, words)
 }
 
-func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
+func (c *commandSpec) parseArgsInto(e *Env, p *parsedArgs, words []string) error {
 	for len(words) > 0 {
 		word := words[0]
 		words = words[1:]
@@ -63,7 +63,7 @@ func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
 			if len(c.subs) == 0 {
 				return c.usageError(e, "unrecognized arguments: '%s'", word)
 			}
-			i := slices.IndexFunc(c.subs, func(s *command) bool { return s.name() == word })
+			i := slices.IndexFunc(c.subs, func(s *commandSpec) bool { return s.name() == word })
 			if i < 0 {
 				return c.usageError(e, "invalid choice: '%s' (choose from %s)", word, "'"+strings.Join(c.subcommandNames(), "', '")+"'")
 			}
@@ -74,7 +74,7 @@ func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
 				return exitWithMessage(e, "%s is not supported by moldau's tools: %s", c.subs[i].prog, why)
 			}
 			p.command = word
-			return c.subs[i].parseInto(e, p, words)
+			return c.subs[i].parseArgsInto(e, p, words)
 		}
 		var err error
 		if words, err = c.parseArgument(e, p, word, words); err != nil {
@@ -91,7 +91,7 @@ func (c *command) parseInto(e *Env, p *parsedArgs, words []string) error {
 }
 
 // parseArgument parses one option and its value, and returns the remaining command-line arguments.
-func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []string) ([]string, error) {
+func (c *commandSpec) parseArgument(e *Env, p *parsedArgs, word string, words []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word, "=")
 	fits := c.matchingArgSpecs(name)
 	if len(fits) == 0 && !strings.HasPrefix(word, "--") && len(word) > 2 {
@@ -126,11 +126,11 @@ func (c *command) parseArgument(e *Env, p *parsedArgs, word string, words []stri
 }
 
 // matchingArgSpecs returns the parameters that match name, which may be abbreviated.
-func (c *command) matchingArgSpecs(name string) []commandLineArgSpec {
-	var fits []commandLineArgSpec
+func (c *commandSpec) matchingArgSpecs(name string) []argumentSpec {
+	var fits []argumentSpec
 	for _, it := range c.params {
 		if it.long == name || it.short == name {
-			return []commandLineArgSpec{it}
+			return []argumentSpec{it}
 		}
 		if strings.HasPrefix(name, "--") && strings.HasPrefix(it.long, name) {
 			fits = append(fits, it)
@@ -140,13 +140,13 @@ func (c *command) matchingArgSpecs(name string) []commandLineArgSpec {
 }
 
 // isFlagName reports whether a command-line word is an option name, as opposed to a value.
-func (c *command) isFlagName(word string) bool {
+func (c *commandSpec) isFlagName(word string) bool {
 	name, _, _ := strings.Cut(word, "=")
 	return strings.HasPrefix(word, "-") && len(c.matchingArgSpecs(name)) > 0
 }
 
 // checkRequiredArgs returns an error if a required argument is missing.
-func (c *command) checkRequiredArgs(e *Env, p *parsedArgs) error {
+func (c *commandSpec) checkRequiredArgs(e *Env, p *parsedArgs) error {
 	for _, it := range c.params {
 		if it.required && !p.has(it.long) {
 			return c.usageError(e, "argument %s is required", it.names())
@@ -155,14 +155,14 @@ func (c *command) checkRequiredArgs(e *Env, p *parsedArgs) error {
 	return nil
 }
 
-func (c *command) name() string { return c.prog[strings.LastIndex(c.prog, " ")+1:] }
+func (c *commandSpec) name() string { return c.prog[strings.LastIndex(c.prog, " ")+1:] }
 
 // subcommand returns the subcommand with the given name.
-func (c *command) subcommand(name string) *command {
-	return c.subs[slices.IndexFunc(c.subs, func(s *command) bool { return s.name() == name })]
+func (c *commandSpec) subcommand(name string) *commandSpec {
+	return c.subs[slices.IndexFunc(c.subs, func(s *commandSpec) bool { return s.name() == name })]
 }
 
-func (c *command) subcommandNames() []string {
+func (c *commandSpec) subcommandNames() []string {
 	names := make([]string, len(c.subs))
 	for i, s := range c.subs {
 		names[i] = s.name()
@@ -170,7 +170,7 @@ func (c *command) subcommandNames() []string {
 	return names
 }
 
-func (it commandLineArgSpec) names() string {
+func (it argumentSpec) names() string {
 	if it.short == "" {
 		return it.long
 	}
@@ -178,7 +178,7 @@ func (it commandLineArgSpec) names() string {
 }
 
 // usageError prints the usage and an error message, and makes the tool exit with code 1.
-func (c *command) usageError(e *Env, format string, args ...any) error {
+func (c *commandSpec) usageError(e *Env, format string, args ...any) error {
 	c.printUsage(e.Err)
 	tool, _, _ := strings.Cut(c.prog, " ")
 	fmt.Fprintf(e.Err, tool+": error: "+format+"\n", args...)
@@ -188,7 +188,7 @@ func (c *command) usageError(e *Env, format string, args ...any) error {
 // usageWidth is the column at which Kafka's argument parser (argparse4j) wraps the usage text.
 const usageWidth = 75
 
-func (c *command) printUsage(w io.Writer) {
+func (c *commandSpec) printUsage(w io.Writer) {
 	head := "usage: " + c.prog
 	line := head
 	for _, piece := range c.usageParts() {
@@ -202,7 +202,7 @@ func (c *command) printUsage(w io.Writer) {
 }
 
 // usageParts returns the elements of the command's usage line, such as "[-h]".
-func (c *command) usageParts() []string {
+func (c *commandSpec) usageParts() []string {
 	usageParts := []string{"[-h]"}
 	for _, it := range c.params {
 		piece := it.long
@@ -220,7 +220,7 @@ func (c *command) usageParts() []string {
 	return usageParts
 }
 
-func (c *command) printHelp(w io.Writer) {
+func (c *commandSpec) printHelp(w io.Writer) {
 	c.printUsage(w)
 	fmt.Fprintf(w, "\n%s\n", c.help)
 	for _, s := range c.subs {

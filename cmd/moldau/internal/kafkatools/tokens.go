@@ -51,11 +51,11 @@ type delegationTokenTool struct {
 	hmac []byte
 }
 
-// delegationTokensMain implements kafka-delegation-tokens.
-func delegationTokensMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaDelegationTokens implements kafka-delegation-tokens.
+func runKafkaDelegationTokens(ctx context.Context, e *Env, args []string) error {
 	o, err := parseOptions(tokenOptions, args)
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	if err := e.handleHelpOrVersion(o, args, "This tool helps to create, renew, expire, or describe delegation tokens."); err != nil {
 		return err
@@ -77,7 +77,7 @@ func delegationTokensMain(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	if err := (&delegationTokenTool{e: e, o: o}).run(ctx, action); err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func decodeBase64(s string) ([]byte, error) {
 // tokenRow is the format of a row in the table of tokens.
 const tokenRow = "\n%-15s %-30s %-15s %-15s %-25s %-15s %-15s %-15s\n"
 
-func (t *delegationTokenTool) printHeading() {
+func (t *delegationTokenTool) printTableHeader() {
 	fmt.Fprintf(t.e.Out, tokenRow, "TOKENID", "HMAC", "OWNER", "REQUESTER", "RENEWERS", "ISSUEDATE", "EXPIRYDATE", "MAXDATE")
 }
 
@@ -137,7 +137,7 @@ func (t *delegationTokenTool) create(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprintf(t.e.Out, "Created delegation token with tokenId : %s\n", r.TokenID)
-	t.printHeading()
+	t.printTableHeader()
 	fmt.Fprintf(t.e.Out, tokenRow, r.TokenID, base64.StdEncoding.EncodeToString(r.HMAC), r.PrincipalType+":"+r.PrincipalName,
 		r.TokenRequesterPrincipalType+":"+r.TokenRequesterPrincipalName, formatJavaList(renewers),
 		formatTokenDate(r.IssueTimestamp), formatTokenDate(r.ExpiryTimestamp), formatTokenDate(r.MaxTimestamp))
@@ -191,7 +191,7 @@ func (t *delegationTokenTool) describe(ctx context.Context) error {
 		return err
 	}
 	fmt.Fprintf(t.e.Out, "Total number of tokens : %d", len(resp.TokenDetails))
-	t.printHeading()
+	t.printTableHeader()
 	for _, d := range resp.TokenDetails {
 		var renewers []string
 		for _, r := range d.Renewers {

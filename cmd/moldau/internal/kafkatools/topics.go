@@ -52,8 +52,8 @@ var topicOptions = []optionSpec{
 
 const topicLogger = "org.apache.kafka.tools.TopicCommand"
 
-// topicsToolMain implements kafka-topics.
-func topicsToolMain(ctx context.Context, e *Env, args []string) error {
+// runKafkaTopics implements kafka-topics.
+func runKafkaTopics(ctx context.Context, e *Env, args []string) error {
 	o, err := parseTopicArgs(e, args)
 	if err == nil {
 		err = o.validateValues("command-config", "bootstrap-server")
@@ -66,11 +66,11 @@ func topicsToolMain(ctx context.Context, e *Env, args []string) error {
 		return err
 	}
 	if err != nil {
-		return e.exitWithError(err)
+		return e.exitWithErrorMessage(err)
 	}
 	seeds, err := e.parseBootstrapServers(ctx, o.stringValue("bootstrap-server"))
 	if err != nil {
-		return e.exitWithError(clientCreationError(noAdminClient))
+		return e.exitWithErrorMessage(newClientCreationException(noAdminClient))
 	}
 	t := &topicTool{e: e, o: o, connection: connectionConfig{seeds: seeds, settings: settings, clientID: "adminclient-1"}}
 	if err := t.run(ctx); err != nil {
@@ -82,8 +82,8 @@ func topicsToolMain(ctx context.Context, e *Env, args []string) error {
 	return nil
 }
 
-// exitWithError prints an error and makes the tool exit with code 1.
-func (e *Env) exitWithError(err error) error {
+// exitWithErrorMessage prints an error and makes the tool exit with code 1.
+func (e *Env) exitWithErrorMessage(err error) error {
 	fmt.Fprintln(e.Err, toJavaException(err).message)
 	return &exitError{1}
 }
@@ -100,7 +100,7 @@ func parseTopicArgs(e *Env, args []string) (*parsedOptions, error) {
 	if err := e.handleHelpOrVersion(o, args, "This tool helps to create, delete, describe, or change a topic."); err != nil {
 		return nil, err
 	}
-	if o.countPresent(topicActions...) != 1 {
+	if o.countGivenOptions(topicActions...) != 1 {
 		return nil, e.exitWithUsage(topicOptions, "Command must include exactly one action: --list, --describe, --create, --alter or --delete")
 	}
 	if o.has("delete-config") {
@@ -114,7 +114,7 @@ func parseTopicArgs(e *Env, args []string) (*parsedOptions, error) {
 // because only the first error is reported.
 func validateTopicOptions(e *Env, o *parsedOptions) error {
 	if !o.has("bootstrap-server") {
-		return illegalArgumentException("--bootstrap-server must be specified")
+		return newIllegalArgumentException("--bootstrap-server must be specified")
 	}
 	if o.has("describe") && o.has("if-exists") {
 		if !o.has("topic") && !o.has("topic-id") {
@@ -225,10 +225,10 @@ func (t *topicTool) topicSpecFromOptions() (*kmsg.CreateTopicsRequestTopic, erro
 				"To avoid issues it is best to use either, but not both.")
 		}
 		if t.o.has("replication-factor") && (factor < 1 || factor > math.MaxInt16) {
-			return nil, illegalArgumentException("The replication factor must be between 1 and 32767 inclusive")
+			return nil, newIllegalArgumentException("The replication factor must be between 1 and 32767 inclusive")
 		}
 		if t.o.has("partitions") && topic.NumPartitions < 1 {
-			return nil, illegalArgumentException("The partitions must be greater than 0")
+			return nil, newIllegalArgumentException("The partitions must be greater than 0")
 		}
 	}
 	topic.ReplicationFactor = int16(factor)
@@ -290,12 +290,12 @@ func parseTopicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, e
 	for _, pair := range pairs {
 		parts := strings.Split(strings.TrimRight(pair, "="), "=")
 		if len(parts) != 2 {
-			return nil, illegalArgumentException("requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".")
+			return nil, newIllegalArgumentException("requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".")
 		}
 		set[strings.TrimSpace(parts[0])] = strings.TrimSpace(parts[1])
 	}
-	if _, err := config.ValidateTopicSettings(set, config.LayeredSettings{}.TopicValues()); err != nil {
-		return nil, invalidConfigException(err)
+	if _, err := config.ValidateTopicSettings(set, config.LayeredSettings{}.TopicValueLookup()); err != nil {
+		return nil, toInvalidConfigException(err)
 	}
 	var out []kmsg.CreateTopicsRequestTopicConfig
 	for _, name := range slices.Sorted(maps.Keys(set)) {
@@ -306,8 +306,8 @@ func parseTopicConfigs(pairs []string) ([]kmsg.CreateTopicsRequestTopicConfig, e
 	return out, nil
 }
 
-// invalidConfigException returns the exception for an invalid setting.
-func invalidConfigException(err error) error {
+// toInvalidConfigException returns the exception for an invalid setting.
+func toInvalidConfigException(err error) error {
 	if _, ok := errors.AsType[*config.UnknownTopicSettingError](err); ok {
 		return &javaException{errorsPackage + "InvalidConfigurationException", err.Error()}
 	}
@@ -378,7 +378,7 @@ func (t *topicTool) matchingTopics(ctx context.Context) ([]string, error) {
 func (t *topicTool) requireMatchingTopics(ctx context.Context) ([]string, error) {
 	names, err := t.matchingTopics(ctx)
 	if err == nil && len(names) == 0 && t.o.stringValue("topic") != "" && !t.o.has("if-exists") {
-		err = illegalArgumentException(fmt.Sprintf("Topic '%s' does not exist as expected", t.o.stringValue("topic")))
+		err = newIllegalArgumentException(fmt.Sprintf("Topic '%s' does not exist as expected", t.o.stringValue("topic")))
 	}
 	return names, err
 }

@@ -44,7 +44,7 @@ func (t *topicTool) describe(ctx context.Context) error {
 	if err := t.fetchTopicConfigs(ctx, described); err != nil {
 		return err
 	}
-	if err := t.addReassignments(ctx, described); err != nil {
+	if err := t.loadOngoingReassignments(ctx, described); err != nil {
 		return err
 	}
 	reports := slices.ContainsFunc(topicReports, t.o.has)
@@ -124,18 +124,18 @@ func (t *topicTool) printPartition(topic string, p partitionDescription) {
 	if p.leader >= 0 {
 		leader = strconv.Itoa(int(p.leader))
 	}
-	fmt.Fprintf(t.e.Out, "\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", topic, p.number, leader, joinIDs(p.replicas), joinIDs(p.isr))
+	fmt.Fprintf(t.e.Out, "\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s", topic, p.number, leader, joinIDsWithCommas(p.replicas), joinIDsWithCommas(p.isr))
 	if p.reassigned {
-		fmt.Fprintf(t.e.Out, "\tAdding Replicas: %s\tRemoving Replicas: %s", joinIDs(p.adding), joinIDs(p.removing))
+		fmt.Fprintf(t.e.Out, "\tAdding Replicas: %s\tRemoving Replicas: %s", joinIDsWithCommas(p.adding), joinIDsWithCommas(p.removing))
 	}
-	elr, last := joinIDs(p.elr), joinIDs(p.lastELR)
+	elr, last := joinIDsWithCommas(p.elr), joinIDsWithCommas(p.lastELR)
 	if p.withoutELR {
 		elr, last = "N/A", "N/A"
 	}
 	fmt.Fprintf(t.e.Out, "\tElr: %s\tLastKnownElr: %s\n", elr, last)
 }
 
-func joinIDs(ids []int32) string {
+func joinIDsWithCommas(ids []int32) string {
 	out := make([]string, len(ids))
 	for i, id := range ids {
 		out[i] = strconv.Itoa(int(id))
@@ -167,7 +167,7 @@ func (t *topicTool) fetchTopicDescriptions(ctx context.Context) ([]*topicDescrip
 	}
 	found, err := t.describeByName(ctx, names)
 	if cluster.IsUnsupportedAPIError(err) {
-		return t.describeViaMetadata(ctx, names)
+		return t.describeWithMetadataRequest(ctx, names)
 	}
 	return found, err
 }
@@ -182,13 +182,13 @@ func (t *topicTool) describeByID(ctx context.Context, given string, id [16]byte)
 	}
 	for _, d := range all {
 		if d.ID == id && !(t.o.has("exclude-internal") && (d.IsInternal || isInternalTopic(d.Topic))) {
-			return t.describeViaMetadata(ctx, []string{d.Topic})
+			return t.describeWithMetadataRequest(ctx, []string{d.Topic})
 		}
 	}
 	if t.o.has("if-exists") {
 		return nil, nil
 	}
-	return nil, illegalArgumentException(fmt.Sprintf("TopicId '%s' does not exist as expected", given))
+	return nil, newIllegalArgumentException(fmt.Sprintf("TopicId '%s' does not exist as expected", given))
 }
 
 // describeByName describes topics with paginated DescribeTopicPartitions requests, because
@@ -251,9 +251,9 @@ func (t *topicTool) liveBrokers(ctx context.Context) (map[int32]bool, error) {
 	return alive, nil
 }
 
-// describeViaMetadata describes topics with a Metadata request. It is used for topics selected
+// describeWithMetadataRequest describes topics with a Metadata request. It is used for topics selected
 // by ID and for older brokers.
-func (t *topicTool) describeViaMetadata(ctx context.Context, names []string) ([]*topicDescription, error) {
+func (t *topicTool) describeWithMetadataRequest(ctx context.Context, names []string) ([]*topicDescription, error) {
 	alive, err := t.liveBrokers(ctx)
 	if err != nil {
 		return nil, err
@@ -316,9 +316,9 @@ func (t *topicTool) fetchTopicConfigs(ctx context.Context, described []*topicDes
 	return nil
 }
 
-// addReassignments adds the ongoing partition reassignments to the topic descriptions. It does
+// loadOngoingReassignments adds the ongoing partition reassignments to the topic descriptions. It does
 // nothing if the broker does not support ListPartitionReassignments.
-func (t *topicTool) addReassignments(ctx context.Context, described []*topicDescription) error {
+func (t *topicTool) loadOngoingReassignments(ctx context.Context, described []*topicDescription) error {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
 	for _, d := range described {
 		rt := kmsg.NewListPartitionReassignmentsRequestTopic()

@@ -9,10 +9,10 @@ import (
 
 const noZooKeeper = "moldau works without ZooKeeper, so no ZooKeeper was started or stopped"
 
-// zooKeeperStartMain is a stub for zookeeper-server-start. Scripts written for Kafka 3 or older
+// runZooKeeperStartStub is a stub for zookeeper-server-start. Scripts written for Kafka 3 or older
 // start ZooKeeper and may wait until its port is open. The stub therefore listens on that port, but
 // closes each connection.
-func zooKeeperStartMain(ctx context.Context, e *Env, args []string) error {
+func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 	if len(args) > 0 && args[0] == "-daemon" {
 		return startDaemon("zookeeper-server-start", "zookeeper.out", args[1:])
 	}
@@ -43,8 +43,8 @@ func zooKeeperStartMain(ctx context.Context, e *Env, args []string) error {
 	}
 }
 
-// zooKeeperStopMain is a stub for zookeeper-server-stop. It does nothing.
-func zooKeeperStopMain(_ context.Context, e *Env, _ []string) error {
+// runZooKeeperStopStub is a stub for zookeeper-server-stop. It does nothing.
+func runZooKeeperStopStub(_ context.Context, e *Env, _ []string) error {
 	_, err := fmt.Fprintln(e.Out, noZooKeeper)
 	return err
 }

@@ -39,46 +39,46 @@ type Subtopology struct {
 type member struct {
 	*Assignment
 
-	process *process
+	process *clientProcess
 }
 
 func (m *member) countTasks() int { return len(m.Active) + len(m.Standby) }
 
 func compareMemberLoad(a, b *member) int { return a.countTasks() - b.countTasks() }
 
-type process struct {
+type clientProcess struct {
 	members []*member
 	tasks   map[topology.Task]bool
 }
 
 // compareProcessLoad orders processes by the load of their least loaded member, then by tasks per
 // member. In each process, members[0] must be the least loaded member.
-func compareProcessLoad(a, b *process) int {
+func compareProcessLoad(a, b *clientProcess) int {
 	return cmp.Or(compareMemberLoad(a.members[0], b.members[0]), len(a.tasks)*len(b.members)-len(b.tasks)*len(a.members))
 }
 
-// taskStateOrigin says why a member has a local copy of a task's state, for example because it ran the
+// localStateSource says why a member has a local copy of a task's state, for example because it ran the
 // active task. A lower value means a more recent copy.
-type taskStateOrigin int
+type localStateSource int
 
 const (
-	stateOfActiveTask taskStateOrigin = iota
+	stateOfActiveTask localStateSource = iota
 	stateOfStandbyTask
 	stateOnDisk
 )
 
-// stateHolder is a member that has state of a task.
-type stateHolder struct {
+// memberWithLocalState is a member that has state of a task.
+type memberWithLocalState struct {
 	*member
 
-	kind   taskStateOrigin
+	kind   localStateSource
 	offset int64
 }
 
 type assignor struct {
 	members   []*member
-	processes []*process
-	holders   map[topology.Task][]stateHolder // The most recent state comes first.
+	processes []*clientProcess
+	holders   map[topology.Task][]memberWithLocalState // The most recent state comes first.
 }
 
 // Assign returns the assignment of each member, in the order of members.
@@ -98,43 +98,43 @@ func Assign(members []Member, subtopologies []Subtopology, standbyReplicas int) 
 		}
 	}
 	standby := slices.Repeat(stateful, max(0, min(standbyReplicas, len(a.processes)-1)))
-	a.placeTasks(active, func(m *member, t topology.Task) { m.Active = append(m.Active, t) })
-	a.placeTasks(standby, func(m *member, t topology.Task) { m.Standby = append(m.Standby, t) })
+	a.assignTasksToMembers(active, func(m *member, t topology.Task) { m.Active = append(m.Active, t) })
+	a.assignTasksToMembers(standby, func(m *member, t topology.Task) { m.Standby = append(m.Standby, t) })
 	return result
 }
 
 func newAssignor(members []Member, result []Assignment) *assignor {
-	a := &assignor{holders: make(map[topology.Task][]stateHolder)}
-	processByID := make(map[string]*process)
+	a := &assignor{holders: make(map[topology.Task][]memberWithLocalState)}
+	processByID := make(map[string]*clientProcess)
 	for i, in := range members {
 		p := processByID[in.ProcessID]
 		if p == nil {
-			p = &process{tasks: make(map[topology.Task]bool)}
+			p = &clientProcess{tasks: make(map[topology.Task]bool)}
 			processByID[in.ProcessID], a.processes = p, append(a.processes, p)
 		}
 		m := &member{&result[i], p}
 		p.members, a.members = append(p.members, m), append(a.members, m)
 		for _, t := range in.Current.Active {
-			a.holders[t] = append(a.holders[t], stateHolder{m, stateOfActiveTask, 0})
+			a.holders[t] = append(a.holders[t], memberWithLocalState{m, stateOfActiveTask, 0})
 		}
 		for _, t := range in.Current.Standby {
-			a.holders[t] = append(a.holders[t], stateHolder{m, stateOfStandbyTask, in.Offsets[t]})
+			a.holders[t] = append(a.holders[t], memberWithLocalState{m, stateOfStandbyTask, in.Offsets[t]})
 		}
 		for t, offset := range in.Offsets {
-			a.holders[t] = append(a.holders[t], stateHolder{m, stateOnDisk, offset})
+			a.holders[t] = append(a.holders[t], memberWithLocalState{m, stateOnDisk, offset})
 		}
 	}
 	for _, holders := range a.holders {
-		slices.SortStableFunc(holders, func(a, b stateHolder) int {
+		slices.SortStableFunc(holders, func(a, b memberWithLocalState) int {
 			return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(b.offset, a.offset))
 		})
 	}
 	return a
 }
 
-// placeTasks chooses a member for each task and calls add(member, task). It modifies the tasks
+// assignTasksToMembers chooses a member for each task and calls add(member, task). It modifies the tasks
 // slice.
-func (a *assignor) placeTasks(tasks []topology.Task, add func(*member, topology.Task)) {
+func (a *assignor) assignTasksToMembers(tasks []topology.Task, add func(*member, topology.Task)) {
 	give := func(m *member, t topology.Task) {
 		m.process.tasks[t] = true
 		add(m, t)
@@ -162,10 +162,10 @@ func (a *assignor) placeTasks(tasks []topology.Task, add func(*member, topology.
 	}
 	slices.SortStableFunc(a.processes, compareProcessLoad)
 	for _, t := range tasks {
-		i := slices.IndexFunc(a.processes, func(p *process) bool { return !p.tasks[t] })
+		i := slices.IndexFunc(a.processes, func(p *clientProcess) bool { return !p.tasks[t] })
 		give(a.processes[i].members[0], t)
-		reinsertFirstElement(a.processes[i].members, compareMemberLoad)
-		reinsertFirstElement(a.processes[i:], compareProcessLoad)
+		moveFirstToSortedPosition(a.processes[i].members, compareMemberLoad)
+		moveFirstToSortedPosition(a.processes[i:], compareProcessLoad)
 	}
 }
 
@@ -198,9 +198,9 @@ func (q *stickyTaskQuota) tryReserveTask(m *member) bool {
 	return m.countTasks() < q.perMember
 }
 
-// reinsertFirstElement sorts a list in which only the first element is out of order. The element
+// moveFirstToSortedPosition sorts a list in which only the first element is out of order. The element
 // moves behind the elements that are equal to it.
-func reinsertFirstElement[T any](list []T, compare func(a, b T) int) {
+func moveFirstToSortedPosition[T any](list []T, compare func(a, b T) int) {
 	first := list[0]
 	i, _ := slices.BinarySearchFunc(list[1:], first, func(a, b T) int { return cmp.Or(compare(a, b), -1) })
 	copy(list, list[1:i+1])

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Status tells a member why it has no tasks, or what else it must know about its group.
-type Status = kmsg.StreamsGroupHeartbeatResponseStatus
+// HeartbeatStatus tells a member why it has no tasks, or what else it must know about its group.
+type HeartbeatStatus = kmsg.StreamsGroupHeartbeatResponseStatus
 
 // The status codes that concern topics.
 const (
@@ -24,15 +24,15 @@ const (
 // in a response may have at most 32,767 bytes.
 const MaxQuotedRunes = 4000
 
-// NewStatus returns a status with a formatted text.
-func NewStatus(code int8, format string, args ...any) *Status {
-	return &Status{StatusCode: code, StatusDetail: fmt.Sprintf("%.*s", MaxQuotedRunes, fmt.Sprintf(format, args...))}
+// NewHeartbeatStatus returns a status with a formatted text.
+func NewHeartbeatStatus(code int8, format string, args ...any) *HeartbeatStatus {
+	return &HeartbeatStatus{StatusCode: code, StatusDetail: fmt.Sprintf("%.*s", MaxQuotedRunes, fmt.Sprintf(format, args...))}
 }
 
-// Plan describes how a topology runs on the existing topics. It is immutable.
-type Plan struct {
+// ExecutionPlan describes how a topology runs on the existing topics. It is immutable.
+type ExecutionPlan struct {
 	// Problem is the reason why no task can run, or nil.
-	Problem *Status
+	Problem *HeartbeatStatus
 	// TaskCounts holds the number of tasks by subtopology id. It is nil if there is a problem.
 	TaskCounts map[string]int32
 	// Partitions holds the number of partitions of each required topic that exists.
@@ -43,15 +43,15 @@ type Plan struct {
 
 // CountInputPartitions returns the highest partition count among the existing input topics of a
 // subtopology. Unlike TaskCounts, it also works if the topology cannot run yet.
-func (p *Plan) CountInputPartitions(s Subtopology) (n int32) {
+func (p *ExecutionPlan) CountInputPartitions(s Subtopology) (n int32) {
 	for _, topic := range InputTopics(s) {
 		n = max(n, p.Partitions[topic])
 	}
 	return n
 }
 
-// resolver derives the numbers of partitions of internal topics.
-type resolver struct {
+// planBuilder derives the numbers of partitions of internal topics.
+type planBuilder struct {
 	subtopologies []Subtopology
 	// All three maps hold numbers of partitions by topic name.
 	existing map[string]int32
@@ -59,13 +59,13 @@ type resolver struct {
 	wanted   map[string]int32 // All internal topics.
 }
 
-// Resolve makes the plan for a topology. countPartitions returns 0 for a topic that does not exist.
-// The error is an InvalidError.
-func Resolve(t *Topology, countPartitions func(topic string) int32) (*Plan, error) {
+// BuildExecutionPlan makes the plan for a topology. countPartitions returns 0 for a topic that does not exist.
+// The error is an ValidationError.
+func BuildExecutionPlan(t *Topology, countPartitions func(topic string) int32) (*ExecutionPlan, error) {
 	if err := Validate(t); err != nil {
 		return nil, err
 	}
-	r := resolver{subtopologies: slices.Clone(t.Subtopologies), existing: map[string]int32{}, fixed: map[string]int32{}}
+	r := planBuilder{subtopologies: slices.Clone(t.Subtopologies), existing: map[string]int32{}, fixed: map[string]int32{}}
 	// Sort the ids as numbers, because Kafka Streams gives upstream subtopologies lower numbers.
 	slices.SortFunc(r.subtopologies, func(a, b Subtopology) int {
 		return cmp.Or(len(a.SubtopologyID)-len(b.SubtopologyID), cmp.Compare(a.SubtopologyID, b.SubtopologyID))
@@ -75,34 +75,34 @@ func Resolve(t *Topology, countPartitions func(topic string) int32) (*Plan, erro
 			r.existing[topic] = n
 		}
 	}
-	plan := &Plan{Partitions: r.existing}
+	plan := &ExecutionPlan{Partitions: r.existing}
 	if plan.Problem = r.checkSourceTopics(); plan.Problem != nil {
 		return plan, nil
 	}
-	if err := r.sizeRepartitionTopics(); err != nil {
+	if err := r.setRepartitionPartitionCounts(); err != nil {
 		return nil, err
 	}
 	for _, s := range r.subtopologies {
 		for _, g := range s.CopartitionGroups {
-			if plan.Problem = r.alignCopartitionGroup(s, g); plan.Problem != nil {
+			if plan.Problem = r.enforceCopartitioning(s, g); plan.Problem != nil {
 				return plan, nil
 			}
 		}
 	}
-	counts, total := r.countTasksAndSizeChangelogs()
+	counts, total := r.computeTaskAndChangelogCounts()
 	if total > MaxTasks {
-		plan.Problem = NewStatus(StatusIncorrectlyPartitioned, "The topology has %d tasks, but at most %d are supported.", total, MaxTasks)
+		plan.Problem = NewHeartbeatStatus(StatusIncorrectlyPartitioned, "The topology has %d tasks, but at most %d are supported.", total, MaxTasks)
 	} else if plan.MissingTopics, plan.Problem = r.checkInternalTopics(); plan.Problem == nil {
 		plan.TaskCounts = counts
 	}
 	return plan, nil
 }
 
-func (r *resolver) countPartitions(topic string) int32 {
+func (r *planBuilder) countPartitions(topic string) int32 {
 	return cmp.Or(r.existing[topic], r.wanted[topic])
 }
 
-func (r *resolver) checkSourceTopics() *Status {
+func (r *planBuilder) checkSourceTopics() *HeartbeatStatus {
 	var missing []string
 	for _, s := range r.subtopologies {
 		for _, topic := range s.SourceTopics {
@@ -114,12 +114,12 @@ func (r *resolver) checkSourceTopics() *Status {
 	if len(missing) == 0 {
 		return nil
 	}
-	return NewStatus(StatusMissingSourceTopics, "Source topics %s are missing.", AbbreviateList(sortUniqueNames(missing), "additional topics"))
+	return NewHeartbeatStatus(StatusMissingSourceTopics, "Source topics %s are missing.", AbbreviateList(sortUniqueNames(missing), "additional topics"))
 }
 
-// sizeRepartitionTopics gives each repartition topic as many partitions as the largest input of
+// setRepartitionPartitionCounts gives each repartition topic as many partitions as the largest input of
 // the subtopology that writes it, unless the application has set a number.
-func (r *resolver) sizeRepartitionTopics() error {
+func (r *planBuilder) setRepartitionPartitionCounts() error {
 	for _, s := range r.subtopologies {
 		for _, t := range s.RepartitionSourceTopics {
 			if t.NumPartitions > 0 {
@@ -131,17 +131,17 @@ func (r *resolver) sizeRepartitionTopics() error {
 	for waiting := slices.Clone(r.subtopologies); len(waiting) > 0; {
 		before := len(waiting)
 		if waiting = slices.DeleteFunc(waiting, r.trySetSinkPartitionCounts); len(waiting) == before {
-			return newInvalidError("Failed to compute number of partitions for all repartition topics. " +
+			return newValidationError("Failed to compute number of partitions for all repartition topics. " +
 				"There may be loops in the topology that cannot be resolved.")
 		}
 	}
 	for _, s := range r.subtopologies {
 		if slices.ContainsFunc(s.RepartitionSourceTopics, func(t kmsg.TopicInfo) bool { return r.wanted[t.Topic] == 0 }) {
-			return newInvalidError("Failed to compute number of partitions for all repartition topics, " +
+			return newValidationError("Failed to compute number of partitions for all repartition topics, " +
 				"because a repartition source topic is never used as a sink topic.")
 		}
 		if len(InputTopics(s)) == 0 {
-			return newInvalidError("No source topics found for subtopology %s", s.SubtopologyID)
+			return newValidationError("No source topics found for subtopology %s", s.SubtopologyID)
 		}
 	}
 	return nil
@@ -150,7 +150,7 @@ func (r *resolver) sizeRepartitionTopics() error {
 // trySetSinkPartitionCounts chooses the partition counts of the repartition topics that a subtopology
 // writes. It returns false if it needs the partition count of an input topic, and none is known
 // yet.
-func (r *resolver) trySetSinkPartitionCounts(s Subtopology) bool {
+func (r *planBuilder) trySetSinkPartitionCounts(s Subtopology) bool {
 	var largest int32
 	for _, topic := range s.SourceTopics {
 		largest = max(largest, r.existing[topic])
@@ -166,10 +166,10 @@ func (r *resolver) trySetSinkPartitionCounts(s Subtopology) bool {
 	return true
 }
 
-// alignCopartitionGroup gives the repartition topics of a copartition group the same partition
+// enforceCopartitioning gives the repartition topics of a copartition group the same partition
 // count as its source topics. Without source topics, it uses the count of the topics whose count is
 // fixed. Without those, it uses the largest count in the group.
-func (r *resolver) alignCopartitionGroup(s Subtopology, g CopartitionGroup) *Status {
+func (r *planBuilder) enforceCopartitioning(s Subtopology, g CopartitionGroup) *HeartbeatStatus {
 	var deciding, repartitioned []string
 	for _, i := range g.SourceTopics {
 		deciding = append(deciding, s.SourceTopics[i])
@@ -184,21 +184,21 @@ func (r *resolver) alignCopartitionGroup(s Subtopology, g CopartitionGroup) *Sta
 	}
 	for _, topic := range deciding {
 		if size = r.countPartitions(topic); size != r.countPartitions(deciding[0]) {
-			return NewStatus(StatusIncorrectlyPartitioned, "Following topics do not have the same number of partitions: [{%s}]", r.formatPartitionCounts(deciding))
+			return NewHeartbeatStatus(StatusIncorrectlyPartitioned, "Following topics do not have the same number of partitions: [{%s}]", r.formatPartitionCounts(deciding))
 		}
 	}
 	for _, topic := range repartitioned {
 		if r.fixed[topic] == 0 {
 			r.wanted[topic] = size
 		} else if n := r.countPartitions(topic); n != size {
-			return NewStatus(StatusIncorrectlyPartitioned,
+			return NewHeartbeatStatus(StatusIncorrectlyPartitioned,
 				"Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.", n, topic, size)
 		}
 	}
 	return nil
 }
 
-func (r *resolver) formatPartitionCounts(topics []string) string {
+func (r *planBuilder) formatPartitionCounts(topics []string) string {
 	var sizes []string
 	for _, topic := range sortUniqueNames(topics) {
 		sizes = append(sizes, fmt.Sprintf("%s=%d", topic, r.countPartitions(topic)))
@@ -206,8 +206,8 @@ func (r *resolver) formatPartitionCounts(topics []string) string {
 	return strings.Join(sizes, ", ")
 }
 
-// countTasksAndSizeChangelogs gives each changelog topic one partition for each task of its subtopology.
-func (r *resolver) countTasksAndSizeChangelogs() (counts map[string]int32, total int64) {
+// computeTaskAndChangelogCounts gives each changelog topic one partition for each task of its subtopology.
+func (r *planBuilder) computeTaskAndChangelogCounts() (counts map[string]int32, total int64) {
 	counts = make(map[string]int32)
 	for _, s := range r.subtopologies {
 		var tasks int32
@@ -224,7 +224,7 @@ func (r *resolver) countTasksAndSizeChangelogs() (counts map[string]int32, total
 
 // checkInternalTopics returns the internal topics that do not exist yet. If an existing internal
 // topic has the wrong number of partitions, it returns only an error status.
-func (r *resolver) checkInternalTopics() ([]kmsg.TopicInfo, *Status) {
+func (r *planBuilder) checkInternalTopics() ([]kmsg.TopicInfo, *HeartbeatStatus) {
 	byName := make(map[string]kmsg.TopicInfo)
 	for _, s := range r.subtopologies {
 		for _, t := range slices.Concat(s.RepartitionSourceTopics, s.StateChangelogTopics) {
@@ -232,7 +232,7 @@ func (r *resolver) checkInternalTopics() ([]kmsg.TopicInfo, *Status) {
 			if found := r.existing[t.Topic]; found == 0 {
 				byName[t.Topic] = copyWithoutUnknownTags(t)
 			} else if found != t.NumPartitions {
-				return nil, NewStatus(StatusIncorrectlyPartitioned,
+				return nil, NewHeartbeatStatus(StatusIncorrectlyPartitioned,
 					"Existing topic %s has different number of partitions: expected %d, found %d", t.Topic, t.NumPartitions, found)
 			}
 		}
@@ -241,7 +241,7 @@ func (r *resolver) checkInternalTopics() ([]kmsg.TopicInfo, *Status) {
 		return nil, nil
 	}
 	missing := slices.SortedFunc(maps.Values(byName), func(a, b kmsg.TopicInfo) int { return cmp.Compare(a.Topic, b.Topic) })
-	return missing, NewStatus(StatusMissingInternalTopics, "Internal topics are missing: %s", AbbreviateList(TopicNames(missing), "additional topics"))
+	return missing, NewHeartbeatStatus(StatusMissingInternalTopics, "Internal topics are missing: %s", AbbreviateList(TopicNames(missing), "additional topics"))
 }
 
 // copyWithoutUnknownTags returns a copy without unknown tagged fields. These fields point into the

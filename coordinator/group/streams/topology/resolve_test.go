@@ -34,7 +34,7 @@ func TestResolve(t *testing.T) {
 		"there is one task too many":                 {join(MaxTasks-1, 0, 0), "has 100001 tasks"},
 		"there are too many topics":                  {[]Subtopology{{SourceTopics: slices.Repeat([]string{"in"}, maxTopicReferences+1)}}, "Split the application"},
 	} {
-		plan, err := Resolve(&Topology{Subtopologies: c.subtopologies}, func(topic string) int32 { return map[string]int32{"in": 2}[topic] })
+		plan, err := BuildExecutionPlan(&Topology{Subtopologies: c.subtopologies}, func(topic string) int32 { return map[string]int32{"in": 2}[topic] })
 		parts := []string{fmt.Sprint(err)}
 		if err == nil {
 			parts[0] = fmt.Sprint(plan.Problem)
@@ -54,7 +54,7 @@ func TestPlanKeepsNoUnknownTags(t *testing.T) {
 	s := Subtopology{SourceTopics: []string{"in"}, StateChangelogTopics: []kmsg.TopicInfo{
 		{Topic: "changelog", UnknownTags: tags, Configs: []kmsg.TopicInfoConfig{{Key: "k", UnknownTags: tags}}},
 	}}
-	plan, err := Resolve(&Topology{Subtopologies: []Subtopology{s}}, func(topic string) int32 { return map[string]int32{"in": 2}[topic] })
+	plan, err := BuildExecutionPlan(&Topology{Subtopologies: []Subtopology{s}}, func(topic string) int32 { return map[string]int32{"in": 2}[topic] })
 	if err != nil {
 		t.Fatal(err)
 	}

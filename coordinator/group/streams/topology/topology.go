@@ -44,14 +44,14 @@ func (t Task) Compare(other Task) int {
 	return cmp.Or(cmp.Compare(t.Subtopology, other.Subtopology), cmp.Compare(t.Partition, other.Partition))
 }
 
-// InvalidError is the message for a client whose topology can never run.
-type InvalidError string
+// ValidationError is the message for a client whose topology can never run.
+type ValidationError string
 
 // Error returns the message.
-func (e InvalidError) Error() string { return string(e) }
+func (e ValidationError) Error() string { return string(e) }
 
-func newInvalidError(format string, args ...any) error {
-	return InvalidError(fmt.Sprintf(format, args...))
+func newValidationError(format string, args ...any) error {
+	return ValidationError(fmt.Sprintf(format, args...))
 }
 
 // InputTopics returns the source and repartition topics that a subtopology reads.
@@ -80,15 +80,15 @@ func sortUniqueNames(names []string) []string {
 	return slices.Compact(names)
 }
 
-// Validate returns an InvalidError if a topology is malformed or too large.
+// Validate returns an ValidationError if a topology is malformed or too large.
 func Validate(t *Topology) error {
 	if t.Epoch < 0 {
-		return newInvalidError("Topology epoch must be non-negative.")
+		return newValidationError("Topology epoch must be non-negative.")
 	}
 	seen, references := make(map[string]bool), 0
 	for _, s := range t.Subtopologies {
 		if seen[s.SubtopologyID] {
-			return newInvalidError("Subtopology %s is defined twice.", s.SubtopologyID)
+			return newValidationError("Subtopology %s is defined twice.", s.SubtopologyID)
 		}
 		seen[s.SubtopologyID] = true
 		references += len(s.SourceTopics) + len(s.RepartitionSourceTopics) + len(s.RepartitionSinkTopics) + len(s.StateChangelogTopics)
@@ -96,7 +96,7 @@ func Validate(t *Topology) error {
 			references += 1 + len(g.SourceTopics) + len(g.RepartitionSourceTopics)
 		}
 		if len(seen) > maxSubtopologies || references > maxTopicReferences {
-			return newInvalidError("The topology has more than %d subtopologies or %d references to topics. Split the application.",
+			return newValidationError("The topology has more than %d subtopologies or %d references to topics. Split the application.",
 				maxSubtopologies, maxTopicReferences)
 		}
 		if err := validateSubtopology(s); err != nil {
@@ -109,17 +109,17 @@ func Validate(t *Topology) error {
 func validateSubtopology(s Subtopology) error {
 	for _, t := range s.StateChangelogTopics {
 		if t.NumPartitions != 0 {
-			return newInvalidError("Changelog topic %s must have an undefined partition count, but it is set to %d.", t.Topic, t.NumPartitions)
+			return newValidationError("Changelog topic %s must have an undefined partition count, but it is set to %d.", t.Topic, t.NumPartitions)
 		}
 	}
 	for _, t := range s.RepartitionSourceTopics {
 		if t.NumPartitions < 0 {
-			return newInvalidError("Repartition topic %s has a negative partition count.", t.Topic)
+			return newValidationError("Repartition topic %s has a negative partition count.", t.Topic)
 		}
 	}
 	for _, g := range s.CopartitionGroups {
 		if hasIndexOutOfRange(g.SourceTopics, len(s.SourceTopics)) || hasIndexOutOfRange(g.RepartitionSourceTopics, len(s.RepartitionSourceTopics)) {
-			return newInvalidError("A copartition group of subtopology %s refers to a topic that the subtopology does not read.", s.SubtopologyID)
+			return newValidationError("A copartition group of subtopology %s refers to a topic that the subtopology does not read.", s.SubtopologyID)
 		}
 	}
 	return nil

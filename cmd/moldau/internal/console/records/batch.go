@@ -58,7 +58,7 @@ type Record struct {
 	Problem string
 }
 
-func (r Record) cutFields(maxBytes int) Record {
+func (r Record) truncateFields(maxBytes int) Record {
 	r.Key, r.Value, r.Headers = r.Key.Truncate(maxBytes), r.Value.Truncate(maxBytes), slices.Clone(r.Headers)
 	for i, h := range r.Headers {
 		r.Headers[i] = Header{h.Key.Truncate(maxBytes), h.Value.Truncate(maxBytes)}
@@ -68,7 +68,7 @@ func (r Record) cutFields(maxBytes int) Record {
 
 // matchingRecords returns the records of a batch that are in the range and match the filter. If the
 // rest of the batch cannot be read, it adds one placeholder record that describes the error.
-func (s *scanner) matchingRecords(b Batch, within Range) iter.Seq[Record] {
+func (s *scanner) matchingRecords(b Batch, within OffsetRange) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		if b.IsControl() || b.RecordCount() == 0 || b.BaseOffset() >= within.End {
 			return
@@ -76,7 +76,7 @@ func (s *scanner) matchingRecords(b Batch, within Range) iter.Seq[Record] {
 		in := &s.reader
 		in.open(b, s.KeepBytes)
 		defer func() { s.spentBytes += in.close() }()
-		if s.Filter.IsSet() {
+		if s.Filter.HasConditions() {
 			in.keepBytes = max(s.KeepBytes, MaxSearchBytes)
 		}
 		r := Record{Partition: within.Partition, Offset: b.BaseOffset() - 1, Codec: b.Codec(), Outcome: b.Outcome}
@@ -89,7 +89,7 @@ func (s *scanner) matchingRecords(b Batch, within Range) iter.Seq[Record] {
 				})
 				return
 			}
-			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.Filter.matches(&r)) && !yield(r.cutFields(s.KeepBytes)) {
+			if r.Offset >= within.Start && r.Offset < within.End && (r.Problem != "" || s.Filter.matches(&r)) && !yield(r.truncateFields(s.KeepBytes)) {
 				return
 			}
 		}
@@ -110,7 +110,7 @@ type batchReader struct {
 func (in *batchReader) open(b Batch, keepBytes int) {
 	in.stream, in.keepBytes, in.costBytes = nil, keepBytes, 0
 	if in.err = b.CheckCRC(); in.err == nil {
-		in.stream, in.err = codec.NewReader(b.Codec(), b.Payload())
+		in.stream, in.err = codec.NewReader(b.Codec(), b.RawRecords())
 	}
 	in.buffered.Reset(in.stream)
 }

@@ -14,23 +14,23 @@ import (
 	"unicode/utf8"
 )
 
-// Format says how the bytes of a field are shown.
-type Format string
+// DisplayFormat says how the bytes of a field are shown.
+type DisplayFormat string
 
 // The formats. Numbers are big-endian, as Kafka's serializers write them.
 const (
-	Auto    Format = "auto" // JSON, text or hex, by the content.
-	Text    Format = "text"
-	JSON    Format = "json"
-	Integer Format = "integer" // 1, 2, 4 or 8 bytes, signed.
-	Float   Format = "float"   // 4 or 8 bytes.
-	Hex     Format = "hex"
-	Base64  Format = "base64"
+	Auto    DisplayFormat = "auto" // JSON, text or hex, by the content.
+	Text    DisplayFormat = "text"
+	JSON    DisplayFormat = "json"
+	Integer DisplayFormat = "integer" // 1, 2, 4 or 8 bytes, signed.
+	Float   DisplayFormat = "float"   // 4 or 8 bytes.
+	Hex     DisplayFormat = "hex"
+	Base64  DisplayFormat = "base64"
 )
 
 // Decode returns the field as text, and the format that it used. If the bytes do not fit the wanted
 // format, it chooses a format like Auto does.
-func (f Field) Decode(wanted Format) (string, Format) {
+func (f Field) Decode(wanted DisplayFormat) (string, DisplayFormat) {
 	b := f.Bytes
 	switch {
 	case wanted == Integer && (len(b) == 1 || len(b) == 2 || len(b) == 4 || len(b) == 8):
@@ -70,13 +70,13 @@ type Filter struct {
 	// Key and Value are texts that the record's key and value must contain. With the format Integer or
 	// Float, the match must be exact.
 	Key, Value             string
-	KeyFormat, ValueFormat Format
+	KeyFormat, ValueFormat DisplayFormat
 	// Header is NAME or NAME=TEXT. A header must have that name, and its value must contain the text.
 	Header string
 }
 
-// IsSet reports whether the filter has a condition.
-func (f Filter) IsSet() bool { return f.Key != "" || f.Value != "" || f.Header != "" }
+// HasConditions reports whether the filter has a condition.
+func (f Filter) HasConditions() bool { return f.Key != "" || f.Value != "" || f.Header != "" }
 
 func (f Filter) matches(r *Record) bool {
 	name, text, _ := strings.Cut(f.Header, "=")
@@ -84,7 +84,7 @@ func (f Filter) matches(r *Record) bool {
 		(f.Header == "" || slices.ContainsFunc(r.Headers, func(h Header) bool { return string(h.Key.Bytes) == name && h.Value.matches(text, Text) }))
 }
 
-func (f Field) matches(wanted string, format Format) bool {
+func (f Field) matches(wanted string, format DisplayFormat) bool {
 	switch {
 	case wanted == "":
 		return true

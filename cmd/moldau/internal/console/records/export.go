@@ -12,10 +12,10 @@ import (
 
 // Export passes all matching records to write, one partition after the other and oldest first. It holds
 // one page in memory.
-func Export(ctx context.Context, fetch FetchFunc, ranges []Range, filter Filter, write func(ExportedRecord) error) error {
+func Export(ctx context.Context, fetch FetchFunc, ranges []OffsetRange, filter Filter, write func(ExportedRecord) error) error {
 	for _, rest := range ranges {
 		for rest.Len() > 0 {
-			page, err := Scan(ctx, fetch, Query{Ranges: []Range{rest}, Filter: filter, Limit: 20_000, KeepBytes: MaxBatchBytes, BudgetBytes: 8 << 20})
+			page, err := Scan(ctx, fetch, Query{Ranges: []OffsetRange{rest}, Filter: filter, Limit: 20_000, KeepBytes: MaxBatchBytes, BudgetBytes: 8 << 20})
 			if err != nil {
 				return err
 			}
@@ -44,24 +44,24 @@ type ExportedRecord struct {
 // exportedKeyValue is the key and value of a record or a header. The encoding fields are empty for
 // plain text.
 type exportedKeyValue struct {
-	Key           *string `json:"key"`
-	KeyEncoding   Format  `json:"key_encoding,omitempty"`
-	Value         *string `json:"value"`
-	ValueEncoding Format  `json:"value_encoding,omitempty"`
+	Key           *string       `json:"key"`
+	KeyEncoding   DisplayFormat `json:"key_encoding,omitempty"`
+	Value         *string       `json:"value"`
+	ValueEncoding DisplayFormat `json:"value_encoding,omitempty"`
 }
 
 func newExportedRecord(r Record, formats Filter) ExportedRecord {
 	out := ExportedRecord{
 		Partition: r.Partition, Offset: r.Offset, Timestamp: time.UnixMilli(r.TimestampMs).UTC().Format("2006-01-02T15:04:05.000Z"),
-		exportedKeyValue: newExportedPair(r.Key, r.Value, formats), Headers: []exportedKeyValue{}, Transaction: r.Outcome, Problem: r.Problem,
+		exportedKeyValue: newExportedKeyValue(r.Key, r.Value, formats), Headers: []exportedKeyValue{}, Transaction: r.Outcome, Problem: r.Problem,
 	}
 	for _, h := range r.Headers {
-		out.Headers = append(out.Headers, newExportedPair(h.Key, h.Value, Filter{}))
+		out.Headers = append(out.Headers, newExportedKeyValue(h.Key, h.Value, Filter{}))
 	}
 	return out
 }
 
-func newExportedPair(key, value Field, formats Filter) (p exportedKeyValue) {
+func newExportedKeyValue(key, value Field, formats Filter) (p exportedKeyValue) {
 	p.Key, p.KeyEncoding = key.encodeForExport(formats.KeyFormat)
 	p.Value, p.ValueEncoding = value.encodeForExport(formats.ValueFormat)
 	return p
@@ -70,7 +70,7 @@ func newExportedPair(key, value Field, formats Filter) (p exportedKeyValue) {
 // encodeForExport returns the field as a string, or nil if the field is null. It tries the given
 // format, then plain text, then Base64. It also returns the format used, which is empty for plain
 // text.
-func (f Field) encodeForExport(format Format) (*string, Format) {
+func (f Field) encodeForExport(format DisplayFormat) (*string, DisplayFormat) {
 	if f.Size < 0 {
 		return nil, ""
 	}
@@ -104,14 +104,14 @@ func NewCSVWriter(w io.Writer) func(ExportedRecord) error {
 			return err
 		}
 		return out.WriteAll([][]string{{
-			strconv.Itoa(int(r.Partition)), strconv.FormatInt(r.Offset, 10), r.Timestamp, escapeFormula(r.Key), string(r.KeyEncoding),
-			escapeFormula(r.Value), string(r.ValueEncoding), string(headers), string(r.Transaction), r.Problem,
+			strconv.Itoa(int(r.Partition)), strconv.FormatInt(r.Offset, 10), r.Timestamp, escapeSpreadsheetFormula(r.Key), string(r.KeyEncoding),
+			escapeSpreadsheetFormula(r.Value), string(r.ValueEncoding), string(headers), string(r.Transaction), r.Problem,
 		}})
 	}
 }
 
-// escapeFormula puts an apostrophe before text that a spreadsheet would run as a formula.
-func escapeFormula(text *string) string {
+// escapeSpreadsheetFormula puts an apostrophe before text that a spreadsheet would run as a formula.
+func escapeSpreadsheetFormula(text *string) string {
 	if text == nil {
 		return ""
 	}

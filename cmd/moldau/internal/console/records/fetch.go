@@ -34,9 +34,9 @@ type Batch struct {
 // batch may exceed maxBytes. The result is empty if there is no such batch.
 type FetchFunc func(ctx context.Context, partition int32, offset int64, maxBytes int32) ([]Batch, error)
 
-// FetchFromLeaders returns a FetchFunc that sends Fetch requests to the leaders of a topic. The partitions
+// NewLeaderFetchFunc returns a FetchFunc that sends Fetch requests to the leaders of a topic. The partitions
 // must be sorted.
-func FetchFromLeaders(cl *kgo.Client, topic kmsg.MetadataResponseTopic) FetchFunc {
+func NewLeaderFetchFunc(cl *kgo.Client, topic kmsg.MetadataResponseTopic) FetchFunc {
 	return func(ctx context.Context, partition int32, offset int64, maxBytes int32) ([]Batch, error) {
 		wanted := kmsg.NewFetchRequestTopicPartition()
 		wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = partition, offset, maxBytes
@@ -82,7 +82,7 @@ func splitBatches(got *kmsg.FetchResponseTopicPartition, offset int64, outcome T
 	})
 	abortingProducers := map[int64]bool{}
 	for data := got.RecordBatches; len(data) > 0; {
-		b, rest, err := batch.ParseNext(data)
+		b, rest, err := batch.ParseFirstBatch(data)
 		if err != nil && len(batches) == 0 {
 			return nil, err
 		} else if err != nil {

@@ -26,18 +26,18 @@ const (
 	firstFetchBytes, maxFetchBytes = 16 << 10, 1 << 20
 )
 
-// Range is the offsets of a partition from Start up to, but not including, End.
-type Range struct {
+// OffsetRange is the offsets of a partition from Start up to, but not including, End.
+type OffsetRange struct {
 	Partition  int32
 	Start, End int64
 }
 
 // Len returns the number of offsets.
-func (r Range) Len() int64 { return max(r.End-r.Start, 0) }
+func (r OffsetRange) Len() int64 { return max(r.End-r.Start, 0) }
 
 // Query describes one page of records.
 type Query struct {
-	Ranges      []Range
+	Ranges      []OffsetRange
 	NewestFirst bool
 	Filter      Filter
 	Limit       int // The maximum number of records.
@@ -49,14 +49,14 @@ type Query struct {
 // Page is the result of a scan.
 type Page struct {
 	Records []Record
-	Rest    []Range // What remains of each range of the query.
+	Rest    []OffsetRange // What remains of each range of the query.
 	// OutOfBudget is true if the scan stopped early because it reached Query.BudgetBytes. Records of
 	// different partitions may then be out of order.
 	OutOfBudget bool
 }
 
-// RemainingOffsets returns the number of offsets that later pages would read.
-func (p Page) RemainingOffsets() (n int64) {
+// CountRemainingOffsets returns the number of offsets that later pages would read.
+func (p Page) CountRemainingOffsets() (n int64) {
 	for _, r := range p.Rest {
 		n += r.Len()
 	}
@@ -74,7 +74,7 @@ type scanner struct {
 
 // partitionCursor tracks how far a scan has read in one partition.
 type partitionCursor struct {
-	unread      Range
+	unread      OffsetRange
 	matches     []Record // Read but not yet on the page, in the order of the page.
 	fetchBytes  int32
 	stepOffsets int64 // How far before unread.End the next backward fetch begins.

@@ -29,7 +29,7 @@ func fetchFromMemory(maxBatches int, logs ...[]batch.Batch) FetchFunc {
 
 // drawLog returns a log with markers and gaps from compaction. It also returns the offsets
 // in the range that a search for "hit" must return. Timestamps equal offsets.
-func drawLog(t *rapid.T, within Range) (log []batch.Batch, hits []int64) {
+func drawLog(t *rapid.T, within OffsetRange) (log []batch.Batch, hits []int64) {
 	for next := int64(0); next < 60; next = log[len(log)-1].NextOffset() {
 		header := batch.DefaultHeaderFields(next+rapid.SampledFrom([]int64{0, 0, 1, 20}).Draw(t, "gap"), 0)
 		values := rapid.SliceOfN(rapid.SampledFrom([]string{"a hit", "miss", "compacted"}), 0, 15).Draw(t, "values")
@@ -63,17 +63,17 @@ func TestPagesReturnEachMatchOnce(t *testing.T) {
 		var logs [3][]batch.Batch
 		var want, got [3][]int64
 		for p := range logs {
-			q.Ranges = append(q.Ranges, Range{int32(p), rapid.Int64Range(0, 30).Draw(t, "start"), 100 - rapid.Int64Range(0, 80).Draw(t, "end")})
+			q.Ranges = append(q.Ranges, OffsetRange{int32(p), rapid.Int64Range(0, 30).Draw(t, "start"), 100 - rapid.Int64Range(0, 80).Draw(t, "end")})
 			logs[p], want[p] = drawLog(t, q.Ranges[p])
 		}
 		fetch := fetchFromMemory(rapid.IntRange(1, 5).Draw(t, "batches"), logs[:]...)
 		var all []Record
-		for before := (Page{Rest: q.Ranges}).RemainingOffsets(); before > 0; {
+		for before := (Page{Rest: q.Ranges}).CountRemainingOffsets(); before > 0; {
 			page, err := Scan(t.Context(), fetch, q)
-			if err != nil || len(page.Records) > q.Limit || page.RemainingOffsets() >= before {
+			if err != nil || len(page.Records) > q.Limit || page.CountRemainingOffsets() >= before {
 				t.Fatalf("scanning %v returned %+v, %v", q.Ranges, page, err)
 			}
-			all, q.Ranges, before = append(all, page.Records...), page.Rest, page.RemainingOffsets()
+			all, q.Ranges, before = append(all, page.Records...), page.Rest, page.CountRemainingOffsets()
 		}
 		if q.NewestFirst {
 			slices.Reverse(all)
@@ -102,7 +102,7 @@ func TestDecompressedBytesCountForTheBudget(t *testing.T) {
 	value := make([]byte, 1<<20)
 	fetch := fetchFromMemory(9, []batch.Batch{buildBatch(0, codec.Snappy, value), buildBatch(1, codec.Snappy, value)})
 	for _, newestFirst := range []bool{false, true} {
-		page, err := Scan(t.Context(), fetch, Query{Ranges: []Range{{0, 0, 2}}, NewestFirst: newestFirst, Limit: 9, KeepBytes: 3, BudgetBytes: 1 << 20})
+		page, err := Scan(t.Context(), fetch, Query{Ranges: []OffsetRange{{0, 0, 2}}, NewestFirst: newestFirst, Limit: 9, KeepBytes: 3, BudgetBytes: 1 << 20})
 		if err != nil || len(page.Records) != 1 || !page.OutOfBudget || !cmp.Equal(page.Records[0].Value, Field{value[:3], len(value)}) {
 			t.Errorf("got %+v, %v", page, err)
 		}
@@ -112,7 +112,7 @@ func TestDecompressedBytesCountForTheBudget(t *testing.T) {
 func TestHostileBatchesAreReportedAndSkipped(t *testing.T) {
 	damaged, huge := buildBatch(0, codec.None, []byte("value")), buildBatch(0, codec.None, []byte("value"))
 	damaged[len(damaged)-2]++
-	copy(huge.Payload()[5:], "\x80\x80\x80\x80\x08") // The value claims 1 GiB.
+	copy(huge.RawRecords()[5:], "\x80\x80\x80\x80\x08") // The value claims 1 GiB.
 	huge.UpdateCRC()
 	for problem, b := range map[string]batch.Batch{
 		"cannot be read":       damaged,
@@ -120,7 +120,7 @@ func TestHostileBatchesAreReportedAndSkipped(t *testing.T) {
 		"1000 of 1001 headers": buildBatch(0, codec.None, nil, slices.Repeat([]batch.RecordHeader{{Key: []byte("k")}}, maxHeaders+1)...),
 	} {
 		fetch := fetchFromMemory(9, []batch.Batch{b, buildBatch(1, codec.None, []byte("next"))})
-		page, err := Scan(t.Context(), fetch, Query{Ranges: []Range{{0, 0, 2}}, Limit: 9, Filter: Filter{Value: "next"}, BudgetBytes: 1 << 40})
+		page, err := Scan(t.Context(), fetch, Query{Ranges: []OffsetRange{{0, 0, 2}}, Limit: 9, Filter: Filter{Value: "next"}, BudgetBytes: 1 << 40})
 		if err != nil || len(page.Records) != 2 || !strings.Contains(page.Records[0].Problem, problem) {
 			t.Errorf("%s: got %+v, %v", problem, page, err)
 		}
@@ -131,7 +131,7 @@ func TestDecode(t *testing.T) {
 	for name, tc := range map[string]struct {
 		bytes    string
 		cutBytes int
-		format   Format
+		format   DisplayFormat
 		want     string
 	}{
 		"an object is JSON":                  {`{"a":1}`, 0, Auto, `json {"a":1}`},
@@ -161,7 +161,7 @@ func TestExportKeepsBytesAndDisarmsFormulas(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		for wanted, write := range map[string]func(ExportedRecord) error{want.json: NewJSONLinesWriter(&out), want.csv: NewCSVWriter(&out)} {
-			err := Export(t.Context(), fetchFromMemory(1, []batch.Batch{buildBatch(0, codec.None, []byte(value))}), []Range{{0, 0, 1}}, Filter{}, write)
+			err := Export(t.Context(), fetchFromMemory(1, []batch.Batch{buildBatch(0, codec.None, []byte(value))}), []OffsetRange{{0, 0, 1}}, Filter{}, write)
 			if err != nil || !strings.Contains(out.String(), wanted) {
 				t.Errorf("got %q, %v; want %q in it", &out, err, wanted)
 			}

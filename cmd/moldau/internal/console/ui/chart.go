@@ -12,7 +12,7 @@ import (
 
 // Sparkline draws values at equal distances, oldest first. The vertical axis begins at zero. It returns
 // nil for fewer than two values.
-func Sparkline(values []float64, period string, format func(float64) Number) g.Node {
+func Sparkline(values []float64, period string, format func(float64) FormattedNumber) g.Node {
 	if len(values) < 2 {
 		return nil
 	}
@@ -30,10 +30,10 @@ func Sparkline(values []float64, period string, format func(float64) Number) g.N
 	}
 }
 
-// Bar shows a count, and draws its share of the largest count in the column.
-func Bar(value, largest int64) g.Node {
+// CountWithBar shows a count, and draws its share of the largest count in the column.
+func CountWithBar(value, largest int64) g.Node {
 	return h.Span(h.Class("bar"),
 		h.Progress(h.Value(strconv.FormatInt(value, 10)), h.Max(strconv.FormatInt(max(largest, 1), 10)), h.Aria("hidden", "true")),
-		g.Text(string(Count(value))),
+		g.Text(string(FormatCount(value))),
 	)
 }

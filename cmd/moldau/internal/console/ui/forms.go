@@ -40,18 +40,18 @@ func PostForm(url string, content ...g.Node) g.Node {
 	return h.Form(h.Method("post"), h.Action(url), g.Group(content))
 }
 
-// Submit is the main button of a form.
-func Submit(label string) g.Node { return h.Button(h.Class("primary"), g.Text(label)) }
+// SubmitButton is the main button of a form.
+func SubmitButton(label string) g.Node { return h.Button(h.Class("primary"), g.Text(label)) }
 
 // Dialog is a button that opens a form above the page. It needs no script. The tone Bad marks an action
 // that destroys something. The dialogs of a page must have different URLs.
-func Dialog(tone Tone, label, url string, fields ...g.Node) g.Node {
+func Dialog(tone StatusColor, label, url string, fields ...g.Node) g.Node {
 	id := fmt.Sprintf("dialog-%x", crc32.ChecksumIEEE([]byte(url)))
 	toggle := g.Group{h.Type("button"), g.Attr("popovertarget", id)}
 	return g.Group{
 		h.Button(toggle, g.If(tone == Bad, h.Class("danger")), g.Text(label)),
 		h.Div(h.ID(id), g.Attr("popover"), h.Role("dialog"), h.Aria("label", label), g.If(tone == Bad, h.Class("destructive")),
-			PostForm(url, h.Class("stacked"), h.H2(g.Text(label)), g.Group(fields), h.Div(h.Class("actions"), h.Button(toggle, g.Text("Cancel")), Submit(label))),
+			PostForm(url, h.Class("stacked"), h.H2(g.Text(label)), g.Group(fields), h.Div(h.Class("actions"), h.Button(toggle, g.Text("Cancel")), SubmitButton(label))),
 		),
 	}
 }

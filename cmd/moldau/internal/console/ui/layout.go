@@ -25,8 +25,8 @@ var (
 	logo string
 )
 
-// Asset returns a static file and its media type. Both are empty if the file does not exist.
-func Asset(name string) (content, mediaType string) {
+// LookupAsset returns a static file and its media type. Both are empty if the file does not exist.
+func LookupAsset(name string) (content, mediaType string) {
 	switch name {
 	case "console.css":
 		return styleSheet, "text/css; charset=utf-8"
@@ -62,20 +62,20 @@ type NavLink struct {
 }
 
 func (l NavLink) render() g.Node {
-	return h.A(h.Href(l.URL), g.If(l.Current, h.Aria("current", "page")), g.If(l.IconPath != "", icon(l.IconPath)), Text(l.Label))
+	return h.A(h.Href(l.URL), g.If(l.Current, h.Aria("current", "page")), g.If(l.IconPath != "", icon(l.IconPath)), TruncatedText(l.Label))
 }
 
 func icon(pathData string) g.Node {
 	return h.SVG(h.Class("icon"), g.Attr("viewBox", "0 0 24 24"), h.Aria("hidden", "true"), g.El("path", g.Attr("d", pathData)))
 }
 
-// Document returns a whole HTML document. Without sections it has no sidebar, which suits the login.
-func Document(p Page, sections []NavLink, status g.Node) g.Node {
+// HTMLDocument returns a whole HTML document. Without sections it has no sidebar, which suits the login.
+func HTMLDocument(p Page, sections []NavLink, status g.Node) g.Node {
 	return h.Doctype(h.HTML(h.Lang("en"),
 		h.Head(
 			h.Meta(h.Charset("utf-8")),
 			h.Meta(h.Name("viewport"), h.Content("width=device-width, initial-scale=1")),
-			h.TitleEl(Text(p.Title+" · Moldau")),
+			h.TitleEl(TruncatedText(p.Title+" · Moldau")),
 			h.Link(h.Rel("icon"), h.Href(assetURL("logo.svg"))),
 			h.Link(h.Rel("stylesheet"), h.Href(assetURL("console.css"))),
 			h.Script(h.Src(assetURL("console.js"))),
@@ -92,7 +92,7 @@ func Document(p Page, sections []NavLink, status g.Node) g.Node {
 			),
 			h.Main(h.ID("main"),
 				g.If(p.Parents != nil, h.Nav(h.Class("parents"), h.Aria("label", "Parent pages"), g.Map(p.Parents, NavLink.render))),
-				h.Div(h.Class("heading"), h.H1(Text(p.Title)), p.Badges, h.Div(h.Class("actions"), p.Actions)),
+				h.Div(h.Class("heading"), h.H1(TruncatedText(p.Title)), p.Badges, h.Div(h.Class("actions"), p.Actions)),
 				h.P(h.ID("stale"), h.Class("notice warning"), h.Role("status")),
 				p.Content,
 			),
@@ -105,39 +105,43 @@ func Tabs(links []NavLink) g.Node {
 	return h.Nav(h.Class("tabs"), h.Aria("label", "Views"), g.Map(links, NavLink.render))
 }
 
-// AutoRefresh marks content that the script reloads every few seconds. A page may have one such part.
-func AutoRefresh(content ...g.Node) g.Node { return h.Div(h.ID("live"), g.Group(content)) }
+// AutoRefreshRegion marks content that the script reloads every few seconds. A page may have one such part.
+func AutoRefreshRegion(content ...g.Node) g.Node { return h.Div(h.ID("live"), g.Group(content)) }
 
 // Section is content with a heading. Extras appear beside the heading.
 func Section(title string, content g.Node, extras ...g.Node) g.Node {
 	return h.Section(h.Div(h.Class("heading"), h.H2(g.Text(title)), h.Div(h.Class("actions"), g.Group(extras))), content)
 }
 
-// Tone is the color of a badge or a notice.
-type Tone string
+// StatusColor is the color of a badge or a notice.
+type StatusColor string
 
 // The tones.
 const (
-	Neutral Tone = "neutral"
-	Good    Tone = "good"
-	Warning Tone = "warning"
-	Bad     Tone = "bad"
+	Neutral StatusColor = "neutral"
+	Good    StatusColor = "good"
+	Warning StatusColor = "warning"
+	Bad     StatusColor = "bad"
 )
 
 // Badge is a short label, such as a state.
-func Badge(tone Tone, text string) g.Node { return h.Span(h.Class("badge "+string(tone)), Text(text)) }
+func Badge(tone StatusColor, text string) g.Node {
+	return h.Span(h.Class("badge "+string(tone)), TruncatedText(text))
+}
 
-// Notice is a message in a box.
-func Notice(tone Tone, text string) g.Node { return h.P(h.Class("notice "+string(tone)), Text(text)) }
+// NoticeBox is a message in a box.
+func NoticeBox(tone StatusColor, text string) g.Node {
+	return h.P(h.Class("notice "+string(tone)), TruncatedText(text))
+}
 
 // MutedText is text of less importance.
-func MutedText(text string) g.Node { return h.Span(h.Class("muted"), Text(text)) }
+func MutedText(text string) g.Node { return h.Span(h.Class("muted"), TruncatedText(text)) }
 
 // EmptyState explains why there is nothing to show.
 func EmptyState(text string) g.Node { return h.P(h.Class("card empty"), g.Text(text)) }
 
 // Link is a link within the console.
-func Link(label, url string) g.Node { return h.A(h.Href(url), Text(label)) }
+func Link(label, url string) g.Node { return h.A(h.Href(url), TruncatedText(label)) }
 
 // ButtonLink is a link that looks like a button.
 func ButtonLink(label, url string) g.Node { return h.A(h.Class("button"), h.Href(url), g.Text(label)) }
@@ -147,12 +151,12 @@ func Footer(summary string, buttons ...g.Node) g.Node {
 	return h.Div(h.Class("footer"), MutedText(summary), h.Div(h.Class("actions"), g.Group(buttons)))
 }
 
-// Stats is a row of cards, each made by Stat.
-func Stats(cards ...g.Node) g.Node { return h.Dl(h.Class("stats"), g.Group(cards)) }
+// StatCardRow is a row of cards, each made by Stat.
+func StatCardRow(cards ...g.Node) g.Node { return h.Dl(h.Class("stats"), g.Group(cards)) }
 
 // StatCard renders a card with one value and its label. The value may have any type that Table.AddRow
 // accepts.
 func StatCard(label string, value any, extras ...g.Node) g.Node {
-	node, _ := renderValue(value)
+	node, _ := renderCellValue(value)
 	return h.Div(h.Class("card"), h.Dt(g.Text(label)), h.Dd(node, g.Group(extras)))
 }

@@ -33,7 +33,7 @@ func (t *Table) AddRow(values ...any) {
 	}
 	row := make([]g.Node, len(t.columns))
 	for i := range row {
-		node, isNumeric := renderValue(values[i])
+		node, isNumeric := renderCellValue(values[i])
 		row[i], t.isNumeric[i] = node, t.isNumeric[i] || isNumeric
 	}
 	t.rows = append(t.rows, row)
@@ -57,30 +57,30 @@ func (t *Table) Render(w io.Writer) error {
 			h.THead(renderRow("th", g.Map(t.columns, g.Text))),
 			h.TBody(g.Map(t.rows, func(cells []g.Node) g.Node { return renderRow("td", cells) })),
 		)),
-		g.If(t.rowCount > maxTableRows, Footer(fmt.Sprintf("The first %d of %s", maxTableRows, Count(t.rowCount)))),
+		g.If(t.rowCount > maxTableRows, Footer(fmt.Sprintf("The first %d of %s", maxTableRows, FormatCount(t.rowCount)))),
 	}.Render(w)
 }
 
-func renderValue(value any) (node g.Node, isNumeric bool) {
+func renderCellValue(value any) (node g.Node, isNumeric bool) {
 	switch v := value.(type) {
 	case nil:
 	case g.Node:
 		return v, false
 	case string:
 		if v != "" {
-			return Text(v), false
+			return TruncatedText(v), false
 		}
-	case Number:
+	case FormattedNumber:
 		return g.Text(string(v)), true
 	case int:
-		return renderValue(Count(v))
+		return renderCellValue(FormatCount(v))
 	case int32: // Node ids and partition numbers are names, so they get no separators.
 		return g.Textf("%d", v), false
 	case int64:
-		return renderValue(Count(v))
+		return renderCellValue(FormatCount(v))
 	case *int64:
 		if v != nil {
-			return renderValue(*v)
+			return renderCellValue(*v)
 		}
 	default:
 		panic(fmt.Sprintf("BUG: a table cannot show a %T", value))

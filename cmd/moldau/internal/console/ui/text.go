@@ -14,18 +14,18 @@ import (
 // maxTextBytes bounds names and messages. A client may choose a group id of 32 KiB.
 const maxTextBytes = 600
 
-// Text renders untrusted text, such as a name chosen by a client. It truncates long text and
+// TruncatedText renders untrusted text, such as a name chosen by a client. It truncates long text and
 // replaces unsafe characters.
-func Text(text string) g.Node {
+func TruncatedText(text string) g.Node {
 	if len(text) > maxTextBytes {
 		text = text[:maxTextBytes] + "…"
 	}
-	return LongText(text)
+	return SanitizedText(text)
 }
 
-// LongText is text of any length. It replaces invalid bytes and control characters, including the
+// SanitizedText is text of any length. It replaces invalid bytes and control characters, including the
 // characters that could reverse the text around them.
-func LongText(text string) g.Node {
+func SanitizedText(text string) g.Node {
 	return g.Text(strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) && !unicode.IsSpace(r) || r > unicode.MaxLatin1 && unicode.Is(unicode.Bidi_Control, r) {
 			return unicode.ReplacementChar
@@ -34,60 +34,60 @@ func LongText(text string) g.Node {
 	}, text))
 }
 
-// Code is text in a monospaced font.
-func Code(text string) g.Node { return h.Code(Text(text)) }
+// MonospaceText is text in a monospaced font.
+func MonospaceText(text string) g.Node { return h.Code(TruncatedText(text)) }
 
-// Number is a formatted quantity.
-type Number string
+// FormattedNumber is a formatted quantity.
+type FormattedNumber string
 
-// Count formats an integer with separators.
-func Count[T int | int64](n T) Number {
+// FormatCount formats an integer with separators.
+func FormatCount[T int | int64](n T) FormattedNumber {
 	text := strconv.FormatInt(int64(n), 10)
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
 		text = text[:i] + "," + text[i:]
 	}
-	return Number(text)
+	return FormattedNumber(text)
 }
 
-// Plural formats a count with a regular English noun.
-func Plural[T int | int64](n T, noun string) string {
+// FormatCountWithNoun formats a count with a regular English noun.
+func FormatCountWithNoun[T int | int64](n T, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}
-	return string(Count(n)) + " " + noun
+	return string(FormatCount(n)) + " " + noun
 }
 
-// Bytes formats a size with a binary unit.
-func Bytes[T int | int64 | float64](n T) Number {
+// FormatBytes formats a size with a binary unit.
+func FormatBytes[T int | int64 | float64](n T) FormattedNumber {
 	size, unit := float64(n), -1
 	for ; size >= 1024; unit++ {
 		size /= 1024
 	}
 	if unit < 0 {
-		return Number(fmt.Sprintf("%.0f B", size))
+		return FormattedNumber(fmt.Sprintf("%.0f B", size))
 	}
-	return Number(fmt.Sprintf("%.1f %ciB", size, "KMGTPEZY"[unit]))
+	return FormattedNumber(fmt.Sprintf("%.1f %ciB", size, "KMGTPEZY"[unit]))
 }
 
-// Rate formats a number of events per second.
-func Rate(perSecond float64) Number {
+// FormatRate formats a number of events per second.
+func FormatRate(perSecond float64) FormattedNumber {
 	if perSecond > 0 && perSecond < 10 {
-		return Number(fmt.Sprintf("%.2g/s", perSecond))
+		return FormattedNumber(fmt.Sprintf("%.2g/s", perSecond))
 	}
-	return Count(int64(perSecond+0.5)) + "/s"
+	return FormatCount(int64(perSecond+0.5)) + "/s"
 }
 
-// Time shows a Kafka timestamp in UTC. It returns nil if the timestamp is not set.
-func Time(unixMs int64) g.Node {
+// Timestamp shows a Kafka timestamp in UTC. It returns nil if the timestamp is not set.
+func Timestamp(unixMs int64) g.Node {
 	if unixMs < 0 {
 		return nil
 	}
 	return h.Time(g.Text(time.UnixMilli(unixMs).UTC().Format("2006-01-02 15:04:05.000")))
 }
 
-// JSON indents and colors JSON text, which may end in the middle. Unlike json.Indent it limits the
+// HighlightedJSON indents and colors JSON text, which may end in the middle. Unlike json.Indent it limits the
 // indentation, so the output is proportional to the input.
-func JSON(text string) g.Node {
+func HighlightedJSON(text string) g.Node {
 	const maxIndentLevels, whitespace = 16, " \t\r\n"
 	var out g.Group
 	depth := 0
@@ -113,7 +113,7 @@ func JSON(text string) g.Node {
 			} else if token[0] == '"' {
 				class = "string"
 			}
-			out = append(out, h.Span(h.Class(class), LongText(token)))
+			out = append(out, h.Span(h.Class(class), SanitizedText(token)))
 		}
 	}
 	return out
