@@ -13,18 +13,19 @@ import (
 	"sync"
 )
 
-// MinimalServer is a baseline server for benchmarks, not a real broker. It does only what every broker
-// must do, so its cost is the minimum that the protocol, the kernel and the client allow. It
+// MinimalServer is a reference server for benchmarks, not a real broker. It does only the work that
+// every broker must do, so its cost is a lower bound for the cost of a real broker. The reports call
+// it "floor". It does this work:
 //
-//   - reads frames, and Produce requests batch by batch, so that the bytes are still in
-//     the processor's cache for CRC and write;
-//   - checks the length and CRC-32C of each batch, sets its offset, and appends it to the
-//     file of the partition. With flush.messages=1 it then calls fdatasync;
-//   - answers a Fetch with parts of these files by sendfile, or by pread and one write if
-//     they are small. A Fetch without new records waits.
+//   - It reads requests. It reads a Produce request one batch at a time, so that the batch is still
+//     in the CPU cache when it is checked and written.
+//   - It checks the length and CRC-32C of each batch, sets the base offset, and appends the batch to
+//     the partition's file. With flush.messages=1 it then calls fdatasync.
+//   - It answers a Fetch from these files with sendfile. For a small response it uses pread and one
+//     write instead. A Fetch waits if there are no new records.
 //
 // MinimalServer ignores individual records, producer ids, sequences, epochs, sessions, quotas and
-// access rights. It has no index, segments, retention, recovery or replication, and loses all
+// access rights. It has no index files, segments, retention, recovery or replication. It loses all
 // data when it stops.
 type MinimalServer struct {
 	dir      string

@@ -8,8 +8,8 @@ import (
 	"os"
 )
 
-// This file has portable replacements for Linux system calls. The baseline server is less efficient
-// with them.
+// This file has portable replacements for the Linux system calls that MinimalServer uses. The
+// replacements are less efficient.
 
 func datasync(file *os.File) error { return file.Sync() }
 

@@ -7,8 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// baselineVersions are the API versions that MinimalServer supports. franz-go needs them to create a
-// topic, write to it and read it. All listed versions of an API have the same wire format.
+// baselineVersions lists the API versions that MinimalServer supports. The franz-go client needs
+// these APIs to create a topic, write to it and read it. Within each listed range, all versions have
+// the same wire format.
 var baselineVersions = []struct{ key, low, high int16 }{
 	{keyProduce, 9, 11},
 	{keyFetch, 12, 12},

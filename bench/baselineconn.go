@@ -33,7 +33,8 @@ func newMinimalServerConn(f *MinimalServer, conn *net.TCPConn) *minimalServerCon
 	return &minimalServerConn{floor: f, conn: conn, in: bufio.NewReaderSize(conn, smallRead)}
 }
 
-// requestReader reads the rest of a request. After an error all reads fail.
+// requestReader reads the fields of one request from a connection. After the first error, all further
+// reads fail.
 type requestReader struct {
 	in   *bufio.Reader
 	left int
@@ -151,8 +152,8 @@ func (c *minimalServerConn) beginResponse(q requestHeader) {
 	}
 }
 
-// writeResponseLength writes the length prefix of the response. The length includes the bytes in c.out
-// and the file data, whose size is spanBytes.
+// writeResponseLength fills in the length prefix of the response in c.out. spanBytes is the number of
+// record bytes that will be sent from log files, in addition to c.out.
 func (c *minimalServerConn) writeResponseLength(spanBytes int64) {
 	binary.BigEndian.PutUint32(c.out, uint32(int64(len(c.out)-4)+spanBytes))
 }

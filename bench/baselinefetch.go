@@ -13,7 +13,7 @@ import (
 // Larger responses use sendfile, which avoids the copy but needs an extra system call.
 const copyBelow = 64 << 10
 
-// handleFetch handles Fetch 12 without sessions.
+// handleFetch handles a Fetch request of version 12. It does not support fetch sessions.
 func (c *minimalServerConn) handleFetch(ctx context.Context, q requestHeader, req *kmsg.FetchRequest) error {
 	deadline := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	var timer <-chan time.Time
@@ -38,15 +38,16 @@ func (c *minimalServerConn) handleFetch(ctx context.Context, q requestHeader, re
 	}
 }
 
-// fileRangeInsertion marks the position in minimalServerConn.out where a range of a file is inserted into the
-// response.
+// fileRangeInsertion says which range of a log file belongs in a Fetch response, and at which
+// position of the response buffer, minimalServerConn.out.
 type fileRangeInsertion struct {
 	at   int
 	span logFileRange
 }
 
-// buildFetchResponse writes the Fetch response without records into c.out, and the file ranges of the
-// records into c.splits. It returns the total size of these ranges.
+// buildFetchResponse writes a Fetch response into c.out, but leaves out the records. It notes in
+// c.splits where the records are in the log files. It returns the total size of the records in bytes,
+// and whether the request names an unknown partition.
 func (c *minimalServerConn) buildFetchResponse(q requestHeader, req *kmsg.FetchRequest) (total int64, unknown bool) {
 	c.beginResponse(q)
 	c.splits = c.splits[:0]
@@ -96,8 +97,9 @@ func (c *minimalServerConn) encodeFetchPartition(n int32, code int16, end int64,
 	c.out = append(c.out, 0)
 }
 
-// sendFetchResponse sends the Fetch response in c.out, with the file ranges of c.splits inserted at
-// their positions.
+// sendFetchResponse sends the Fetch response that buildFetchResponse has prepared in c.out. While
+// sending, it inserts the records from the log file ranges in c.splits. total is the size of these
+// records in bytes.
 func (c *minimalServerConn) sendFetchResponse(total int64) error {
 	if total <= copyBelow {
 		return c.sendWithoutSendfile(total)

@@ -98,8 +98,9 @@ type logFileRange struct {
 	size     int64
 }
 
-// locateBatches returns whole batches, starting with the one that contains offset: up to maxBytes,
-// but at least one batch. It also returns the end of the log.
+// locateBatches returns the file range of the batches to fetch. The range starts with the batch that
+// contains offset. It holds at most maxBytes, unless the first batch alone is larger. The second
+// result is the log end offset.
 func (p *minimalServerPartition) locateBatches(offset, maxBytes int64) (logFileRange, int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// clusterBench compares a cluster of this broker with a cluster of Apache Kafka.
+// clusterBench compares a Moldau cluster with an Apache Kafka cluster.
 type clusterBench struct {
 	kafkaComparisonOptions
 	parts      []string
@@ -30,9 +30,9 @@ type clusterBenchSection struct {
 	measure     func(*clusterBench, context.Context) ([]kafkaComparisonRow, error)
 }
 
-// clusterParts lists the sections of the benchmark in the order in which they run. The idle
-// measurement runs before the restart, because partition leadership moves back to a node some
-// minutes after the node restarts.
+// clusterParts lists the sections of the benchmark in the order in which they run. "idle" must run
+// before "restart". Some minutes after a restart, partition leadership moves back to the restarted
+// node, and that would disturb the idle measurement.
 var clusterParts = []clusterBenchSection{
 	{"speed", "Speed", true, (*clusterBench).measurePerformance},
 	{"failover", "A producer's longest pause", true, (*clusterBench).measureFailover},
@@ -40,8 +40,8 @@ var clusterParts = []clusterBenchSection{
 	{"restart", "Restart with many partitions", false, (*clusterBench).measureNodeRestart},
 }
 
-// partLimit is the timeout for starting a cluster and for each section of the benchmark. The section
-// "idle" gets its waiting time in addition.
+// partLimit is the timeout for starting a cluster and for each section of the benchmark. For the
+// section "idle", the value of the --idle flag is added to the timeout.
 const partLimit = 8 * time.Minute
 
 func newClusterBenchCommand() *cobra.Command {
@@ -61,7 +61,8 @@ func newClusterBenchCommand() *cobra.Command {
 	return cmd
 }
 
-// run runs the selected sections of the benchmark. Missing a performance target is not an error.
+// run runs the selected sections of the benchmark. A missed performance target appears in the report,
+// but does not cause an error.
 func (b *clusterBench) run(ctx context.Context, out io.Writer) (err error) {
 	parts := slices.DeleteFunc(slices.Clone(clusterParts), func(p clusterBenchSection) bool { return !slices.Contains(b.parts, p.name) })
 	if len(parts) == 0 || len(parts) != len(b.parts) {

@@ -89,7 +89,7 @@ func (c *cluster) measureFailoverDowntime(ctx context.Context, o leaderStopMetho
 	return longest, c.startNodeAndAwaitISR(ctx, node)
 }
 
-// findPartitionByLeader returns a partition of the topic that the node leads.
+// findPartitionByLeader returns a partition of the topic whose leader is the given node.
 func findPartitionByLeader(ctx context.Context, cl *kgo.Client, topic string, node int) (int32, error) {
 	topics, err := kadm.NewClient(cl).ListTopics(ctx, topic)
 	if err != nil {

@@ -14,11 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// clusterSize is the number of nodes, and of replicas of each partition.
+// clusterSize is the number of nodes in a cluster. It is also the replication factor of the topics.
 const clusterSize = 3
 
-// nodeSettings is the server.properties template for both Moldau and Apache Kafka. Kafka
-// ignores the admin listener.
+// nodeSettings is the server.properties template for both Moldau and Apache Kafka. Kafka ignores the
+// setting moldau.admin.listener.
 const nodeSettings = `process.roles=broker,controller
 node.id=%d
 controller.quorum.voters=%s
@@ -65,7 +65,8 @@ func kafkaCommandBuilder(home string) nodeCommandBuilder {
 	}
 }
 
-// startWithSettings starts a node with a new data directory below dir, and does not wait.
+// startWithSettings starts a node with a new data directory under dir. It does not wait until the
+// node is ready.
 func (p *brokerProcess) startWithSettings(ctx context.Context, dir, settings string, command nodeCommandBuilder) (err error) {
 	p.data = filepath.Join(dir, strings.ReplaceAll(p.name, " ", "-"))
 	p.log = p.data + ".log"
@@ -78,8 +79,8 @@ func (p *brokerProcess) startWithSettings(ctx context.Context, dir, settings str
 	return p.startWithoutWaiting()
 }
 
-// start starts the nodes in dir and waits until they serve. The caller must call kill, also
-// after an error.
+// start starts the nodes, with their data under dir, and waits until they serve requests. The caller
+// must call kill, even if start returns an error.
 func (c *cluster) start(ctx context.Context, dir string, command nodeCommandBuilder) error {
 	addrs, err := freeAddrs(3 * clusterSize)
 	if err != nil {

@@ -65,8 +65,9 @@ func (b *clusterBench) measureIdleResourceUsage(ctx context.Context) ([]kafkaCom
 	if err != nil {
 		return nil, err
 	}
-	// The leaders' counters miss replicas that the controller removed from the ISR. So wait until the
-	// leaders have added such replicas back, which they do count.
+	// The ISR change counter includes only changes that leaders propose. If the controller removed a
+	// replica from the ISR, the counter shows that only after the leader adds the replica back. So
+	// wait until all replicas are in sync before reading the counter.
 	if err := c.awaitReplicasInSync(ctx, 0); err != nil {
 		return nil, err
 	}
@@ -82,7 +83,8 @@ func (b *clusterBench) measureIdleResourceUsage(ctx context.Context) ([]kafkaCom
 	}, err
 }
 
-// measureMaxNodeMemory returns the report row with the largest resident memory of any node.
+// measureMaxNodeMemory reads the resident memory of each node and returns the largest value as a
+// report row.
 func (c *cluster) measureMaxNodeMemory() (kafkaComparisonRow, error) {
 	var most int64
 	for _, p := range c.nodes {

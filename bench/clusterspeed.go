@@ -9,9 +9,9 @@ import (
 // measurementFunc runs a load once and returns the measured value.
 type measurementFunc = func() (float64, error)
 
-// measureMedianPerCluster runs a benchmark several times on each cluster and returns the median result of
-// each cluster. It repeats any extra measurement functions in the same way, and appends their
-// medians.
+// measureMedianPerCluster runs load several times on each cluster and returns one median per cluster.
+// It also runs each function in further several times. The medians of those functions come last in
+// the result.
 func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(context.Context, *cluster) (float64, error), further ...measurementFunc) ([]float64, error) {
 	trials := make([]measurementFunc, 0, len(b.clusters)+len(further))
 	for _, c := range b.clusters {
@@ -29,8 +29,8 @@ func (b *clusterBench) measureMedianPerCluster(ctx context.Context, load func(co
 	return out, nil
 }
 
-// measurePerformance measures throughput, latency and CPU time. The load with the most requests comes
-// first, because it warms the JVM for the others.
+// measurePerformance measures throughput, latency and CPU time. The throughput test runs first,
+// because it sends the most requests and so warms up Kafka's JVM for the other tests.
 func (b *clusterBench) measurePerformance(ctx context.Context) ([]kafkaComparisonRow, error) {
 	throughput, err := b.measureMedianPerCluster(ctx, b.measureSingleConnThroughput)
 	if err != nil {
@@ -63,7 +63,8 @@ func (b *clusterBench) measurePerformance(ctx context.Context) ([]kafkaCompariso
 	}, nil
 }
 
-// measureSingleConnThroughput returns the MiB per second of a producer with the Java client's batch size.
+// measureSingleConnThroughput returns the throughput of one producer in MiB per second. The producer
+// uses batches of 16 KiB, the default of the Java client.
 func (b *clusterBench) measureSingleConnThroughput(ctx context.Context, c *cluster) (float64, error) {
 	r, err := MeasureProduce(ctx, c.asTargetBroker(1), ProduceConfig{RecordBytes: 1024, Acks: -1, BatchBytes: 16 << 10, Count: int64(b.scale * (128 << 10))})
 	return r.BytesPerSecond() / (1 << 20), err
@@ -77,7 +78,8 @@ func (b *clusterBench) measureP99Latency(ctx context.Context, c *cluster) (float
 	return r.Latency.P99.Seconds() * 1000, err
 }
 
-// measureCPUSecondsPerGiB returns the CPU seconds of all nodes per GiB.
+// measureCPUSecondsPerGiB produces records to the cluster. It returns the CPU seconds that all nodes
+// together use per GiB of records.
 func (b *clusterBench) measureCPUSecondsPerGiB(ctx context.Context, c *cluster) (float64, error) {
 	t := c.asTargetBroker(clusterSize)
 	topic, remove, err := t.ensureTopic(ctx)
@@ -97,9 +99,10 @@ func (b *clusterBench) measureCPUSecondsPerGiB(ctx context.Context, c *cluster) 
 	return r.CPUPerGiB(), err
 }
 
-// measureMinimumCPUPerGiB returns the minimum CPU seconds per GiB that any cluster needs. It counts only
-// the unavoidable work: each replica receives, checks and writes the records, and the leader sends
-// them to each follower.
+// measureMinimumCPUPerGiB returns a lower bound for the CPU seconds that a cluster needs per GiB of
+// records. It counts only the unavoidable work: each replica receives, checks and writes the records,
+// and the leader sends them to each follower. It measures these costs on probe, a process that runs
+// MinimalServer.
 func (b *clusterBench) measureMinimumCPUPerGiB(ctx context.Context, probe *brokerProcess) (float64, error) {
 	t := probe.asTargetBroker()
 	t.Partitions = clusterSize

@@ -213,7 +213,7 @@ func (c brokerComparison) selectedWorkloads() []workload {
 	return slices.DeleteFunc(allWorkloads(workloadScale(c.scale)), func(w workload) bool { return !containsSubstring(w.name, c.only) })
 }
 
-// idlePartitionsRowName is the name of the row about idle partitions.
+// idlePartitionsRowName returns the name of the report row that shows the cost of idle partitions.
 func (c brokerComparison) idlePartitionsRowName() string {
 	return fmt.Sprintf("%d idle partitions", c.partitions)
 }
@@ -351,7 +351,8 @@ func (c brokerComparison) measureIdleResourceUsage(ctx context.Context, peers []
 	}
 }
 
-// warmUpBytes returns how many bytes a broker handles before the measurements.
+// warmUpBytes returns how many bytes of records are used to warm up the named broker before the
+// measurements.
 func (c brokerComparison) warmUpBytes(name string) int64 {
 	if name == nameApache {
 		return workloadScale(c.scale).scaledBytes(4 * gib)
@@ -392,9 +393,9 @@ func (c brokerComparison) warmUpBroker(ctx context.Context, p *brokerProcess) er
 // measurements.
 const warmSmall = 40_000
 
-// asTargetBroker returns the broker as a TargetBroker whose topics delete their files without delay. By
-// default Kafka keeps deleted files for a minute, and they would occupy page cache that the
-// next broker needs.
+// asTargetBroker returns a TargetBroker that points the benchmark clients at this process. It sets
+// file.delete.delay.ms=0 for new topics. By default Kafka keeps the files of a deleted topic for a
+// minute, and they would occupy page cache that the next measured broker needs.
 func (p *brokerProcess) asTargetBroker() TargetBroker {
 	return TargetBroker{
 		Bootstrap: []string{p.addr}, PID: p.pid(),
@@ -413,8 +414,8 @@ const cellLimit = 5 * time.Minute
 func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*brokerProcess) (workloadReportRow, error) {
 	all := map[string][]workloadResult{}
 	for n := 0; c.anyBrokerNeedsRun(w, peers, all, n); n++ {
-		// Start each round with a different broker, so that no broker always runs after the
-		// same other broker.
+		// Start each round with a different broker, so that the order of the brokers does not bias
+		// the results.
 		first := n % len(peers)
 		for _, p := range slices.Concat(peers[first:], peers[:first]) {
 			if slices.Contains(w.except, p.name) || hasWorkloadFailedTwice(all[p.name]) || !c.needsAnotherRun(w, p.name, all[p.name], n) {
@@ -443,8 +444,8 @@ func (c brokerComparison) runWorkload(ctx context.Context, w workload, peers []*
 	return out, nil
 }
 
-// runWorkloadOnce runs a workload once on one broker. If the run times out, it stops the broker, so
-// that the next workload restarts it.
+// runWorkloadOnce runs a workload once on one broker. If the run times out, runWorkloadOnce stops the
+// broker, so that the next run begins with a newly started broker.
 func (c brokerComparison) runWorkloadOnce(ctx context.Context, w workload, p *brokerProcess) (Result, error) {
 	if err := c.ensureBrokerRunning(ctx, p); err != nil {
 		return Result{}, err

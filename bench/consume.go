@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ConsumeConfig configures the consumer benchmark, Consume.
+// ConsumeConfig configures the consumer benchmark, MeasureConsume.
 type ConsumeConfig struct {
 	// Consumers is the number of clients. Each reads the whole topic.
 	Consumers int

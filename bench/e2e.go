@@ -24,10 +24,10 @@ type EndToEndLatencyConfig struct {
 // warmUp is how long MeasureEndToEndLatency runs before it measures.
 const warmUp = time.Second
 
-// MeasureEndToEndLatency sends records at a steady rate while a consumer waits for them. It measures the
-// time from the call of Produce until the consumer has the record. The producer does not
-// wait for the broker: if the broker stalls, the delay counts for every record sent
-// meanwhile.
+// MeasureEndToEndLatency sends records at a steady rate while a consumer waits for them. It measures
+// the time from passing a record to the producer client until the consumer receives the record. The
+// producer does not wait for acknowledgements. So if the broker stalls, the delay shows in the
+// latency of every record that is sent during the stall.
 func MeasureEndToEndLatency(ctx context.Context, t TargetBroker, load EndToEndLatencyConfig) (Result, error) {
 	if load.RecordBytes < 8 || load.RatePerSecond <= 0 || load.Duration <= 0 {
 		return Result{}, fmt.Errorf("a load of %d bytes at %d a second for %v: use at least 8 bytes, a rate and a duration", load.RecordBytes, load.RatePerSecond, load.Duration)
@@ -120,8 +120,8 @@ func produceAtRate(ctx context.Context, cl *kgo.Client, load EndToEndLatencyConf
 // the monotonic clock, so changes of the wall clock do not matter.
 var epoch = time.Now()
 
-// consumeAndMeasureLatency consumes the given total number of records and measures their latency.
-// It ignores the first "skip" records in the measurement.
+// consumeAndMeasureLatency consumes total records and adds their latencies to sum. The parameter skip
+// is the number of warm-up records at the start, whose latencies are left out.
 func consumeAndMeasureLatency(ctx context.Context, cl *kgo.Client, skip, total int64, sum *workerResult) error {
 	for seen := int64(0); seen < total; {
 		polled := cl.PollFetches(ctx)

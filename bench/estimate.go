@@ -21,9 +21,9 @@ func estimatedStartStopTime(name string) time.Duration {
 	return 100 * time.Millisecond
 }
 
-// timeLeftEstimator predicts how long the rest of a comparison takes. The predictions assume an
-// otherwise idle machine with two cores, and are scaled by how long the finished steps
-// actually took.
+// timeLeftEstimator predicts how long the rest of a benchmark comparison takes. It starts with a
+// fixed estimate for each step, made for an idle machine with two cores. If the completed steps were
+// slower or faster than estimated, it corrects the remaining estimates by the same factor.
 type timeLeftEstimator struct {
 	steps []time.Duration // The remaining steps.
 	past  time.Duration   // The predicted time of the finished steps.

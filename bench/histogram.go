@@ -5,19 +5,20 @@ import (
 	"time"
 )
 
-// subBits sets the precision of a histogram: each power of two has 1<<subBits buckets, so
-// the error is below 1 %.
+// subBits sets the precision of a Histogram. The range between two consecutive powers of two is
+// divided into 1<<subBits buckets, so the relative error is below 1 %.
 const subBits = 7
 
-// Histogram counts durations in buckets whose width grows with the duration. It needs 58 KiB
-// for any number of durations. Only one goroutine may use it; combine several with Merge.
+// Histogram counts durations in buckets whose width grows with the duration. Its size is always 58
+// KiB. It is not safe for concurrent use: give each goroutine its own Histogram, and combine them
+// with Merge.
 type Histogram struct {
 	counts [(64 - subBits) << subBits]uint64
 	total  uint64
 	max    time.Duration
 }
 
-// bucketIndex returns the bucket of v nanoseconds.
+// bucketIndex returns the index of the bucket that counts a duration of v nanoseconds.
 func bucketIndex(v uint64) int {
 	if v < 1<<subBits {
 		return int(v)

@@ -15,11 +15,13 @@ type Result struct {
 	Records int64         `json:"records"`
 	Bytes   int64         `json:"bytes"`
 	Elapsed time.Duration `json:"elapsed_ns"`
-	// Latency depends on the benchmark. Produce measures the time until a record is acknowledged.
-	// MeasureEndToEndLatency measures the time until the consumer has the record. Consume measures
-	// each fetch, and MeasureTransactions measures each transaction.
+	// Latency holds the latency percentiles. What is timed depends on the benchmark:
+	//   - MeasureProduce: from sending a record until its acknowledgement.
+	//   - MeasureEndToEndLatency: from sending a record until the consumer receives it.
+	//   - MeasureConsume: each Fetch request.
+	//   - MeasureTransactions: each transaction.
 	Latency LatencyPercentiles `json:"latency"`
-	// Broker is the CPU and memory usage of the broker process, TargetBroker.PID.
+	// Broker is the CPU and memory usage of the broker process. It is nil if TargetBroker.PID is 0.
 	Broker *ResourceUsage `json:"broker,omitempty"`
 }
 
@@ -99,7 +101,8 @@ func runWorkers(ctx context.Context, pid, n int, work func(ctx context.Context, 
 	return r, err
 }
 
-// loadStopCondition says when a load ends. Only one of the fields is set.
+// loadStopCondition says when a benchmark run ends. If several fields are set, count takes precedence
+// over cpu, and cpu takes precedence over duration.
 type loadStopCondition struct {
 	count    int64         // After this many records, summed over all workers.
 	duration time.Duration // After this time.
@@ -150,7 +153,7 @@ func newRecordBudget(ctx context.Context, pid int, a loadStopCondition) (*record
 	return b, nil
 }
 
-// reserveRecords reserves up to the requested number of records for a worker and returns the reserved number.
+// reserveRecords takes up to want records from the budget and returns how many the worker may send.
 // Zero means that the worker must stop.
 func (b *recordBudget) reserveRecords(want int64) int64 {
 	if b.done.Load() {

@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 )
 
-// warmPageCache writes and deletes a file, so that the host gives this virtual machine memory for
-// the page cache before the next run.
+// warmPageCache writes and deletes a file of the given size before a benchmark run. In a virtual
+// machine, this makes the host allocate the memory that the page cache will need during the run.
 //
 // A virtual machine may return free memory to its host. The first write to such memory is up to 16
-// times slower: writing 256 MiB took 630 ms instead of 40 ms. Without this warm-up, a broker would
-// look faster when it runs after a broker that deletes its files early.
+// times slower: writing 256 MiB took 630 ms instead of 40 ms. Without this warm-up, a broker's result
+// would depend on how much memory the previously measured broker has just freed.
 func warmPageCache(dir string, bytes int64) error {
 	f, err := os.Create(filepath.Join(dir, "room"))
 	if err != nil {

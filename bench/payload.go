@@ -5,9 +5,10 @@ import (
 	"strconv"
 )
 
-// generatePayloads returns the values of the records. The text resembles JSON events: lz4 compresses
-// it to a third and zstd to a fifth. Random bytes would not compress, and a repeated letter
-// would compress too well. There are so many values that they do not repeat within a batch.
+// generatePayloads returns record values of sizeBytes bytes each. The values resemble JSON events, so
+// that they compress like real data: to a third with lz4 and to a fifth with zstd. Random bytes would
+// not compress, and a repeated letter would compress too well. The result has enough different values
+// that none repeats within a batch.
 func generatePayloads(sizeBytes int, seed uint64) [][]byte {
 	const distinctBytes = 4 << 20
 	n := min(max(distinctBytes/max(sizeBytes, 1), 16), 8192)

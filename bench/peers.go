@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// brokerProcess is a broker in its own process that takes part in the comparison.
+// brokerProcess is a broker that the benchmark runs as a child process.
 type brokerProcess struct {
 	name string
 	addr string
@@ -32,8 +32,8 @@ type brokerProcess struct {
 	lost    error         // Why the broker was excluded, or nil.
 }
 
-// startLimit limits the time until a broker answers. Apache Kafka with ten thousand
-// partitions needs more than a minute on a busy machine with two cores.
+// startLimit is how long a broker may take from its start to its first response. It is long because
+// Apache Kafka with ten thousand partitions needs more than a minute on a busy two-core machine.
 const startLimit = 4 * time.Minute
 
 // start starts the process and returns the time until the first response.
@@ -134,8 +134,8 @@ func (p *brokerProcess) pid() int {
 	return p.process.Pid
 }
 
-// stopLimit is how long a broker may take to stop before it is killed. Apache Kafka closes
-// ten thousand logs one after the other.
+// stopLimit is how long a broker may take to stop before it is killed. It is long because Apache
+// Kafka closes its logs one at a time, and a benchmark may create ten thousand logs.
 const stopLimit = 3 * time.Minute
 
 // stop sends SIGTERM and waits for the process to exit. It fails if the process had already
@@ -269,26 +269,29 @@ func newKfakeProcess(dir, program string) (*brokerProcess, error) {
 	return &brokerProcess{name: nameKfake, addr: addr, argv: []string{program, port}, log: filepath.Join(dir, "kfake.log")}, err
 }
 
-// servingPID matches the process id in the output of compat/apache/control.
+// servingPID extracts Apache Kafka's address and process id from the output of its start script,
+// compat/apache/control.
 var servingPID = regexp.MustCompile(`serves on (\S+), pid (\d+)`)
 
-// Ports of Apache Kafka. They are fixed, because the script compat/apache/control keeps a
-// directory for each port.
+// The ports on which the benchmark runs Apache Kafka. They are fixed, because Kafka's start script,
+// compat/apache/control, keeps a separate directory for each port that was used.
 const (
 	apachePort       = "19392"
 	apacheController = "19393"
 )
 
 // newApacheKafkaProcess returns a brokerProcess that runs Apache Kafka with its own port and data
-// directory. It starts Kafka once with the script compat/apache/control, which fetches the jars and
-// formats the directory. Then it saves Kafka's command line for later starts and stops Kafka.
+// directory. The parameter control is the path of the script compat/apache/control, which fetches the
+// jars, formats the directory and starts Kafka. The function runs this script once, saves Kafka's
+// command line for later starts, and then stops Kafka.
 func newApacheKafkaProcess(ctx context.Context, dir, control string) (*brokerProcess, error) {
 	data := filepath.Join(dir, "apache")
 	env := []string{"APACHE_PORT=" + apachePort, "APACHE_CONTROLLER_PORT=" + apacheController, "APACHE_DATA=" + data}
 	script := func(ctx context.Context, arg string) (string, error) {
 		cmd := exec.CommandContext(ctx, control, arg)
 		cmd.Env = append(os.Environ(), env...)
-		// Write to a file, because the broker would keep a pipe open after the script ends.
+		// Send the script's output to a file instead of a pipe. Kafka would inherit the pipe and keep
+		// it open after the script ends, so cmd.Run would not return.
 		out, err := os.CreateTemp(dir, "control-")
 		if err != nil {
 			return "", err

@@ -30,13 +30,14 @@ var colours = map[string]string{
 // chartAxis is a logarithmic scale.
 type chartAxis struct{ low, high float64 }
 
-// valueToX returns the position of a value, from the left edge of the plot.
+// valueToX returns the horizontal position of a value, in pixels from the left edge of the plot.
 func (a chartAxis) valueToX(v float64) float64 {
 	v = min(max(v, a.low), a.high)
 	return plotWidth * math.Log2(v/a.low) / math.Log2(a.high/a.low)
 }
 
-// newChartAxis returns an axis for the bars, with powers of two as its ends.
+// newChartAxis returns a logarithmic axis for the given ratios. Its lower and upper limits are powers
+// of two.
 func newChartAxis(ratios []float64) chartAxis {
 	a := chartAxis{0.5, 4}
 	for _, r := range ratios {
@@ -50,14 +51,15 @@ func newChartAxis(ratios []float64) chartAxis {
 	return a
 }
 
-// chartBar is one bar of the chart: the ratio of a broker's cost to the baseline's cost.
+// chartBar is one bar of the chart. It shows a broker's cost divided by the cost of MinimalServer,
+// the benchmark's reference server.
 type chartBar struct {
 	name  string
 	ratio float64
 }
 
-// chartBarsForRow returns the bars of one workload. It skips brokers whose ratio to the baseline is
-// unknown.
+// chartBarsForRow returns the bars of one workload, one per broker. It skips a broker if the ratio of
+// its cost to MinimalServer's cost is unknown.
 func (f comparisonResults) chartBarsForRow(r workloadReportRow) []chartBar {
 	var found []chartBar
 	for _, name := range f.peers {
@@ -106,7 +108,8 @@ func (f comparisonResults) renderSVGChart() string {
 	return b.String()
 }
 
-// chartRowHeight returns the height of a row: enough for its bars, and at least for its name.
+// chartRowHeight returns the height in pixels of a chart row with the given number of bars. A row is
+// always high enough for its label.
 func chartRowHeight(bars int) int { return max(bars*barHeight, 12) + rowGap }
 
 func (f comparisonResults) drawLegend(b *strings.Builder) {

@@ -63,7 +63,7 @@ func readProcessMemory(pid int) (memoryUsage, error) {
 // µs.
 const sampleEvery = 50 * time.Millisecond
 
-// resourceMeter measures the CPU time and memory of a process until finish is called.
+// resourceMeter measures the CPU time and memory of a process until stopAndGetUsage is called.
 type resourceMeter struct {
 	pid    int
 	before time.Duration

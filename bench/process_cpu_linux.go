@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readCPUTime returns the user and system time of a process with all its threads, also those
-// that have ended. It reads the process's CPU clock, because /proc only counts hundredths of
-// a second.
+// readCPUTime returns the user and system CPU time of all threads of a process, including threads
+// that have exited. It reads the process's CPU clock, because the times in /proc have a resolution of
+// only 10 ms.
 func readCPUTime(pid int) (time.Duration, error) {
 	const (
 		scheduled = 2       // CPUCLOCK_SCHED, as in clock_getcpuclockid(3).

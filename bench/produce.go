@@ -9,11 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ProduceConfig configures the producer benchmark, Produce.
+// ProduceConfig configures the producer benchmark, MeasureProduce.
 type ProduceConfig struct {
 	// RecordBytes is the size of each value; there is no key.
 	RecordBytes int
-	// BatchBytes limits a batch; 0 is the client's default of 1 MB.
+	// BatchBytes is the maximum size of a batch. 0 selects the client's default of 1 MB.
 	BatchBytes int32
 	// Compression is none, gzip, snappy, lz4 or zstd.
 	Compression string
@@ -31,8 +31,8 @@ type ProduceConfig struct {
 	Duration time.Duration
 }
 
-// everyNth is the sampling interval for latency, in records. Reading the clock for every
-// record would cost more than sending a small record.
+// everyNth is the sampling interval for latency: only one record in everyNth is timed. Timing every
+// record would cost too much, because reading the clock is slower than sending a small record.
 const everyNth = 16
 
 // MeasureProduce sends records to the partitions in turn, and returns when all are acknowledged.

@@ -11,10 +11,11 @@ import (
 	"time"
 )
 
-// notesMark ends the generated part of a report. A new report keeps the notes below it.
+// notesMark separates the generated part of a report file from the handwritten notes below it. These
+// notes are kept when the report is generated again.
 const notesMark = "<!-- Written by hand from here on. -->"
 
-// writeReport prints the report and writes the files of --report and --picture.
+// writeReport prints the report. It also writes the files that the flags --report and --picture name.
 func (f comparisonResults) writeReport(out io.Writer) error {
 	text := f.renderMarkdown()
 	if _, err := io.WriteString(out, text); err != nil {
@@ -31,8 +32,8 @@ func (f comparisonResults) writeReport(out io.Writer) error {
 	return nil
 }
 
-// printPartialReport prints the results so far if the comparison ends early. It does not change the
-// files, because they should hold complete reports.
+// printPartialReport prints the results collected so far. It is for a comparison that ends early. It
+// does not write the report file or the chart file, because those must hold only complete results.
 func (f comparisonResults) printPartialReport(out io.Writer, cause error) error {
 	f.machine.loadAfter = loadAverage()
 	f.cut = cause
@@ -40,7 +41,8 @@ func (f comparisonResults) printPartialReport(out io.Writer, cause error) error 
 	return errors.Join(cause, err)
 }
 
-// appendPreviousReportNotes appends the notes of an earlier report to a new one.
+// appendPreviousReportNotes returns the new report, text, followed by the handwritten notes from the
+// old report file at path.
 func appendPreviousReportNotes(path, text string) string {
 	old, err := os.ReadFile(path)
 	if err != nil {
@@ -225,7 +227,7 @@ func (f comparisonResults) writeRestartResults(b *strings.Builder) {
 	b.WriteString("\n")
 }
 
-// formatCPUPercent formats a CPU time as a share of one core.
+// formatCPUPercent formats the CPU time used during elapsed as a percentage of one core.
 func formatCPUPercent(cpu, elapsed time.Duration) string {
 	return fmt.Sprintf("%.2f %%", 100*divideOrZero(cpu.Seconds(), elapsed.Seconds()))
 }

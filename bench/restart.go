@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// restartBenchmark is a benchmark in which a broker is filled with data, stopped and started again. It
-// measures the time until the broker has finished its work after startup.
+// restartBenchmark is a benchmark that fills a broker with data, stops it and starts it again. It
+// measures how long the restarted broker takes for a task, such as loading offsets or compacting a
+// log.
 type restartBenchmark struct {
 	name string
 	// done describes, for the report, the event that ends the measurement.
@@ -60,9 +61,9 @@ type restartReportRow struct {
 	found map[string]restartResult
 }
 
-// restartBenchmarks returns the restart benchmarks, which run after the workloads. The one with
-// consumer groups comes last, because the records of deleted groups stay in the log for a
-// while and would slow down the next startup.
+// restartBenchmarks returns the restart benchmarks in the order in which they run. The consumer group
+// benchmark comes last. The records of its deleted groups stay in the offsets topic for a while, and
+// would slow down the startup in any later benchmark.
 func (c brokerComparison) restartBenchmarks() []restartBenchmark {
 	rows := []restartBenchmark{newCompactionBenchmark(workloadScale(c.scale).scaledCount(10_000_000))}
 	if c.partitions > 0 {
@@ -74,9 +75,10 @@ func (c brokerComparison) restartBenchmarks() []restartBenchmark {
 	return slices.DeleteFunc(rows, func(r restartBenchmark) bool { return !containsSubstring(r.name, c.only) })
 }
 
-// supportsRestartBenchmarks reports whether the restart benchmarks run on the named broker. The baseline
-// server and kfake persist nothing, and the variants of Moldau would give the same results as
-// Moldau itself.
+// supportsRestartBenchmarks reports whether the restart benchmarks run on the named broker. They skip
+// MinimalServer and kfake (franz-go's fake broker), because both lose their data when they stop. They
+// also skip Moldau with other settings or from another build, because the results would be the same
+// as for plain Moldau.
 func supportsRestartBenchmarks(name string) bool { return name == nameOurs || name == nameApache }
 
 // runRestartBenchmark runs a restart benchmark on each broker in turn.

@@ -22,10 +22,10 @@ import (
 // for resizing that map, and 64 MiB for the rest of the broker.
 const compactionBytes = 256 << 20
 
-// newCompactionBenchmark returns a benchmark of log compaction. It writes n keys twice each, enables
-// compaction for the topic, and restarts the broker. It ends when the cleaner's checkpoint shows
-// that the log is compacted. Because the broker has just started, most of the measured memory is
-// used for compaction.
+// newCompactionBenchmark returns a benchmark of log compaction. The benchmark writes n keys twice
+// each, enables compaction for the topic, and restarts the broker. It ends when the log cleaner's
+// checkpoint shows that the log is compacted. The restart ensures that the measured memory belongs
+// mostly to compaction.
 func newCompactionBenchmark(n int64) restartBenchmark {
 	return restartBenchmark{
 		name: fmt.Sprintf("compaction of %s keys", formatMillions(n)), done: "compacted", count: n, units: "keys",
@@ -84,9 +84,9 @@ func fillCompactionTopic(ctx context.Context, p *brokerProcess, n int64) (restar
 	return given, k.enableCompactionAndRollSegment(ctx, p)
 }
 
-// setCleanerBackoff sets log.cleaner.backoff.ms to 100 ms or resets it, depending on the given
-// operation. The default would distort the benchmark: if the log cleaner first runs before the
-// topics are loaded, it finds no work and sleeps for 15 s.
+// setCleanerBackoff sets log.cleaner.backoff.ms to 100 ms if op is kadm.SetConfig, and restores the
+// default if op is kadm.DeleteConfig. The default of 15 s would distort the benchmark: if the log
+// cleaner first runs before the topics are loaded, it finds no work and sleeps for that long.
 func setCleanerBackoff(ctx context.Context, t TargetBroker, op kadm.IncrementalOp) error {
 	cl, err := t.newClient()
 	if err != nil {
@@ -104,7 +104,8 @@ func setCleanerBackoff(ctx context.Context, t TargetBroker, op kadm.IncrementalO
 	return nil
 }
 
-// keyBytes and versionBytes are the sizes of a key and of a value.
+// keyBytes is the size of a record key in the compaction benchmark. versionBytes is the size of a
+// record value.
 const (
 	keyBytes     = 16
 	versionBytes = 40
@@ -164,8 +165,8 @@ func (k *compactionTestTopic) produceEachKeyTwice(ctx context.Context, t TargetB
 	return context.Cause(ctx)
 }
 
-// enableCompactionAndRollSegment turns the topic into a compacted one and closes the segment with the last keys,
-// because the cleaner does not touch the active segment.
+// enableCompactionAndRollSegment sets cleanup.policy=compact on the topic. It then makes the broker
+// roll the active segment, because the log cleaner never compacts the active segment.
 func (k *compactionTestTopic) enableCompactionAndRollSegment(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asTargetBroker().newClient(kgo.DefaultProduceTopic(k.topic))
 	if err != nil {
@@ -220,7 +221,8 @@ func (k *compactionTestTopic) awaitCompaction(ctx context.Context, p *brokerProc
 	})
 }
 
-// readCheckpointOffset returns the offset in a checkpoint for partition 0 of a topic, or 0.
+// readCheckpointOffset reads the checkpoint file at path and returns the offset stored for partition
+// 0 of the topic. It returns 0 if the file has no such entry.
 func readCheckpointOffset(path, topic string) (int64, error) {
 	f, err := os.Open(path)
 	if err != nil {

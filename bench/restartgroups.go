@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// partitionsOfGroup is the number of committed offsets of each group.
+// partitionsOfGroup is the number of partitions for which each consumer group commits an offset.
 const partitionsOfGroup = 10
 
 // newManyGroupsBenchmark returns a restart benchmark with n consumer groups that have committed offsets.
@@ -98,10 +98,11 @@ func (g benchmarkConsumerGroups) commitGroupOffsets(ctx context.Context, cl *kgo
 	return err
 }
 
-// groupsOfRequest is the number of groups in one request.
+// groupsOfRequest is the maximum number of groups in one OffsetFetch or DeleteGroups request.
 const groupsOfRequest = 1000
 
-// awaitCommittedOffsets fetches the offsets of all groups until each group returns all of its offsets.
+// awaitCommittedOffsets repeats OffsetFetch until the broker has returned the committed offsets of
+// all groups.
 func (g benchmarkConsumerGroups) awaitCommittedOffsets(ctx context.Context, p *brokerProcess) error {
 	cl, err := p.asTargetBroker().newClient()
 	if err != nil {

@@ -11,8 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// createdTopicCount is the number of topics that the benchmark creates. One topic is not enough for
-// all partitions, because Kafka rejects a request that needs more than 10,000 metadata records.
+// createdTopicCount is the number of topics over which the benchmark spreads its partitions. A single
+// topic would be too large, because Kafka rejects a CreateTopics request that needs more than 10,000
+// metadata records.
 const createdTopicCount = 10
 
 // benchmarkTopics holds the names and partition counts of the topics that the benchmark created.
@@ -77,9 +78,9 @@ func newManyPartitionsBenchmark(n int) restartBenchmark {
 	}
 }
 
-// partitionsLimit is the timeout for each phase of the restart benchmark with many partitions.
-// Apache Kafka creates a few hundred partitions per second on an idle machine, and creates
-// their files when the first record arrives.
+// partitionsLimit is the timeout for each phase of the restart benchmark with many partitions. It is
+// long because Apache Kafka creates only a few hundred partitions per second, even on an idle
+// machine. Kafka also creates a partition's files when the first record arrives.
 const partitionsLimit = 15 * time.Minute
 
 // produceToEachPartition sends a record to each partition.
@@ -117,8 +118,8 @@ func (c benchmarkTopics) awaitEndOffsets(ctx context.Context, p *brokerProcess) 
 	return nil
 }
 
-// listEndOffsets sends ListOffsets for one topic directly to the broker, because the client would wait
-// too long before it retries.
+// listEndOffsets requests and checks the end offsets of topic number i. It sends ListOffsets directly
+// to the broker and bypasses franz-go's own retries, because their backoff is too long.
 func (c benchmarkTopics) listEndOffsets(ctx context.Context, cl *kgo.Client, i int) error {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1

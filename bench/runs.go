@@ -18,8 +18,8 @@ func (c brokerComparison) minRunCount(w workload, name string) int {
 	return runs
 }
 
-// needsAnotherRun reports whether a broker needs run number n of a workload. The parameter cells holds the
-// results of the broker's earlier runs.
+// needsAnotherRun reports whether a workload must run again on the named broker. n is the index of
+// the next run, starting at 0. cells holds the results of the broker's earlier runs.
 func (c brokerComparison) needsAnotherRun(w workload, name string, cells []workloadResult, n int) bool {
 	least := c.minRunCount(w, name)
 	return n < least || w.runs == 0 && n < mostRuns*least && hasHighVariance(w, name, cells)
@@ -35,16 +35,18 @@ const (
 	// exactError is the target precision of a benchmark result, as a relative standard error. At this
 	// precision, two measurements differ by less than 5 % with a probability of 95 %.
 	exactError = 0.018
-	// mostRuns limits the repetitions of a benchmark whose results vary, for example on a busy
-	// machine. The limit is this factor times the normal number of runs.
+	// mostRuns limits how often a workload is repeated if its results vary, for example on a busy
+	// machine. The workload runs at most mostRuns times as often as usual.
 	mostRuns = 4
-	// foreignRuns is the maximum number of benchmark runs for kfake and Apache Kafka. Their results
-	// need little precision, because they are far from the thresholds of the performance goals.
+	// foreignRuns is the maximum number of runs of a workload on Apache Kafka and on kfake,
+	// franz-go's fake broker. Few runs are enough: their results differ so much from Moldau's that a
+	// small error does not change whether Moldau meets a performance goal.
 	foreignRuns = 3
 )
 
-// hasHighVariance reports whether a workload must be repeated because a broker's results still vary
-// too much. This applies only to workloads with a CPU goal, and never to kfake or Apache Kafka.
+// hasHighVariance reports whether the named broker's results for a workload vary so much that more
+// runs are needed. It always returns false for kfake and Apache Kafka, and for a workload without a
+// CPU goal.
 func hasHighVariance(w workload, name string, cells []workloadResult) bool {
 	return w.want.cpuToFloor > 0 && name != nameKfake && name != nameApache && standardError(cells, w.by) > exactError
 }
@@ -70,15 +72,17 @@ func standardError(cells []workloadResult, by comparisonMetric) float64 {
 	return divideOrZero(math.Sqrt(squares/(n-1)/n), mean)
 }
 
-// hasWorkloadFailedTwice reports whether a workload has failed twice on a broker. Such a workload is not
-// tried again, because each attempt may run until it times out.
+// hasWorkloadFailedTwice reports whether the first two runs of a workload on a broker have both
+// failed. Such a workload is not tried again, because each attempt may last until its timeout.
 func hasWorkloadFailedTwice(cells []workloadResult) bool {
 	return len(cells) == 2 && cells[0].err != nil && cells[1].err != nil
 }
 
-// sumSuccessfulRuns returns the sum of all successful runs. CPU time for the same work varies by about 10
-// % between runs, so the sum of many short runs is more precise than the median of a few long runs.
-// Latencies cannot be added, so sumSuccessfulRuns copies them from the median run.
+// sumSuccessfulRuns adds up the records, bytes and times of all successful runs. Latencies cannot be
+// added, so it copies them from the median run.
+//
+// The CPU time for the same work varies by about 10% between runs. The sum of many short runs is
+// therefore more precise than the median of a few long runs.
 func sumSuccessfulRuns(cells []workloadResult, by comparisonMetric) workloadResult {
 	all := medianRun(cells, by)
 	if all.err != nil {

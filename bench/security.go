@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// securityBench compares the cost of TLS and of logins on this broker and on Apache Kafka.
+// securityBench compares the cost of TLS and of SASL logins on Moldau and on Apache Kafka.
 type securityBench struct {
 	kafkaComparisonOptions
 	logins int
@@ -34,7 +34,8 @@ func newSecurityBenchCommand() *cobra.Command {
 	return cmd
 }
 
-// run runs the benchmark. Missing a performance target is not an error.
+// run runs the benchmark. A missed performance target appears in the report, but does not cause an
+// error.
 func (b *securityBench) run(ctx context.Context, out io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
@@ -113,7 +114,8 @@ func (b *securityBench) produceAndConsume(ctx context.Context, t TargetBroker) (
 	return r, err
 }
 
-// runLoadOnEachNode runs a load on one listener of each node. It returns the counted runs of each node.
+// runLoadOnEachNode runs load several times on each node, using the listener with the given security
+// protocol. It returns the results per node, without the warm-up runs.
 func runLoadOnEachNode[R any](ctx context.Context, nodes []*securedNode, protocol string, load func(context.Context, TargetBroker) (R, error)) ([][]R, error) {
 	trials := make([]func() (R, error), len(nodes))
 	for i, n := range nodes {
@@ -130,7 +132,8 @@ func runLoadOnEachNode[R any](ctx context.Context, nodes []*securedNode, protoco
 	return runTrialsInterleaved(trials)
 }
 
-// newMedianReportRow returns a row with the median of a value over the runs of each node.
+// newMedianReportRow returns a report row with one median per node. runs holds the results of each
+// node, and value extracts the number to report from a result.
 func newMedianReportRow[R any](name, format string, runs [][]R, value func(R) float64) kafkaComparisonRow {
 	row := kafkaComparisonRow{name: name, format: format}
 	for _, results := range runs {

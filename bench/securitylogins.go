@@ -15,7 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// measureLogins measures how much many simultaneous logins delay a client that is already connected.
+// measureLogins lets many clients log in at the same time. It measures how long these logins delay
+// the requests of a client that is already connected.
 func (b *securityBench) measureLogins(ctx context.Context) ([]kafkaComparisonRow, error) {
 	var rows []kafkaComparisonRow
 	for _, protocol := range []string{"SASL_PLAINTEXT", "SASL_SSL"} {
@@ -38,8 +39,9 @@ func (b *securityBench) measureLogins(ctx context.Context) ([]kafkaComparisonRow
 	return rows, nil
 }
 
-// measureLatencyDuringLogins sends small requests while other clients log in. The result has the latency of
-// these requests, and the duration and CPU time of the logins.
+// measureLatencyDuringLogins sends small requests while other clients log in. In the result, Latency
+// describes the small requests. Elapsed and Broker give the duration of the logins and the broker's
+// resource usage during that time.
 func (b *securityBench) measureLatencyDuringLogins(ctx context.Context, t TargetBroker) (Result, error) {
 	salted, err := deriveSaltedPassword()
 	if err != nil {
@@ -72,8 +74,8 @@ func (b *securityBench) measureLatencyDuringLogins(ctx context.Context, t Target
 	return logins, err
 }
 
-// runLoginsInChildProcess runs the logins in a child process. In this process, their goroutines would delay
-// the client whose latency is measured.
+// runLoginsInChildProcess runs the logins in a child process. If they ran in the benchmark's own
+// process, their goroutines would delay the client whose latency is measured.
 func (b *securityBench) runLoginsInChildProcess(ctx context.Context, t TargetBroker) (r Result, err error) {
 	self, err := os.Executable()
 	if err != nil {

@@ -33,8 +33,9 @@ log.segment.delete.delay.ms=1000
 log.initial.task.delay.ms=1000
 `
 
-// apacheSecuritySettings give Apache Kafka the cipher that Go chooses, and the listen backlog that
-// Go gets from Linux. With Kafka's backlog of 50, most clients would wait for TCP retransmissions.
+// apacheSecuritySettings makes Apache Kafka use the same TLS cipher suite and the same listen backlog
+// as Moldau, which uses Go's defaults on Linux. With Kafka's default backlog of 50, most of the
+// simultaneous connection attempts would have to wait for a TCP retransmission.
 const apacheSecuritySettings = `ssl.cipher.suites=TLS_AES_128_GCM_SHA256
 socket.listen.backlog.size=4096
 `
@@ -45,7 +46,8 @@ type securedNode struct {
 	listeners map[string]TargetBroker // By security protocol.
 }
 
-// startNode starts a node, adds it to b.nodes and creates the user.
+// startNode starts a node, adds it to b.nodes and creates the SCRAM user that the benchmark logs in
+// as.
 func (b *securityBench) startNode(ctx context.Context, name, extraSettings string, command nodeCommandBuilder) error {
 	addrs, err := freeAddrs(5)
 	if err != nil {
@@ -99,8 +101,8 @@ func (n *securedNode) createUser(ctx context.Context) error {
 	return nil
 }
 
-// writeKeystore writes a private key and a self-signed certificate as PEM. It uses RSA, because such
-// keys are common and cost a server much more than elliptic curves.
+// writeKeystore writes a private key and a self-signed certificate as PEM. It uses an RSA key,
+// because RSA is common and costs a server much more CPU time than an elliptic curve key does.
 func writeKeystore(path string) error {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {

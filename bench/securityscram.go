@@ -24,9 +24,11 @@ func deriveSaltedPassword() ([]byte, error) {
 	return pbkdf2.Key(sha512.New, loginPassword, []byte(loginSalt), loginIterations, sha512.Size)
 }
 
-// precomputedSCRAMMechanism logs in as loginUser with SCRAM-SHA-512. The mechanism of franz-go salts the
-// password for every login, which is so slow that the logins would not reach the broker at once.
-// This one is only for benchmarks: its nonce is fixed, and it does not verify the broker.
+// precomputedSCRAMMechanism logs in as loginUser with SCRAM-SHA-512, using a salted password that was
+// computed in advance. franz-go's own mechanism computes the salted password for every login. That is
+// so slow that the logins would not reach the broker at the same time.
+//
+// Use this type only in benchmarks: its nonce is fixed, and it does not verify the broker.
 type precomputedSCRAMMechanism struct{ saltedPassword []byte }
 
 const scramClientFirst = "n=" + loginUser + ",r=nonce"

@@ -24,14 +24,15 @@ group.share.record.lock.duration.ms=60000
 group.share.assignment.interval.ms=0
 `
 
-// These times are chosen so that the whole benchmark fits into four minutes on an idle machine.
+// The timing of the share group benchmark. With these values, the whole benchmark takes at most four
+// minutes on an idle machine.
 const (
 	shareWarmUpTime   = 100 * time.Second // For both brokers together.
 	shareWarmUpStages = 4
 	shareRunLimit     = 3 * time.Second
 )
 
-// shareGroupBench compares share groups on this broker and on Apache Kafka.
+// shareGroupBench compares share groups on Moldau and on Apache Kafka.
 type shareGroupBench struct {
 	kafkaComparisonOptions
 	nodes []*brokerProcess // Moldau, then Apache Kafka if it is measured.
@@ -50,7 +51,8 @@ func newShareGroupBenchCommand() *cobra.Command {
 	return cmd
 }
 
-// run runs the benchmark. Missing a performance target is not an error.
+// run runs the benchmark. A missed performance target appears in the report, but does not cause an
+// error.
 func (b *shareGroupBench) run(ctx context.Context, out io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
@@ -114,8 +116,8 @@ func (b *shareGroupBench) fillTopics(ctx context.Context, partitions int, load P
 }
 
 func (b *shareGroupBench) measureThroughputAndCPU(ctx context.Context) (rows []kafkaComparisonRow, err error) {
-	// The topic gets 16 partitions because record locks are limited per partition. That is enough for
-	// all 64 members to hold a full fetch response at once.
+	// The broker limits the number of locked records per partition. With 16 partitions, each of the
+	// 64 group members can lock a full fetch response at the same time.
 	records := int64(b.scale * 4e6)
 	targets, err := b.fillTopics(ctx, 16, ProduceConfig{RecordBytes: 100, BatchBytes: 16 << 10, Acks: -1, Count: records})
 	if err != nil {
@@ -171,7 +173,9 @@ func newCPUPerRecordRow(namePrefix string, runs [][]Result) kafkaComparisonRow {
 
 func (b *shareGroupBench) measureMemory(ctx context.Context) ([]kafkaComparisonRow, error) {
 	partitions := max(1, int(min(b.scale, 1)*1000))
-	// No lock expires within the time limit. With only one member, Apache Kafka would need twice as long.
+	// The time limit is shorter than the record lock duration (60 s), so no lock expires during the
+	// run. The group has up to 50 members, because with a single member Apache Kafka would take twice
+	// as long to deliver the records.
 	load := shareGroupWorkload{members: min(partitions, 50), records: int64(partitions) * 2000, timeLimit: 50 * time.Second}
 	// The producer's warm-up already writes one record to each partition, so subtract these records
 	// from the count.

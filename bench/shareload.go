@@ -13,8 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// shareGroupWorkload consumes a filled topic on a single broker with a new share group. The members do not
-// decode the records, so that the broker limits the rate.
+// shareGroupWorkload is a benchmark in which a new share group consumes an existing topic on a single
+// broker. The members do not decode the records, so that the bottleneck is the broker and not the
+// client.
 type shareGroupWorkload struct {
 	members     int
 	records     int64 // A run ends after this many records, or after timeLimit.
@@ -59,7 +60,8 @@ func (l shareGroupWorkload) run(ctx context.Context, t TargetBroker) (Result, er
 	})
 }
 
-// createShareGroup makes a group that starts at the earliest offset, and waits until all partitions are initialized.
+// createShareGroup creates a share group that starts at the earliest offset. It waits until the group
+// is assigned all partitions of the topic, which shows that their share state is initialized.
 func createShareGroup(ctx context.Context, t TargetBroker, group string) (topicID [16]byte, err error) {
 	cl, err := t.newClient()
 	if err != nil {
@@ -93,7 +95,8 @@ func createShareGroup(ctx context.Context, t TargetBroker, group string) (topicI
 	return topicID, kerr.ErrorForCode(code)
 }
 
-// shareGroupMember is one share session. Only one goroutine may use it.
+// shareGroupMember is one member of a share group, with its share session. Only one goroutine may use
+// it.
 type shareGroupMember struct {
 	broker       *kgo.Broker
 	next         kmsg.ShareFetchRequest

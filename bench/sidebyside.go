@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// kafkaComparisonOptions holds the flags of the commands that compare this broker with Apache Kafka.
+// kafkaComparisonOptions holds the flags of the commands that compare Moldau with Apache Kafka.
 type kafkaComparisonOptions struct {
 	scale                               float64
 	moldau, apache, dir, report, commit string
@@ -33,7 +33,8 @@ func (o *kafkaComparisonOptions) largeBatchProduceConfig() ProduceConfig {
 }
 
 // writeReportSection prints a table of results and writes it to the report file, if there is one. The
-// caller must collect the machine information before the benchmark starts.
+// caller must collect m before the benchmark starts, because m supplies the start time and the
+// initial load average.
 func (o *kafkaComparisonOptions) writeReportSection(out io.Writer, title string, m machineInfo, figures []kafkaComparisonRow) error {
 	body := fmt.Sprintf("Commit %s, %s UTC, scale %g, took %s. %s, %d cores; load average %s before and %s after.\n\n%s",
 		o.commit, m.when.Format(time.DateTime), o.scale, formatDuration(time.Since(m.when)), m.model, m.cores, m.loadBefore, loadAverage(), formatKafkaComparisonTable(figures))
@@ -55,8 +56,8 @@ const (
 	countedRuns = 3
 )
 
-// runTrialsInterleaved runs all trials one after the other, and repeats this several times. For each trial it
-// returns the results of the counted runs.
+// runTrialsInterleaved calls the trial functions in several rounds. Each round calls every function
+// once. The result holds one list of results per function, without the warm-up rounds.
 func runTrialsInterleaved[R any](trials []func() (R, error)) ([][]R, error) {
 	results := make([][]R, len(trials))
 	for run := range warmRuns + countedRuns {

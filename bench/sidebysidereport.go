@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// kafkaComparisonRow is a row in a table that compares this broker with Apache Kafka.
+// kafkaComparisonRow is a row in a table that compares Moldau with Apache Kafka.
 type kafkaComparisonRow struct {
 	name   string
 	format string    // Prints a value with its unit.

@@ -60,7 +60,7 @@ func formatBytes(n int64) string {
 	return fmt.Sprintf("%d B", n)
 }
 
-// formatDuration formats a duration with about three digits.
+// formatDuration formats a duration, rounded to about three significant digits.
 func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 10*time.Second:

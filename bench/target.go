@@ -73,7 +73,8 @@ func (t TargetBroker) ensureTopic(ctx context.Context) (name string, remove func
 	}
 	return name, func() {
 		defer adm.Close()
-		// Also delete the topic after an interrupt.
+		// Ignore the cancellation of ctx, so that the topic is deleted even if the benchmark was
+		// interrupted.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 		defer cancel()
 		_, _ = adm.DeleteTopics(ctx, name)

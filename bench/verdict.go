@@ -34,8 +34,8 @@ func (m comparisonMetric) formatValue(r Result) string {
 	panic(fmt.Sprintf("BUG: measure %d", m))
 }
 
-// ratioToMinimalServer returns the named broker's measured value divided by the baseline server's. It returns
-// false if either value is unknown.
+// ratioToMinimalServer divides the named broker's measured value by the value measured for
+// MinimalServer, the benchmark's reference server. It returns false if either value is unknown.
 func (r workloadReportRow) ratioToMinimalServer(name string) (float64, bool) {
 	return r.ratioBetweenBrokers(name, nameBaseline, r.by.valueFromResult)
 }

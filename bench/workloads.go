@@ -38,29 +38,30 @@ type workload struct {
 	except []string
 	// runs limits the number of runs of a slow workload. 0 means no limit.
 	runs int
-	// writes is the approximate number of bytes that one run of the workload writes at workloadScale 1.
+	// writes is the approximate number of bytes that one run of the workload writes if --scale is 1.
 	writes int64
-	// takes estimates how long a run takes on a quiet machine of two cores.
+	// takes estimates how long one run lasts on an otherwise idle machine with two cores.
 	takes func(s workloadScale) time.Duration
 	play  func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error)
 }
 
 // workloadPerformanceGoals holds Moldau's performance targets for a workload. A zero field sets no target.
 type workloadPerformanceGoals struct {
-	cpuToFloor  float64  // At most this multiple of the baseline's CPU time.
-	rateToFloor float64  // At least this fraction of the baseline's rate.
+	cpuToFloor  float64  // At most this multiple of MinimalServer's CPU time.
+	rateToFloor float64  // At least this fraction of MinimalServer's throughput.
 	below       []string // Less CPU time than these brokers.
 	notSlower   []string // At least the rate of these brokers.
 	anonBytes   int64
 	fileBytes   int64
 }
 
-// workloadScale sets how much work the comparison does.
+// workloadScale is the value of the --scale flag. It multiplies the amount of work in each benchmark
+// run.
 type workloadScale float64
 
-// cpuTimePerRun returns how much CPU time the broker must use before a benchmark run ends. It
-// applies to most workloads. With a fixed amount of data instead, fast brokers would use too little
-// CPU time to measure reliably: results would vary by 25 %.
+// cpuTimePerRun returns the CPU time budget of one benchmark run. In most workloads, a run ends when
+// the broker has used this much CPU time. Runs are not limited by an amount of data, because a fast
+// broker would then use too little CPU time for a reliable measurement: results would vary by 25 %.
 func (s workloadScale) cpuTimePerRun() time.Duration {
 	return max(time.Duration(float64(s)*1200)*time.Millisecond, time.Millisecond)
 }
@@ -68,19 +69,20 @@ func (s workloadScale) cpuTimePerRun() time.Duration {
 func (s workloadScale) scaledBytes(n int64) int64 { return max(int64(float64(s)*float64(n)), 1<<20) }
 func (s workloadScale) scaledCount(n int64) int64 { return max(int64(float64(s)*float64(n)), 100) }
 
-// scaledDuration scales a duration. It returns at least 3 s, because percentiles need many records.
+// scaledDuration returns n seconds multiplied by the scale. It returns at least 3 s, because latency
+// percentiles need many records.
 func (s workloadScale) scaledDuration(n float64) time.Duration {
 	return max(time.Duration(float64(s)*n*float64(time.Second)), 3*time.Second)
 }
 
 // newRunDurationEstimator returns a function that estimates how long a benchmark run takes. The
-// estimate is the run's CPU time budget divided by share, the broker's expected CPU utilization (1
-// means one busy core).
+// parameter share is the broker's expected CPU utilization, where 1 means one busy core. The estimate
+// is the run's CPU time budget divided by share.
 func newRunDurationEstimator(share float64) func(workloadScale) time.Duration {
 	return func(s workloadScale) time.Duration { return time.Duration(float64(s.cpuTimePerRun()) / share) }
 }
 
-// newProduceWorkload is a workload that produces as fast as possible.
+// newProduceWorkload returns a workload that produces as fast as possible.
 func newProduceWorkload(name string, want workloadPerformanceGoals, load ProduceConfig, partitions int) workload {
 	share := 0.6
 	if load.Compression != "" {
@@ -97,7 +99,7 @@ func newProduceWorkload(name string, want workloadPerformanceGoals, load Produce
 	}
 }
 
-// newSingleRecordWorkload is a workload of requests with one record each.
+// newSingleRecordWorkload returns a workload that sends Produce requests with one record each.
 func newSingleRecordWorkload(name string, want workloadPerformanceGoals, connections int, configs map[string]string) workload {
 	return workload{
 		name: name, by: cpuPerRecord, want: want, writes: gib / 8, takes: newRunDurationEstimator(0.6),
@@ -111,7 +113,7 @@ func newSingleRecordWorkload(name string, want workloadPerformanceGoals, connect
 	}
 }
 
-// newConsumeWorkload is a workload of consumers that read a topic again and again.
+// newConsumeWorkload returns a workload in which consumers read a topic repeatedly.
 func newConsumeWorkload(name string, want workloadPerformanceGoals, recordBytes, consumers int) workload {
 	return workload{
 		name: name, by: cpuPerGiB, want: want, writes: gib / 2, takes: newRunDurationEstimator(0.25),
@@ -142,13 +144,14 @@ func newLargeTopicWorkload(s workloadScale) workload {
 // recordsOfTransaction is the number of records in each transaction.
 const recordsOfTransaction = 100
 
-// newTransactionWorkload is a workload of transactions.
+// newTransactionWorkload returns a workload in which producers commit transactions.
 func newTransactionWorkload(name string, producers int) workload {
 	return workload{
 		name: name, by: cpuPerRecord, want: workloadPerformanceGoals{notSlower: []string{nameApache}},
 		takes: newRunDurationEstimator(0.5), writes: gib / 2,
 		transactions: recordsOfTransaction,
-		// The baseline server does not support transactions.
+		// Skip MinimalServer, the benchmark's reference server, because it does not support
+		// transactions.
 		except: []string{nameBaseline},
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			return MeasureTransactions(ctx, t, TransactionConfig{
@@ -201,13 +204,13 @@ func allWorkloads(s workloadScale) []workload {
 	for i := range rows {
 		switch rows[i].name {
 		case "flush.messages=1, 1 connection", "flush.messages=1, 64 connections", long.name:
-			// kfake keeps records in memory, so it never flushes and cannot hold the large
-			// topic.
+			// Skip kfake, franz-go's fake broker. It keeps records in memory, so it never flushes and
+			// cannot hold the large topic.
 			rows[i].except = append(rows[i].except, nameKfake)
 		}
 		switch rows[i].name {
 		case "produce 1 KiB", "produce 1 KiB, lz4", "produce 1 KiB, zstd":
-		default: // Elsewhere, header-only checks save the same or nothing.
+		default: // Other workloads would show nothing new about moldau.produce.validation=header.
 			rows[i].except = append(rows[i].except, nameHeader)
 		}
 	}
