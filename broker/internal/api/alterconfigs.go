@@ -160,8 +160,9 @@ func (e *HandlerEnv) checkAlterConfigsResource(c *Conn, r resourceConfigChanges,
 	return e.authorizeConfigAccess(c, kmsg.ACLOperationAlterConfigs, r.kind, r.name) // Kafka's controllers include an error message.
 }
 
-// checkBrokerConfigChange rejects unknown operations and changes to another broker's configs. A controller
-// listener accepts changes for any broker.
+// checkBrokerConfigChange validates changes to broker configs. It rejects unknown operations and
+// dynamic settings that this broker cannot run with. It also rejects changes to another broker's
+// configs, unless the request arrived on a controller listener.
 func (e *HandlerEnv) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, replacesAll bool) *controller.APIError {
 	if r.name != "" {
 		if id, refusal := parseNodeID(r.name); refusal != nil {

@@ -27,10 +27,10 @@ type FeatureLevelRange struct {
 	Min, Max int16
 }
 
-// serveAPIVersions serves ApiVersions (18), versions 0 to 5: the APIs on this listener and
-// their versions. Version 3 adds the name of the client software. Version 4 adds
-// features whose lowest level is 0, because older Java clients cannot read them
-// (KAFKA-17492). In version 5 the client may name the cluster and the node that it expects (KIP-1242).
+// serveAPIVersions serves ApiVersions (18), versions 0 to 5. It lists the APIs on this listener and
+// their versions. Version 3 adds the name of the client software. Features whose lowest level is 0
+// are listed only from version 4 on, because older Java clients cannot read them (KAFKA-17492). In
+// version 5 the client may name the cluster and the node that it expects (KIP-1242).
 func serveAPIVersions(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	if req.Version >= 3 {
@@ -49,7 +49,8 @@ func serveAPIVersions(_ context.Context, env *HandlerEnv, call *RawRequest, req 
 		resp.ErrorCode = kerr.RebootstrapRequired.Code
 		return resp, nil
 	}
-	// Every connection begins with this request, so its garbage adds to the memory of many connections.
+	// Allocate the slice at its final size to avoid garbage. Every connection begins with this
+	// request, so the garbage would add up when many clients connect.
 	resp.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(call.table))
 	for key, r := range call.table {
 		resp.ApiKeys = append(resp.ApiKeys, r.advertisedVersions(key))

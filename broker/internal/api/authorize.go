@@ -40,20 +40,22 @@ func (e *HandlerEnv) mayAccessClusterNoAudit(conn *Conn, op kmsg.ACLOperation) b
 	return e.isAuthorizedNoAudit(conn, op, kmsg.ACLResourceTypeCluster, clusterName)
 }
 
-// hasClusterActionPermission reports whether the client has the permission of a broker or controller.
+// hasClusterActionPermission reports whether the client has the CLUSTER_ACTION permission, which
+// brokers and controllers use for requests to each other.
 func (e *HandlerEnv) hasClusterActionPermission(conn *Conn) bool {
 	return e.mayAccessClusterNoAudit(conn, kmsg.ACLOperationClusterAction)
 }
 
-// mayProduceIdempotently reports whether the client may get a producer id. The permission to write
-// to any topic is enough (KIP-679).
+// mayProduceIdempotently reports whether the client may get a producer id. The client needs
+// IDEMPOTENT_WRITE on the cluster, or WRITE on at least one topic (KIP-679).
 func (e *HandlerEnv) mayProduceIdempotently(conn *Conn) bool {
 	return e.Authorizer == nil || e.Authorizer.AllowsAnyResource(conn.newACLAccessRequest(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic)) ||
 		e.mayAccessCluster(conn, kmsg.ACLOperationIdempotentWrite)
 }
 
-// authorizedTopicFilter returns a function that reports whether the client may do op on a topic, or nil if
-// everything is allowed. Other goroutines may call the function, also after the request has ended.
+// authorizedTopicFilter returns a function that reports whether the client may do op on a topic. It
+// returns nil if authorization is disabled. Other goroutines may call the function, even after the
+// request has ended.
 func (e *HandlerEnv) authorizedTopicFilter(conn *Conn, op kmsg.ACLOperation) func(topic string) bool {
 	if e.Authorizer == nil {
 		return nil
@@ -72,8 +74,8 @@ func (e *HandlerEnv) mayAccessGroup(conn *Conn, op kmsg.ACLOperation, group stri
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeGroup, group)
 }
 
-// splitGroupsByAuthorization splits groups into those on which the client may do an operation, and the
-// others.
+// splitGroupsByAuthorization splits groups into two lists: the groups on which the client may do op,
+// and the groups on which it may not.
 func (e *HandlerEnv) splitGroupsByAuthorization(conn *Conn, op kmsg.ACLOperation, groups []string) (may, not []string) {
 	for _, g := range groups {
 		if e.mayAccessGroup(conn, op, g) {

@@ -52,14 +52,16 @@ func (c *Conn) Host() string {
 	return host
 }
 
-// IP returns the client's IP address. It is invalid if the connection has none.
+// IP returns the client's IP address. It returns the zero netip.Addr if the connection has no IP
+// address.
 func (c *Conn) IP() netip.Addr {
 	tcp, _ := c.Peer.(*net.TCPAddr)
 	return tcp.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// capDeadlineAtSASLExpiry shortens a wait for records, because the client must not get records that are
-// written after its SASL session has expired.
+// capDeadlineAtSASLExpiry returns the deadline of a wait for records, or the expiry time of the SASL
+// session if that is earlier. The client must not get records that are written after its session has
+// expired.
 func (c *Conn) capDeadlineAtSASLExpiry(deadline time.Time) time.Time {
 	if expires := c.SASL.ExpiryTime(); !expires.IsZero() && expires.Before(deadline) {
 		return expires
@@ -127,8 +129,8 @@ func (c *RawRequest) ClientIDOrEmpty() string {
 
 // EncodedResponse holds the bytes of a response and tells the server how to send them.
 type EncodedResponse struct {
-	// Parts are written one after another. The first begins with the size of the response
-	// and its header.
+	// Parts are written to the connection in order. The first part begins with the size prefix,
+	// followed by the response header.
 	Parts []ResponsePart
 	// Release, if not nil, is called once, after the parts are written or dropped.
 	Release func()
@@ -141,16 +143,15 @@ type EncodedResponse struct {
 	Close bool
 	// LoginError is the reason for Close after a failed authentication. The server logs it.
 	LoginError error
-	// Timing describes for the metrics how the request has spent its time.
+	// Timing records how long each phase of the request took, for the request metrics.
 	Timing instrument.RequestTiming
-	// Later, if not nil, replaces all other fields: the request has been executed, but its
-	// response is not ready yet. Later blocks until the response is ready and returns it. It
-	// may run on another goroutine while further Produce requests of the connection are
-	// served.
+	// Later is set if the request has been executed but its response is not ready yet. The other
+	// fields are then unused. Later blocks until the response is ready and returns it. Later may run
+	// on another goroutine while the connection serves further Produce requests.
 	Later func(context.Context) EncodedResponse
 }
 
-// ResponsePart is a piece of a response: bytes in memory or a span of a log file.
+// ResponsePart is a piece of a response: either bytes in memory or a byte range of a log file.
 type ResponsePart struct {
 	Bytes []byte
 	Span  FileRange // If it is not nil, Bytes is empty.

@@ -43,8 +43,9 @@ func serveDescribeCluster(ctx context.Context, env *HandlerEnv, call *RawRequest
 		own = endpointControllers
 	}
 	resp.EndpointType, resp.ControllerID, resp.ClusterAuthorizedOperations = int8(own), -1, unasked
-	// On a controller listener, Kafka requires the ALTER permission on the cluster. Moldau also allows
-	// brokers and controllers, because they use DescribeCluster to discover their cluster.
+	// On a controller listener, Kafka requires the ALTER permission on the cluster. Moldau also
+	// accepts the CLUSTER_ACTION permission, because Moldau's brokers and controllers use
+	// DescribeCluster to discover their cluster.
 	if call.Conn.Controller && !env.hasClusterActionPermission(call.Conn) && !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		resp.ErrorCode, resp.ErrorMessage = kerr.ClusterAuthorizationFailed.Code, authorizationFailedMessage(kerr.ClusterAuthorizationFailed)
 		return resp, nil
@@ -101,7 +102,7 @@ func (e *HandlerEnv) describeControllers(ctx context.Context, call *RawRequest, 
 			}
 		}
 	}
-	if len(resp.Brokers) == 0 { // Without the tag, this node would look like one with an empty log.
+	if len(resp.Brokers) == 0 { // Without hasLogTag, other nodes would assume an empty metadata log.
 		resp.UnknownTags.Set(hasLogTag, []byte{1})
 	}
 	return nil
@@ -111,8 +112,9 @@ func (e *HandlerEnv) describeControllers(ctx context.Context, call *RawRequest, 
 // field.
 const unasked = -1 << 31
 
-// The operations that exist for each kind of resource, as in Kafka's AclEntry. In the
-// authorized operations field of a response, bit n stands for the operation with code n.
+// These lists hold the ACL operations that apply to each resource type. They match the lists in
+// Kafka's class AclEntry. In the authorized operations field of a response, bit n stands for the
+// operation with code n.
 var (
 	topicOperations = []kmsg.ACLOperation{
 		kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete,
@@ -169,8 +171,8 @@ func (e *HandlerEnv) warnIfLoopbackAdvertised(c *Conn, host string) {
 	if !ok || isLoopback(peer) {
 		return
 	}
-	// A client on this machine can reach loopback addresses, even if it connected through
-	// another address.
+	// Do not warn if the client is on this machine. Such a client can reach a loopback address, even
+	// though it connected through another address.
 	if local, _, ok := splitAddr(c.Local); ok && local == peer {
 		return
 	}
@@ -211,9 +213,9 @@ func (e *HandlerEnv) liveBrokers(c *Conn, im *controller.Image) []*controller.Br
 	return out
 }
 
-// chooseAdminBrokerID returns the broker to which clients should send admin requests: this broker if
-// it is alive, otherwise any live broker, or -1 if there is none. Every broker serves admin
-// requests; Kafka picks one at random.
+// chooseAdminBrokerID returns the broker that responses name as the controller, so that clients send
+// admin requests to it. Any live broker will do, because every broker serves admin requests. Kafka
+// picks one at random. chooseAdminBrokerID prefers this broker, and returns -1 if no broker is alive.
 func (e *HandlerEnv) chooseAdminBrokerID(alive []*controller.Broker) int32 {
 	for _, b := range alive {
 		if b.ID == e.NodeID {

@@ -53,10 +53,10 @@ var betweenNodes = map[kmsg.Key]route{
 // clusterAction is the permission that cluster nodes need to send requests to each other.
 var clusterAction = requiredPermission{kmsg.ACLOperationClusterAction, kmsg.ACLResourceTypeCluster}
 
-// newControllerRequestHandler returns a handler that passes another node's request to the active controller.
-// The controller responds once the resulting records are committed. errorCodeForVersion returns a
-// pointer to the response's top-level error code, which is used for errors such as
-// NOT_CONTROLLER.
+// newControllerRequestHandler returns a handler that passes another node's request to the active
+// controller. The controller responds once the resulting records are committed. The function
+// errorCode must return a pointer to the response's top-level error code. The handler stores errors
+// such as NOT_CONTROLLER there.
 func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func(R) *int16) func(context.Context, *HandlerEnv, *RawRequest, Q) (R, error) {
 	return func(ctx context.Context, env *HandlerEnv, call *RawRequest, req Q) (R, error) {
 		resp := req.ResponseKind().(R)
@@ -73,8 +73,8 @@ func newControllerRequestHandler[Q kmsg.Request, R kmsg.Response](errorCode func
 	}
 }
 
-// serveRaftRequest serves a request about the metadata log. This includes Fetch, because on a
-// controller listener Fetch reads only the metadata log.
+// serveRaftRequest serves a KRaft request, such as Vote or FetchSnapshot. It also serves Fetch,
+// because on a controller listener Fetch reads only the metadata log.
 func serveRaftRequest[Q kmsg.Request, R kmsg.Response](ctx context.Context, env *HandlerEnv, call *RawRequest, req Q) (R, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationClusterAction) {
 		return newRaftErrorResponse(req, kerr.ClusterAuthorizationFailed.Code).(R), nil
@@ -82,7 +82,7 @@ func serveRaftRequest[Q kmsg.Request, R kmsg.Response](ctx context.Context, env 
 	return sendRaftRequest[R](ctx, env, req)
 }
 
-// newRaftErrorResponse returns the response for a request about the metadata log that fails as a whole.
+// newRaftErrorResponse returns a response that fails a whole KRaft request with the given error code.
 func newRaftErrorResponse(req kmsg.Request, code int16) kmsg.Response {
 	resp := req.ResponseKind()
 	reflect.ValueOf(resp).Elem().FieldByName("ErrorCode").SetInt(int64(code))   // All these responses have the field.
@@ -100,8 +100,9 @@ func newRaftErrorResponse(req kmsg.Request, code int16) kmsg.Response {
 	return resp
 }
 
-// serveAddRaftVoter serves AddRaftVoter (80), versions 0 and 1: an observer becomes a voter (KIP-853).
-// Version 1 may ask for the response before the commit (KIP-1186).
+// serveAddRaftVoter serves AddRaftVoter (80), versions 0 and 1. It makes an observer a voter
+// (KIP-853). In version 1, the sender may ask to get the response before the new voter set is
+// committed (KIP-1186).
 func serveAddRaftVoter(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResponse, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		return &kmsg.AddRaftVoterResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code}, nil
@@ -140,8 +141,9 @@ func serveUnregisterController(ctx context.Context, env *HandlerEnv, call *RawRe
 	return unregisterNode(ctx, env, call, req, resp, &resp.ErrorCode)
 }
 
-// unregisterNode passes a request to the controller. If that fails, it sets errorCodeForVersion, which is a
-// field of the response "failed", and returns that response.
+// unregisterNode passes an UnregisterBroker or UnregisterController request to the controller. On
+// failure, it stores the error in *errorCode and returns the response in the parameter failed.
+// errorCode must point to a field of that response.
 func unregisterNode[R kmsg.Response](ctx context.Context, env *HandlerEnv, call *RawRequest, req kmsg.Request, failed R, errorCode *int16) (R, error) {
 	if !env.mayAccessCluster(call.Conn, kmsg.ACLOperationAlter) {
 		*errorCode = kerr.ClusterAuthorizationFailed.Code

@@ -16,10 +16,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// serveDescribeConfigs serves DescribeConfigs (32), versions 0 to 4: the settings of topics, this
-// broker, all brokers, groups and client metrics subscriptions, and the log level of this
-// broker. Version 1 adds synonyms (values from sources with lower precedence). Version 3 adds
-// types and documentation.
+// serveDescribeConfigs serves DescribeConfigs (32), versions 0 to 4. It returns the settings of
+// topics, groups, client metrics subscriptions and this broker. It also returns the cluster-wide
+// broker defaults and this broker's log level. Version 1 adds synonyms (values from sources with
+// lower precedence). Version 3 adds types and documentation.
 func serveDescribeConfigs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	im := env.Image()
@@ -170,9 +170,9 @@ func (d *configDescriber) describeBrokerConfigs(name string) ([]kmsg.DescribeCon
 	return out, nil
 }
 
-// placeholderConfigDefinitions creates placeholder definitions for configured broker settings that Kafka does not
-// define. These are per-listener settings and unknown names. DescribeConfigs must list them, because
-// admin tools delete only settings that it lists.
+// placeholderConfigDefinitions creates definitions for broker settings that are configured but have
+// no definition in Kafka: per-listener settings and settings with unknown names. DescribeConfigs must
+// list these settings, because admin tools refuse to delete a setting that is not listed.
 func placeholderConfigDefinitions(layers config.LayeredSettings) []*config.SettingDefinition {
 	names := map[string]bool{}
 	for _, layer := range []map[string]string{layers.Broker, layers.ClusterDefault, layers.Static} {
@@ -221,7 +221,7 @@ func (d *configDescriber) describeLoggers(name string) ([]kmsg.DescribeConfigsRe
 	return []kmsg.DescribeConfigsResponseResourceConfig{e}, nil
 }
 
-// log4jLevelName returns the lowest level that is logged, by its log4j name.
+// log4jLevelName returns the log4j name of the lowest level that is enabled in the logger.
 func log4jLevelName(l *slog.Logger) string {
 	if l == nil {
 		return "OFF"

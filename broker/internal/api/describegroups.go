@@ -82,9 +82,9 @@ func newDescribeGroupErrorResult(id string, errorCode int16) kmsg.DescribeGroups
 	return g
 }
 
-// serveConsumerGroupDescribe serves ConsumerGroupDescribe (69), versions 0 and 1: state,
-// members and assignments of groups with the consumer protocol. Version 1 adds the
-// protocol of each member.
+// serveConsumerGroupDescribe serves ConsumerGroupDescribe (69), versions 0 and 1. It returns the
+// state, members and assignments of groups that use the consumer group protocol (KIP-848). Version 1
+// adds the protocol of each member.
 func serveConsumerGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
 	var err error
@@ -95,9 +95,10 @@ func serveConsumerGroupDescribe(ctx context.Context, env *HandlerEnv, call *RawR
 	return resp, err
 }
 
-// describeEachGroup returns the results of a request that describes groups of one type. describe returns
-// the error of the coordinator, if any. As in Kafka, groups that the client may not describe come
-// first, then those with an empty id.
+// describeEachGroup calls describe for each group id and returns the results. If describe returns a
+// coordinator error, errorResult builds the result for that group. The results have the same order as
+// in Kafka: first the groups that the client may not describe, then the groups with an empty id, then
+// the rest.
 func describeEachGroup[G any](ctx context.Context, env *HandlerEnv, call *RawRequest, ids []string, isTypeEnabled bool,
 	errorResult func(id string, errorCode int16) G, describe func(id string) (G, error),
 ) ([]G, error) {
@@ -165,9 +166,9 @@ func assignedTopics(g kmsg.ConsumerGroupDescribeResponseGroup) (topics []string)
 	return topics
 }
 
-// serveDeleteGroups serves DeleteGroups (42), versions 0 to 3. It deletes empty groups and
-// their committed offsets. As in Kafka, groups that the client may not delete come last,
-// and repeated groups count once.
+// serveDeleteGroups serves DeleteGroups (42), versions 0 to 3. It deletes empty groups and their
+// committed offsets. As in Kafka, the response lists each group only once, and lists last the groups
+// that the client may not delete.
 func serveDeleteGroups(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	add := func(id string, errorCode int16) {

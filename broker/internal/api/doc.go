@@ -1,35 +1,35 @@
-// Package api answers Kafka's requests. table.go lists all APIs that are served, and
-// errors.go turns errors into Kafka's codes.
+// Package api answers Kafka's requests. table.go lists all APIs that are served, and errors.go turns
+// errors into Kafka's error codes.
 //
-// A connection (package server) passes in a Call, whose body is not decoded yet, and gets an
-// Answer, which consists of encoded bytes and byte ranges (spans) of log files. HandlerEnv.Serve
-// performs the steps common to all APIs: it finds the route, checks the version, decodes the
-// request, calls the handler and encodes the response. If Serve returns an error, the
-// connection must be closed, as Kafka does after a request that it cannot parse.
+// A connection (package server) passes a RawRequest, whose body is not decoded yet, to
+// HandlerEnv.Serve. Serve returns an EncodedResponse, which consists of encoded bytes and byte ranges
+// of log files. Serve performs the steps common to all APIs: it finds the API's entry in the table,
+// checks the version, decodes the request, calls the handler and encodes the response. If Serve
+// returns an error, the caller must close the connection, as Kafka does after a request that it
+// cannot parse.
 //
 // # How to add an API
 //
 // Add a handler to the file that has related APIs, such as logs.go:
 //
-//	// serveDeleteRecords serves DeleteRecords (21), versions 0 to 2: ...
-//	func serveDeleteRecords(ctx context.Context, env *Env, call *Call, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error)
+//	// serveDeleteRecords serves DeleteRecords (21), versions 0 to 2. ...
+//	func serveDeleteRecords(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error)
 //
-// Add a line to table.go with the lowest version, the highest version and the ACL permission
-// that the client needs:
+// Add a line to table.go with the lowest version, the highest version and the ACL permission that the
+// client needs:
 //
-//	kmsg.DeleteRecords: decodedRoute(0, 2, requiredRight{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, serveDeleteRecords),
+//	kmsg.DeleteRecords: newTypedRequestRoute(0, 2, requiredPermission{kmsg.ACLOperationDelete, kmsg.ACLResourceTypeTopic}, serveDeleteRecords),
 //
-// Add rows to the table in rights_test.go, which lists the API's responses with and without
-// each permission. A test fails if either is missing, or if the API's highest version differs
-// from the highest version in Kafka 4.4.
+// Add rows to the table in rights_test.go, which lists the API's responses with and without each
+// permission. A test fails if the permission or the rows are missing, or if the API's highest version
+// differs from the highest version in Kafka 4.4.
 //
-// The handler does not need to set the response version, and it may keep or modify the
-// request. call.Conn has the client's listener, principal and address. The handler must call
-// env.May before it reads or changes anything. It converts errors to Kafka error codes with
-// errorCodeOf, and returns an error only if no response is possible. Every wait must respect
-// ctx, which is canceled when the client disconnects. If the response has a throttle time, the
-// server stops reading from the connection for that time. Env holds the handlers' dependencies
-// on other packages.
+// The handler does not need to set the response version, and it may keep or modify the request.
+// call.Conn has the client's listener, principal and address. The handler must call env.IsAuthorized
+// before it reads or changes anything. It converts errors to Kafka error codes with errorCodeOf, and
+// returns an error only if no response is possible. Every wait must respect ctx, which is canceled
+// when the client disconnects. If the response has a throttle time, the server stops reading from the
+// connection for that time. HandlerEnv holds the handlers' dependencies on other packages.
 //
 // An API that must not use kmsg for its request or response (Produce, Fetch) uses newRawRequestRoute
 // instead of newTypedRequestRoute, and builds its own EncodedResponse.

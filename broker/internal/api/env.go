@@ -53,8 +53,8 @@ type HandlerEnv struct {
 	// Image returns the newest metadata that this broker knows. A handler calls it once
 	// and uses that image for the whole response.
 	Image func() *controller.Image
-	// Reached reports whether a listener has no advertised address configured. Such a listener
-	// advertises the address through which the client reached it.
+	// Reached reports whether a listener advertises the local address to which the client has
+	// connected. A listener does this if no advertised address is configured for it.
 	Reached func(listener string) bool
 	// Misled, if not nil, is called when the broker advertises a loopback address to a client
 	// on another machine. Without port forwarding, that client will try to connect to its own
@@ -64,8 +64,8 @@ type HandlerEnv struct {
 	Settings func() config.ValueLookup
 	// Layers returns the settings of this broker, grouped by their source.
 	Layers func(*controller.Image) config.LayeredSettings
-	// Control sends a request to the controller and waits until its changes are
-	// committed. It then waits for up to a second until this broker has applied them.
+	// Control sends a request to the controller and waits until the resulting metadata changes are
+	// committed. It then waits up to one more second for this broker to apply the changes.
 	Control func(ctx context.Context, req controller.Request) (kmsg.Response, error)
 	// Ask sends a request to the controller in this process and waits until the resulting changes are
 	// committed. It fails with NOT_CONTROLLER if the active controller is not in this process.
@@ -78,9 +78,9 @@ type HandlerEnv struct {
 	// MetadataLog serves the Raft requests of other nodes: Fetch, FetchSnapshot, Vote,
 	// BeginQuorumEpoch and EndQuorumEpoch. It also serves the requests that change voters.
 	MetadataLog func(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
-	// AutoCreate creates a topic with the default settings, for a Metadata request. It is nil if
-	// auto.create.topics.enable is false. It reaches the controller through the given
-	// ControllerSender, which applies the client's quota.
+	// AutoCreate creates a missing topic with the default settings when a Metadata request asks for
+	// the topic. It is nil if auto.create.topics.enable is false. It must call the controller through
+	// send, because send applies the client's quota.
 	AutoCreate func(ctx context.Context, topic string, send ControllerSender) error
 	// Quorum returns the state of the metadata quorum.
 	Quorum func(context.Context) (QuorumState, error)
@@ -91,21 +91,23 @@ type HandlerEnv struct {
 	// Transactions is the transaction coordinator.
 	Transactions TxnCoordinator
 
-	// AddAtCoordinator adds partitions of this broker to a transaction, or verifies that they
-	// are part of it. The coordinator may be on another broker. It returns the same errors as
-	// TxnCoordinator.CallShard. If the field is nil, handlers use the coordinator in this process.
+	// AddAtCoordinator asks the transaction coordinator to add partitions to a transaction, or to
+	// verify that they are part of it. The coordinator may be on another broker. The function returns
+	// the same errors as TxnCoordinator.CallShard. If the field is nil, handlers use the coordinator
+	// in this process.
 	AddAtCoordinator func(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error)
 
 	// Replicas gives access to the partition replicas on this broker.
 	Replicas ReplicaManager
-	// Cordoned reports whether the data directory takes no new replicas (KIP-1066). Nil means never.
+	// Cordoned reports whether the data directory is cordoned, which means that it accepts no new
+	// replicas (KIP-1066). If the function is nil, the directory is never cordoned.
 	Cordoned func() bool
 	// Fetches holds the fetch sessions. If it is nil, fetch sessions are disabled.
 	Fetches *FetchSessions
 	// SharePartitions delivers records to the members of share groups.
 	SharePartitions *share.Manager
-	// FetchMaxBytes limits the total size of the records in a Fetch response. Default 55 MiB. Kafka's
-	// fetch.max.bytes.
+	// FetchMaxBytes is Kafka's fetch.max.bytes. It limits the total size of the records in a Fetch
+	// response. Zero selects the default of 55 MiB.
 	FetchMaxBytes int
 	// ProducerID returns a new producer id.
 	ProducerID func(ctx context.Context) (int64, error)

@@ -15,9 +15,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// forwardToController sends a client's request to the active controller, in an Envelope request with the
-// client's principal and address (KIP-590). ok is false if this node must respond itself,
-// because it is the active controller or cannot reach the active controller.
+// forwardToController sends a client's request to the active controller. It wraps the request in an
+// Envelope request, which carries the client's principal and address (KIP-590). ok is false if
+// forwarding has failed, for example because the controller is unreachable. This node must then
+// answer the request itself.
 func (e *HandlerEnv) forwardToController(ctx context.Context, call *RawRequest) (answer EncodedResponse, ok bool) {
 	req := kmsg.NewPtrEnvelopeRequest()
 	req.RequestData = protocol.AppendRequestHeader(nil, protocol.RequestHeader{
@@ -41,8 +42,8 @@ func (e *HandlerEnv) mustForwardToController(call *RawRequest) bool {
 	return !call.Conn.Controller && e.Active != nil && !e.Active()
 }
 
-// sendToControllerAsClient sends req, instead of the client's original request, to the active controller.
-// The request runs with the client's permissions and its controller_mutation_rate.
+// sendToControllerAsClient sends req to the active controller on behalf of the client that sent call.
+// The controller applies that client's permissions and controller_mutation_rate quota to req.
 func (e *HandlerEnv) sendToControllerAsClient(ctx context.Context, call *RawRequest, req kmsg.Request) (kmsg.Response, error) {
 	if e.mustForwardToController(call) {
 		changed := *call
@@ -64,8 +65,8 @@ func decodeForwardedResponse(call *RawRequest, answer EncodedResponse) (kmsg.Res
 	return resp, resp.ReadFrom(body)
 }
 
-// throttleForwardedResponse applies the client's quotas to a response of the controller. The controller
-// cannot mute the client's connection, so this broker does it.
+// throttleForwardedResponse applies the client's quotas to the response of a forwarded request. This
+// broker must do the throttling, because the client is not connected to the controller.
 func (e *HandlerEnv) throttleForwardedResponse(call *RawRequest, answer EncodedResponse) (EncodedResponse, error) {
 	if call.meter == nil {
 		return answer, nil
@@ -133,7 +134,7 @@ func serveEnvelope(ctx context.Context, env *HandlerEnv, call *RawRequest, req *
 	}
 	answer, err := env.Serve(ctx, inner)
 	if err != nil {
-		return refuse(kerr.UnsupportedVersion) // The only reason why Serve can fail here.
+		return refuse(kerr.UnsupportedVersion) // Usually the inner request has an unsupported version or is malformed.
 	}
 	var frame []byte
 	for _, part := range answer.Parts {
@@ -149,8 +150,9 @@ func serveEnvelope(ctx context.Context, env *HandlerEnv, call *RawRequest, req *
 	return resp, nil
 }
 
-// isNotControllerResponse reports whether an encoded response says that this node is no longer the
-// active controller. Kafka checks the same error codes (Request.shouldReturnNotController).
+// isNotControllerResponse reports whether an encoded response has an error code that means that this
+// node is no longer the active controller. Kafka checks the same codes in its method
+// Request.shouldReturnNotController.
 func isNotControllerResponse(call *RawRequest, frame []byte) bool {
 	code := kerr.NotController.Code
 	if call.Key == int16(kmsg.DescribeQuorum) {

@@ -16,11 +16,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// errorCodeOf turns an error of another package into a Kafka error code. No other function does
-// this.
+// errorCodeOf converts a Go error from another package to a Kafka error code. It is the central place
+// for this conversion.
 //
-// An unrecognized error becomes UNKNOWN_SERVER_ERROR. That code indicates a bug, except in the
-// cases listed in mayBeUnknown.
+// An unrecognized error becomes UNKNOWN_SERVER_ERROR. That code indicates a bug, except in the cases
+// listed in mayBeUnknown.
 func errorCodeOf(err error) int16 {
 	if err == nil {
 		return 0
@@ -120,8 +120,9 @@ func batchErrorCode(err error) (int16, bool) {
 	return 0, false
 }
 
-// authorizationFailedMessage returns the message that a Kafka broker sends for an authorization failure.
-// Package kerr has different, longer texts, which come from Kafka's documentation.
+// authorizationFailedMessage returns the message that a Kafka broker sends for an authorization
+// failure. It does not use the texts of package kerr, because those are longer and come from Kafka's
+// documentation.
 func authorizationFailedMessage(err *kerr.Error) *string {
 	texts := map[*kerr.Error]string{
 		kerr.TopicAuthorizationFailed:           "Topic authorization failed.",

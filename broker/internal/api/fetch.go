@@ -66,8 +66,9 @@ type fetchOperation struct {
 	epoch     int64 // The broker epoch of the follower; -1 if the request has none.
 	maxBytes  int
 	minBytes  int
-	waited    time.Duration // For new records.
-	// hadRefusal is set once a partition was refused, for example because its topic was not known yet.
+	waited    time.Duration // How long the fetch has waited for new records.
+	// hadRefusal is true if this fetch has rejected any partition before reading it, for example
+	// because the broker did not know the topic yet.
 	hadRefusal bool
 
 	reads []partitionFetchState
@@ -86,8 +87,8 @@ type partitionFetchState struct {
 	included  bool
 }
 
-// debugReplica is the replica id of a debugging consumer. It may list the offsets of any replica, but
-// it fetches like any other consumer.
+// debugReplica is the special replica id that Kafka reserves for debugging tools. With this id,
+// ListOffsets also works on followers. Fetch treats the id like that of a normal consumer.
 const debugReplica = -2
 
 // defaultFetchBytes is the default of fetch.max.bytes.
@@ -154,8 +155,9 @@ func (f *fetchOperation) readUntilMinBytesOrTimeout(ctx context.Context) error {
 		return nil
 	}
 	if f.isSessionless() {
-		// Most fetches do not need to wait, so the first read did not register for notifications of new
-		// records. Register now, and read again in case records have arrived in between.
+		// The first read did not subscribe to new records, because most fetches do not need to wait.
+		// This fetch must wait, so subscribe now. Then read again, because records may have arrived
+		// since the first read.
 		f.releaseRecords()
 		if f.readPartitions(true, true) {
 			return nil
@@ -212,7 +214,7 @@ func (f *fetchOperation) readPartitions(again, watch bool) (enough bool) {
 
 	allowed := f.call.meter.remainingFetchQuotaBytes()
 	left, minOne, bytes := min(f.maxBytes, allowed), allowed > 0, 0
-	readable := of - len(f.reads) // Starts with the session's unchanged partitions.
+	readable := of - len(f.reads) // The session's unchanged partitions also count as readable.
 	enough = f.req.MaxWaitMillis <= 0
 	for i := range f.reads {
 		r := &f.reads[i]
@@ -297,9 +299,9 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	}
 	res, err := r.partition.Read(time.Now(), q)
 	if errors.Is(err, syscall.EMFILE) && !minOne {
-		// The process has too many open files, and each partition with records keeps one open until
-		// the response is sent. Return no records for this partition; the client fetches them with
-		// its next request.
+		// The process has too many open files. Each partition that returns records keeps a file open
+		// until the response is sent. So return no records for this partition. The client gets them
+		// with its next request.
 		q.MaxBytes = 0
 		res, err = r.partition.Read(time.Now(), q)
 	}
@@ -312,8 +314,10 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	if res.Diverging != nil {
 		r.out.diverging = &epochEndOffset{res.Diverging.Epoch, res.Diverging.End}
 	}
-	// The leader learns a follower's offset and broker epoch only from the first read of a fetch. It
-	// still needs them if that read was refused, or if the follower is not in the ISR.
+	// Decide whether the session's next fetch must read this partition even if it has not changed. A
+	// follower needs that in two cases: it is not in the ISR, or this fetch has rejected a partition.
+	// The reason is that the leader records a follower's offset and broker epoch only during the
+	// first read of each fetch.
 	r.readAgain = res.More || res.OutOfSync || f.isFromFollower() && f.hadRefusal
 	r.span = res.Span
 	if r.span.Len() > 0 {

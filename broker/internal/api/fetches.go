@@ -10,9 +10,9 @@ import (
 )
 
 // FetchSessions holds the fetch sessions of a broker (KIP-227) and watches their partitions for
-// changes. Each session has one replica.FetchWaiter, which is registered with a partition only
-// once, when the partition joins the session. Later fetches therefore register nothing, even
-// for ten thousand partitions. FetchSessions is safe for concurrent use.
+// changes. Each session subscribes to a partition only once, when the partition joins the session.
+// Later fetches reuse these subscriptions, which keeps them cheap even with ten thousand partitions.
+// FetchSessions is safe for concurrent use.
 type FetchSessions struct {
 	mu struct {
 		sync.Mutex // Never held while a partition is read or waited for.
@@ -56,7 +56,7 @@ type watchedPartition struct {
 // session concurrently, so access to the session requires FetchSessions.mu.
 type fetchSessionContext struct {
 	*session.FetchContext
-	listener *fetchSessionNotifier // The session's listener when the fetch began.
+	listener *fetchSessionNotifier // The notifier that the session had when this fetch began.
 }
 
 // beginFetch finds or creates the fetch session for a Fetch request.
@@ -102,10 +102,11 @@ func unwatchPartition(e *session.CachedPartition) {
 }
 
 // partitionsToRead returns the partitions that this fetch must read, including those that have
-// changed since the last call. It also returns the total number of partitions in the fetch session.
-// The callback converts topic ids to names.
+// changed since the last call. The second result is the total number of partitions in the fetch
+// session. The callback converts topic ids to names.
 //
-// ok is false if a newer Fetch request has taken over the session. That request is then woken up.
+// ok is false if a newer Fetch request is now using the same session. In that case, partitionsToRead
+// wakes the newer request.
 func (f *FetchSessions) partitionsToRead(poll fetchSessionContext, name func(id [16]byte) string) (asks []session.PartitionToRead, of int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

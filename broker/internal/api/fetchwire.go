@@ -65,8 +65,9 @@ type fileRangeInsertion struct {
 	span FileRange
 }
 
-// appendTo appends the encoded response to dst, but leaves out the record data. The second result
-// lists the record data and the positions where the caller must insert it.
+// appendTo appends the encoded response to dst, but leaves out the records. For each partition with
+// records, it adds an entry to cuts. The entry holds the file range of the records and the position
+// at which the caller must insert them.
 func (f *fetchResponse) appendTo(dst []byte, cuts []fileRangeInsertion) ([]byte, []fileRangeInsertion) {
 	w := wireWriter{b: dst, flex: f.version >= 12}
 	w.writeInt32(f.throttleMs)

@@ -39,7 +39,8 @@ const (
 	coordinatorOfShareStates  = 2
 )
 
-// CoordinatorErrorCode returns the code for a request that the coordinator did not answer.
+// CoordinatorErrorCode converts the error of a failed call to a coordinator into a Kafka error code.
+// It returns 0 if err is nil.
 func CoordinatorErrorCode(err error) int16 {
 	switch {
 	case err == nil:
@@ -53,8 +54,8 @@ func CoordinatorErrorCode(err error) int16 {
 }
 
 // callGroupCoordinator sends a request to the group's coordinator and returns the response. If the
-// client is not authorized or the call fails, it uses the callback to set the error code in an
-// empty response.
+// client is not authorized or the call fails, it returns a new response instead. The callback named
+// failed must store the error code in that response.
 func callGroupCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv, call *RawRequest, groupID string, body kmsg.Request, failed func(resp R, errorCode int16)) (R, error) {
 	resp := body.ResponseKind().(R)
 	if !env.mayAccessGroup(call.Conn, kmsg.ACLOperationRead, groupID) {
@@ -157,15 +158,15 @@ func (e *HandlerEnv) findCoordinatorForKey(ctx context.Context, call *RawRequest
 	return c
 }
 
-// serveJoinGroup serves JoinGroup (11), versions 0 to 9. A member joins and gets its response
-// when the rebalance is over. Version 1 adds the rebalance timeout. From version 4 on, a
-// new member first gets its id and must join again with it. Version 5 adds static
+// serveJoinGroup serves JoinGroup (11), versions 0 to 9. It adds a member to a group, and responds
+// when the rebalance is over. Version 1 adds the rebalance timeout. From version 4 on, a new member
+// first receives a member id, and must then repeat the request with that id. Version 5 adds static
 // members.
 func serveJoinGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
 	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.JoinGroupResponse, errorCode int16) {
 		resp.ErrorCode, resp.Generation, resp.MemberID = errorCode, -1, req.MemberID
 		if errorCode == kerr.GroupAuthorizationFailed.Code {
-			resp.MemberID = "" // As in Kafka, an error from before the group was asked has no member id.
+			resp.MemberID = "" // As in Kafka, an authorization error has no member id.
 		}
 		if req.Version < 7 {
 			resp.Protocol = kmsg.StringPtr("")
@@ -188,9 +189,10 @@ func serveSyncGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req 
 	})
 }
 
-// serveHeartbeat serves Heartbeat (12), versions 0 to 4. It keeps a member in its group and
-// tells it about a rebalance. While the group is loading, the response has no error,
-// because each member gets a full session timeout after loading.
+// serveHeartbeat serves Heartbeat (12), versions 0 to 4. A heartbeat keeps a member in its group, and
+// the response tells the member if a rebalance has begun. While the coordinator is loading, the
+// response reports success. This is safe because each member gets a full session timeout after
+// loading.
 func serveHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
 	return callGroupCoordinator(ctx, env, call, req.Group, req, func(resp *kmsg.HeartbeatResponse, errorCode int16) {
 		if errorCode != kerr.CoordinatorLoadInProgress.Code {
@@ -210,9 +212,10 @@ func serveLeaveGroup(ctx context.Context, env *HandlerEnv, call *RawRequest, req
 // groupFeature is the feature that enables the consumer group protocol of KIP-848.
 const groupFeature = "group.version"
 
-// serveConsumerGroupHeartbeat serves ConsumerGroupHeartbeat (68), versions 0 and 1 (KIP-848).
-// A member joins, stays or leaves, and gets its assignment. Version 1 adds topic patterns
-// and member ids that the client creates.
+// serveConsumerGroupHeartbeat serves ConsumerGroupHeartbeat (68), versions 0 and 1 (KIP-848). A
+// consumer uses this request to join a group, to stay in it or to leave it. The response carries the
+// consumer's assignment. Version 1 adds subscriptions by regular expression, and lets the client
+// generate its member id.
 func serveConsumerGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
 	switch {

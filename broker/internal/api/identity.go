@@ -8,9 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/formation"
 )
 
-// ControllerIdentity is what a controller reports about itself in DescribeCluster before it has
-// read any metadata. It holds the cluster id. If the data directory is still empty, it holds the
-// node id, directory id and address instead.
+// ControllerIdentity is the DescribeCluster answer of a controller that has not loaded any metadata
+// yet. Normally the answer holds the cluster id. If the controller's data directory is still empty,
+// the answer holds the node id, directory id and address instead.
 type ControllerIdentity formation.ClusterIDProbeResponse
 
 // directoryTag is the number of the tagged field that carries a node's directory id in a
@@ -18,11 +18,13 @@ type ControllerIdentity formation.ClusterIDProbeResponse
 // storage is formatted.
 const directoryTag = 10_000
 
-// hasLogTag is the number of a Moldau-specific tagged field in DescribeCluster responses. A node
-// whose response lists no controllers sets this field to signal that its metadata log is not empty.
+// hasLogTag is the number of a Moldau-specific tagged field in DescribeCluster responses. The field
+// says that the node's metadata log is not empty. A node needs it only while it cannot list the
+// controllers yet, because such a list also shows that the log has records.
 const hasLogTag = 10_001
 
-// Serve answers ApiVersions, SASL requests and DescribeCluster, and closes the connection after other requests.
+// Serve handles a request on a controller that has not loaded any metadata yet. It answers only
+// ApiVersions, the SASL requests and DescribeCluster. Any other request closes the connection.
 func (id ControllerIdentity) Serve(ctx context.Context, call *RawRequest) (EncodedResponse, error) {
 	env := &HandlerEnv{}
 	r := controllerRoutes[call.Key]

@@ -18,14 +18,15 @@ import (
 // serveListOffsets serves ListOffsets (2), versions 1 to 11. It returns the offset for a timestamp,
 // or for a special timestamp such as earliest or latest.
 //
-// Version 2 adds the isolation level, version 4 leader epochs, and version 10 a timeout that
+// Version 2 adds the isolation level. Version 4 adds leader epochs. Version 10 adds a timeout that
 // only matters for tiered storage. Versions 7, 8, 9 and 11 each add a special timestamp.
 //
-// As in Kafka, topics that the client may not describe come last, and repeated partitions
-// are answered once.
+// As in Kafka, the response lists unauthorized topics last, and has only one entry for a partition
+// that the request repeats.
 //
-// A broker that measures the lag of groups also asks for timestamps; see package lag. It needs only
-// CLUSTER_ACTION, which allows it to fetch every topic.
+// Moldau brokers also send this request to get record timestamps, from which they compute consumer
+// lag (see package lag). Such a request needs only the CLUSTER_ACTION permission, because that
+// permission already allows a broker to fetch every topic.
 func serveListOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	view, twice := env.newPartitionLookup(call), findDuplicatePartitions(req)
@@ -107,8 +108,9 @@ func listOffsetsErrorCode(err error, version int16) int16 {
 	return c
 }
 
-// isListOffsetsTimestampSupported reports whether the given ListOffsets version supports the timestamp value
-// ms.
+// isListOffsetsTimestampSupported reports whether a ListOffsets request of the given version may ask
+// for the timestamp ms. Negative timestamps have special meanings, and some of them need a newer
+// version.
 func isListOffsetsTimestampSupported(ms int64, version int16) bool {
 	switch ms {
 	case replica.MaxTimestamp:
@@ -128,7 +130,8 @@ type topicPartition struct {
 	partition int32
 }
 
-// findDuplicatePartitions returns the partitions that a request repeats.
+// findDuplicatePartitions returns a map with all partitions of the request. The value is true if the
+// request lists the partition more than once.
 func findDuplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
 	seen := make(map[topicPartition]bool)
 	for _, t := range req.Topics {
@@ -141,8 +144,9 @@ func findDuplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bo
 	return seen
 }
 
-// serveOffsetForLeaderEpoch serves OffsetForLeaderEpoch (23), versions 0 to 4: the end offset
-// of a leader epoch. Consumers and followers use it to notice that a log was truncated.
+// serveOffsetForLeaderEpoch serves OffsetForLeaderEpoch (23), versions 0 to 4. It returns the end
+// offset of a leader epoch. Consumers and followers use this offset to detect that a log was
+// truncated.
 func serveOffsetForLeaderEpoch(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	view := env.newPartitionLookup(call)
@@ -242,8 +246,8 @@ func dedupePartitionsKeepLast(topics []kmsg.DeleteRecordsRequestTopic) (once []k
 	return once
 }
 
-// serveDescribeProducers serves DescribeProducers (61), version 0: the idempotent and
-// transactional producers that the leader of a partition knows (KIP-664).
+// serveDescribeProducers serves DescribeProducers (61), version 0 (KIP-664). For each partition, it
+// returns the idempotent and transactional producers that the partition's leader knows.
 func serveDescribeProducers(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	view := env.newPartitionLookup(call)
@@ -325,7 +329,8 @@ func serveDescribeLogDirs(_ context.Context, env *HandlerEnv, call *RawRequest, 
 	return resp, nil
 }
 
-// describeLogDirTopics returns the requested partitions that this broker has, by topic.
+// describeLogDirTopics returns the size and offset lag of each requested replica on this broker,
+// grouped by topic.
 func (e *HandlerEnv) describeLogDirTopics(req *kmsg.DescribeLogDirsRequest) (topics []kmsg.DescribeLogDirsResponseDirTopic) {
 	for _, p := range e.replicasForDescribeLogDirs(req) {
 		if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic() {
@@ -364,8 +369,9 @@ func (e *HandlerEnv) replicasForDescribeLogDirs(req *kmsg.DescribeLogDirsRequest
 
 func (e *HandlerEnv) isLogDirCordoned() bool { return e.Cordoned != nil && e.Cordoned() }
 
-// serveAlterReplicaLogDirs serves AlterReplicaLogDirs (34), versions 0 to 2. The broker has one directory,
-// so no replica ever moves: the request succeeds for replicas that are in the named directory already.
+// serveAlterReplicaLogDirs serves AlterReplicaLogDirs (34), versions 0 to 2. It never moves a
+// replica, because a Moldau broker has only one log directory. The request succeeds only for replicas
+// that are already in the requested directory.
 func serveAlterReplicaLogDirs(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
 	merged := newTopicResultMerger(func(into *kmsg.AlterReplicaLogDirsResponseTopic, more kmsg.AlterReplicaLogDirsResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
@@ -398,8 +404,8 @@ func serveAlterReplicaLogDirs(_ context.Context, env *HandlerEnv, call *RawReque
 	return &kmsg.AlterReplicaLogDirsResponse{Topics: merged.topics}, nil
 }
 
-// localReplicaErrorCode returns the error code for AlterReplicaLogDirs if this broker has no usable
-// replica of a partition.
+// localReplicaErrorCode returns 0 if this broker has a usable replica of the partition. Otherwise it
+// returns the error code for the AlterReplicaLogDirs response.
 func (e *HandlerEnv) localReplicaErrorCode(topic string, partition int32) int16 {
 	_, err := e.Replicas.Partition(topic, partition)
 	_, exists := e.Image().Partition(topic, partition)

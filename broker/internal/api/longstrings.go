@@ -5,9 +5,9 @@ import (
 	"reflect"
 )
 
-// maxStringBytes is Kafka's limit for each string in a request. The compact encoding could carry longer
-// strings, but the keys of coordinator records store the length in 16 bits. A coordinator that wrote
-// a longer id could never read its log again.
+// maxStringBytes is Kafka's limit for each string in a request. The compact encoding allows longer
+// strings, but the broker must reject them, because coordinator records store string lengths in 16
+// bits. If a coordinator wrote a record with a longer id, it could never load its log again.
 const maxStringBytes = math.MaxInt16
 
 // containsOverlongString reports whether any string in v is longer than maxStringBytes.

@@ -13,14 +13,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// serveMetadata serves Metadata (3), versions 0 to 13. It returns the brokers, with the
-// addresses for clients of this listener, and the partitions and leaders of the requested
-// topics. It may create a missing topic.
+// serveMetadata serves Metadata (3), versions 0 to 13. It returns the brokers, and the partitions and
+// leaders of the requested topics. The broker addresses are those of the listener that the client has
+// used. The request may create a missing topic.
 //
-// From version 1 on, a null topic list means all topics and an empty list means none. From
-// version 4 on, the client can disable automatic topic creation. Versions 8 to 10 include the
-// authorized operations of the cluster. Version 10 adds topic ids, and from version 12 on
-// clients can request topics by id.
+// From version 1 on, a null topic list means all topics and an empty list means none. From version 4
+// on, the client can disable automatic topic creation. Versions 8 to 10 include the authorized
+// operations of the cluster. Version 10 adds topic ids, and from version 12 on clients can request
+// topics by id.
 func serveMetadata(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	im := env.Image()
@@ -77,9 +77,11 @@ func (m *topicMetadataBuilder) describeRequestedTopics(ctx context.Context) []km
 	return m.describeTopicsByName(ctx)
 }
 
-// rejectAllTopics returns INVALID_REQUEST for every requested topic. It is used if a topic has neither
-// a name nor an id, or has an id in a version that does not support ids. From version 12 on,
-// Kafka 4.4 returns UNKNOWN_SERVER_ERROR for a missing name instead.
+// rejectAllTopics returns INVALID_REQUEST for every requested topic. It is used if a topic has
+// neither a name nor an id, or if a request older than version 12 has a topic id.
+//
+// Kafka 4.4 differs in one case: from version 12 on, it answers a missing name with
+// UNKNOWN_SERVER_ERROR.
 func (m *topicMetadataBuilder) rejectAllTopics() []kmsg.MetadataResponseTopic {
 	out := make([]kmsg.MetadataResponseTopic, 0, len(m.req.Topics))
 	for _, t := range m.req.Topics {
@@ -165,10 +167,10 @@ func (m *topicMetadataBuilder) describeTopicsByName(ctx context.Context) []kmsg.
 	return append(out, slices.Concat(missing, uncreated, refused)...)
 }
 
-// autoCreateTopic creates a missing topic if the request and the settings allow it. Moldau delays
-// the response until the topic exists, unless moldau.auto.create.topics.wait is off. Kafka instead
-// answers UNKNOWN_TOPIC_OR_PARTITION and creates the topic in the background
-// (docs/deviations.md#auto-create-wait).
+// autoCreateTopic creates a missing topic if the request and the settings allow it. By default,
+// Moldau delays the response until the topic exists. The setting moldau.auto.create.topics.wait=false
+// turns this off. Kafka never waits: it answers UNKNOWN_TOPIC_OR_PARTITION and creates the topic in
+// the background (docs/deviations.md#auto-create-wait).
 func (m *topicMetadataBuilder) autoCreateTopic(ctx context.Context, name string) (*controller.Topic, error) {
 	allowed := m.req.AllowAutoTopicCreation || m.req.Version < 4
 	if !allowed || m.env.AutoCreate == nil {
@@ -275,9 +277,9 @@ func (m *topicMetadataBuilder) newTopicErrorResult(name *string, id [16]byte, er
 	return rt
 }
 
-// serveDescribeTopicPartitions serves DescribeTopicPartitions (75), version 0: the partitions
-// of topics, sorted by name, in pages. A page ends at the limit of the request or at
-// max.request.partition.size.limit. The cursor in the response is where the next page
+// serveDescribeTopicPartitions serves DescribeTopicPartitions (75), version 0. It returns one page of
+// partitions, sorted by topic name. Both the request and max.request.partition.size.limit limit the
+// number of partitions in a page. The cursor in the response tells the client where the next page
 // begins.
 func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeTopicPartitionsRequest) (*kmsg.DescribeTopicPartitionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
@@ -333,7 +335,7 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawR
 			break
 		}
 	}
-	if len(req.Topics) > 0 { // As in Kafka, unauthorized topics end every page.
+	if len(req.Topics) > 0 { // As in Kafka, every page lists the unauthorized topics at its end.
 		for _, name := range hidden {
 			resp.Topics = append(resp.Topics, newDescribeTopicResult(name, kerr.TopicAuthorizationFailed.Code))
 		}
@@ -341,8 +343,8 @@ func serveDescribeTopicPartitions(_ context.Context, env *HandlerEnv, call *RawR
 	return resp, nil
 }
 
-// splitTopicsByAuthorization splits names into topics that the client may describe, and the
-// others.
+// splitTopicsByAuthorization splits topic names into those that the client may describe and those
+// that it may not describe.
 func (e *HandlerEnv) splitTopicsByAuthorization(c *Conn, names []string) (describable, hidden []string) {
 	for _, name := range names {
 		if e.mayAccessTopic(c, kmsg.ACLOperationDescribe, name) {
@@ -354,9 +356,9 @@ func (e *HandlerEnv) splitTopicsByAuthorization(c *Conn, names []string) (descri
 	return describable, hidden
 }
 
-// topicNamesStartingAtCursor returns the sorted names of the requested topics, starting at the cursor. If
-// the request names topics, the cursor's topic must be one of them. If it names none, all topics
-// are listed, and the cursor may point to a deleted topic.
+// topicNamesStartingAtCursor returns the sorted names of the requested topics, without the names that
+// come before the request's cursor. If the request lists topics, the cursor must point to one of
+// them. A request without topics selects all topics, and its cursor may point to a deleted topic.
 func topicNamesStartingAtCursor(im *controller.Image, req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
 	var names []string
 	for _, t := range req.Topics {
@@ -391,7 +393,7 @@ func (e *HandlerEnv) describePartition(c *Conn, im *controller.Image, p *control
 	rp.Replicas, rp.ISR = p.Replicas, p.ISR
 	rp.EligibleLeaderReplicas, rp.LastKnownELR = emptyIfNil(p.ELR), emptyIfNil(p.LastKnownELR)
 	rp.OfflineReplicas = e.offlineReplicas(c, im, p)
-	rp.LeaderID = -1 // Unlike Metadata, there is no error code.
+	rp.LeaderID = -1 // Unlike Metadata, this API sets no error code for a missing leader.
 	if leader, ok := im.Broker(p.Leader); ok {
 		if _, _, ok := e.advertisedEndpoint(c, leader); ok {
 			rp.LeaderID = p.Leader

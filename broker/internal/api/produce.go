@@ -18,20 +18,21 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// serveProduce serves Produce (0), versions 3 to 13. It appends one batch to each partition,
-// and each can fail separately. With acks=all it answers when the batches are committed.
+// serveProduce serves Produce (0), versions 3 to 13. It appends one batch to each partition. Each
+// partition succeeds or fails independently. With acks=all, it responds when the batches are
+// committed.
 //
-// Version 5 adds the log start offset, version 8 per-record errors, and version 10 the current
-// leader if the client has asked the wrong broker (KIP-951). From version 7 on, batches may
-// use zstd. From version 12 on, transactions follow KIP-890. Version 13 has topic ids instead
-// of names. Like Kafka, the broker advertises versions 0 to 2, because old releases of
-// librdkafka expect them (KAFKA-18659), but closes the connection if a client uses them.
+// Version 5 adds the log start offset. Version 7 allows zstd. Version 8 adds per-record errors.
+// Version 10 names the current leader if the client has asked the wrong broker (KIP-951). From
+// version 12 on, transactions follow KIP-890. Version 13 has topic ids instead of names.
 //
-// The batches of a large request are appended while the request is still being received. If a
-// partition turns out to be malformed, the batches already appended stay in the log, and that
-// partition and all later ones are rejected. Kafka rejects all partitions in this case. A
-// transactional request is validated completely before any append, so its partitions are
-// rejected together.
+// Like Kafka, the broker advertises versions 0 to 2, because old releases of librdkafka expect them
+// (KAFKA-18659). It closes the connection if a client uses one of these versions.
+//
+// The broker appends the batches of a large request while it is still receiving the request. If it
+// then finds a malformed partition, it rejects that partition and all later ones, but the earlier
+// batches stay in the log. Kafka rejects all partitions in this case. Transactional requests are an
+// exception: the broker validates the whole request first, so it rejects all partitions too.
 func serveProduce(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
 	p := produceOperation{partitionLookup: env.newPartitionLookup(call), q: produceRequests.Get().(*produceRequest)}
 	bytes := len(call.Body)
@@ -139,11 +140,12 @@ func (p *produceOperation) checkRequest(body inMemoryRequestBody) error {
 	return err
 }
 
-// authorizeTransactionalBatch checks that the client may use the request's transactional id. The
-// check runs once, at the first transactional batch. If it fails, all remaining partitions are
-// rejected.
+// authorizeTransactionalBatch is called with the records of each partition. At the first
+// transactional batch, it checks that the client may use the request's transactional id. If the check
+// fails, it rejects all remaining partitions.
 //
-// As in Kafka, malformed records found before this check also reject all remaining partitions.
+// If it finds malformed records before the first transactional batch, it also rejects all remaining
+// partitions, as Kafka does.
 func (p *produceOperation) authorizeTransactionalBatch(records []byte) {
 	if p.mayTxn || p.refusal != 0 {
 		return
@@ -166,10 +168,10 @@ func (p *produceOperation) rejectRemainingPartitions(errorCode int16, because st
 	p.refusal, p.because = errorCode, &because
 }
 
-// startsWithTransactionalBatch reports whether records start with a transactional batch. It returns
-// false if records is shorter than a batch header. It returns an error if records do not start
-// with a batch of any format. It validates only the size and the magic byte, as Kafka does
-// before authorization.
+// startsWithTransactionalBatch reports whether the first batch in records is transactional. It
+// returns false if records is shorter than a batch header. It returns an error if the batch's size or
+// magic byte is invalid in every message format. It validates nothing else, because Kafka checks only
+// these two fields before authorization.
 func startsWithTransactionalBatch(records []byte) (transactional bool, bad *batch.CorruptError) {
 	b, _, err := batch.ParseFirstBatch(records)
 	bad, ok := errors.AsType[*batch.CorruptError](err)
@@ -218,12 +220,14 @@ func (p *produceOperation) appendBatchesOfNextTopic(r *produceRequestReader) {
 	r.skipTaggedFields()
 }
 
-// freeProduceMemory is how many bytes the partition results of a Produce request may use without a
-// memory reservation. It is enough for a few hundred partitions.
+// freeProduceMemory is the number of bytes that a Produce request may use for its per-partition
+// results before it must reserve memory from the server's budget. It is enough for a few hundred
+// partitions.
 const freeProduceMemory = 64 << 10
 
-// reserveResultMemory accounts for n more bytes of per-partition results. Small amounts are added
-// up, and are reserved from the memory budget only when their sum exceeds freeProduceMemory.
+// reserveResultMemory records that the per-partition results need n more bytes. It adds up these
+// amounts. Whenever the sum exceeds freeProduceMemory, it reserves the sum from the server's memory
+// budget.
 func (p *produceOperation) reserveResultMemory(n int) error {
 	if p.memory += n; p.memory <= freeProduceMemory || p.call.Reserve == nil {
 		return nil
@@ -322,8 +326,8 @@ func newRejectedBatchResult(err error, r *replica.Partition) produceResult {
 	return res
 }
 
-// checkRecords checks the records of a partition against the rules of the request version. Kafka
-// does so before it checks the transaction, the acks and the leader.
+// checkRecords checks that records is one valid batch that the request version allows. Kafka makes
+// this check before it checks the transaction, the acks value and the leadership.
 func (q *produceRequest) checkRecords(records []byte) error {
 	_, err := batch.ParseSingleBatch(records, q.allowsZstd())
 	return err
@@ -365,8 +369,9 @@ func (p *produceOperation) buildResponse() EncodedResponse {
 	return EncodedResponse{Parts: []ResponsePart{{Bytes: out}}, Release: p.env.bufferReleaseFunc(buf), Throttle: p.throttle}
 }
 
-// ProduceToLocalLeader appends a batch of this broker to a partition that it leads, with acks=all. The error
-// wraps the *kerr.Error that a client would get.
+// ProduceToLocalLeader appends a batch that the broker itself has created, such as dead-letter
+// records. This broker must be the partition's leader. The function waits until the batch is
+// committed, as with acks=all. A returned error wraps the *kerr.Error that a client would get.
 func ProduceToLocalLeader(ctx context.Context, replicas ReplicaManager, topic string, partition int32, records []byte) error {
 	var appended replica.AppendResult
 	p, err := replicas.Partition(topic, partition)

@@ -26,9 +26,9 @@ func NewProducerIDManager(allot func(context.Context) (start int64, n int32, err
 	return ids
 }
 
-// NextIDRange allocates consecutive producer ids and returns the first id and the number of ids (1 <=
-// n <= count). It requests a new block if the current one is used up, and fails if that request
-// fails or ctx is done.
+// NextIDRange allocates up to count consecutive producer ids. It returns the first id and the number
+// of ids (1 <= n <= count). If the current block of ids is used up, it requests a new block from the
+// controller. It fails if that request fails or ctx is done.
 func (ids *ProducerIDManager) NextIDRange(ctx context.Context, count int32) (first int64, n int32, err error) {
 	b, err := ids.acquireIDBlock(ctx)
 	if err != nil {
@@ -47,8 +47,9 @@ func (ids *ProducerIDManager) NextID(ctx context.Context) (int64, error) {
 	return id, err
 }
 
-// acquireIDBlock returns the current block of producer ids, or a new block if the current one is used
-// up. Other callers wait until this caller sends the block back to the channel ids.block.
+// acquireIDBlock locks and returns the current block of producer ids. If that block is used up, it
+// gets a new block from the controller. After a successful call, the caller must unlock the block by
+// sending it to the channel ids.block.
 func (ids *ProducerIDManager) acquireIDBlock(ctx context.Context) (producerIDBlock, error) {
 	var b producerIDBlock
 	select {

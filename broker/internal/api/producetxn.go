@@ -70,9 +70,9 @@ func hasConcurrentTransactionsError(parts []txnPartitionToVerify) bool {
 	return false
 }
 
-// findTransactionalBatches scans the request for valid transactional batches. It returns their
-// producer and their local partitions. It rejects the request if the batches have different
-// producer ids or epochs.
+// findTransactionalBatches scans the request for valid transactional batches. It returns the producer
+// id and epoch of these batches, and those of their partitions that have a replica on this broker. It
+// rejects the whole request if the batches have different producer ids or epochs.
 func (p *produceOperation) findTransactionalBatches(body inMemoryRequestBody) (verify producer.TxnVerificationRequest, parts []txnPartitionToVerify) {
 	r := newProduceRequestReader(&body, p.call.Version)
 	var q produceRequest
@@ -149,9 +149,9 @@ const (
 	addPartitions
 )
 
-// txnVerificationModeForVersion decides from the request version whether the broker adds partitions to a
-// transaction or only verifies them. The second argument is the first version that supports
-// TRANSACTION_ABORTABLE. The third is the first version in which the broker adds the partitions.
+// txnVerificationModeForVersion returns the txnVerificationMode for a request version. The parameter
+// abortable is the API's first version that supports TRANSACTION_ABORTABLE. The parameter add is the
+// first version in which the broker, not the producer, adds partitions to the transaction.
 func txnVerificationModeForVersion(version, abortable, add int16) txnVerificationMode {
 	switch {
 	case version >= add:
@@ -169,15 +169,15 @@ type txnPartitionToVerify struct {
 	replica *replica.Partition
 	seq     int32 // The sequence of the first batch, or -1.
 
-	// The result of checking this partition with the transaction coordinator: either a token that
-	// permits the append (KIP-890), or an error code.
+	// guard and code hold the result of the check with the transaction coordinator. If code is 0,
+	// guard is the token that permits the append (KIP-890). Otherwise code is the Kafka error code.
 	guard producer.VerificationGuard
 	code  int16
 }
 
-// ensurePartitionsInTxn asks the transaction coordinator to add or verify each partition that the
-// transaction writes to for the first time. It stores each result in the partition's txnPartitionToVerify.
-// The only possible error is ctx.Err().
+// ensurePartitionsInTxn asks the transaction coordinator to add partitions to a transaction, or to
+// verify that they are in it. It skips partitions in which the transaction is already open. It stores
+// the result for each partition in parts. The only possible error is ctx.Err().
 func (e *HandlerEnv) ensurePartitionsInTxn(ctx context.Context, id string, verify producer.TxnVerificationRequest, mode txnVerificationMode, parts []txnPartitionToVerify) error {
 	if mode != addPartitions && !e.Settings().Bool("transaction.partition.verification.enable") {
 		for i := range parts {

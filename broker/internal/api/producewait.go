@@ -12,7 +12,7 @@ import (
 // uncommittedBatch is a batch that is appended and waits to be committed.
 type uncommittedBatch struct {
 	replica *replica.Partition
-	part    int // Index in the parts of the request.
+	part    int // Index of the partition in produceRequest.parts.
 	batch   replica.AppendResult
 }
 
@@ -21,9 +21,9 @@ func (p *produceOperation) allBatchesCommitted() bool {
 	return !slices.ContainsFunc(p.waiting, func(w uncommittedBatch) bool { return w.replica.HighWatermark() <= w.batch.Last })
 }
 
-// canSkipMemoryReservation reports whether the per-partition results of a Produce request are so
-// small that they need not count towards the server's memory limit. It returns false if a batch was
-// rejected, because that result may contain a long error message or topic name.
+// canSkipMemoryReservation reports whether the per-partition results of a Produce request are too
+// small to count towards the server's memory limit. It always returns false if a batch was rejected,
+// because the result of a rejected batch may hold a long error message or topic name.
 func (p *produceOperation) canSkipMemoryReservation() bool {
 	bytes := len(p.q.parts) * producePartMemory
 	for _, t := range p.q.topics {

@@ -2,10 +2,10 @@ package api
 
 import "github.com/moldau-broker/moldau/protocol/batch"
 
-// produceRequest holds the fields of a Produce request (versions 3 to 13) except the records,
-// and the result for each partition. kmsg is not used, because it decodes all records at once
-// and could need 88 times the request size in memory. This type needs a few machine words per
-// partition, and the records stay in the receive buffer.
+// produceRequest holds the fields of a Produce request (versions 3 to 13) and the result for each
+// partition. It does not hold the records, which stay in the receive buffer. It needs only a few
+// machine words per partition. The broker does not use kmsg for Produce, because kmsg decodes the
+// whole request at once and could need 88 times the request size in memory.
 type produceRequest struct {
 	version   int16
 	txnID     *string // The transactional.id, or nil if there is none.
@@ -42,8 +42,9 @@ func newProduceErrorResult(code int16) produceResult {
 	return produceResult{code: code, baseOffset: -1, appendTimeMs: -1, logStart: -1, currentLeader: noLeader}
 }
 
-// These constants give the minimum encoded size and the in-memory size of a topic entry and a
-// partition entry, in bytes.
+// Sizes in bytes of one topic entry and one partition entry of a Produce request. The constants that
+// begin with "min" are the smallest encoded sizes. Those that end in "Memory" are the sizes in
+// memory.
 const (
 	minProduceTopicBytes = 3
 	minProducePartBytes  = 6
@@ -62,7 +63,8 @@ func newProduceRequestReader(in RequestBodyStream, version int16) produceRequest
 	return produceRequestReader{wireReader{in: in, flex: version >= 9}, version}
 }
 
-// readHeader reads the fields before the topics into q and returns the number of topics.
+// readHeader reads the request fields that precede the topic list, and stores them in q. It returns
+// the number of topics.
 func (r *produceRequestReader) readHeader(q *produceRequest) (topics int) {
 	q.version = r.version
 	q.txnID = r.readNullableString()
@@ -71,7 +73,7 @@ func (r *produceRequestReader) readHeader(q *produceRequest) (topics int) {
 	return r.readArrayLength(minProduceTopicBytes)
 }
 
-// readTopic reads the fields of a topic before its partitions.
+// readTopic reads a topic's name or id, and the number of its partitions.
 func (r *produceRequestReader) readTopic() (t produceRequestTopic) {
 	if r.version >= 13 {
 		t.id = r.readUUID()

@@ -51,9 +51,9 @@ func hasNoPointers(t reflect.Type) bool {
 	return true
 }
 
-// maxElements limits the total number of array elements in a request, because each of them
-// produces at least one larger element in the response. Kafka's limit is higher, but Kafka
-// clients stay far below it.
+// maxElements limits the total number of array elements in a request. The limit protects the broker's
+// memory, because each request element produces at least one larger element in the response. Kafka
+// allows more elements, but real clients send far fewer than maxElements.
 const maxElements = 250_000
 
 var errTooMany = fmt.Errorf("its arrays have more than the %d elements allowed", maxElements)
@@ -84,8 +84,8 @@ func countArrayElements(v reflect.Value) (n int) {
 	return n
 }
 
-// chargeStep is the number of response bytes that may accumulate before memory is reserved for
-// them.
+// chargeStep is the smallest amount of memory, in bytes, that reserveResponseMemory reserves at once.
+// Smaller amounts are added up until they reach chargeStep.
 const chargeStep = 256 << 10
 
 // reserveResponseMemory reserves memory for one piece of a response, covering both the Go value and its

@@ -26,8 +26,9 @@ func (c *RawRequest) checkAuthenticated() error {
 	return nil
 }
 
-// serveSaslHandshake serves SaslHandshake (17), versions 0 and 1. It selects the mechanism. After
-// version 0 the client sends raw SASL messages, and after version 1 SaslAuthenticate requests.
+// serveSaslHandshake serves SaslHandshake (17), versions 0 and 1. It selects the SASL mechanism. A
+// client that uses version 0 then sends raw SASL messages, without Kafka request headers. A client
+// that uses version 1 then sends SaslAuthenticate requests.
 func serveSaslHandshake(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
@@ -75,9 +76,9 @@ func serveSaslAuthenticate(ctx context.Context, env *HandlerEnv, call *RawReques
 	return env.serializeResponse(call, call.Version, resp), nil
 }
 
-// ServeRawSASLMessage answers a SASL message without a Kafka request header, as clients send it
-// after SaslHandshake version 0. The reply has no error code, so a failure only closes the
-// connection.
+// ServeRawSASLMessage answers a SASL message that has no Kafka request header. Clients send such
+// messages after a SaslHandshake request of version 0. The reply format has no error code, so the
+// broker reports a failure by closing the connection.
 func ServeRawSASLMessage(ctx context.Context, conn *Conn, message []byte) EncodedResponse {
 	reply, failure := conn.authenticate(ctx, message)
 	if failure != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// UnsupportedAPIError means that the broker does not serve an API or a version. The
-// connection is closed, as with Kafka.
+// UnsupportedAPIError means that the broker does not serve the API or the version of a request. Like
+// Kafka, the broker then closes the connection.
 type UnsupportedAPIError struct {
 	Key, Version int16
 	Min, Max     int16 // The versions that are served. Max is -1 if the API is not served at all.
@@ -85,9 +85,9 @@ func (e *HandlerEnv) Serve(ctx context.Context, call *RawRequest) (EncodedRespon
 	return r.serve(ctx, e, call)
 }
 
-// decodeRequest decodes the body of a call. The request shares no memory with the connection's
-// buffer, so a handler may keep any part of it. Like Kafka, it ignores bytes after the
-// last field.
+// decodeRequest decodes the body of a request. The result shares no memory with the connection's
+// buffer, so a handler may keep any part of the result. Like Kafka, decodeRequest ignores bytes after
+// the last field.
 func decodeRequest(call *RawRequest) (req kmsg.Request, err error) {
 	defer func() {
 		if r := recover(); r != nil {

@@ -35,8 +35,9 @@ type shareFetchOperation struct {
 	readableTopic *controller.Topic
 }
 
-// serveShareFetch serves ShareFetch (78), versions 1 and 2 (KIP-932). It applies the acknowledgements in
-// the request and acquires records. Version 2 adds acquire modes and renewals.
+// serveShareFetch serves ShareFetch (78), versions 1 and 2 (KIP-932). It applies the request's
+// acknowledgements, and then acquires records for the share consumer. Version 2 adds acquire modes,
+// and lets a consumer renew its locks on acquired records.
 func serveShareFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (EncodedResponse, error) {
 	decoded, err := decodeRequest(call)
 	if err != nil {
@@ -47,7 +48,8 @@ func serveShareFetch(ctx context.Context, env *HandlerEnv, call *RawRequest) (En
 	fetchRequest := c.toInternalFetchRequest(req)
 	if refusal := c.findFetchSession(req); refusal != nil {
 		if errors.Is(refusal, kerr.ShareSessionLimitReached) {
-			// The delay keeps the client from asking again at once.
+			// The broker has too many share sessions. Delay the error response, so that the client
+			// does not retry immediately.
 			if _, err := c.WaitForRecords(nil); err != nil {
 				return EncodedResponse{}, err
 			}
@@ -116,7 +118,8 @@ func (c *shareFetchOperation) findFetchSession(req *kmsg.ShareFetchRequest) erro
 	return err
 }
 
-// serveShareAcknowledge serves ShareAcknowledge (79), versions 1 and 2 (KIP-932). Version 2 adds renewals.
+// serveShareAcknowledge serves ShareAcknowledge (79), versions 1 and 2 (KIP-932). Version 2 lets a
+// consumer renew its locks on acquired records.
 func serveShareAcknowledge(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
 	c := &shareFetchOperation{partitionLookup: env.newPartitionLookup(call), ctx: ctx}
 	err := c.checkGroupAndMember(req.GroupID, req.MemberID)
@@ -165,7 +168,7 @@ func (c *shareFetchOperation) validateAcknowledgements(announcesRenewal bool) {
 			a.Err = cmp.Or(inflight.ValidateAcknowledgements(a.Acks, announcesRenewal), a.Err)
 		}
 	}
-	if !slices.ContainsFunc(c.acks, hasValidAcknowledgements) { // Kafka then lists only the errors.
+	if !slices.ContainsFunc(c.acks, hasValidAcknowledgements) { // Like Kafka, respond only with the partitions that have errors.
 		c.acks = slices.DeleteFunc(c.acks, func(a share.PartitionAcks) bool { return a.Err == nil })
 	}
 }

@@ -16,8 +16,9 @@ type sharePartitionResult struct {
 	leader leaderHint // Zero, as in Kafka, unless the client has asked the wrong broker.
 }
 
-// resultsByTopic merges the results of fetching and acknowledging. It also returns the addresses of
-// the leaders that the results name.
+// resultsByTopic merges each partition's fetch result and acknowledgement result into one entry, and
+// groups the entries by topic. For partitions that this broker does not lead, it also returns the
+// addresses of the current leaders.
 func (c *shareFetchOperation) resultsByTopic() (topics [][]*sharePartitionResult, leaders []brokerAddress) {
 	topicIndexes, results := map[[16]byte]int{}, map[share.PartitionID]*sharePartitionResult{}
 	findOrAddResult := func(id share.PartitionID, err error) *sharePartitionResult {
@@ -115,7 +116,8 @@ func (c *shareFetchOperation) encodeFetchResponse() EncodedResponse {
 	}}
 }
 
-// appendTo writes the partition without its records, and returns the position at which they belong.
+// appendTo encodes the partition's result, but leaves out the records. It returns the byte position
+// at which the caller must insert the records.
 func (r *sharePartitionResult) appendTo(w *wireWriter) (recordsAt int) {
 	w.writeInt32(r.Partition)
 	w.writeErrorCodeAndMessage(r.Err)

@@ -12,15 +12,16 @@ import (
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// maxShareMemberIDBytes is the length of a UUID with dashes.
+// maxShareMemberIDBytes is the maximum length of a member id in a share group. It equals the length
+// of a UUID with dashes.
 const maxShareMemberIDBytes = 36
 
 func (e *HandlerEnv) areShareGroupsEnabled() bool {
 	return e.features().Finalized[records.FeatureShare] >= 1
 }
 
-// checkShareGroupAccess returns an error unless share groups are enabled and the client may do an
-// operation on the group.
+// checkShareGroupAccess returns an error if share groups are disabled, or if the client is not
+// authorized for the operation op on the group.
 func (e *HandlerEnv) checkShareGroupAccess(call *RawRequest, op kmsg.ACLOperation, groupID string) *kerr.Error {
 	switch {
 	case !e.areShareGroupsEnabled():
@@ -31,8 +32,9 @@ func (e *HandlerEnv) checkShareGroupAccess(call *RawRequest, op kmsg.ACLOperatio
 	return nil
 }
 
-// serveShareGroupHeartbeat serves ShareGroupHeartbeat (76), version 1 (KIP-932). A member joins, stays or
-// leaves, and gets its assignment.
+// serveShareGroupHeartbeat serves ShareGroupHeartbeat (76), version 1 (KIP-932). A consumer uses this
+// request to join a share group, to stay in it or to leave it. The response carries the consumer's
+// assignment.
 func serveShareGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	switch err := env.checkShareGroupAccess(call, kmsg.ACLOperationRead, req.GroupID); {
@@ -112,8 +114,8 @@ func serveDescribeShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *
 	return resp, nil
 }
 
-// describeOffsetsOfShareGroup describes the requested topics. A null list selects all topics of the
-// group that the client may describe.
+// describeOffsetsOfShareGroup returns a share group's start offsets and lag for the requested topics.
+// If the topic list is null, it uses all of the group's topics that the client may describe.
 func (e *HandlerEnv) describeOffsetsOfShareGroup(ctx context.Context, call *RawRequest, rg kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
 	g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: rg.GroupID}
 	if err := e.checkShareGroupAccess(call, kmsg.ACLOperationDescribe, rg.GroupID); err != nil {
@@ -146,7 +148,8 @@ func (e *HandlerEnv) describeOffsetsOfShareGroup(ctx context.Context, call *RawR
 	return g
 }
 
-// checkCanAlterShareOffsets returns an error code and message unless the client may change a group's offsets.
+// checkCanAlterShareOffsets checks whether the client may change the offsets of a share group. It
+// returns an error code and a message, or code 0 if the change is allowed.
 func (e *HandlerEnv) checkCanAlterShareOffsets(call *RawRequest, op kmsg.ACLOperation, groupID string) (int16, *string) {
 	switch err := e.checkShareGroupAccess(call, op, groupID); {
 	case err == kerr.GroupAuthorizationFailed:
@@ -159,8 +162,9 @@ func (e *HandlerEnv) checkCanAlterShareOffsets(call *RawRequest, op kmsg.ACLOper
 	return 0, nil
 }
 
-// serveAlterShareGroupOffsets serves AlterShareGroupOffsets (91), version 0. It sets the start offsets of an
-// empty or new share group, and forgets all deliveries in these partitions.
+// serveAlterShareGroupOffsets serves AlterShareGroupOffsets (91), version 0. It sets a share group's
+// start offsets in the given partitions, and discards the delivery state of their records. The group
+// must be new or have no members.
 func serveAlterShareGroupOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
 	if code, message := env.checkCanAlterShareOffsets(call, kmsg.ACLOperationRead, req.GroupID); code != 0 {
 		return &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: code, ErrorMessage: message}, nil

@@ -21,9 +21,10 @@ func (e *HandlerEnv) isStreamsProtocolEnabled() bool {
 	return e.features().Finalized[records.FeatureStreams] >= 1
 }
 
-// serveStreamsGroupHeartbeat serves StreamsGroupHeartbeat (88), versions 0 and 1 (KIP-1071). A thread of
-// a Kafka Streams application joins, stays or leaves, and gets its tasks. In version 1 the
-// coordinator can ask for a description of the topology (KIP-1331).
+// serveStreamsGroupHeartbeat serves StreamsGroupHeartbeat (88), versions 0 and 1 (KIP-1071). A Kafka
+// Streams thread uses this request to join a group, to stay in it or to leave it. The response
+// carries the thread's tasks. In version 1, the coordinator can ask for a description of the topology
+// (KIP-1331).
 func serveStreamsGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
 	if code, message := env.checkStreamsHeartbeat(call.Conn, req); code != 0 {
 		return streams.NewHeartbeatErrorReply(req, code, message).StreamsGroupHeartbeatResponse, nil
@@ -44,7 +45,8 @@ func serveStreamsGroupHeartbeat(ctx context.Context, env *HandlerEnv, call *RawR
 	return reply.StreamsGroupHeartbeatResponse, nil
 }
 
-// checkStreamsHeartbeat checks the client's rights and the topic names in its topology.
+// checkStreamsHeartbeat checks the client's ACL permissions, and validates the topic names in the
+// request's topology. It returns code 0 if the heartbeat is allowed.
 func (e *HandlerEnv) checkStreamsHeartbeat(conn *Conn, req *kmsg.StreamsGroupHeartbeatRequest) (code int16, message *string) {
 	switch {
 	case !e.isStreamsProtocolEnabled():
@@ -86,8 +88,9 @@ func (e *HandlerEnv) mayDescribeAllTopics(conn *Conn, topics []string) bool {
 	return !slices.ContainsFunc(topics, func(topic string) bool { return !e.mayAccessTopic(conn, kmsg.ACLOperationDescribe, topic) })
 }
 
-// createStreamsTopics creates the missing internal topics of a streams group with the client's rights
-// and quota. It returns a description of what failed, or "". The next heartbeat tries again.
+// createStreamsTopics creates the missing internal topics of a streams group. The client's ACL
+// permissions and quota apply. It returns "" on success, or else a description of the failure. After
+// a failure, the next heartbeat tries again.
 func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *RawRequest, reply *streams.HeartbeatReply) (failure string) {
 	if !e.mayAccessClusterNoAudit(call.Conn, kmsg.ACLOperationCreate) {
 		denied := slices.DeleteFunc(topology.TopicNames(reply.MissingTopics), func(topic string) bool {
@@ -106,7 +109,8 @@ func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *RawRequest, 
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	// A slow controller must not keep the member from sending its next heartbeat.
+	// Wait at most one heartbeat interval for the controller, so that the member can send its next
+	// heartbeat in time.
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(reply.HeartbeatIntervalMillis)*time.Millisecond)
 	defer cancel()
 	resp, err := e.sendToControllerAsClient(ctx, call, req)
@@ -115,7 +119,7 @@ func (e *HandlerEnv) createStreamsTopics(ctx context.Context, call *RawRequest, 
 	}
 	var failures []string
 	for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
-		if t.ErrorCode != 0 && t.ErrorCode != kerr.TopicAlreadyExists.Code { // Another member may have been faster.
+		if t.ErrorCode != 0 && t.ErrorCode != kerr.TopicAlreadyExists.Code { // Another member may have created the topic first.
 			failures = append(failures, fmt.Sprintf("%s (%s)", t.Topic, *cmp.Or(t.ErrorMessage, &kerr.TypedErrorForCode(t.ErrorCode).Description)))
 		}
 	}
@@ -165,8 +169,9 @@ func newStreamsGroupErrorResult(id string, errorCode int16) kmsg.StreamsGroupDes
 
 type topologyDescriptionResponse = kmsg.StreamsGroupTopologyDescriptionUpdateResponse
 
-// serveUpdateTopologyDescription serves StreamsGroupTopologyDescriptionUpdate (93), version 0. A member
-// uploads the graph of its processors, which StreamsGroupDescribe then shows.
+// serveUpdateTopologyDescription serves StreamsGroupTopologyDescriptionUpdate (93), version 0. With
+// this request, a group member uploads a description of its Kafka Streams topology (the graph of
+// processors). StreamsGroupDescribe later returns this description.
 func serveUpdateTopologyDescription(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.StreamsGroupTopologyDescriptionUpdateRequest) (*topologyDescriptionResponse, error) {
 	if !env.isStreamsProtocolEnabled() {
 		return &topologyDescriptionResponse{Version: req.Version, ErrorCode: kerr.UnsupportedVersion.Code}, nil

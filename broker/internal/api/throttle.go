@@ -14,11 +14,12 @@ import (
 	records "github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// requestQuotaMeter counts one request against the quotas of its client. If the cluster has no quotas,
-// the meter is nil, so all methods accept a nil receiver.
+// requestQuotaMeter counts one request against the quotas of its client. If the cluster has no
+// quotas, the meter is nil, so all methods accept a nil receiver.
 //
-// Go cannot measure the CPU time of a goroutine. For request_percentage, the meter therefore
-// measures the time until the handler first waits, minus the time spent reading from the client.
+// Go cannot measure the CPU time of a goroutine, so the meter estimates it for the request_percentage
+// quota. It takes the time from the start of the handler until the handler first waits. It then
+// subtracts the time spent reading from the client.
 type requestQuotaMeter struct {
 	quotas     *quota.Manager
 	client     quota.ClientIdentity
@@ -26,7 +27,7 @@ type requestQuotaMeter struct {
 	timeExempt bool // The request does not count for request_percentage.
 
 	reading time.Duration
-	// Other goroutines may set the following fields.
+	// The following fields are atomic, because goroutines other than the handler's may set them.
 	firstWait        atomic.Pointer[time.Time]
 	mutationThrottle atomic.Int64 // A time.Duration.
 }
@@ -117,9 +118,9 @@ func (m *requestQuotaMeter) chargeTimeAndBytes(quotaName string, bytes int) time
 	return max(m.chargeRequestTime(), m.quotas.RecordUsage(time.Now(), quotaName, m.client, float64(bytes)))
 }
 
-// mutationQuotaChecker returns the callback with which the controller checks controller_mutation_rate. If
-// strict is false, the callback allows every change and only sets a throttle time. This mode is for
-// old clients, which do not know THROTTLING_QUOTA_EXCEEDED.
+// mutationQuotaChecker returns a callback that the controller calls to check the client's
+// controller_mutation_rate quota. If strict is false, the callback allows every change and only sets
+// a throttle time. Pass false for old clients, which do not know the error THROTTLING_QUOTA_EXCEEDED.
 func (m *requestQuotaMeter) mutationQuotaChecker(strict bool) func(partitions int) bool {
 	if m == nil {
 		return nil
@@ -133,8 +134,9 @@ func (m *requestQuotaMeter) mutationQuotaChecker(strict bool) func(partitions in
 	}
 }
 
-// allowTopicAutoCreation checks controller_mutation_rate for a topic that is created automatically.
-// As in Kafka, the Metadata response gets no throttle time.
+// allowTopicAutoCreation reports whether the client's controller_mutation_rate quota allows the
+// automatic creation of a topic with this many partitions. As in Kafka, exceeding the quota does not
+// add a throttle time to the Metadata response.
 func (m *requestQuotaMeter) allowTopicAutoCreation(partitions int) bool {
 	return m == nil || m.quotas.RecordPartitionMutations(time.Now(), m.client, partitions, true) == 0
 }

@@ -14,8 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// mayManageDelegationTokens reports whether the client has authenticated without using a delegation token.
-// Clients that used a token are excluded, because they could get new tokens forever.
+// mayManageDelegationTokens reports whether the client may use the delegation token APIs. Anonymous
+// clients may not. Clients that authenticated with a delegation token may not either, because they
+// could otherwise get new tokens forever.
 func (c *Conn) mayManageDelegationTokens() bool {
 	return !c.ByToken && c.Principal != protocol.AnonymousPrincipal
 }
@@ -50,9 +51,9 @@ func serveExpireDelegationToken(ctx context.Context, env *HandlerEnv, call *RawR
 	})
 }
 
-// serveDelegationTokenChange forwards a delegation token request to the controller. It first checks that the client
-// may manage tokens, because Apache Kafka's controller accepts forwarded requests even from
-// anonymous clients.
+// serveDelegationTokenChange forwards a request that creates, renews or expires a delegation token to
+// the controller. It first checks that the client may manage tokens. The broker must make this check
+// itself, because an Apache Kafka controller accepts forwarded requests even from anonymous clients.
 func (e *HandlerEnv) serveDelegationTokenChange(ctx context.Context, call *RawRequest, req kmsg.Request, fail func(code int16) kmsg.Response) (kmsg.Response, error) {
 	if !call.Conn.mayManageDelegationTokens() {
 		return fail(kerr.DelegationTokenRequestNotAllowed.Code), nil

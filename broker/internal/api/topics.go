@@ -24,8 +24,8 @@ func serveCreateTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, r
 	body.Topics = nil
 	var refused []kmsg.CreateTopicsResponseTopic // Unauthorized topics; Kafka lists them last.
 	for _, t := range req.Topics {
-		// The controller rejects duplicate topics and the metadata topic for every
-		// client, so they need no authorization check.
+		// Duplicate topics and the metadata topic need no authorization check, because the controller
+		// always rejects them.
 		if every || times[t.Topic] > 1 || t.Topic == metadataTopic || env.mayAccessTopic(call.Conn, kmsg.ACLOperationCreate, t.Topic) {
 			body.Topics = append(body.Topics, t)
 			continue
@@ -56,8 +56,8 @@ func newCreateTopicErrorResult(name string, err *kerr.Error) kmsg.CreateTopicsRe
 }
 
 // serveDeleteTopics serves DeleteTopics (20), versions 0 to 6. From version 6 on, clients can
-// name topics by id. The response then has the name only if the client may describe the
-// topic.
+// identify a topic by its id. The response then includes the topic's name only if the client may
+// describe the topic.
 func serveDeleteTopics(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	body := *req
@@ -136,9 +136,9 @@ func (d *topicDeletionAuthorizer) authorizeTopic(t kmsg.DeleteTopicsRequestTopic
 	return nil // The controller rejects a topic with both a name and an id, or with neither.
 }
 
-// authorizeByName returns the error entry for a topic requested by name, or nil if the deletion may go
-// to the controller. The error is UNKNOWN_TOPIC_OR_PARTITION only if the client may describe
-// the topic.
+// authorizeByName checks whether the client may delete the topic with this name. It returns nil if
+// the deletion can go to the controller, or else an error result. The result reveals that a topic
+// does not exist (UNKNOWN_TOPIC_OR_PARTITION) only if the client may describe the topic.
 func (d *topicDeletionAuthorizer) authorizeByName(name string) *kmsg.DeleteTopicsResponseTopic {
 	if d.names[name] > 1 {
 		return nil
@@ -209,8 +209,7 @@ func serveCreatePartitions(ctx context.Context, env *HandlerEnv, call *RawReques
 	body := *req
 	body.Topics = nil
 	for _, t := range req.Topics {
-		// The controller rejects duplicate topics for every client, so they need no
-		// authorization check.
+		// Duplicate topics need no authorization check, because the controller always rejects them.
 		if times[t.Topic] > 1 || env.mayAccessTopic(call.Conn, kmsg.ACLOperationAlter, t.Topic) {
 			body.Topics = append(body.Topics, t)
 			continue

@@ -31,8 +31,8 @@ func (e *HandlerEnv) mayAccessTransactionalID(conn *Conn, op kmsg.ACLOperation, 
 	return e.IsAuthorized(conn, op, kmsg.ACLResourceTypeTransactionalId, id)
 }
 
-// callTxnCoordinator sends a request to the coordinator shard that owns the transactional id. If
-// the shard does not reply, errorCodeForVersion gives the reason.
+// callTxnCoordinator sends a request to the coordinator shard that owns the transactional id. If the
+// call fails, errorCode is the Kafka error code for the client. err is set only if ctx is done.
 func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv, id string, body kmsg.Request) (resp R, errorCode int16, err error) {
 	out, err := env.Transactions.CallShard(ctx, id, txn.ClientRequest{Body: body})
 	switch {
@@ -44,11 +44,12 @@ func callTxnCoordinator[R kmsg.Response](ctx context.Context, env *HandlerEnv, i
 	return resp, CoordinatorErrorCode(err), nil
 }
 
-// serveInitProducerID serves InitProducerId (22), versions 0 to 5. A producer without a
-// transactional id gets a new producer id with epoch 0, which is not stored. Otherwise
-// the transaction coordinator answers. Version 3 adds the current id and epoch of the
-// producer (KIP-360). PRODUCER_FENCED exists from version 4 on, TRANSACTION_ABORTABLE
-// from version 5 on.
+// serveInitProducerID serves InitProducerId (22), versions 0 to 5. A producer without a transactional
+// id gets a new producer id with epoch 0, and the broker stores nothing about it. A request with a
+// transactional id goes to the transaction coordinator.
+//
+// Version 3 adds the producer's current id and epoch (KIP-360). Version 4 adds the error
+// PRODUCER_FENCED, and version 5 adds TRANSACTION_ABORTABLE.
 func serveInitProducerID(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
@@ -100,9 +101,11 @@ func (e *HandlerEnv) checkInitProducerID(c *Conn, req *kmsg.InitProducerIDReques
 const addPartitionsBrokers = 4
 
 // serveAddPartitionsToTxn serves AddPartitionsToTxn (24), versions 0 to 5. Up to version 3, a
-// producer adds the partitions that it will write to. From version 4 on, the leaders of
-// the partitions add them, or check that the producer has added them. PRODUCER_FENCED
-// exists from version 2 on, TRANSACTION_ABORTABLE from version 5 on.
+// producer sends this request before it writes to a new partition in a transaction. From version 4
+// on, the partition's leader sends it, either to add the partition or to verify that the producer has
+// added it.
+//
+// Version 2 adds the error PRODUCER_FENCED, and version 5 adds TRANSACTION_ABORTABLE.
 func serveAddPartitionsToTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	if req.Version >= addPartitionsBrokers {
@@ -179,8 +182,9 @@ func (e *HandlerEnv) addTxnPartitionsIfAllValid(ctx context.Context, in txn.AddP
 	return e.addTxnPartitionsLocally(ctx, in)
 }
 
-// addTxnPartitionsLocally asks the coordinator to add partitions to a transaction, or to check that they
-// are in it. If the coordinator does not answer, each partition gets an error code.
+// addTxnPartitionsLocally asks the transaction coordinator on this broker to add partitions to a
+// transaction, or to verify that they are in it. If the call fails, each partition in the result gets
+// an error code.
 func (e *HandlerEnv) addTxnPartitionsLocally(ctx context.Context, in txn.AddPartitionsRequest) (*kmsg.AddPartitionsToTxnResponseTransaction, error) {
 	out, err := e.Transactions.CallShard(ctx, in.TransactionalID, in)
 	if err == nil {
@@ -229,10 +233,11 @@ func buildAddPartitionsToTxnResult(in kmsg.AddPartitionsToTxnRequestTransaction,
 	return &out
 }
 
-// serveAddOffsetsToTxn serves AddOffsetsToTxn (25), versions 0 to 4. It adds the group's
-// partition of __consumer_offsets to a transaction that will commit offsets.
-// PRODUCER_FENCED exists from version 2 on, TRANSACTION_ABORTABLE from version 4 on.
-// Producers with KIP-890 do not send this request.
+// serveAddOffsetsToTxn serves AddOffsetsToTxn (25), versions 0 to 4. It adds the group's partition of
+// __consumer_offsets to a transaction, so that the transaction can commit offsets. Producers that use
+// the transaction protocol of KIP-890 do not send this request.
+//
+// Version 2 adds the error PRODUCER_FENCED, and version 4 adds TRANSACTION_ABORTABLE.
 func serveAddOffsetsToTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
 	switch {
@@ -265,10 +270,12 @@ func downgradeProducerFencedCode(since, version, errorCode int16) int16 {
 	return errorCode
 }
 
-// serveEndTxn serves EndTxn (26), versions 0 to 5. It commits or aborts a transaction and
-// answers when the decision is stored; the markers follow. PRODUCER_FENCED exists from
-// version 2 on, TRANSACTION_ABORTABLE from version 4 on. Version 5 returns the epoch for
-// the next transaction (KIP-890).
+// serveEndTxn serves EndTxn (26), versions 0 to 5. It commits or aborts a transaction. It responds as
+// soon as the coordinator has stored the decision. The coordinator writes the transaction markers
+// afterwards.
+//
+// Version 2 adds the error PRODUCER_FENCED, and version 4 adds TRANSACTION_ABORTABLE. Version 5
+// returns the producer epoch for the next transaction (KIP-890).
 func serveEndTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
@@ -283,8 +290,9 @@ func serveEndTxn(ctx context.Context, env *HandlerEnv, call *RawRequest, req *km
 	return out, nil
 }
 
-// serveDescribeTransactions serves DescribeTransactions (65), version 0: the state of
-// transactional ids, with the partitions that the client may describe.
+// serveDescribeTransactions serves DescribeTransactions (65), version 0. It returns the transaction
+// state of each requested transactional id. It leaves out the partitions of topics that the client
+// may not describe.
 func serveDescribeTransactions(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.DescribeTransactionsRequest) (*kmsg.DescribeTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeTransactionsResponse)
 	for _, id := range req.TransactionalIDs {

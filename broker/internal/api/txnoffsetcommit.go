@@ -116,9 +116,10 @@ func (e *HandlerEnv) filterTxnOffsetCommitPartitions(call *RawRequest, req *kmsg
 	return known
 }
 
-// commitOffsetsInTxn adds the group's __consumer_offsets partition to the transaction and sends the
-// commit to the group's coordinator shard. It returns an error code if the log fails or a
-// coordinator does not reply.
+// commitOffsetsInTxn commits a group's offsets as part of a transaction. It first ensures that the
+// group's __consumer_offsets partition is in the transaction. It then sends the request to the group
+// coordinator. The second result is a Kafka error code. It is not 0 if the write to the log or a call
+// to a coordinator has failed.
 func (e *HandlerEnv) commitOffsetsInTxn(ctx context.Context, call *RawRequest, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, int16, error) {
 	n := e.Groups.OffsetsPartition(req.Group)
 	p, err := e.newPartitionLookup(call).localReplicaByTopicName(consumerOffsets, n)
@@ -152,9 +153,9 @@ func txnOffsetCommitErrorCode(err error) int16 {
 	return CoordinatorErrorCode(err)
 }
 
-// txnOffsetCommitCodeForClient converts an error code from the log to a code that clients expect from a
-// coordinator. Old clients never get COORDINATOR_LOAD_IN_PROGRESS, because they treat it as
-// fatal (KAFKA-7296).
+// txnOffsetCommitCodeForClient converts the error code of a failed log append to a code that clients
+// expect from a coordinator. For versions 0 and 1 it also replaces COORDINATOR_LOAD_IN_PROGRESS,
+// because old clients treat that code as fatal (KAFKA-7296).
 func txnOffsetCommitCodeForClient(c, version int16) int16 {
 	switch c {
 	case kerr.UnknownTopicOrPartition.Code, kerr.NotEnoughReplicas.Code, kerr.NotEnoughReplicasAfterAppend.Code, kerr.RequestTimedOut.Code:

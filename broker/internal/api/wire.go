@@ -209,7 +209,8 @@ func (w *wireWriter) writeNullableString(s *string) {
 	}
 }
 
-// writeEmptyTaggedFields ends a structure without tagged fields.
+// writeEmptyTaggedFields writes an empty list of tagged fields, which ends a structure in flexible
+// versions. In older versions it writes nothing.
 func (w *wireWriter) writeEmptyTaggedFields() {
 	if w.flex {
 		w.b = append(w.b, 0)
@@ -261,7 +262,8 @@ func (w *wireWriter) writeBrokerAddresses(nodes []brokerAddress) {
 	}
 }
 
-// leaderHint is the leader of a partition, for a client that has asked the wrong broker.
+// leaderHint holds the broker id and leader epoch of a partition's current leader. A response
+// includes it if the client has sent its request to the wrong broker (KIP-951).
 type leaderHint struct{ id, epoch int32 }
 
 // noLeader means that the leader is unknown.

@@ -76,8 +76,8 @@ type uncommittedTxnMarker struct {
 	code    *int16
 }
 
-// write starts writing one marker to a partition. The error code in result is valid only after
-// the caller has waited for all markers.
+// write starts writing one transaction marker to a partition. It may set *result later, so the caller
+// must read *result only after it has waited for all markers.
 func (w *txnMarkerWriter) write(m kmsg.WriteTxnMarkersRequestMarker, topic string, n int32, result *int16) {
 	p, err := w.replicas.Partition(topic, n)
 	if err != nil {
