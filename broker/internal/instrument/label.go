@@ -7,10 +7,12 @@ import (
 	"unicode/utf8"
 )
 
-// maxLabelBytes is enough for any topic name. Group ids and client ids may have 32 KiB.
+// maxLabelBytes limits the length of a label value. Any topic name fits, but group ids and client ids
+// can be up to 32 KiB long and may have to be shortened.
 const maxLabelBytes = 255
 
-// hashSuffixBytes is the length of a tilde followed by 16 hexadecimal digits.
+// hashSuffixBytes is the length of the suffix that marks a shortened label value: a tilde followed by
+// a hash of 16 hexadecimal digits.
 const hashSuffixBytes = 17
 
 // SanitizeLabelValue converts a name chosen by a client to a Prometheus label value. If the name is too

@@ -11,10 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// RequestPhase is a part of the time that a request spends in the broker. The names are Kafka's.
+// RequestPhase is a part of the time that a request spends in the broker. The phases are named after
+// Kafka's request metrics, such as RequestQueueTimeMs.
 type RequestPhase int
 
-// The phases add up to TotalTime.
+// These are the phases of a request, in order. TotalTime is the sum of the other phases.
 const (
 	RequestQueueTime  RequestPhase = iota // Waiting for earlier requests of the connection, and for memory.
 	LocalTime                             // In the handler, except for RemoteTime.
@@ -27,7 +28,8 @@ const (
 
 // RequestTiming describes how one request has spent its time.
 type RequestTiming struct {
-	// The server sets these times, which count from the arrival of the request.
+	// These fields tell when the handler began, when it ended, and when writing the response began.
+	// The server sets them to the time elapsed since the request arrived.
 	HandlerBegan, HandlerEnded, WriteBegan time.Duration
 	// Waited is the time spent waiting for replication or new records (Kafka's RemoteTimeMs). It is
 	// valid only if WaitMeasured is true. Only Produce and Fetch measure it.
@@ -36,8 +38,8 @@ type RequestTiming struct {
 	FromFollower bool // The request is a follower's Fetch.
 }
 
-// RequestMetrics measures the requests of a node by API. It is safe for concurrent use. A nil *Requests
-// records nothing.
+// RequestMetrics holds a node's request counts, latencies and error counts for each API. It is safe
+// for concurrent use. A nil *RequestMetrics records nothing.
 type RequestMetrics struct {
 	apis [followerFetchIndex + 1]atomic.Pointer[apiLatencyHistograms] // By API key; created on first use.
 
@@ -97,12 +99,13 @@ func (r *RequestMetrics) Observe(key int16, received time.Time, total time.Durat
 // RequestStats describes the requests of one API.
 type RequestStats struct {
 	Name   string
-	Count  int64                          // Since the start.
-	Recent [phaseCount]*DurationHistogram // By Phase.
+	Count  int64                          // The number of requests since the node started.
+	Recent [phaseCount]*DurationHistogram // Indexed by RequestPhase.
 }
 
-// StatsPerAPI describes each API that has had a request. As in Kafka, a fetch counts twice: as Fetch, and
-// as FetchConsumer or FetchFollower.
+// StatsPerAPI returns the request count and the recent latencies of each API that has received a
+// request. As in Kafka, a fetch is counted twice: once as Fetch, and once as FetchConsumer or
+// FetchFollower. These three entries are always present.
 func (r *RequestMetrics) StatsPerAPI(now time.Time) []RequestStats {
 	consumers := r.apis[kmsg.Fetch].Load().snapshot(now, "FetchConsumer")
 	followers := r.apis[followerFetchIndex].Load().snapshot(now, "FetchFollower")
@@ -133,7 +136,7 @@ func (api *apiLatencyHistograms) snapshot(now time.Time, name string) RequestSta
 	return stats
 }
 
-// APIErrorCode is an error code in the responses of one API.
+// APIErrorCode is a pair of an API key and an error code. Response errors are counted per pair.
 type APIErrorCode struct{ Key, Code int16 }
 
 // CountError counts an error code in a response, unless the code is 0.
@@ -156,7 +159,8 @@ func (r *RequestMetrics) ErrorCounts() map[APIErrorCode]int64 {
 	return maps.Clone(r.mu.errors)
 }
 
-// CountResponseErrors counts the error codes on all levels of a response.
+// CountResponseErrors counts all error codes in a response, including those in nested entries such as
+// topics and partitions.
 func (r *RequestMetrics) CountResponseErrors(resp kmsg.Response) {
 	if r == nil {
 		return
@@ -170,7 +174,8 @@ func (r *RequestMetrics) CountResponseErrors(resp kmsg.Response) {
 	r.countErrorCodesInFields(resp.Key(), v, fields.([]errorCodeField))
 }
 
-// errorCodeField is a field of a struct: an error code, or an array of structs that contain error codes.
+// errorCodeField describes where a response struct holds error codes. The field at index is either an
+// error code, or a slice of structs whose error codes are listed in inElements.
 type errorCodeField struct {
 	index      int
 	inElements []errorCodeField

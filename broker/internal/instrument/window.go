@@ -1,8 +1,9 @@
-// Package instrument has the measuring tools for Kafka's metrics that Prometheus's client library
-// lacks: rates, quantiles and maximums of the recent past. "Recent" means the last 30 to 60 seconds, as
-// with Kafka's default settings. Recording a value allocates nothing, and no tool needs a goroutine.
+// Package instrument provides the metric types that Kafka's metrics need and that the Prometheus
+// client library lacks: rates, quantiles and maximums of recent values. "Recent" means the last 30 to
+// 60 seconds, as with Kafka's default settings. Recording a value does not allocate, and the package
+// starts no goroutines.
 //
-// Package metrics reads the tools and names the results.
+// Package metrics reads these values and exports them under their metric names.
 package instrument
 
 import (
@@ -14,14 +15,15 @@ import (
 
 const periodSeconds = 30
 
-// rollingWindow holds one value for the current period, and one for the period before it.
+// rollingWindow holds the measurements of the current and the previous period. A period lasts
+// periodSeconds.
 type rollingWindow[T any] struct {
 	period            int64
 	current, previous T
 }
 
-// advance makes the period of the given time the current one, and drops expired values. It ignores
-// a time in the previous period, because concurrent callers may arrive slightly out of order.
+// advance moves the window to the period that contains now, and drops expired values. It does nothing
+// if now is in the previous period, because concurrent callers may arrive slightly out of order.
 func (w *rollingWindow[T]) advance(now time.Time) {
 	period := now.Unix() / periodSeconds
 	if period == w.period || period == w.period-1 {
@@ -84,8 +86,8 @@ func (d *RollingHistogram) Snapshot(now time.Time) *DurationHistogram {
 	return d.mu.current.mergedWith(&d.mu.previous)
 }
 
-// A Histogram covers durations from a microsecond to 18 minutes. Each doubling of the duration is
-// divided into 2^subBucketBits buckets.
+// A DurationHistogram covers durations from a microsecond to 18 minutes. The range between a power of
+// two and the next one is divided into 2^subBucketBits buckets.
 const (
 	subBucketBits = 3
 	bucketCount   = 28 << subBucketBits

@@ -1,9 +1,10 @@
-// Package lag measures how far groups are behind their partitions, in records and in seconds.
+// Package lag measures consumer lag: how far a group is behind the end of each partition, in records
+// and in seconds.
 //
-// The coordinator of a group measures it, so that exactly one node reports each group. It takes the
-// committed offsets first, and then asks the leader of each partition for the high watermark and for the
-// timestamp of the next record (remote.go). Nothing is cached. A value that cannot be
-// measured in time is NaN, never 0.
+// The coordinator of a group measures the group's lag, so exactly one node reports each group. The
+// coordinator first reads the committed offsets. It then asks the leader of each partition for the
+// high watermark and for the timestamp of the first unconsumed record (remote.go). Nothing is cached.
+// A value that cannot be measured in time is NaN, never 0.
 package lag
 
 import (
@@ -21,13 +22,14 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// GroupPartitionLag is a group's place in one partition.
+// GroupPartitionLag holds a group's offset in one partition, and the group's lag at that offset.
 type GroupPartitionLag struct {
 	Topic     *controller.Topic
 	Partition int32
-	// Completed counts the records after Offset that a share group has finished.
+	// Completed is the number of records after Offset that a share group has already processed.
 	Completed int32
-	// Offset is the committed offset, the start offset of a share group, or UnknownOffset.
+	// Offset is the group's committed offset. For a share group, it is the start offset. It is
+	// UnknownOffset if it could not be read.
 	Offset int64
 	// Records is the lag in records: high watermark - Offset - Completed. It is never negative.
 	Records float64
@@ -39,7 +41,8 @@ type GroupPartitionLag struct {
 // unknown too.
 const UnknownOffset = -1
 
-// NewGroupPartitionLag returns a position that is not measured yet. The partition must exist in the topic.
+// NewGroupPartitionLag returns a GroupPartitionLag for a group's offset. Records and Seconds are NaN
+// until Meter.Measure sets them. The partition must exist in the topic.
 func NewGroupPartitionLag(topic *controller.Topic, partition int32, offset int64) GroupPartitionLag {
 	return GroupPartitionLag{Topic: topic, Partition: partition, Offset: offset, Records: math.NaN(), Seconds: math.NaN()}
 }
@@ -57,8 +60,9 @@ type Meter struct {
 	Send func(ctx context.Context, broker int32, req kmsg.Request) (kmsg.Response, error)
 }
 
-// NewGroupPartitionLags returns a Position for each offset of a group, sorted by topic and partition. Their
-// lag is not measured yet. It skips negative offsets and offsets of deleted topics.
+// NewGroupPartitionLags returns a GroupPartitionLag for each offset of a group, sorted by topic and
+// partition. It skips negative offsets and offsets of deleted topics. Call Meter.Measure to compute
+// the lag.
 func NewGroupPartitionLags(im *controller.Image, offsets []group.PartitionOffset) []GroupPartitionLag {
 	positions := make([]GroupPartitionLag, 0, len(offsets))
 	for _, o := range offsets {
@@ -76,9 +80,9 @@ func NewGroupPartitionLags(im *controller.Image, offsets []group.PartitionOffset
 	return positions
 }
 
-// Measure computes the lag (the fields Records and Seconds) of as many positions as it can before
-// ctx ends. It asks all leaders in parallel, so a leader that does not answer does not delay the
-// others.
+// Measure sets the fields Records and Seconds in as many elements of positions as it can before ctx
+// is done. It asks all partition leaders in parallel, so a leader that does not answer does not delay
+// the results of other leaders.
 func (m Meter) Measure(ctx context.Context, positions []*GroupPartitionLag) {
 	byLeader := map[int32][]*GroupPartitionLag{}
 	for _, p := range positions {
@@ -113,8 +117,9 @@ func (m Meter) measureLocally(ctx context.Context, positions []*GroupPartitionLa
 	}
 }
 
-// ReadHighWatermark returns the latest offset that ListOffsets would tell a consumer. It fails if r is nil,
-// does not lead, or has not learned the high watermark since its election.
+// ReadHighWatermark returns the high watermark of a replica, as ListOffsets would report it to a
+// consumer. ok is false if r is nil, is not the leader, or has not learned the high watermark since
+// its election.
 func ReadHighWatermark(r *replica.Partition) (offset int64, ok bool) {
 	if r == nil {
 		return 0, false
@@ -131,7 +136,9 @@ func FindReplica(replicas ReplicaFinder, t *controller.Topic, partition int32) *
 	return nil
 }
 
-// readNextRecordTimestamp may read the disk, so it gives up when ctx has ended.
+// readNextRecordTimestamp returns the timestamp of the record that a consumer at the given offset
+// reads next. This may need a disk read. It returns replica.UnknownRecordTime if r is nil or ctx is
+// done.
 func readNextRecordTimestamp(ctx context.Context, r *replica.Partition, offset int64) int64 {
 	if r == nil || ctx.Err() != nil {
 		return replica.UnknownRecordTime
@@ -139,9 +146,9 @@ func readNextRecordTimestamp(ctx context.Context, r *replica.Partition, offset i
 	return r.NextRecordTimestamp(offset)
 }
 
-// firstUnconsumedOffset returns the first offset that the group has not consumed, assuming that it finishes
-// records in order. For a share group it adds the number of finished records, because the stored
-// start offset lags behind.
+// firstUnconsumedOffset returns the first offset that the group has not consumed. The stored start
+// offset of a share group can be behind the group's real progress, so the number of completed records
+// is added. This assumes that the group completes records in order.
 func (p *GroupPartitionLag) firstUnconsumedOffset() int64 { return p.Offset + int64(p.Completed) }
 
 func (p *GroupPartitionLag) setLag(now time.Time, highWatermark, nextRecordMs int64) {

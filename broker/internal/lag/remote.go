@@ -12,14 +12,15 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// recordTimesTag is a tagged field (KIP-482) that Moldau's brokers add to ListOffsets. Without it, only a
-// Fetch of a whole batch for each position could tell the timestamps. Kafka ignores the field, so the lag
-// in its partitions is known only in records.
+// recordTimesTag identifies a tagged field (KIP-482) with which Moldau brokers ask each other for
+// record timestamps in ListOffsets. Without the field, a broker would have to fetch a whole batch for
+// each committed offset. Apache Kafka ignores the field, so if a Kafka broker leads a partition, the
+// lag is known in records but not in seconds.
 //
-// In the request, the field is a list of topic id, partition (int32) and offset (int64). In the response,
-// it has the result of replica.Partition.NextRecordTimestamp (int64) for each of them.
+// In the request, the field is a list of queries: topic id, partition (int32) and offset (int64). In
+// the response, it holds the result of replica.Partition.NextRecordTimestamp (int64) for each query.
 const (
-	recordTimesTag = 0x4d4c // Far from the tags of Kafka, which count from 0.
+	recordTimesTag = 0x4d4c // A high number avoids Kafka's own tags, which start at 0.
 	queryBytes     = 16 + 4 + 8
 	answerBytes    = 8
 )
@@ -106,13 +107,14 @@ func HasRecordTimestampsTag(req *kmsg.ListOffsetsRequest) bool {
 	return size > 0 && size%queryBytes == 0 && size <= maxPositionsPerRequest*queryBytes
 }
 
-// maxReadTime limits the time that one request spends on disk reads. With a slow disk, the response
-// then still arrives, and only the time-based lag is missing.
+// maxReadTime limits how long one ListOffsets request may read record timestamps from the disk. If
+// the disk is slow, the response is sent without the remaining timestamps, so only the lag in seconds
+// is missing.
 const maxReadTime = 500 * time.Millisecond
 
-// AddRecordTimestampsTag adds to a ListOffsets response the record timestamps that the request asks for in
-// a tagged field. The caller must have checked that HasRecordTimestampsTag is true and that the client
-// may read all topics.
+// AddRecordTimestampsTag reads the record timestamps that a ListOffsets request asks for, and adds
+// them to the response as a tagged field. The caller must have checked that HasRecordTimestampsTag is
+// true and that the client may read all topics.
 func AddRecordTimestampsTag(ctx context.Context, im *controller.Image, replicas ReplicaFinder, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
 	ctx, cancel := context.WithTimeout(ctx, maxReadTime)
 	defer cancel()

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// metricFamily is a Prometheus metric family: a measurement with the name, labels and unit that one
-// metrics endpoint uses for it.
+// metricFamily is a metric as one HTTP endpoint exports it: the metric's definition, together with
+// the name, label names and unit of that endpoint's naming scheme.
 type metricFamily struct {
 	*metricDefinition
 	name       string
@@ -17,13 +17,14 @@ type metricFamily struct {
 	withClusterName bool
 }
 
-// namingScheme is a naming scheme for metrics and their labels, such as Strimzi's.
+// namingScheme holds the rules by which one monitoring tool, such as Strimzi, names Kafka's metrics
+// and their labels.
 type namingScheme struct {
-	column func(*metricDefinition) string // Selects a name from the table; "" leaves the row out.
-	// Both lists hold replacements as pairs of old and new text. nameRules replaces substrings of
-	// metric names, and labelRules replaces whole label names.
+	column func(*metricDefinition) string // Returns the metric's name, or "" to omit the metric.
+	// nameRules replaces substrings of metric names, and labelRules replaces whole label names. Each
+	// list has the form old, new, old, new, and so on.
 	nameRules, labelRules []string
-	baseUnits             bool // The names use seconds, whatever unit Kafka uses.
+	baseUnits             bool // Report durations in seconds instead of Kafka's unit.
 	withClusterName       bool
 }
 
@@ -36,8 +37,8 @@ var strimziLabelRules = []string{
 
 var ownDialect = namingScheme{column: func(m *metricDefinition) string { return m.own }, baseUnits: true}
 
-// namingSchemesForEndpoint returns the metric naming schemes that the page /metrics/NAME uses, or nil if
-// there is no such page.
+// namingSchemesForEndpoint returns the naming schemes of the HTTP endpoint /metrics/<name>, or nil if
+// there is no such endpoint.
 func namingSchemesForEndpoint(name string) []namingScheme {
 	switch name {
 	case "jmx": // Prometheus's jmx_exporter with Strimzi's rules.

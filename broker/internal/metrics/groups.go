@@ -28,8 +28,9 @@ func perGroupPartitionMetric(value func(*lag.GroupPartitionLag) float64) metricS
 	}, "group", "partition", "topic")
 }
 
-// perGroupTopicSumMetric sums a value over the partitions of each group and topic. If the value of any
-// partition is unknown, that sum is not reported, because a partial sum would look like progress.
+// perGroupTopicSumMetric returns a metric with one series per group and topic, which sums a value
+// over the topic's partitions. The series is omitted if the value of any partition is unknown,
+// because a partial sum would wrongly suggest that the lag has decreased.
 func perGroupTopicSumMetric(value func(*lag.GroupPartitionLag) float64) metricSource {
 	return labeledBrokerMetric(func(s *scrapeState, emit emitFunc) {
 		for _, g := range s.lags().groups {
@@ -88,7 +89,8 @@ func countOffsetsWithUnknownLag(s *scrapeState) (n int) {
 	return n
 }
 
-// countGroups counts the groups of a type in a state. An empty state selects all states.
+// countGroups counts the groups that have the given type and state. If state is "", it counts the
+// groups in all states.
 func (s *scrapeState) countGroups(groupType, state string) (n int) {
 	for _, shard := range s.groups().replies {
 		for _, g := range shard {

@@ -1,12 +1,14 @@
-// Package metrics serves the measurements of a node under several sets of names: Moldau's own, those of
-// Kafka's JMX metrics in three dialects, and those of kafka_exporter. docs/metrics.md describes them.
+// Package metrics exports the metrics of a node to Prometheus under several naming schemes: Moldau's
+// own names, three variants of Kafka's JMX names, and the names of kafka_exporter. docs/metrics.md
+// describes them.
 //
-// Begin with table.go, which has one row for each measurement. A dialect (dialect.go) names the rows. A
-// scrape reads the node's state when a row first needs it (scrape.go), and page.go writes each series
-// directly to the response. Between scrapes the package does no work.
+// Start reading at table.go, which defines all metrics. dialect.go has the naming schemes. scrape.go
+// reads each part of the node's state when a metric first needs it. page.go writes each series
+// directly to the HTTP response. Between scrapes the package does no work.
 //
-// A sum over all nodes counts nothing twice, because each fact has one reporter:
+// Exactly one node reports each value, so a sum over all nodes counts nothing twice:
 //
+//	Metrics about        Reported by
 //	a replica's log      the broker that has the replica
 //	a partition          its leader; without a leader, the unfenced broker with the lowest id
 //	a group and its lag  its coordinator
@@ -34,7 +36,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// Exporter gives access to the parts of a started node. All of them must be safe for concurrent use.
+// Exporter exports the metrics of a running node. Its exported fields are the components from which
+// it reads the values. Each component must be safe for concurrent use.
 type Exporter struct {
 	ID       int32
 	Image    func() *controller.Image
@@ -55,8 +58,9 @@ type Exporter struct {
 	}
 }
 
-// Close cancels the log reads of running scrapes and waits for them. Later scrapes read no log. Call it
-// before the logs are closed, because a read may open a segment file.
+// Close stops all reads of partition logs for metrics. It cancels the reads of running scrapes and
+// waits for them to return. Later scrapes do not read the logs. Call Close before closing the logs,
+// because a read may open a segment file.
 func (n *Exporter) Close() {
 	n.mu.Lock()
 	n.mu.closed = true
@@ -91,9 +95,9 @@ func (n *Exporter) runUnlessClosed(ctx context.Context, readLogs func(context.Co
 	readLogs(ctx)
 }
 
-// BrokerComponents gives access to the parts that only a broker has.
+// BrokerComponents holds the sources of metrics that exist only on a node with the broker role.
 type BrokerComponents struct {
-	State                func() int // The number of Kafka's BrokerState.
+	State                func() int // Returns the value of Kafka's BrokerState metric.
 	Replicas             *replica.Manager
 	Fetchers             *replication.FetcherManager
 	FetchSessions        func() session.CacheStats
@@ -104,10 +108,10 @@ type BrokerComponents struct {
 	Lag                  lag.Meter
 }
 
-// MetadataStats measures the controller, and how the node follows the metadata log. It is safe for
-// concurrent use.
+// MetadataStats holds the controller's event latencies, the number of unclean leader elections, and
+// the delay with which this node applies the metadata log. It is safe for concurrent use.
 type MetadataStats struct {
-	QueueTime, ProcessingTime instrument.RollingHistogram // Of the controller's inputs.
+	QueueTime, ProcessingTime instrument.RollingHistogram // Latencies of the controller's events.
 
 	uncleanElections atomic.Int64
 	applyDelayMs     atomic.Int64

@@ -12,9 +12,9 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Gather returns the metrics of the Prometheus registry, plus
-// the metrics computed at scrape time that have a native Moldau name. When ctx ends, it leaves out
-// the values that it would have to wait for.
+// Gather returns the metrics under Moldau's own names: those in the Prometheus registry, and those
+// that this package computes during the scrape. Once ctx is done, Gather omits the values that it
+// would have to wait for.
 func (n *Exporter) Gather(ctx context.Context) ([]*dto.MetricFamily, error) {
 	s := newScrapeState(ctx, n)
 	families, err := s.registered()
@@ -52,9 +52,9 @@ func (f *metricFamily) forEachSeries(s *scrapeState, emit emitFunc) {
 	})
 }
 
-// ServeHTTP serves metrics in Prometheus's text format. The last element of the URL path selects
-// the set of metrics. It avoids the Prometheus client library, which would allocate and sort
-// objects for every series, and there can be 150,000.
+// ServeHTTP serves metrics in Prometheus's text format. The last element of the URL path selects the
+// naming scheme. ServeHTTP writes the text itself, because the Prometheus client library would
+// allocate and sort objects for each of up to 150,000 series.
 func (n *Exporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	dialects := namingSchemesForEndpoint(path.Base(r.URL.Path))
 	if dialects == nil {
@@ -73,7 +73,8 @@ func (n *Exporter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *metricFamily) writeText(out *bufio.Writer, s *scrapeState) {
-	// The header goes out with the first series, so that a family without series is left out.
+	// The HELP and TYPE lines are written together with the first series, so a metric without any
+	// series produces no output.
 	text := []byte("# HELP " + f.name + " " + f.help + "\n# TYPE " + f.name + " " + strings.ToLower(f.metricType().String()) + "\n")
 	f.forEachSeries(s, func(value float64, l labelValues) {
 		text = append(text, f.name...)

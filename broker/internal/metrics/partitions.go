@@ -40,7 +40,9 @@ func partitionCountMetric(selected func(scrapedPartition) bool) metricSource {
 	return sumOverPartitionsMetric(selected, func(scrapedPartition) int { return 1 })
 }
 
-// oneIfUnderReplicated ignores the replicas that a reassignment adds, as Kafka does.
+// oneIfUnderReplicated returns 1 if the partition's ISR is smaller than its replica set, and 0
+// otherwise. As in Kafka, replicas that a reassignment is adding do not count as part of the replica
+// set.
 func oneIfUnderReplicated(p scrapedPartition) int {
 	return boolToInt(len(p.ISR) < len(p.Replicas)-len(p.Adding))
 }

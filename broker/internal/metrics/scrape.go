@@ -24,13 +24,15 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn"
 )
 
-// Together, all waits of a scrape stay below Prometheus's default timeout of 10 seconds.
+// These timeouts limit how long a scrape waits for coordinators and for lag measurements. They are
+// chosen so that a whole scrape stays below Prometheus's default timeout of 10 seconds.
 const (
 	shardTimeout = time.Second
 	lagTimeout   = 3 * time.Second
 )
 
-// These limits bound the series of one node, because any client can create groups.
+// maxGroups and maxPositions limit for how many groups and committed offsets one node exports
+// metrics. Any client can create groups, so the number of series would otherwise be unbounded.
 const (
 	maxGroups    = 10_000
 	maxPositions = 100_000
@@ -43,7 +45,8 @@ type scrapeState struct {
 	now    time.Time
 	image  *controller.Image
 	status quorum.Status
-	// reportsCluster is true on the unfenced broker with the lowest id.
+	// reportsCluster is true if this node is the unfenced broker with the lowest id. That broker
+	// reports partitions without a leader, and the cluster-wide metrics of kafka_exporter.
 	reportsCluster bool
 	numbers        []string // See formatPartitionNumber.
 
@@ -83,8 +86,8 @@ func newScrapeState(ctx context.Context, n *Exporter) *scrapeState {
 	return s
 }
 
-// gatherRegisteredMetrics returns the metrics of the node's registry, and those of the process and the Go
-// runtime, which the client library keeps in its default registry.
+// gatherRegisteredMetrics returns the metrics in the node's Prometheus registry. It adds the go_* and
+// process_* metrics from the default registry of the Prometheus client library.
 func (s *scrapeState) gatherRegisteredMetrics() (families []*dto.MetricFamily, err error) {
 	if s.Registry != nil {
 		families, err = s.Registry.Gather()
@@ -106,7 +109,8 @@ func findMetricFamily(families []*dto.MetricFamily, name string) *dto.MetricFami
 	return nil
 }
 
-// formatPartitionNumber is strconv.Itoa without an allocation for each series.
+// formatPartitionNumber returns n as a decimal string. It caches the strings to avoid an allocation
+// for each series.
 func (s *scrapeState) formatPartitionNumber(n int32) string {
 	for len(s.numbers) <= int(n) {
 		s.numbers = append(s.numbers, strconv.Itoa(len(s.numbers)))
@@ -120,7 +124,7 @@ type scrapedPartition struct {
 	*controller.Partition
 	topic    string
 	replica  *replica.Partition // Nil if this broker has no open replica.
-	reported bool               // No other node reports the state of the partition.
+	reported bool               // This broker is the one node that reports the partition's state.
 }
 
 func (s *scrapeState) listPartitions() []scrapedPartition {

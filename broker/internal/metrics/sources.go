@@ -22,10 +22,11 @@ import (
 // labelValues holds the label values of a series. It is an array, so that passing it allocates nothing.
 type labelValues [3]string
 
-// emitFunc receives one series. The value NaN means that it could not be measured.
+// emitFunc is a callback that receives the value and the labels of one series. NaN means that the
+// value could not be measured.
 type emitFunc func(value float64, l labelValues)
 
-// metricSource produces the series of one measurement.
+// metricSource defines how the series of one metric are read during a scrape.
 type metricSource struct {
 	labelNames  []string
 	read        func(*scrapeState, emitFunc)
@@ -98,7 +99,8 @@ func metricFromRegistry(name string) metricSource {
 	return unlabeledNodeMetric(func(s *scrapeState) float64 { return s.readRegisteredMetric(name, "") })
 }
 
-// metricFromProcFile reads a line "key: number" of a file in Linux's /proc/self.
+// metricFromProcFile returns a metric whose value comes from the line "key: number" of a file in
+// Linux's /proc/self. The number is multiplied by unitBytes.
 func metricFromProcFile(file, key string, unitBytes float64) metricSource {
 	return unlabeledNodeMetric(func(*scrapeState) float64 {
 		text, _ := os.ReadFile("/proc/self/" + file) // Other systems have no such file, and get no series.
@@ -138,7 +140,8 @@ func emitQuorumRole(s *scrapeState, emit emitFunc) {
 	emit(1, labelValues{role})
 }
 
-// emitQuantiles emits the percentiles that Kafka's histograms have, spelled as jmx_exporter does.
+// emitQuantiles emits one series for each percentile that Kafka's histograms report. The quantile
+// labels are formatted as in jmx_exporter, for example "0.50".
 func emitQuantiles(emit emitFunc, h *instrument.DurationHistogram, secondLabel string) {
 	for _, q := range []struct {
 		label string
@@ -152,7 +155,8 @@ func durationQuantilesMetric(durations func(*scrapeState) *instrument.RollingHis
 	return labeledNodeMetric(func(s *scrapeState, emit emitFunc) { emitQuantiles(emit, durations(s).Snapshot(s.now), "") }, "quantile")
 }
 
-// kafkaSpelling turns kmsg's name of an API into Kafka's.
+// kafkaSpelling converts an API name from the spelling of package kmsg to Kafka's spelling, for
+// example SASLHandshake to SaslHandshake.
 var kafkaSpelling = strings.NewReplacer("ID", "Id", "SASL", "Sasl", "SCRAM", "Scram", "ACL", "Acl", "PartitionAssignments", "PartitionReassignments")
 
 func requestPhaseLatencyMetric(phase instrument.RequestPhase) metricSource {

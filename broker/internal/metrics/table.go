@@ -19,10 +19,10 @@ import (
 // metricDefinition defines one metric and its name in each naming scheme. If a name is empty, the
 // endpoints that use that scheme omit the metric.
 type metricDefinition struct {
-	own         string // At /metrics.
+	own         string // Moldau's own name, served at /metrics.
 	jmx         string // Domain, type and name of Kafka's MBean, in lower case and with underscores.
-	exporter    string // In danielqsj/kafka_exporter, or in its fork in Grafana Alloy.
-	lagExporter string // In seglo/kafka-lag-exporter.
+	exporter    string // The name in danielqsj/kafka_exporter, or in its fork in Grafana Alloy.
+	lagExporter string // The name in seglo/kafka-lag-exporter.
 	// kafkaUnit is the factor that converts seconds to Kafka's unit. It applies when the metric is
 	// published under its JMX or exporter name. 0 means no conversion.
 	kafkaUnit float64
@@ -43,7 +43,7 @@ func (m *metricDefinition) metricType() dto.MetricType {
 	return dto.MetricType_GAUGE
 }
 
-// table returns all measurements. It is built on the first scrape.
+// table returns the definitions of all metrics. The list is built during the first scrape.
 var table = sync.OnceValue(func() []*metricDefinition {
 	return slices.Concat(
 		topicMetrics(), partitionMetrics(), replicationMetrics(), lagMetrics(),

@@ -45,9 +45,11 @@ func (d *otlpDecoder) visitCountAndSum(encoded []byte, p metricDataPoint, visit 
 	visit(p)
 }
 
-// visitHistogramBuckets converts the buckets of a histogram to the cumulative Prometheus series NAME_bucket.
-// It emits nothing if the bucket bounds are invalid. The +Inf bucket comes last, so a truncated
-// histogram lacks it, and Prometheus then computes no wrong quantiles.
+// visitHistogramBuckets converts the buckets of a histogram to the cumulative Prometheus series
+// NAME_bucket. It emits nothing if the bucket bounds are invalid.
+//
+// The +Inf bucket comes last, so it is dropped first if a limit truncates the histogram. Without that
+// bucket, Prometheus computes no quantiles, which is better than wrong ones.
 func (d *otlpDecoder) visitHistogramBuckets(encoded []byte, p metricDataPoint, visit func(metricDataPoint)) {
 	counts := d.decodeRepeatedFixed64(encoded, histogramBucketCounts)
 	bounds := append(d.decodeRepeatedFixed64(encoded, histogramBounds), math.Float64bits(math.Inf(1)))

@@ -40,7 +40,8 @@ var (
 
 const temporalityDelta = 1
 
-// metricDataPoint is the value of one series. A point of a histogram becomes several of them.
+// metricDataPoint is one value of one Prometheus series. An OpenTelemetry histogram point is
+// converted to several metricDataPoints.
 type metricDataPoint struct {
 	name       string
 	suffix     string            // For the parts of a histogram, such as "_count".
@@ -68,7 +69,8 @@ func decodeOTLP(data []byte, wanted func(name string) bool, visit func(metricDat
 	return d.err
 }
 
-// otlpDecoder reads Protocol Buffers messages. After the first error, every message appears empty.
+// otlpDecoder reads Protocol Buffers messages and remembers the first decoding error. After an error,
+// its methods find no fields in any message.
 type otlpDecoder struct{ err error }
 
 // visitDataPoints calls visit for each data point of the metric. The argument p supplies the name and
@@ -128,7 +130,8 @@ func (d *otlpDecoder) appendAttributes(list []metricAttribute, message []byte, t
 	return list
 }
 
-// protobufField is one field of a message. The wire type decides whether bytes or bits holds the value.
+// protobufField is one field of a message. The value of a length-delimited field is in bytes. The
+// value of a varint or fixed64 field is in bits.
 type protobufField struct {
 	tag   protobufTag
 	bytes []byte

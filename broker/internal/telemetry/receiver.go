@@ -23,12 +23,14 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// maxConcurrentDecodes bounds the memory and CPU that many small, highly compressed pushes can take.
+// maxConcurrentDecodes is how many PushTelemetry requests the broker decodes at the same time. It
+// limits memory and CPU use, because even a small request can be large after decompression.
 const maxConcurrentDecodes = 2
 
 // Config configures a Receiver.
 type Config struct {
-	// MaxBytes limits a push, before and after decompression. Kafka's telemetry.max.bytes.
+	// MaxBytes is Kafka's telemetry.max.bytes. It limits the size of the metrics in one push, both
+	// before and after decompression.
 	MaxBytes int
 	// Image returns the newest metadata, which holds the subscriptions.
 	Image      func() *controller.Image
@@ -49,8 +51,9 @@ type Receiver struct {
 		settings map[string]map[string]string // By the name of the subscription.
 		registry *clients.Registry
 	}
-	// The series have their own lock, so that a scrape never waits behind a flood of requests. A push
-	// takes it only while it holds one of the decodeSlots.
+	// series holds the metrics that clients have pushed. It has its own lock, so that a Prometheus
+	// scrape never waits behind many client requests. Few pushes compete for this lock, because a
+	// push must first get one of the decodeSlots.
 	series struct {
 		sync.Mutex
 		store clientMetricsStore
@@ -191,9 +194,9 @@ func (r *Receiver) refreshSubscriptionsLocked() (invalid map[string]error) {
 	return invalid
 }
 
-// WrapGatherer returns a gatherer of the broker's metrics followed by those of the clients. The
-// clients' series bypass the Prometheus registry, because it fails a whole scrape if two series
-// have the same xxHash, and a client could construct such a pair.
+// WrapGatherer returns a Prometheus gatherer that reports the broker's metrics and then the clients'
+// metrics. The clients' metrics do not go through a Prometheus registry. A registry fails the whole
+// scrape if two series have the same xxHash, and a client could cause such a collision on purpose.
 func (r *Receiver) WrapGatherer(broker prometheus.Gatherer) prometheus.Gatherer {
 	return prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
 		r.series.Lock()

@@ -22,15 +22,17 @@ const (
 // namePrefix separates the metrics of clients from the broker's own.
 const namePrefix = "kafka_client_"
 
-// separator is not valid UTF-8, so no name or label contains it.
+// separator joins the parts of a seriesKey. It cannot occur in a metric name or a label, because it
+// is not valid UTF-8.
 const separator = "\xff"
 
-// seriesKey is a metric name followed by the names and values of its labels, sorted and joined by
-// separator. Two keys are equal exactly if Prometheus sees the same series.
+// seriesKey identifies a Prometheus series. It consists of the metric name and then the name and
+// value of each label, sorted by label name. The constant separator joins these parts. Two keys are
+// equal if and only if they name the same series.
 type seriesKey string
 
-// clientLabels identifies the sender of a push by the labels that the broker adds. It includes the
-// principal, so that a user cannot replace the series of another user.
+// clientLabels holds the Prometheus labels that the broker adds to identify the client that pushed a
+// metric. They include the principal, so that a user cannot replace the series of another user.
 type clientLabels struct{ instanceID, clientID, principal string }
 
 func newClientLabels(c clients.ClientInfo) clientLabels {

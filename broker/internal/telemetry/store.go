@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// sweepInterval limits how often pushes cause a search for expired series.
+// sweepInterval is the minimum time between two scans for expired series while the store handles
+// pushes.
 const sweepInterval = time.Second
 
 type metricSample struct {

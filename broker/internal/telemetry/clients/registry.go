@@ -1,6 +1,6 @@
-// Package clients decides which metrics each client pushes, and which of its telemetry requests
-// the broker accepts (KIP-714). It is pure: the caller passes in the time. Begin with Registry.
-// The package does not look into the pushed metrics.
+// Package clients decides which metrics each client pushes, and which of its telemetry requests the
+// broker accepts (KIP-714). The package does no I/O and reads no clock: the caller passes in the
+// time. It does not decode the pushed metrics. Begin with Registry.
 package clients
 
 import (
@@ -13,16 +13,18 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// maxInstances is Kafka's limit. An evicted client is registered again by its next request.
+// maxInstances is the maximum number of client instances in a Registry, as in Kafka. A full Registry
+// evicts the least recently used client. That client is registered again by its next request.
 const maxInstances = 16384
 
-// Registry holds the state of the client instances that sent a request most recently. It keeps no
-// string that a client has chosen, so its size is bounded. Only one goroutine at a time may use it.
+// Registry holds the telemetry state of recently active client instances. Its memory use is bounded,
+// because it limits the number of clients and stores no strings that clients send. Only one goroutine
+// at a time may use it.
 type Registry struct {
 	maxPushBytes  int
 	subscriptions []Subscription
 	byID          map[InstanceID]*list.Element
-	byUse         list.List // Holds *instance, the least recently used first.
+	byUse         list.List // Holds *clientInstance, the least recently used first.
 }
 
 type clientInstance struct {
@@ -45,7 +47,7 @@ func (r *Registry) SetSubscriptions(all []Subscription) {
 	r.byUse.Init()
 }
 
-// HandleGetSubscriptions decides a GetTelemetrySubscriptions request.
+// HandleGetSubscriptions accepts or rejects a GetTelemetrySubscriptions request.
 func (r *Registry) HandleGetSubscriptions(now time.Time, c ClientInfo) (MergedSubscription, *kerr.Error) {
 	in := r.findOrRegisterClient(now, c)
 	if !now.Before(in.nextSubscribe) {
@@ -88,7 +90,8 @@ func (r *Registry) AdmitTelemetryPush(now time.Time, c ClientInfo, req *kmsg.Pus
 	return in.assignment, nil
 }
 
-// findOrRegisterClient returns the state of a client and extends its lifetime.
+// findOrRegisterClient returns the state of a client, and creates the state if it is missing or has
+// expired. It also restarts the client's idle timeout.
 func (r *Registry) findOrRegisterClient(now time.Time, c ClientInfo) *clientInstance {
 	element, ok := r.byID[c.InstanceID]
 	if !ok {

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// maxInterval is the default of interval.ms. As in Kafka, a subscription can only shorten it.
+	// maxInterval is the default push interval (interval.ms). As in Kafka, a subscription can shorten
+	// the interval but cannot lengthen it.
 	maxInterval = 5 * time.Minute
 	allMetrics  = "*"
 	// maxPropertyBytes is the length of the longest client property that is matched against a pattern.
@@ -117,7 +118,7 @@ func mergeMatchingSubscriptions(subscriptions []Subscription, c ClientInfo) Merg
 	return a
 }
 
-// IncludesMetric reports whether the client was asked for the metric.
+// IncludesMetric reports whether the subscription asks the client to push the metric with this name.
 func (a MergedSubscription) IncludesMetric(metric string) bool {
 	return slices.ContainsFunc(a.Prefixes, func(prefix string) bool { return prefix == allMetrics || strings.HasPrefix(metric, prefix) })
 }
