@@ -9,13 +9,14 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/quorum/kraft"
 )
 
-// RaftMetrics measures a node's part in the quorum, for Kafka's raft-metrics. Any goroutine may read the
-// exported fields.
+// RaftMetrics holds this node's measurements for Kafka's metric group raft-metrics. Any goroutine may
+// read the exported fields.
 type RaftMetrics struct {
 	AppendedRecords, FetchedRecords instrument.RateMeter
 	// CommitLatency is the time from an append by this leader to its commit.
 	CommitLatency instrument.RollingHistogram
-	// ElectionLatency is the time from asking for votes until this node leads or follows.
+	// ElectionLatency is the time from when this node starts an election until it becomes the leader
+	// or a follower.
 	ElectionLatency instrument.RollingHistogram
 	Traffic         peer.TrafficCounters
 

@@ -10,9 +10,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// ReadBootstrapRecords returns the feature levels and SCRAM credentials with which the node was formatted.
-// It reads the bootstrap snapshot in dir, the directory of the metadata log. It also reads
-// bootstrap.checkpoint, which Apache Kafka before 4.4 writes to the parent directory.
+// ReadBootstrapRecords returns the records that were written when the node's storage was formatted:
+// feature levels and SCRAM credentials. dir is the directory of the metadata log. The records come
+// from the bootstrap snapshot in dir, and from the file bootstrap.checkpoint in the parent directory,
+// where Apache Kafka before 4.4 writes them.
 func ReadBootstrapRecords(fsys vfs.FS, dir string) ([]metadata.Record, error) {
 	var records recordCollector
 	for _, path := range []string{filepath.Join(dir, snapshotFileName(bootstrapID)), filepath.Join(filepath.Dir(dir), "bootstrap.checkpoint")} {

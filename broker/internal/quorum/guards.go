@@ -15,12 +15,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// This file has the checks that prevent a node from starting or voting if that could destroy committed
-// metadata.
+// This file has safety checks. They prevent a node from starting or voting when doing so could
+// destroy committed metadata.
 
-// conflictFile is the name of a file that prevents the node from starting. The node writes it and
-// stops if the leader is missing committed records. A restart is unsafe, because the node would
-// forget which records were committed and could delete their last copy.
+// conflictFile is the name of a marker file that prevents the node from starting. If a node finds
+// that the leader lacks committed records, the node writes this file and stops. A restart would be
+// unsafe, because the node would forget which records were committed and could delete the last copy
+// of them.
 const conflictFile = "quorum-conflict"
 
 // writeLogConflictFile writes the text of the given error to conflictFile. It returns that error,
@@ -72,11 +73,12 @@ func checkStaticVoterChange(fsys vfs.FS, dir string, voters []metadata.VoterNode
 		"start it with its own settings; if the old list was wrong, delete %s", before, path)
 }
 
-// logEndFile holds the end offset of the metadata log while a voter is stopped. With it, the next
-// start can detect that the log was shortened in the meantime.
+// logEndFile is the name of the file in which a voter saves the end offset of its metadata log at
+// shutdown. At the next start, the voter uses it to detect whether the log has lost records.
 const logEndFile = "quorum-log-end"
 
-// writeLogEndOffsetFile stores the end offset of the synced records, if this node shares the quorum with other voters.
+// writeLogEndOffsetFile saves the end offset of the synced records in logEndFile. It does nothing if
+// this node has failed or is not a controller, or if the quorum has fewer than two voters.
 func (n *Node) writeLogEndOffsetFile() error {
 	if n.failed != nil || !n.opts.Quorum.Controller || len(n.state.Voters().Voters) < 2 {
 		return nil

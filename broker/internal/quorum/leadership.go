@@ -47,8 +47,8 @@ func (l *LeaderHandle) NewControllerLog(offset int64) coordinator.Log {
 	return &controllerLog{LeaderHandle: l, from: offset}
 }
 
-// Resign ends the leadership. The voters elect the next leader, which may be this node
-// again.
+// Resign makes this node step down as the quorum leader. The voters then elect the next leader, which
+// may be this node again.
 func (l *LeaderHandle) Resign(ctx context.Context) error {
 	return l.node.runOnEventLoop(ctx, func() { l.node.stepStateMachine(kraft.ResignRequested{Epoch: l.epoch}, leaderResponsePayload{}) })
 }
@@ -93,7 +93,7 @@ type controllerLog struct {
 	*LeaderHandle
 
 	from    int64        // Replay begins here.
-	seenEnd atomic.Int64 // The last result of End.
+	seenEnd atomic.Int64 // The last result of LogEndOffset.
 }
 
 var _ coordinator.Log = (*controllerLog)(nil)

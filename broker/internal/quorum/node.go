@@ -117,8 +117,8 @@ type Status struct {
 	// CatchingUp is true if this node may have lost records and must copy them from a leader before it
 	// votes again (see kraft.ElectionState).
 	CatchingUp bool
-	// Leadership lets this node append to the metadata log. It is nil while this node
-	// does not lead, or has not committed a record of its epoch yet.
+	// Leadership lets this node append to the metadata log. It is set only while this node is the
+	// leader and has committed a record in its epoch. Otherwise it is nil.
 	Leadership *LeaderHandle
 }
 
@@ -218,7 +218,8 @@ func (n *Node) countKnownPeers() int {
 // stopTimeout is how long the leader waits during shutdown for another voter to take over.
 const stopTimeout = 2 * time.Second
 
-// ErrNoHandover can be the cause with which the context of Run is canceled. A leader then stops at once.
+// ErrNoHandover makes Run return at once, without handing leadership over to another voter. To use
+// it, cancel the context of Run with ErrNoHandover as the cause.
 var ErrNoHandover = errors.New("the node stops without handing over its leadership")
 
 // Run runs the node's event loop until ctx is done or the log fails. An error is fatal for the
@@ -444,17 +445,18 @@ func (n *Node) Status() Status {
 	return n.mu.status
 }
 
-// HasLiveLeader reports whether this node leads, or a leader has answered it recently. Status.LeaderID
-// does not tell this, because a node remembers a lost leader until a majority begins a new epoch.
+// HasLiveLeader reports whether this node is the leader, or has recently fetched from the leader
+// successfully. Checking Status.LeaderID is not enough, because a node keeps the id of an unreachable
+// leader until a majority begins a new epoch.
 func (n *Node) HasLiveLeader() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	// One fetch timeout passes before an election begins. The second one leaves time for the election.
+	// Allow two fetch timeouts: one until an election begins, and one for the election to finish.
 	return n.mu.status.Role == kraft.Leader || time.Since(n.mu.fetchedAt) < 2*n.opts.Quorum.FetchTimeout
 }
 
 // DescribeQuorum returns the quorum status and the replication progress of voters and observers (see
-// kraft.StateMachine.Describe).
+// kraft.StateMachine.DescribeQuorum).
 func (n *Node) DescribeQuorum(ctx context.Context) (st Status, voters, observers []kraft.ReplicaProgress, err error) {
 	err = n.runOnEventLoop(ctx, func() {
 		st = n.buildStatus()
@@ -483,7 +485,7 @@ func (n *Node) WaitForStatus(ctx context.Context, wanted func(Status) bool) (Sta
 	}
 }
 
-// WaitForLeadership waits until this node leads and has committed a record of its epoch.
+// WaitForLeadership waits until this node is the leader and has committed a record in its epoch.
 func (n *Node) WaitForLeadership(ctx context.Context) (*LeaderHandle, error) {
 	st, err := n.WaitForStatus(ctx, func(st Status) bool { return st.Leadership != nil })
 	return st.Leadership, err

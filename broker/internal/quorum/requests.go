@@ -74,7 +74,8 @@ func (n *Node) sendRaftRequest(s kraft.OutboundRequest) {
 	})
 }
 
-// recordSuccessfulFetch stores the current time if resp is a leader's answer to a fetch. resp may be nil.
+// recordSuccessfulFetch records the time of the last successful fetch, which HasLiveLeader uses. It
+// does nothing unless resp is a Fetch or FetchSnapshot response without an error. resp may be nil.
 func (n *Node) recordSuccessfulFetch(resp kraft.Response) {
 	switch resp.(type) {
 	case *kraft.FetchResponse, *kraft.FetchSnapshotResponse:
@@ -100,9 +101,9 @@ func (e *ClusterIDMismatchError) Error() string {
 		e.At.Host, e.At.Port, e.ClusterID, e.Dir)
 }
 
-// checkClusterID logs an error if a controller responds with INCONSISTENT_CLUSTER_ID. It stops the
-// node if all known controllers return this error and no controller of the node's own cluster has
-// responded since startup. Such a node would wait for a leader forever.
+// checkClusterID logs an error if a controller responds with INCONSISTENT_CLUSTER_ID. If all known
+// controllers return this error, it stops the node, which would otherwise wait for a leader forever.
+// The check is disabled once any controller of the node's own cluster has responded.
 func (n *Node) checkClusterID(from kraft.Peer, resp kraft.Response) {
 	if resp == nil || n.foreign == nil {
 		return
@@ -178,9 +179,9 @@ func parseCompleteBatches(records []byte) (whole []byte, summary []kraft.BatchSu
 	return records[:size], summary, err
 }
 
-// HandleRequest answers a request of another node: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch
-// of the metadata log, or FetchSnapshot. A fetch may wait for new records. It also answers an
-// operator's AddRaftVoter and RemoveRaftVoter, and a voter's UpdateRaftVoter.
+// HandleRequest answers the requests of the Raft protocol: Vote, BeginQuorumEpoch, EndQuorumEpoch,
+// Fetch of the metadata log, and FetchSnapshot. A Fetch may wait for new records. HandleRequest also
+// answers the requests that change the voter set: AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter.
 func (n *Node) HandleRequest(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	switch req := req.(type) {
 	case *kmsg.AddRaftVoterRequest:

@@ -50,8 +50,8 @@ func (n *Node) TakeSnapshot(ctx context.Context, offset int64, now time.Time, re
 	return firstError(derr, err)
 }
 
-// LastSnapshot returns the offset up to which the newest snapshot covers the log, and when
-// it was written.
+// LastSnapshot returns the end offset of the newest snapshot, and the time when that snapshot was
+// written.
 func (n *Node) LastSnapshot() (offset int64, written time.Time, err error) {
 	ids, err := listSnapshots(n.opts.FS, n.log.Dir())
 	if err != nil || len(ids) == 0 {

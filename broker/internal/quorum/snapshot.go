@@ -32,8 +32,8 @@ const (
 	maxControlBytes = 1 << 20
 )
 
-// bootstrapID identifies the bootstrap snapshot, which WriteBootstrapSnapshot writes. This snapshot is never
-// sent to other nodes.
+// bootstrapID identifies the bootstrap snapshot, which holds the initial metadata of a new cluster
+// (see WriteBootstrapSnapshot). This snapshot is never sent to other nodes.
 var bootstrapID = kraft.SnapshotID{}
 
 func snapshotFileName(id kraft.SnapshotID) string {

@@ -21,7 +21,7 @@ func (n *Node) addVoter(ctx context.Context, req *kmsg.AddRaftVoterRequest) kmsg
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(req.TimeoutMillis)*time.Millisecond)
 	defer cancel()
-	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself cannot wait: it fetches only after the response.
+	wait := req.Version == 0 || req.AckWhenCommitted // A node that adds itself needs the response before the commit: it fetches only afterwards.
 	resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
 	resp.ErrorCode, resp.ErrorMessage = toVoterChangeResponseError(n.changeVoters(ctx, req.ClusterID, wait, func() (*metadata.VotersRecord, error) {
 		return n.state.BuildAddVoterRecord(time.Now(), v)
@@ -38,8 +38,9 @@ func (n *Node) removeVoter(ctx context.Context, req *kmsg.RemoveRaftVoterRequest
 	return resp
 }
 
-// updateVoter serves UpdateRaftVoter (KIP-853). It does not wait for the commit, because a voter of
-// Apache Kafka fetches only after the response.
+// updateVoter handles UpdateRaftVoter (KIP-853). It responds without waiting for the change to be
+// committed. An Apache Kafka voter does not fetch until it has the response, so waiting could block
+// the commit.
 func (n *Node) updateVoter(ctx context.Context, req *kmsg.UpdateRaftVoterRequest) kmsg.Response {
 	v := metadata.VoterNode{
 		ID: req.VoterID, DirectoryID: req.VoterDirectoryID,

@@ -7,8 +7,8 @@ import (
 // Event is an input of StateMachine.Step. This file declares all event types.
 type Event interface{ isEvent() }
 
-// Tick makes the State check for expired timers. StateMachine.NextDeadline tells the caller when to send
-// it.
+// Tick makes the state machine check for expired timers. StateMachine.NextDeadline tells the caller
+// when to send the next Tick.
 type Tick struct{}
 
 // RequestReceived reports a request from another node. The state machine answers it exactly once,
@@ -64,8 +64,9 @@ type SnapshotInstalled struct {
 // is ignored unless this node is the leader and Epoch is the current epoch.
 type ResignRequested struct{ Epoch int32 }
 
-// StopRequested says that this node is going to stop. A leader steps down and tells the other
-// voters. From then on the node does not stand for election. See StateMachine.CanFinishShutdown.
+// StopRequested reports that this node is shutting down. A leader resigns and notifies the other
+// voters. After this event, the node starts no more elections. StateMachine.CanFinishShutdown tells
+// the caller when it may stop.
 type StopRequested struct{}
 
 func (Tick) isEvent()              {}

@@ -10,10 +10,12 @@ import (
 
 // followerState holds the state that a node needs only in the Follower role.
 type followerState struct {
-	// fetched says that the leader has answered a fetch.
+	// fetched is true if the leader has answered a fetch and has not refused a connection since.
+	// While it is true, this node rejects pre-votes.
 	fetched bool
-	// catchUpTo is the offset that this node must reach before it may vote: the first high
-	// watermark received from the leader while ElectionState.CatchingUp is set. It is 0 until then.
+	// catchUpTo is the offset that this node must reach before it may vote again. It is used only
+	// while ElectionState.CatchingUp is set. It holds the first high watermark that the leader sent,
+	// or 0 if none has arrived yet.
 	catchUpTo int64
 	// snapshot is the snapshot being fetched, or nil. position is the number of bytes received
 	// so far.
@@ -68,9 +70,9 @@ func (st *eventHandler) onFetchResponse(r *FetchResponse) bool {
 	return true
 }
 
-// allowVotingIfCaughtUp lets a node that may have lost records vote again once it has caught up.
-// The node has caught up when its log is synced up to the first high watermark that the leader
-// sent.
+// allowVotingIfCaughtUp clears ElectionState.CatchingUp once this node has caught up, so that the
+// node may vote again. The node has caught up when its log is synced up to the first high watermark
+// that the leader sent.
 func (st *eventHandler) allowVotingIfCaughtUp() {
 	if to := st.follower.catchUpTo; to > 0 && st.log.Flushed >= to {
 		st.election.CatchingUp = false
@@ -183,7 +185,7 @@ func (s *StateMachine) buildFetchSnapshotRequest() Request {
 	return &FetchSnapshotRequest{Replica: s.cfg.Replica, Epoch: s.election.Epoch, Snapshot: *f.snapshot, Position: f.position}
 }
 
-// buildFetchRequest asks for the records after the end of this log.
+// buildFetchRequest builds a Fetch request for the records after the end of this node's log.
 func (s *StateMachine) buildFetchRequest() Request {
 	return &FetchRequest{
 		Replica: s.cfg.Replica, Epoch: s.election.Epoch, Offset: s.log.End, LastEpoch: s.log.lastEpoch(),
@@ -191,9 +193,9 @@ func (s *StateMachine) buildFetchRequest() Request {
 	}
 }
 
-// canFetch reports whether this node may send a fetch now. The leader treats the fetch offset
-// as an acknowledgement of all earlier records, so a node that counts toward commits must sync
-// its log first.
+// canFetch reports whether this node may send a fetch now. The leader treats the fetch offset as an
+// acknowledgement of all earlier records. A voter, or a controller that may become one, must
+// therefore sync its log before it fetches.
 func (s *StateMachine) canFetch() bool {
 	return !s.stopping && (!s.requiresLogSync() || s.log.Flushed == s.log.End) &&
 		!slices.ContainsFunc(s.peers, func(p peerRequestState) bool { return p.request != 0 })

@@ -19,9 +19,9 @@ const observerTimeout = 5 * time.Minute
 
 // leaderState holds the state that a node needs only in the Leader role.
 type leaderState struct {
-	// epochStart is the log end offset at the time of the election. The leader commits nothing
-	// until a majority has a record of its own epoch, because records of older epochs can be
-	// overwritten even if a majority has them.
+	// epochStart is the log end offset at the time of the election. The leader commits nothing until
+	// a majority of the voters has a record from the current epoch. Before that, records from older
+	// epochs can still be overwritten, even if a majority has them.
 	epochStart int64
 	// committed is the high watermark established in this epoch, or -1 until the epoch's first
 	// commit.
@@ -208,7 +208,8 @@ func (st *eventHandler) markReplicaAlive(r ReplicaKey) *ReplicaProgress {
 	return &l.progress[i]
 }
 
-// voterProgress returns the progress of a voter; the zero ReplicaProgress if it has not fetched.
+// voterProgress returns the replication progress of a voter. It returns the zero value if the voter
+// has not fetched yet.
 func (s *StateMachine) voterProgress(v *metadata.VoterNode) ReplicaProgress {
 	var newest ReplicaProgress
 	for _, p := range s.leader.progress {
@@ -283,7 +284,8 @@ func (st *eventHandler) onFetchSnapshotRequest(r *FetchSnapshotRequest) *FetchSn
 	return resp
 }
 
-// preferredSuccessors lists the other voters, those with the longest log first.
+// preferredSuccessors returns the other voters, sorted by log end offset, highest first. A leader
+// that resigns sends this list in EndQuorumEpoch.
 func (s *StateMachine) preferredSuccessors() []ReplicaKey {
 	type voter struct {
 		key ReplicaKey
@@ -305,9 +307,10 @@ func (s *StateMachine) preferredSuccessors() []ReplicaKey {
 	return keys
 }
 
-// DescribeQuorum returns the replication progress for DescribeQuorum: voters in the order of Voters,
-// and observers sorted by node id. The leader itself is always caught up. End is -1 for voters
-// that have not fetched. A node that is not the leader returns only the ids of the voters.
+// DescribeQuorum returns the replication progress for a DescribeQuorum response. The voters are in
+// the order of the voter set, and the observers are sorted by node id. The leader reports itself as
+// caught up. End is -1 for voters that have not fetched. A node that is not the leader returns only
+// the ids of the voters.
 func (s *StateMachine) DescribeQuorum(now time.Time) (voters, observers []ReplicaProgress) {
 	set := s.Voters()
 	for i, v := range set.Voters {

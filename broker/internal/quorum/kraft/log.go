@@ -28,7 +28,8 @@ type EpochEndOffset struct {
 	End   int64
 }
 
-// LogSummary describes the metadata log of this node. The State keeps its own copy up to date.
+// LogSummary describes the offsets, epochs, snapshots and voter sets of this node's metadata log,
+// without the records. The StateMachine holds a LogSummary and updates it whenever the log changes.
 type LogSummary struct {
 	Start int64
 	End   int64
@@ -196,12 +197,12 @@ func (l *LogSummary) checkFollowerDivergence(offset int64, lastEpoch int32) (*Ep
 	return nil, nil
 }
 
-// truncationOffset returns the offset to which a follower must truncate its log, given that
-// epoch d.Epoch ends at d.End in the leader's log.
+// truncationOffset returns the offset to which a follower must truncate its log. d is the diverging
+// epoch from the leader's response: in the leader's log, epoch d.Epoch ends at d.End.
 //
-// If this log also has d.Epoch, the logs match up to the smaller of the two end offsets of
-// that epoch. Otherwise they match at most up to the end of this log's previous epoch, so the
-// follower truncates there and asks the leader again (KIP-101, KIP-279).
+// If the follower's log also has d.Epoch, the logs match up to the smaller of the two end offsets of
+// that epoch. Otherwise they match at most up to the end of the follower's last epoch below d.Epoch.
+// The follower then truncates there and asks the leader again (KIP-101, KIP-279).
 func (l *LogSummary) truncationOffset(d EpochEndOffset) int64 {
 	if d.Epoch == 0 {
 		return min(d.End, l.End)

@@ -10,7 +10,8 @@ import (
 // so it counts as a different replica.
 type ReplicaKey struct {
 	ID int32 // Kafka's node.id; -1 is none.
-	// DirectoryID is zero if it is unknown, as for voters with kraft.version 0.
+	// DirectoryID is the id of the node's metadata log directory. It is zero if it is unknown, which
+	// is the case for the static voters of kraft.version 0.
 	DirectoryID [16]byte
 }
 
@@ -26,8 +27,8 @@ type Endpoint struct {
 
 // Peer is a node to which requests are sent.
 type Peer struct {
-	// ID is the node id. Bootstrap servers, whose node ids are unknown, have -2, -3
-	// and so on.
+	// ID is the node id. The node ids of bootstrap servers are unknown, so they get the placeholder
+	// ids -2, -3 and so on.
 	ID int32
 	Endpoint
 }
@@ -138,9 +139,9 @@ type FetchResponse struct {
 	ResponseHeader
 	HighWatermark int64 // -1: the leader does not know it yet.
 	LogStart      int64
-	// Diverging tells the follower to truncate its log. It holds the leader's largest epoch
-	// that is not above the follower's last epoch, with that epoch's end offset. It is nil if
-	// the logs match.
+	// Diverging is nil if the follower's log matches the leader's log. Otherwise the follower must
+	// truncate its log. Diverging then holds the leader's largest epoch that is less than or equal to
+	// the follower's last epoch, and the end offset of that epoch.
 	Diverging *EpochEndOffset
 	// Snapshot is the snapshot that the follower has to fetch first; nil if none.
 	Snapshot *SnapshotID

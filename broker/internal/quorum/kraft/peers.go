@@ -127,7 +127,8 @@ func (st *eventHandler) sendBeginQuorumEpoch() {
 	}
 }
 
-// sendLeaderDiscoveryFetch fetches from a node that may know the leader.
+// sendLeaderDiscoveryFetch sends a Fetch to a random bootstrap server, to learn from the response
+// which node is the leader. If there are no bootstrap servers, it asks a random voter.
 func (st *eventHandler) sendLeaderDiscoveryFetch() {
 	var nodes []Peer
 	for i, at := range st.cfg.Bootstrap {

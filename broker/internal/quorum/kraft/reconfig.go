@@ -71,9 +71,9 @@ func (s *StateMachine) BuildUpdateVoterRecord(epoch int32, v metadata.VoterNode)
 	return record, err
 }
 
-// checkVoterChangeAllowed allows only one voter change at a time, and only after the leader has committed
-// a record in its epoch. This guarantees that any two majorities overlap, even if nodes use
-// different voter sets.
+// checkVoterChangeAllowed returns an error if the voter set must not change now. The leader must have
+// committed a record in its epoch, and the previous voter change must be committed too. These rules
+// guarantee that any two majorities overlap, even if nodes use different voter sets.
 func (s *StateMachine) checkVoterChangeAllowed() error {
 	switch set := s.Voters(); {
 	case s.role != Leader:

@@ -30,14 +30,16 @@ func (st *eventHandler) becomeUnattached(epoch, leaderID int32) {
 	st.timers[electionTimer] = left
 }
 
-// becomeFollower follows the leader of an epoch, whose endpoint must be known.
+// becomeFollower makes this node a follower of the given leader in the given epoch. The leader's
+// endpoint must be known.
 func (st *eventHandler) becomeFollower(epoch, leaderID int32, at Endpoint) {
 	st.enterRole(Follower)
 	st.setEpochAndLeader(epoch, leaderID, at)
 	st.setTimer(fetchTimer, st.cfg.FetchTimeout)
 }
 
-// setEpochAndLeader records the epoch and its leader. A new epoch clears the vote.
+// setEpochAndLeader records the epoch and its leader. If the epoch is new, it also clears this node's
+// vote.
 func (st *eventHandler) setEpochAndLeader(epoch, leaderID int32, at Endpoint) {
 	if epoch != st.election.Epoch {
 		st.election.Voted = noReplica
@@ -65,8 +67,8 @@ func (st *eventHandler) becomeCandidate() {
 	st.countVotes()
 }
 
-// onPreVoteLost handles a lost pre-vote. The node follows its last known leader again if
-// possible, and otherwise becomes Unattached.
+// onPreVoteLost is called when this node fails to get a majority in a pre-vote. The node follows its
+// last known leader again if possible. Otherwise it takes the Unattached role.
 func (st *eventHandler) onPreVoteLost() {
 	if st.election.LeaderID >= 0 && st.election.LeaderID != st.cfg.Replica.ID && st.leaderEndpoint != (Endpoint{}) {
 		st.becomeFollower(st.election.Epoch, st.election.LeaderID, st.leaderEndpoint)
@@ -75,8 +77,8 @@ func (st *eventHandler) onPreVoteLost() {
 	st.becomeUnattached(st.election.Epoch, st.election.LeaderID)
 }
 
-// updateKnownLeader records the leader and epoch that a message names. It changes nothing if
-// the message is older than what this node knows.
+// updateKnownLeader records the leader and epoch that another node reported. It changes nothing if
+// that epoch is older than this node's epoch.
 func (st *eventHandler) updateKnownLeader(epoch, leaderID int32, at Endpoint) {
 	if leaderID == st.cfg.Replica.ID {
 		leaderID = -1 // Ignore other nodes' claims that this node is the leader.
@@ -98,7 +100,8 @@ func (st *eventHandler) updateKnownLeader(epoch, leaderID int32, at Endpoint) {
 
 // resignedState is the state of a node that has stepped down as leader of the current epoch.
 type resignedState struct {
-	// successors are the other voters, those with the longest log first.
+	// successors lists the other voters as possible next leaders. The voter with the longest log is
+	// first.
 	successors []ReplicaKey
 	told       []int32 // Voters that know of the resignation.
 }
@@ -124,9 +127,9 @@ func (st *eventHandler) onEndQuorumEpoch(r *EndQuorumEpochRequest) ResponseHeade
 	return st.responseHeader(nil)
 }
 
-// electionDelayAfterResignation returns how long this follower waits to start an election after its leader
-// has resigned. The first preferred successor does not wait. For the others, the delay doubles with
-// each position in the list.
+// electionDelayAfterResignation returns how long this follower waits to start an election after its
+// leader has resigned. The leader lists its preferred successors. The first node in that list does
+// not wait. For later nodes, the delay doubles with each position.
 func (s *StateMachine) electionDelayAfterResignation(successors []ReplicaKey) time.Duration {
 	i := slices.IndexFunc(successors, s.isLocalReplica)
 	if i < 0 {

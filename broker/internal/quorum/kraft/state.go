@@ -12,7 +12,7 @@ import (
 
 // Config describes this node and its quorum. It does not change while the node runs.
 type Config struct {
-	// Replica is this node: Kafka's node.id and the directory id of its metadata log.
+	// Replica identifies this node by its node.id and the directory id of its metadata log.
 	Replica ReplicaKey
 	// Controller is true if the node has the controller role and so may become a voter. Such a
 	// node syncs its log before it reports its log end offset to the leader.
@@ -23,8 +23,8 @@ type Config struct {
 	// StaticVoters are the nodes of controller.quorum.voters, without directory ids. They are
 	// used as long as neither the log nor a snapshot contains a voter set.
 	StaticVoters []metadata.VoterNode
-	// Bootstrap are the addresses of controller.quorum.bootstrap.servers. If there are
-	// none, the static voters are asked for the leader.
+	// Bootstrap lists the addresses in controller.quorum.bootstrap.servers. If the list is empty, the
+	// node asks the static voters who the leader is.
 	Bootstrap []Endpoint
 	// Listener is the name of the listener that this node uses to connect to the controllers. It is
 	// the first entry of controller.listener.names.
@@ -35,12 +35,12 @@ type Config struct {
 	// ElectionTimeout is Kafka's controller.quorum.election.timeout.ms, default 1 s. Each
 	// election uses a random timeout between this value and twice this value.
 	ElectionTimeout time.Duration
-	// FirstElectionTimeout replaces ElectionTimeout while the log is empty and the epoch is 0
-	// or 1, so that a new quorum has a leader soon. Kafka has no such setting. 0 means
-	// ElectionTimeout.
+	// FirstElectionTimeout replaces ElectionTimeout while the log is empty and the epoch is 0 or 1,
+	// so that a new quorum elects a leader quickly. If it is 0, ElectionTimeout is used. Kafka has no
+	// such setting.
 	FirstElectionTimeout time.Duration
-	// FetchTimeout is Kafka's controller.quorum.fetch.timeout.ms, default 2 s: how long
-	// a voter follows a leader that does not answer.
+	// FetchTimeout is how long a voter waits for a fetch response from the leader before it starts an
+	// election. It is Kafka's controller.quorum.fetch.timeout.ms, default 2 s.
 	FetchTimeout time.Duration
 	// ElectionBackoff is Kafka's controller.quorum.election.backoff.max.ms, default 1 s.
 	ElectionBackoff time.Duration
@@ -78,16 +78,17 @@ type Role int8
 const (
 	// Unattached is the role of a node that knows no leader to follow and is looking for one.
 	Unattached Role = iota
-	// Prospective: asks whether it would win an election (pre-vote, KIP-996).
+	// Prospective is the role of a node that asks the voters whether it would win an election
+	// (pre-vote, KIP-996).
 	Prospective
-	// Candidate: has started a new epoch and asks for votes.
+	// Candidate is the role of a node that has started a new epoch and asks for votes.
 	Candidate
-	// Follower: copies the log of the leader.
+	// Follower is the role of a node that copies the leader's log.
 	Follower
-	// Leader: appends to the log and serves followers.
+	// Leader is the role of the node that appends to the log and serves the followers.
 	Leader
-	// Resigned: was the leader of the current epoch, and no longer appends or votes in this
-	// epoch.
+	// Resigned is the role of a node that has stepped down as leader of the current epoch. The node
+	// no longer appends or votes in this epoch.
 	Resigned
 )
 
@@ -112,8 +113,8 @@ type StateMachine struct {
 	stopping       bool
 
 	log LogSummary
-	// syncing is the offset up to which the log will be on disk when the running sync ends. It is -1
-	// if no sync is running.
+	// syncing is the offset up to which the running disk sync makes the log durable. It is -1 if no
+	// sync is running.
 	syncing int64
 	// hw is the largest high watermark that this node has learned; -1 if it has not learned
 	// one yet.
@@ -122,7 +123,7 @@ type StateMachine struct {
 	timers [timerCount]time.Time // Zero: not set.
 	peers  []peerRequestState
 	lastID uint64 // ID of the most recent request.
-	// waiting holds the fetch requests of other nodes that are delayed until there is
+	// waiting holds the delayed fetch requests of other nodes. They wait until this node has
 	// something new to return.
 	waiting []delayedFetch
 
@@ -159,8 +160,8 @@ type eventHandler struct {
 	eff  Effects
 }
 
-// New returns the State of a starting node and the first actions that the caller must perform. A
-// node that is the only voter becomes leader immediately.
+// New returns the StateMachine of a starting node and the first actions that the caller must perform.
+// A node that is the only voter becomes leader immediately.
 func New(now time.Time, rnd *rand.Rand, cfg Config, stored PersistedState) (*StateMachine, Effects) {
 	s := &StateMachine{cfg: cfg, election: stored.Election, log: stored.Log, syncing: -1, hw: -1}
 	st := &eventHandler{StateMachine: s, now: now, rand: rnd}
@@ -179,9 +180,9 @@ func (st *eventHandler) chooseInitialRole() {
 	}
 	switch {
 	case st.election.LeaderID == st.cfg.Replica.ID:
-		// The node led this epoch before the restart and may have lost unsynced records. It
-		// resigns, because it must never write a different record with the same offset and
-		// epoch.
+		// This node was the leader before the restart, and may have lost unsynced records. If it
+		// stayed leader, it could write a different record with the same offset and epoch as a lost
+		// record. So it resigns.
 		st.role = Resigned
 		st.leaderEndpoint = st.localEndpoint()
 		st.setTimer(electionTimer, st.electionTimeout())
@@ -308,11 +309,12 @@ func (st *eventHandler) handleTimeouts() bool {
 		}
 	case Resigned:
 		if st.isTimerExpired(electionTimer) {
-			// Move to the next epoch, in which no voter regards this node as the leader.
+			// Move to the next epoch, because in the current epoch the voters may still regard this
+			// node as the leader.
 			st.becomeUnattached(st.election.Epoch+1, -1)
-			// Wait, so that another voter can start an election first. This node may have resigned because
-			// the others cannot connect to it. Its own vote requests could still reach them, and it would be
-			// elected again.
+			// Wait, so that another voter can start an election first. This node may have resigned
+			// because the other voters cannot connect to it. Its outgoing vote requests could still
+			// work, so without the wait it could be elected again.
 			st.setTimer(electionTimer, st.electionTimeout())
 			return true
 		}
@@ -357,8 +359,8 @@ func (st *eventHandler) onLogSynced() {
 	st.allowVotingIfCaughtUp()
 }
 
-// requiresLogSync reports whether this node's log must survive a power failure. Observers that never
-// become voters need not sync, because they can fetch the log again.
+// requiresLogSync reports whether this node must sync its log to disk. A node that can never become a
+// voter need not sync, because it can fetch the log again after a power failure.
 func (s *StateMachine) requiresLogSync() bool { return s.cfg.Controller || s.isVoter() }
 
 func (st *eventHandler) setTimer(t timerKind, after time.Duration) { st.timers[t] = st.now.Add(after) }
@@ -372,17 +374,18 @@ func (st *eventHandler) isTimerExpired(t timerKind) bool {
 func (st *eventHandler) electionTimeout() time.Duration {
 	t := st.cfg.ElectionTimeout
 	if first := st.cfg.FirstElectionTimeout; first > 0 && st.log.End == 0 && st.election.Epoch <= 1 {
-		// A new cluster uses a short timeout to elect its first leader quickly. This cannot disturb an
-		// existing leader, because the voters would reject the pre-vote. From epoch 2 on the normal
-		// timeout applies, in case the network is slow.
+		// A new cluster uses a short timeout to elect its first leader quickly. If a leader already
+		// exists, the short timeout does no harm, because the voters reject the pre-vote. From epoch
+		// 2 on, the normal timeout applies, because the network may be too slow for the short
+		// timeout.
 		t = first
 	}
 	t = max(t, time.Millisecond)
 	return t + time.Duration(st.rand.Int64N(int64(t)))
 }
 
-// NextDeadline returns the next deadline, by which the caller must pass a Tick event to Step. It
-// returns zero if there is no deadline.
+// NextDeadline returns the time at which the caller must next pass a Tick event to Step. It returns
+// the zero time if no Tick is needed.
 func (s *StateMachine) NextDeadline() time.Time {
 	var due time.Time
 	earlier := func(t time.Time) {
@@ -424,8 +427,8 @@ func (s *StateMachine) LogEndOffset() int64 { return s.log.End }
 // if not yet known. The value never decreases.
 func (s *StateMachine) HighWatermark() int64 { return s.hw }
 
-// CanFinishShutdown reports whether the node can finish its shutdown after StopRequested: it is not a voter, it
-// is the only voter, or another node is the leader.
+// CanFinishShutdown reports whether the node can finish its shutdown after a StopRequested event. It
+// can if it is not a voter, if it is the only voter, or if another node is the leader.
 func (s *StateMachine) CanFinishShutdown() bool {
 	return s.stopping && (!s.isVoter() || s.isOnlyVoter() ||
 		s.election.LeaderID >= 0 && s.election.LeaderID != s.cfg.Replica.ID)

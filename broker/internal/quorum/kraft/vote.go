@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// voteCounter lists the voters that have granted or refused their vote to a Prospective or
-// Candidate.
+// voteCounter lists the voters that have granted or refused their vote to this node in the current
+// election or pre-vote.
 type voteCounter struct{ granted, refused []int32 }
 
 func (v *voteCounter) recordVote(id int32, granted bool) {
@@ -27,8 +27,8 @@ func (v *voteCounter) isElectionLost(majority, voters int) bool {
 	return voters-len(v.refused) < majority
 }
 
-// countVotes turns a Prospective into a Candidate, or a Candidate into the Leader, if a
-// majority has voted for it.
+// countVotes moves this node to its next role if a majority has voted for it. A Prospective node
+// becomes a Candidate, and a Candidate becomes the Leader.
 func (st *eventHandler) countVotes() {
 	if len(st.votes.granted) < st.majoritySize() {
 		return
@@ -68,7 +68,8 @@ func (st *eventHandler) onVoteRequest(r *VoteRequest) *VoteResponse {
 		if st.role == Prospective {
 			st.restartPreVote()
 		}
-		// Delay this node's own election, because the candidate is at least as likely to win.
+		// Delay this node's own election, because the candidate that just got this node's vote has at
+		// least the same chance to win.
 		st.setTimer(electionTimer, st.electionTimeout())
 	}
 	return &VoteResponse{ResponseHeader: st.responseHeader(nil), Granted: granted}
@@ -95,15 +96,17 @@ func (s *StateMachine) canGrantVote(r *VoteRequest) bool {
 	return upToDate && s.election.LeaderID < 0
 }
 
-// canStartElection reports whether this node may start an election. It must be a voter. A voter that
-// is still catching up may do so only if its log is empty and no other controller is known to have
-// records. This is safe, because only nodes with empty logs would vote for it.
+// canStartElection reports whether this node may start an election. Only a voter may start one.
+//
+// A voter that may have lost records (ElectionState.CatchingUp) must meet two more conditions: its
+// log is empty, and it knows of no other controller that has records. Such an election is safe,
+// because only nodes with empty logs would vote for this node.
 func (s *StateMachine) canStartElection() bool {
 	return s.isVoter() && (!s.election.CatchingUp || s.log.End == 0 && !s.cfg.OthersHaveLog)
 }
 
-// restartPreVote discards the pre-votes collected so far, except this node's own. Kafka does the
-// same after voting for another node.
+// restartPreVote discards the pre-votes that this node has collected from other voters. It is called
+// after this node votes for another node, as in Kafka.
 func (st *eventHandler) restartPreVote() {
 	st.votes = voteCounter{}
 	st.votes.recordVote(st.cfg.Replica.ID, true)
@@ -134,8 +137,8 @@ func (s *StateMachine) checkEpochAndSender(epoch, sender int32) *kerr.Error {
 	return nil
 }
 
-// isLocalReplica reports whether r, the receiver named in a request, is this node. Old request versions
-// name no receiver and always match.
+// isLocalReplica reports whether r, the receiver named in a request, is this node. It also returns
+// true if r.ID is negative, because old request versions name no receiver.
 func (s *StateMachine) isLocalReplica(r ReplicaKey) bool {
 	return r.ID < 0 || r.ID == s.cfg.Replica.ID && (r.DirectoryID == [16]byte{} || r.DirectoryID == s.cfg.Replica.DirectoryID)
 }

@@ -85,9 +85,9 @@ func (s *StateMachine) findControllerEndpoint(endpoints []metadata.VoterEndpoint
 // maxKRaftVersion is the newest kraft.version that this release supports.
 const maxKRaftVersion = 1
 
-// voterRecordsForNewLeader returns the control records that store the voter set in the log. A new
-// leader writes them if the voter set is so far only in the bootstrap snapshot, or if the leader's
-// own entry is out of date.
+// voterRecordsForNewLeader returns the control records that a new leader writes to store the voter
+// set in the log. The records are needed in two cases: the voter set exists only in the bootstrap
+// snapshot, or the leader's own entry in the set is out of date. Otherwise the result is nil.
 func (s *StateMachine) voterRecordsForNewLeader() []metadata.ControlRecord {
 	set := s.Voters()
 	if set.KRaftVersion < 1 {

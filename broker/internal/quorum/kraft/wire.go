@@ -15,7 +15,8 @@ const MetadataTopic = "__cluster_metadata"
 // MetadataTopicID is the id of MetadataTopic, the same in every cluster.
 var MetadataTopicID = [16]byte{15: 1}
 
-// MaxFetchBytes is how much a node asks for in one fetch, as in Kafka.
+// MaxFetchBytes is the maximum number of bytes that a node requests in one fetch. Kafka uses the same
+// value.
 const MaxFetchBytes = 8 << 20
 
 // MessageCodec converts between this package's messages and Kafka protocol messages. It is safe for
