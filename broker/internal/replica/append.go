@@ -27,18 +27,19 @@ type ProduceOptions struct {
 	Acks Acks
 	// AllowZstd is set if the request's version supports zstd (7 and later).
 	AllowZstd bool
-	// Guard is the verification guard that Partition.TxnVerificationGuard returned for the first batch of a
-	// transaction.
+	// Guard is the token from Partition.TxnVerificationGuard. The first batch of a transaction needs
+	// it to show that the transaction was verified with the coordinator (KIP-890).
 	Guard producer.VerificationGuard
 }
 
 // AppendOptions describe how to append a batch.
 type AppendOptions struct {
 	Acks Acks
-	// Origin is the writer of the batch; it decides which producer checks apply.
+	// Origin says who wrote the batch, such as a client or a coordinator. It decides which producer
+	// state checks apply.
 	Origin producer.AppendOrigin
-	// Guard is the verification guard that Partition.TxnVerificationGuard returned for the first batch of a
-	// transaction.
+	// Guard is the token from Partition.TxnVerificationGuard. The first batch of a transaction needs
+	// it to show that the transaction was verified with the coordinator (KIP-890).
 	Guard producer.VerificationGuard
 	// TxnVersion is the transaction version from the WriteTxnMarkers request. It applies only
 	// to transaction markers.
@@ -60,12 +61,15 @@ type AppendResult struct {
 	Resignations uint32
 }
 
-// Produce validates a client's batch and appends it if this broker leads the partition and
-// enough replicas are in sync. It returns when the batch is in the leader's log, and synced if
-// flush.messages requires it. With AcksAll the caller must then call WaitUntilCommitted, even for a
-// duplicate. Produce modifies the input slice.
+// Produce validates a client's batch and appends it to the log. This broker must lead the partition,
+// and enough replicas must be in sync. Produce modifies the input slice.
 //
-// It returns this package's errors, or an error from batch.ValidateForAppend or logstore.Log.Append.
+// Produce returns when the batch is in the leader's log. If flush.messages requires a disk sync, it
+// also waits for the sync. With AcksAll, the caller must then call WaitUntilCommitted, even for a
+// duplicate batch.
+//
+// The error is one of this package's errors, or comes from batch.ValidateForAppend or
+// logstore.Log.Append.
 func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ AppendResult, err error) {
 	p.countTraffic(Produces, 1)
 	defer func() { p.countFailedRequest(FailedProduces, err) }()
@@ -83,13 +87,13 @@ func (p *Partition) Produce(now time.Time, in []byte, o ProduceOptions) (_ Appen
 	return p.Append(now, b, AppendOptions{Acks: o.Acks, Origin: producer.Client, Guard: o.Guard})
 }
 
-// TxnVerificationGuard returns a token that the producer's first batch of a transaction needs
-// (KIP-890). The caller asks the coordinator whether this partition is in the transaction. If so,
-// the caller passes the token when it appends the batch.
+// TxnVerificationGuard starts the verification of a transaction (KIP-890) and returns a token. The
+// caller then asks the transaction coordinator whether this partition is in the transaction. If it
+// is, the caller passes the token when it appends the transaction's first batch.
 //
-// The result is producer.NoGuard if the transaction is already open in this partition. The call
-// fails if this broker is not the leader, or with *producer.StaleEpochError if the producer epoch
-// is old.
+// The result is producer.NoGuard if the transaction is already open in this partition. The call fails
+// if this broker is not the leader. It fails with *producer.StaleEpochError if the producer epoch is
+// old.
 func (p *Partition) TxnVerificationGuard(now time.Time, v producer.TxnVerificationRequest) (producer.VerificationGuard, error) {
 	if err := p.checkAppendAllowed(AcksLeader); err != nil {
 		return producer.NoGuard, err
@@ -130,9 +134,10 @@ func (p *Partition) Append(now time.Time, b batch.Batch, o AppendOptions) (Appen
 	return out, nil
 }
 
-// append appends b to the leader's log and reports the new end offset to the replication state. It
-// fails unless the epoch argument is the current leader epoch or -1. Batches from coordinators are
-// not validated, but get the topic's timestamp type.
+// append appends b to the leader's log and reports the new end offset to the replication state
+// machine. epoch must be the current leader epoch, or -1 to skip that check. If a coordinator wrote
+// the batch and the topic uses LogAppendTime, append sets the batch's timestamp, because such batches
+// skip the validation that normally sets it.
 func (p *Partition) append(now time.Time, b batch.Batch, o AppendOptions, epoch int32) (logstore.AppendResult, error) {
 	if o.Origin == producer.Coordinator && p.config.Load().Rules.LogAppendTime {
 		b.SetLogAppendTime(now.UnixMilli())
@@ -200,8 +205,8 @@ func (p *Partition) WaitUntilCommitted(ctx context.Context, b AppendResult) erro
 	return a.Err
 }
 
-// submitEventAndWait passes an event to the replication state machine and waits for the result. The
-// callback creates the event; it receives the id of this waiting call. The caller must hold the
+// submitEventAndWait passes an event to the replication state machine and waits for the result. ev
+// builds the event from a new WaiterID, which links the result to this call. The caller must hold the
 // p.owner lock, and this method releases it.
 func (p *Partition) submitEventAndWait(ctx context.Context, ev func(state.WaiterID) state.Event) (state.OffsetWaitResult, error) {
 	p.owner.tickets++

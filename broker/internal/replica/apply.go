@@ -15,13 +15,13 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// ApplyMetadataImage updates this broker's partitions to match a metadata image: it creates the assigned
-// partitions, makes them leader or follower, and deletes the others. cfg returns a topic's
-// configuration in this image.
+// ApplyMetadataImage updates this broker's replicas to match a metadata image. It creates the
+// replicas that are assigned to this broker, and makes each one a leader or a follower. It deletes
+// the replicas that are no longer assigned. cfg returns a topic's configuration in this image.
 //
 // If the image is older than the last applied image, ApplyMetadataImage changes nothing and returns
-// *StaleMetadataImageError. Any other error affects only individual partitions, which are then offline;
-// each such error is logged.
+// *StaleMetadataImageError. Any other error is logged and affects only individual partitions, which
+// are then offline.
 func (m *Manager) ApplyMetadataImage(im *controller.Image, cfg func(topic string) TopicConfig) error {
 	now := time.Now()
 	a := &metadataImageApplier{m: m, im: im, cfg: cfg, now: now, configs: map[string]*TopicConfig{}}
@@ -52,9 +52,9 @@ type metadataImageApplier struct {
 	// newest records cannot be committed before that sync.
 	unflushed []*Partition
 	errs      []error
-	// unseen is true while the applier removes topics that have disappeared from the metadata without
-	// a deletion record that this broker saw. Their log directories are renamed with the suffix
-	// "-stray", not deleted.
+	// unseen is true while the applier removes topics whose deletion this broker did not see: the
+	// topics are simply missing from the metadata. Their log directories are not deleted, but renamed
+	// with the suffix "-stray".
 	unseen bool
 }
 
@@ -102,8 +102,8 @@ func (m *Manager) WaitForBackgroundFlushes(ctx context.Context) error {
 	}
 }
 
-// applyFullImage applies the whole metadata image instead of a delta. It is used at startup and when
-// images were skipped.
+// applyFullImage applies the whole metadata image, not only the changes since the previous image. It
+// is used at startup and when this broker has skipped an image.
 func (a *metadataImageApplier) applyFullImage() {
 	a.applyBrokerLiveness()
 	a.unseen = true
@@ -152,8 +152,8 @@ func (a *metadataImageApplier) topicConfig(topic string) *TopicConfig {
 	return cfg
 }
 
-// applyConfigChanges applies changed settings. Changed broker settings affect all partitions,
-// because they are the topics' defaults.
+// applyConfigChanges applies changed topic and broker settings to the partitions. A change of a
+// broker setting updates all partitions, because broker settings are the defaults for topic settings.
 func (a *metadataImageApplier) applyConfigChanges(changed []controller.ConfigResource) {
 	if slices.ContainsFunc(changed, func(r controller.ConfigResource) bool { return r.Kind == controller.KindBroker }) {
 		for p := range a.m.Partitions() {
@@ -277,8 +277,8 @@ func (a *metadataImageApplier) becomeLeaderOrFollower(p *Partition, want *contro
 	}
 }
 
-// openReplica creates a replica from the log on disk, or from a new one. If that fails, the
-// partition is offline until the broker restarts.
+// openReplica creates a replica. It uses the partition's log on disk, or creates a new log if there
+// is none. If that fails, the partition is offline until the broker restarts.
 func (a *metadataImageApplier) openReplica(into *topicReplicas, t *controller.Topic, n int32) {
 	cfg := a.topicConfig(t.Name)
 	log, err := a.getOrCreateLog(t, n, cfg.Log)
@@ -308,8 +308,8 @@ func (a *metadataImageApplier) getOrCreateLog(t *controller.Topic, n int32, cfg 
 	return a.m.store.CreateLog(t.Name, n, t.ID, cfg)
 }
 
-// removeReplica stops serving a partition and removes it from the topic's replicas. The caller
-// publishes the updated replicas and then passes the partition to deleteLogs.
+// removeReplica stops serving p and removes it from the given set of replicas. The caller must store
+// the updated set with setTopicReplicas, and then pass p to deleteLogs.
 func (a *metadataImageApplier) removeReplica(from *topicReplicas, p *Partition) *Partition {
 	a.m.stopReplica(a.now, p, true)
 	delete(from.partitions, p.number)

@@ -18,11 +18,13 @@ type TopicConfig struct {
 	Log logstore.Config
 	// MinISR is min.insync.replicas; 0 means 1.
 	MinISR int
-	// Rules validate produced batches. Produce sets NowMs and AllowZstd for each request.
+	// Rules are the validation rules for produced batches. Partition.Produce fills in their fields
+	// NowMs and AllowZstd for each request.
 	Rules batch.ValidationRules
 }
 
-// commitRequiresFlush reports whether only synced records may be read and acknowledged.
+// commitRequiresFlush reports whether records must be synced to disk before they are committed
+// (flush.messages=1).
 func (c *TopicConfig) commitRequiresFlush() bool { return c.Log.FlushMessages == 1 }
 
 // NewTopicConfig builds a TopicConfig from a topic's settings. v must already include the broker's
@@ -54,8 +56,8 @@ func NewTopicConfig(v config.ValueLookup) TopicConfig {
 			BeforeMaxMs:   v.Int(config.MessageTimestampBeforeMs),
 			AfterMaxMs:    v.Int(config.MessageTimestampAfterMs),
 			Compacted:     has("compact"),
-			// A MaxBytes of 0 would mean unlimited, so a configured 0 becomes 1, which also
-			// rejects every batch.
+			// max.message.bytes=0 must reject every batch, but MaxBytes=0 means "unlimited". So 0 is
+			// replaced with 1, which rejects every batch.
 			MaxBytes:       int(toLogStoreLimit(v.Int(config.MaxMessageBytes))),
 			MaxRecordBytes: toLogStoreLimit(v.Int(config.MaxDecompressedBytes)),
 		},
@@ -87,8 +89,8 @@ func toLogStoreRatio(r float64) float64 {
 	return r
 }
 
-// compressionCodecAndLevel returns the codec and level for compression.type. recompress is false if
-// batches are stored as they arrive.
+// compressionCodecAndLevel returns the codec and level that the topic's compression.type selects.
+// recompress is false for compression.type=producer, which keeps the producer's compression.
 func compressionCodecAndLevel(v config.ValueLookup) (recompress bool, c codec.Codec, level int) {
 	name := v(config.CompressionType)
 	switch strings.ToLower(name) {

@@ -54,9 +54,9 @@ func (e *OfflineError) Error() string {
 
 func (e *OfflineError) Unwrap() error { return e.Err }
 
-// OffsetNotAvailableError means that a new leader does not yet know the previous leader's high
-// watermark, so it might return a lower offset than the previous leader did (KIP-207). It maps
-// to OFFSET_NOT_AVAILABLE, or to LEADER_NOT_AVAILABLE before ListOffsets version 5.
+// OffsetNotAvailableError means that a new leader cannot answer ListOffsets yet. Its high watermark
+// may still be behind the previous leader's, so a client could see offsets go backwards (KIP-207).
+// The error maps to OFFSET_NOT_AVAILABLE, or to LEADER_NOT_AVAILABLE before ListOffsets version 5.
 type OffsetNotAvailableError struct {
 	HighWatermark, EpochStart int64
 }

@@ -10,8 +10,8 @@ import (
 )
 
 // NextFetchRequest returns the next fetch request to send to the leader. If ok is false, there is
-// nothing to send now and retry is the time to call again. A zero retry means to wait until
-// the partition's state changes.
+// nothing to send now, and retry is the time to call again. If retry is also zero, the caller must
+// wait until the partition's state changes.
 func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry time.Time, ok bool) {
 	p.owner.Lock()
 	defer p.owner.Unlock()
@@ -25,9 +25,9 @@ func (p *Partition) NextFetchRequest(now time.Time) (f state.FetchRequest, retry
 	return f, retry, ok
 }
 
-// OnFetchResponse handles the leader's response to a fetch, with its records. If askBounds is true,
-// the caller asks the leader for its earliest and latest offset and passes them to
-// OnLeaderOffsetsReceived.
+// OnFetchResponse handles the leader's response to a fetch, and appends its records. It returns true
+// if the fetch offset was out of range. The caller must then ask the leader for its earliest and
+// latest offsets, and pass them to OnLeaderOffsetsReceived.
 func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived, records []byte) (askBounds bool) {
 	records = dropBatchesAfterEpoch(records, f.Request.CurrentEpoch)
 	f.Records = len(records) > 0
@@ -36,7 +36,7 @@ func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived
 		p.owner.Unlock()
 		return false
 	}
-	if f.HighWatermark > 0 { // A failed fetch has none.
+	if f.HighWatermark > 0 { // A failed fetch has no high watermark.
 		p.leaderHighWatermark.Store(f.HighWatermark)
 	}
 	eff := p.stepStateMachineLocked(now, f)
@@ -52,7 +52,8 @@ func (p *Partition) OnFetchResponse(now time.Time, f state.FetchResponseReceived
 	return eff.AskBounds
 }
 
-// OnLeaderOffsetsReceived handles the leader's earliest and latest offset.
+// OnLeaderOffsetsReceived handles the leader's earliest and latest offsets. A follower asks for them
+// after its fetch fails with OFFSET_OUT_OF_RANGE.
 func (p *Partition) OnLeaderOffsetsReceived(now time.Time, b state.LeaderOffsetsReceived) {
 	if p.stepStateMachine(now, b) {
 		_ = p.flush(now)

@@ -23,29 +23,30 @@ type Options struct {
 	NodeID int32
 	Logger *slog.Logger // Default: none.
 	Timing ReplicationTimeouts
-	// Metrics are updated by the Manager. Default: unregistered metrics.
+	// Metrics holds the metrics that the Manager updates. If it is nil, the Manager creates metrics
+	// that are not exported to Prometheus.
 	Metrics *Metrics
 
-	// Propose sends an ISR change to the controller. The response must be passed to
-	// Partition.OnAlterPartitionResponse. Propose is called under the partition's lock, so it must not block
-	// or call the partition's methods. Default: nothing is proposed.
+	// Propose is a callback that sends an ISR change to the controller. The response must be passed
+	// to Partition.OnAlterPartitionResponse. Propose runs under the partition's lock, so it must not
+	// block or call the partition's methods. If it is nil, no ISR changes are sent.
 	Propose func(*Partition, state.ISRProposal)
-	// Fetch is a callback that signals that a follower partition may have a new fetch request to send.
-	// It runs under the partition's lock, so it must not block or call any method of the partition
-	// except LeaderAndISR. Default: no partition is fetched.
+	// Fetch is called when a follower replica may have a new fetch request to send. It runs under the
+	// partition's lock, so it must not block or call any method of the partition except LeaderAndISR.
+	// If it is nil, followers do not fetch.
 	Fetch func(*Partition)
 	// Leadership is called when this broker starts or stops leading a partition, and when a replica is
 	// removed from this broker. ApplyMetadataImage reports these changes in the order in which they
 	// happen. The callback is optional and must not block.
 	Leadership func(LeadershipChange)
 	// CannotLead is an optional callback. It is called when this broker cannot write to a partition
-	// that it leads, and another in-sync replica could take over. The controller moves the leadership
-	// only after this broker shuts down or is fenced. The callback runs under the partition's lock and
-	// must not block.
+	// that it leads, and another in-sync replica could take over. The call does not change the
+	// leader: the controller elects a new leader only after this broker shuts down or is fenced. The
+	// callback runs under the partition's lock and must not block.
 	CannotLead func(error)
 
 	background *sync.WaitGroup  // Tracks the partitions' background goroutines.
-	traffic    *TrafficCounters // Of the whole broker.
+	traffic    *TrafficCounters // The counters of the whole broker.
 }
 
 // LeadershipChange reports that this broker has become the leader of a partition in a given epoch,
@@ -54,9 +55,9 @@ type LeadershipChange struct {
 	Partition *Partition
 	Epoch     int32
 	Leads     bool
-	// Gone means that this broker no longer has a replica, whether it was the leader or
-	// not: the topic was deleted or the partition was moved. If the topic is created again,
-	// its leader epochs start at 0.
+	// Gone is true if the replica was removed from this broker, because the topic was deleted or the
+	// partition was reassigned. Removal is reported for both leaders and followers. If a deleted
+	// topic is created again, its leader epochs restart at 0.
 	Gone bool
 }
 
@@ -85,7 +86,7 @@ type Manager struct {
 
 	// table maps a topic name to a *topicReplicas. Entries are replaced, never modified.
 	table sync.Map
-	// history is the result of TrafficHistory. Only Run changes it.
+	// history holds the traffic samples that TrafficHistory returns. Only Manager.Run changes it.
 	history atomic.Pointer[[]TrafficSample]
 
 	apply struct { // All fields except flushed are used only by ApplyMetadataImage.
@@ -105,7 +106,8 @@ type topicReplicas struct {
 	traffic    *TrafficCounters
 }
 
-// hasTopicIDMismatch reports whether a replica belongs to a topic with the same name but another id.
+// hasTopicIDMismatch reports whether any of these replicas has a topic id that differs from id. Such
+// a replica belongs to a deleted topic with the same name.
 func (h *topicReplicas) hasTopicIDMismatch(id [16]byte) bool {
 	for _, p := range h.partitions {
 		if p.id != id {
@@ -161,9 +163,10 @@ func (m *Manager) LoadLogs(ctx context.Context, im *controller.Image, cfg func(t
 	return nil
 }
 
-// isCorruptedTopicID reports whether id, the topic id read from a partition's directory, looks like a
-// corrupted copy of want: it is zero or differs in only a few bits. Topic ids are random, so
-// the ids of two different topics differ in many bits.
+// isCorruptedTopicID reports whether id looks like a corrupted copy of want. id is the topic id that
+// was read from a partition's directory. It counts as corrupted if it is zero, or if it differs from
+// want in only a few bits. The ids of two different topics differ in many bits, because topic ids are
+// random.
 func isCorruptedTopicID(id, want [16]byte) bool {
 	const oneCharacter = 6 // Bits per character; the file stores the id in base64.
 	differ := 0
@@ -301,8 +304,8 @@ func (m *Manager) CheckLaggingFollowers(now time.Time) {
 	}
 }
 
-// Close stops serving all partitions and closes the store cleanly. brokerEpoch goes into
-// the clean-shutdown file.
+// Close stops serving all partitions and closes the log store cleanly. It writes brokerEpoch to the
+// file that marks a clean shutdown.
 func (m *Manager) Close(brokerEpoch int64) error {
 	m.stopAllReplicas()
 	return m.store.Close(brokerEpoch)

@@ -37,12 +37,12 @@ type ListOffsetResult struct {
 
 var notFound = ListOffsetResult{-1, -1, -1}
 
-// ListOffset returns the offset of the first record at or after timestampMs, or the offset
-// selected by a special timestamp such as Latest or Earliest.
+// ListOffset returns the offset of the first record at or after timestampMs, or the offset selected
+// by a special timestamp such as Latest or Earliest.
 //
-// It returns the same errors as Read, and also *OffsetNotAvailableError. Consumers get that
-// error from a new leader that does not yet know the previous leader's high watermark, because
-// the offset might be lower than an offset returned earlier (KIP-207).
+// It returns the same errors as Read, and also *OffsetNotAvailableError. A new leader returns that
+// error to consumers while its high watermark may still be behind the previous leader's. Otherwise a
+// consumer could see offsets go backwards (KIP-207).
 func (p *Partition) ListOffset(timestampMs int64, o ListOffsetOptions) (ListOffsetResult, error) {
 	if err := p.checkReadable(o.CurrentEpoch, o.AnyReplica); err != nil {
 		return notFound, err

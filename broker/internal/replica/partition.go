@@ -56,7 +56,8 @@ type Partition struct {
 	}
 }
 
-// watchedOffsets are the partition offsets whose changes are reported to watchers.
+// watchedOffsets holds the partition offsets that fetch sessions watch for changes (see
+// Partition.Watch).
 type watchedOffsets struct{ start, end, watermark, stable int64 }
 
 func newPartition(node int32, log *logstore.Log, cfg *TopicConfig, traffic *TrafficCounters, o *Options) *Partition {
@@ -109,7 +110,7 @@ func (p *Partition) LogEndOffset() int64 { return p.log.EndPosition().Offset }
 // HighWatermark returns the first offset that is not committed.
 func (p *Partition) HighWatermark() int64 { return p.log.HighWatermark().Offset }
 
-// LastStableOffset returns the last stable offset: below it, no open transaction has records.
+// LastStableOffset returns the last stable offset. No record below it belongs to an open transaction.
 func (p *Partition) LastStableOffset() int64 { return p.log.LastStablePosition().Offset }
 
 // SizeBytes returns the size of the log's batches.
@@ -200,7 +201,8 @@ func (p *Partition) stepStateMachineLocked(now time.Time, ev state.Event) state.
 	return eff
 }
 
-// notifyWatchersLocked tells the partition's watchers which offsets have changed since the last call.
+// notifyWatchersLocked reports changes to the fetch sessions that watch the partition. It reports the
+// flags in the argument, and the offsets that have changed since the last call.
 func (p *Partition) notifyWatchersLocked(what partitionChangeFlags) {
 	m, was := p.watchedOffsets(), p.owner.marks
 	p.owner.marks = m
@@ -301,16 +303,16 @@ func (p *Partition) handleLogErrorLocked(err error) error {
 	return p.offline.Load()
 }
 
-// reportWriteFailure tells the broker, through Options.CannotLead, that it cannot write to a
-// partition that it leads. It does so only if another in-sync replica could become the leader.
+// reportWriteFailure calls Options.CannotLead to report a failed write. It does so only if this
+// broker leads the partition and another in-sync replica could become the leader.
 func (p *Partition) reportWriteFailure(err error) {
 	if v := p.view.Load(); v.Role == state.Leader && len(v.ISR) > 1 && p.opt.CannotLead != nil {
 		p.opt.CannotLead(fmt.Errorf("the leader of %s-%d cannot write: %w", p.topic, p.number, err))
 	}
 }
 
-// isDiskFailure reports whether the disk refused a write. A lack of file descriptors does not
-// count, because clients can cause it with their connections.
+// isDiskFailure reports whether err means that a write failed because of the disk. It returns false
+// for "too many open files", because clients can cause that error by opening many connections.
 func isDiskFailure(err error) bool {
 	return isErrorOfType[*logstore.StorageError](err) && !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE)
 }
@@ -349,8 +351,9 @@ func (p *Partition) setConfig(now time.Time, cfg *TopicConfig) {
 	}
 }
 
-// pollLogErrorAndStartOffset detects log changes that the replication state does not know about yet: retention
-// advanced the log start offset, or a background sync failed.
+// pollLogErrorAndStartOffset checks for two changes that happen to the log in the background. If the
+// log has failed, for example in a background sync, it takes the replica offline. If retention has
+// advanced the log start offset, it tells the replication state machine.
 func (p *Partition) pollLogErrorAndStartOffset(now time.Time) {
 	if err := p.log.Err(); err != nil && p.offline.Load() == nil {
 		_ = p.handleLogError(err)

@@ -38,31 +38,34 @@ type FollowerFetchInfo struct {
 	Again bool
 }
 
-// ReadResult is the result of reading a partition. Span refers to the records in the log file, and
-// the caller must release it.
+// ReadResult is the result of reading a partition. Span is the byte range of the records in the log
+// file. The caller must release the Span.
 type ReadResult struct {
 	Span logstore.BatchSpan
 	// The partition's offsets, captured just before the read.
 	HighWatermark, Stable, LogStart, End int64
 	// Aborted lists the aborted transactions that a read_committed consumer must skip. It is nil for
-	// other readers. It is also nil if the first batch exceeded the size limit.
+	// other readers. As in Kafka, it is also nil if no records are returned because the first batch
+	// exceeds the size limit.
 	Aborted []producer.AbortedTxn
 	// Diverging is set if the reader's log has diverged from this log, and gives the epoch and
 	// offset of the divergence. The result then has no records.
 	Diverging *state.EpochEndOffset
-	// More is set if more records were readable than the size limit allowed.
+	// More is set if the log has readable records at the fetch offset, even if the size limit kept
+	// them out of the result.
 	More bool
 	// OutOfSync is set if the reader is a follower that is not in the ISR.
 	OutOfSync bool
 }
 
-// Read returns records for a consumer or a follower without waiting for new ones.
+// Read returns records for a consumer or a follower. It does not wait for new records.
 //
 // Errors: *OfflineError, *LeaderEpochMismatchError, *NotLeaderError, *UnknownReplicaError,
-// *StaleBrokerEpochError, and *OffsetError if the offset is below the log start or above the log
-// end. An offset between the high watermark and the end is valid and gives no records:
-// after an election the new leader may not know yet what was committed, and a consumer that
-// was told OFFSET_OUT_OF_RANGE would reset its position.
+// *StaleBrokerEpochError, and *OffsetError if the offset is below the log start or above the log end.
+//
+// A consumer's offset between the high watermark and the log end is valid, and returns no records.
+// The reason is that a new leader's high watermark can be out of date. OFFSET_OUT_OF_RANGE would then
+// make the consumer reset a correct position.
 func (p *Partition) Read(now time.Time, q ReadRequest) (ReadResult, error) {
 	for {
 		if r, err := p.readOnce(now, q); !errors.Is(err, logstore.ErrSegmentRemoved) {
@@ -136,7 +139,7 @@ func (p *Partition) checkReadable(epoch int32, anyReplica bool) error {
 }
 
 // abortedTxns returns the aborted transactions that a read_committed consumer must skip in the
-// fetched records. It also works if no records were fetched because of the fetch size limits.
+// fetched records. span may be empty, which happens if no batch fitted within the fetch size limit.
 func (p *Partition) abortedTxns(from int64, span logstore.BatchSpan, upTo logstore.LogPosition) (found []producer.AbortedTxn, err error) {
 	if span.Len() == 0 && from < upTo.Offset {
 		found, err = p.log.AbortedTxnsForEmptyFetch(from, upTo)

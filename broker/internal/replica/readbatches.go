@@ -10,12 +10,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// BatchReadRequest asks the leader for the batches that cover a number of offsets.
+// BatchReadRequest is the argument of ReadBatches. It selects the batches that contain a range of
+// offsets in the leader's log.
 type BatchReadRequest struct {
 	// The request reads OffsetCount offsets, starting at Offset. If no batch contains Offset, it
 	// starts at the next batch.
 	Offset, OffsetCount int64
-	// The other fields have the same meaning as in ReadRequest.
+	// MaxBytes, MinOne and Isolation have the same meaning as in ReadRequest.
 	MaxBytes  int
 	MinOne    bool
 	Isolation IsolationLevel
@@ -24,16 +25,17 @@ type BatchReadRequest struct {
 // BatchInfo describes a batch in the result of ReadBatches.
 type BatchInfo struct {
 	Base, End           int64
-	Position, SizeBytes int // Position is relative to the span.
-	// Aborted is set for the data of aborted transactions, if the isolation level is Committed.
+	Position, SizeBytes int // Position is relative to the start of the BatchSpan.
+	// Aborted is true if the batch holds records of an aborted transaction. It is set only if the
+	// isolation level is Committed.
 	Aborted bool
 
 	txnProducerID int64 // batch.NoProducerID unless the batch has transactional data.
 }
 
-// ReadBatches returns a byte range of one segment (a Span) and a description of each batch in it.
-// It reads only the batch headers. The caller must release the Span. It returns the same errors as
-// Read.
+// ReadBatches finds the batches that q selects. It returns their byte range in one segment file (a
+// BatchSpan) and a description of each batch. It reads only the batch headers. The caller must
+// release the BatchSpan. ReadBatches returns the same errors as Read.
 func (p *Partition) ReadBatches(q BatchReadRequest) (logstore.BatchSpan, []BatchInfo, error) {
 	if err := p.checkReadable(-1, false); err != nil {
 		return logstore.BatchSpan{}, nil, err
@@ -89,9 +91,9 @@ func (p *Partition) markAbortedBatches(span logstore.BatchSpan, batches []BatchI
 	return err
 }
 
-// EstimateReadableBytes returns how many bytes can be read, starting at the given offset. If the
-// read fails or the offset is in an older segment, it returns math.MaxInt32, so that the caller
-// does not wait for more data.
+// EstimateReadableBytes returns how many bytes can be read, starting at the given offset. It returns
+// math.MaxInt32 if the read fails, or if the readable records continue in a later segment. This large
+// value keeps the caller from waiting for more data.
 func (p *Partition) EstimateReadableBytes(offset int64, isolation IsolationLevel) int64 {
 	upTo := p.readableEndPosition(isolation)
 	span, err := p.log.Read(offset, math.MaxInt32, upTo, true)

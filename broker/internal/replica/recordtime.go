@@ -12,12 +12,16 @@ const (
 	NoNextRecord      int64 = math.MaxInt64
 )
 
-// maxSkippedBatches bounds the work of NextRecordTimestamp in a log with many transaction markers.
+// maxSkippedBatches is the maximum number of transaction markers and empty batches that
+// NextRecordTimestamp skips before it gives up.
 const maxSkippedBatches = 32
 
-// NextRecordTimestamp returns the timestamp of the batch that a consumer at the given offset reads next.
-// That is the timestamp of the batch's first record, because only headers are read. Transaction markers
-// are skipped: a consumer that has read all records often commits the offset of a marker.
+// NextRecordTimestamp returns the timestamp of the batch that a consumer at the given offset reads
+// next. It reads only the batch header, so the result is normally the timestamp of the batch's first
+// record.
+//
+// It skips transaction markers, because the committed offset of a consumer that has read all records
+// often points to a marker.
 func (p *Partition) NextRecordTimestamp(offset int64) int64 {
 	offset, end := max(offset, p.LogStartOffset()), p.log.HighWatermark()
 	if offset >= end.Offset {
@@ -32,14 +36,14 @@ func (p *Partition) NextRecordTimestamp(offset int64) int64 {
 		if span.Len() == 0 {
 			return NoNextRecord
 		}
-		n, _ := span.ReadAt(header, 0) // An empty batch ends with io.EOF, so the length decides.
+		n, _ := span.ReadAt(header, 0) // Check n, not the error, because an empty batch gives io.EOF.
 		span.Release()
 		switch {
 		case n < len(header):
 			return UnknownRecordTime
 		case header.IsControl() || header.RecordCount() == 0:
 			offset = header.NextOffset()
-		case header.UsesLogAppendTime() || header.HasDeleteHorizon(): // The base timestamp is not a record's.
+		case header.UsesLogAppendTime() || header.HasDeleteHorizon(): // The base timestamp is not a record's timestamp.
 			return max(header.MaxTimestamp(), UnknownRecordTime)
 		default:
 			return max(header.BaseTimestamp(), UnknownRecordTime)

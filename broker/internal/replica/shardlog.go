@@ -19,8 +19,8 @@ type coordinatorLog struct {
 	p        *Partition
 	epoch    int32
 	onCommit func() // Set by the coordinator runtime, never concurrently.
-	// committed caches the last high watermark that CommittedOffset read while this broker was the
-	// leader in this epoch.
+	// committed is the high watermark that CommittedOffset last read during this leader epoch.
+	// CommittedOffset keeps returning this value after the epoch has ended.
 	committed atomic.Int64
 }
 
@@ -110,7 +110,7 @@ func (l *coordinatorLog) Err() error {
 func (l *coordinatorLog) LogEndOffset() int64 { return l.p.LogEndOffset() }
 
 // CommittedOffset implements coordinator.Log. The offset stops advancing when the leader epoch ends,
-// because another leader may then overwrite the records that this shard wrote.
+// because another leader may then overwrite the uncommitted records that this coordinator wrote.
 func (l *coordinatorLog) CommittedOffset() int64 {
 	hw := l.p.HighWatermark() // Read before the epoch check, as the epoch may change in between.
 	if l.p.LeaderAndISR().LeaderEpoch == l.epoch {
@@ -119,9 +119,10 @@ func (l *coordinatorLog) CommittedOffset() int64 {
 	return l.committed.Load()
 }
 
-// OnCommit implements coordinator.Log. A partition has only one commit callback. A nil f
-// removes the callback only if this coordinatorLog set it, so that a coordinatorLog of an earlier leader
-// epoch cannot remove its successor's callback.
+// OnCommit implements coordinator.Log. It sets f as the partition's only commit callback.
+//
+// A nil f removes the callback, but only if this coordinatorLog set it. Otherwise the coordinator of
+// an old leader epoch could remove the callback of the current coordinator.
 func (l *coordinatorLog) OnCommit(f func()) {
 	if f == nil {
 		l.p.onCommit.CompareAndSwap(&l.onCommit, nil)
@@ -147,8 +148,9 @@ func (l *coordinatorLog) Replay(ctx context.Context, f func(batch.Batch) error) 
 	return nil
 }
 
-// FlushAndDeleteRecords is DeleteRecords for records that later records have replaced. It first syncs
-// the log, because a power failure could otherwise lose both the old and the new records.
+// FlushAndDeleteRecords syncs the log to disk and then deletes the records below end. Use it to
+// delete old records that newer records have replaced. Without the sync, a power failure could lose
+// both the old and the new records.
 func (p *Partition) FlushAndDeleteRecords(ctx context.Context, end int64) error {
 	if err := p.flush(time.Now()); err != nil {
 		return err

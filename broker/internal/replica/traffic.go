@@ -8,13 +8,14 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/replica/state"
 )
 
-// TrafficCounterKind selects one counter of Traffic.
+// TrafficCounterKind selects one counter of TrafficCounters.
 type TrafficCounterKind int
 
-// The counters are those of Kafka's BrokerTopicMetrics. A request counts once for each partition.
+// These counters match Kafka's BrokerTopicMetrics. A request that covers several partitions is
+// counted once for each partition.
 const (
 	BytesIn   TrafficCounterKind = iota // Appended as the leader, without duplicates.
-	RecordsIn                           // Like BytesIn.
+	RecordsIn                           // Records appended as the leader, without duplicates.
 	BytesOut                            // Sent to consumers.
 	ReplicationBytesIn
 	ReplicationBytesOut
@@ -29,8 +30,8 @@ const (
 // concurrent use.
 type TrafficCounters [trafficCounterCount]atomic.Int64
 
-// countTraffic adds to the counters of the topic and of the broker. The broker has its own, because a
-// sum over topics would decrease when a topic is deleted.
+// countTraffic adds n to a counter of the topic and to the same counter of the broker. The broker's
+// total is kept separately, because a sum over all topics would decrease when a topic is deleted.
 func (p *Partition) countTraffic(counter TrafficCounterKind, n int) {
 	if n > 0 {
 		p.traffic[counter].Add(int64(n))
@@ -47,7 +48,8 @@ func (p *Partition) countFailedRequest(counter TrafficCounterKind, err error) {
 	}
 }
 
-// CountFetchTraffic counts the records of this partition in a response. Read cannot count them, because a
+// CountFetchTraffic adds one fetch and its bytes to the traffic counters. The caller calls it once
+// for each fetch response that includes this partition. Read cannot do the counting, because a
 // waiting fetch reads the same records several times.
 func (p *Partition) CountFetchTraffic(bytes int, byFollower bool) {
 	p.countTraffic(Fetches, 1)
@@ -94,8 +96,8 @@ func (m *Manager) TrafficHistory() []TrafficSample {
 	return nil
 }
 
-// sampleTraffic appends the current traffic counters to the history. It never overwrites existing
-// samples, so readers need no lock.
+// sampleTraffic appends the current traffic counters to the samples that TrafficHistory returns. It
+// never overwrites existing samples, so readers need no lock.
 func (m *Manager) sampleTraffic(now time.Time) {
 	t := m.opt.traffic
 	samples := append(m.TrafficHistory(), TrafficSample{now, t[BytesIn].Load(), t[RecordsIn].Load(), t[BytesOut].Load()})

@@ -55,9 +55,9 @@ func (w *FetchWaiter) TakeChangedWatches(dst []*PartitionWatch) []*PartitionWatc
 	return dst
 }
 
-// markChanged adds c to the list of changed watches, and signals WakeupChan if wake is true.
-// Repeating the same call takes no lock while c stays in the list. This keeps abandoned fetch
-// sessions cheap, because they never empty their lists.
+// markChanged adds c to the list of changed watches, and signals WakeupChan if wake is true. While c
+// is in the list, a repeated call returns without taking a lock. This matters for abandoned fetch
+// sessions, whose watches stay in the list and are marked again on every change.
 func (w *FetchWaiter) markChanged(c *PartitionWatch, wake bool) {
 	want := marked
 	if wake {
@@ -90,7 +90,7 @@ type PartitionWatch struct {
 	mark      atomic.Int32 // Written with waiter.mu held.
 
 	in         *watchList
-	prev, next *PartitionWatch // List links; guarded by the list's mutex (Watch.in).
+	prev, next *PartitionWatch // List links; guarded by the mutex of the watchList.
 }
 
 // These values of PartitionWatch.mark record whether the FetchWaiter has been notified of a change.
@@ -160,9 +160,9 @@ var wakingChanges = [...]partitionChangeFlags{
 	LogEnd:      changedEnd | changedRole,
 }
 
-// rereadChanges lists the changes after which a fetch session must read the partition again. The next
-// response reports a new high watermark, log start offset or leader. A follower that has left the ISR
-// needs the read to join it again.
+// rereadChanges lists the changes after which a fetch session must read the partition again. A new
+// high watermark, log start offset or leader must appear in the next fetch response. An ISR change is
+// included because a removed follower can rejoin the ISR only when its fetch reads the partition.
 const rereadChanges = changedWatermark | changedStart | changedRole | changedISR
 
 func (ws *watchList) markChanged(what partitionChangeFlags) {

@@ -1,8 +1,8 @@
-// Package replication connects the replicas of this broker with other nodes: followers fetch
-// records from their leaders, and leaders ask the controller to change their in-sync replicas.
+// Package replication connects the replicas of this broker with other nodes: followers fetch records
+// from their leaders, and leaders ask the controller to change their in-sync replicas.
 //
-// Package replica/state decides which requests a replica needs. This package sends those
-// requests and delivers the responses. Fetchers (fetchers.go) uses one goroutine and one
-// connection per leader broker, regardless of the number of partitions. Proposals
-// (proposals.go) has at most one AlterPartition request in flight.
+// Package replica/state decides which requests a replica needs. This package sends those requests and
+// delivers the responses. FetcherManager (fetchers.go) uses one goroutine and one connection per
+// leader broker, regardless of the number of partitions. ISRChangeSender (proposals.go) sends the ISR
+// changes, with at most one AlterPartition request in flight.
 package replication

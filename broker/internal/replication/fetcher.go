@@ -17,20 +17,20 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/session"
 )
 
-// errNews cancels a fetch that is waiting at the leader when partitions are added to the
-// fetcher or the leader's address changes. Otherwise the affected partitions, and so their
-// producers, would have to wait until that fetch returns.
+// errNews is the cancellation cause for an in-flight fetch that is out of date: a partition was added
+// to the fetcher, or the leader's address changed. Without the cancellation, the affected partitions
+// and their producers would have to wait until the old fetch returns.
 var errNews = errors.New("more partitions are fetched, or the leader has moved")
 
-// gather is the delay between adding a partition to a fetcher and restarting the current fetch to
-// include it. One metadata update often adds thousands of partitions, and the delay lets them share
-// one restart.
+// gather is how long a fetcher waits after a partition is added, before it restarts the in-flight
+// fetch. One metadata update often adds thousands of partitions. With this delay, one restart covers
+// many of them.
 const gather = 5 * time.Millisecond
 
 // firstBackoff is the initial retry delay after a failed request to the leader.
 const firstBackoff = 10 * time.Millisecond
 
-// fetcher copies the partitions of one leader broker.
+// fetcher replicates the partitions that this broker follows and that one other broker leads.
 type fetcher struct {
 	opt      *FetcherOptions
 	leader   int32
@@ -245,9 +245,9 @@ func (f *fetcher) fetch(ctx context.Context) {
 	f.waitForBackoff(ctx)
 }
 
-// waitForBackoff backs off after a failed request, and returns early if the leader's address changes.
-// The first backoffs are short, because the cause may be only a stale connection from before
-// the leader restarted.
+// waitForBackoff sleeps after a failed request, and returns early if the leader's address changes.
+// The first delays are short, because the request may have failed only because a restart of the
+// leader broke the old connection.
 func (f *fetcher) waitForBackoff(ctx context.Context) {
 	t := time.NewTimer(f.backoff.Next())
 	defer t.Stop()
@@ -269,9 +269,9 @@ func (f *fetcher) waitForBackoff(ctx context.Context) {
 	}
 }
 
-// maxWait returns how long the leader may delay the next fetch response. The time is shortened
-// if a paused partition resumes earlier, because that partition cannot be fetched until the
-// response has arrived.
+// maxWait returns how long the leader may delay the next fetch response. If a partition's backoff
+// ends before that time, maxWait returns a shorter time. The reason is that the partition cannot be
+// fetched until the response has arrived.
 func (f *fetcher) maxWait() time.Duration {
 	if f.resume.IsZero() {
 		return f.opt.MaxWait

@@ -39,8 +39,8 @@ type FetcherOptions struct {
 	Backoff time.Duration
 }
 
-// FetcherManager copy partitions from their leaders, with one goroutine for each leader broker.
-// Any goroutine may call its methods.
+// FetcherManager replicates partitions from their leaders. It runs one fetcher goroutine for each
+// leader broker. Any goroutine may call its methods.
 type FetcherManager struct {
 	opt FetcherOptions
 	run sync.WaitGroup
@@ -56,7 +56,7 @@ type FetcherManager struct {
 	}
 }
 
-// NewFetcherManager returns a Fetchers that has no broker addresses yet.
+// NewFetcherManager returns a FetcherManager that has no broker addresses yet.
 func NewFetcherManager(o FetcherOptions) *FetcherManager {
 	o.Peers.FixedVersions, o.Peers.ReuseMemory = true, true
 	f := &FetcherManager{opt: o}
@@ -66,8 +66,8 @@ func NewFetcherManager(o FetcherOptions) *FetcherManager {
 	return f
 }
 
-// OnPartitionChanged tells the fetchers that the leader or the next fetch request of p has changed. It
-// does not block, so the caller may hold the partition's lock.
+// OnPartitionChanged tells the fetchers that p has a new leader, or that the parameters of its next
+// fetch have changed. It does not block, so the caller may hold the partition's lock.
 func (f *FetcherManager) OnPartitionChanged(p *replica.Partition) {
 	leader := p.LeaderAndISR().Leader
 	f.mu.Lock()
@@ -112,8 +112,8 @@ func (f *FetcherManager) SetBrokerAddresses(endpoints map[int32]peer.Endpoint) {
 	}
 }
 
-// MinFetchRate returns the recent fetches per second of the slowest fetcher that has partitions, or 0
-// if there is none.
+// MinFetchRate returns the recent rate of the slowest fetcher, in fetches per second. It ignores
+// fetchers without partitions, and returns 0 if no fetcher has partitions.
 func (f *FetcherManager) MinFetchRate(now time.Time) float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -37,8 +37,8 @@ type ISRChangeSender struct {
 	}
 }
 
-// NewISRChangeSender returns an ISRChangeSender for a broker. The first callback returns the
-// current broker epoch. The second callback sends a request to the active controller.
+// NewISRChangeSender returns an ISRChangeSender for a broker. The epoch callback returns the current
+// broker epoch. The ask callback sends a request to the active controller.
 func NewISRChangeSender(node int32, epoch func() int64, logger *slog.Logger,
 	ask func(context.Context, *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error),
 ) *ISRChangeSender {

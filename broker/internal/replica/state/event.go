@@ -8,13 +8,16 @@ import (
 // Event is an input of ReplicaStateMachine.Step: one of the types in this file.
 type Event interface{ isEvent() }
 
-// WaiterID matches a OffsetWaitResult to the request that is waiting for it. The caller of ReplicaStateMachine.Step
-// chooses the value.
+// WaiterID links an OffsetWaitResult to the request that is waiting for it. The caller of
+// ReplicaStateMachine.Step chooses the value.
 type WaiterID uint64
 
-// PartitionMetadataReceived carries the partition's leader, replicas and ISR from the cluster metadata.
-// The State ignores the event if its partition epoch is old. It accepts an equal epoch, because an
-// AlterPartition response may have delivered that epoch earlier, but without the replica list.
+// PartitionMetadataReceived carries the partition's leader, replicas and ISR from the cluster
+// metadata.
+//
+// The state machine ignores the event if it already knows a newer partition epoch. It does process an
+// event with the current partition epoch. The reason is that it may have learned that epoch from an
+// AlterPartition response, which has no replica list.
 type PartitionMetadataReceived struct {
 	Leader         int32 // -1 if there is none.
 	LeaderEpoch    int32
@@ -24,8 +27,8 @@ type PartitionMetadataReceived struct {
 	Adding         []int32 // Replicas that a reassignment is adding.
 }
 
-// RegisteredBrokers lists all registered brokers, ordered by id. Partitions share it, so it is never
-// modified.
+// RegisteredBrokers is the event that lists all registered brokers, ordered by id. All partitions
+// share the same slice, so it must not be modified.
 type RegisteredBrokers []BrokerRegistration
 
 // BrokerRegistration is one registered broker.
@@ -56,15 +59,15 @@ type LogFlushed struct{ To int64 }
 // LogStartAdvanced reports that retention or DeleteRecords has advanced the log start offset.
 type LogStartAdvanced struct{ Start int64 }
 
-// CommitWaitRequested is the event for a produce request with acks=all. Step returns a OffsetWaitResult once
-// all records below Offset are committed.
+// CommitWaitRequested is the event for a produce request with acks=all. Step returns an
+// OffsetWaitResult once all records below Offset are committed.
 type CommitWaitRequested struct {
 	Ticket WaiterID
 	Offset int64
 }
 
-// LowWatermarkWaitRequested is the event for a DeleteRecords request. Step returns a OffsetWaitResult once all
-// live replicas have deleted the records below Offset.
+// LowWatermarkWaitRequested is the event for a DeleteRecords request. Step returns an
+// OffsetWaitResult once all live replicas have deleted the records below Offset.
 type LowWatermarkWaitRequested struct {
 	Ticket WaiterID
 	Offset int64
@@ -114,8 +117,9 @@ const (
 	// INVALID_UPDATE_VERSION, INVALID_REQUEST, NEW_LEADER_ELECTED). Until then the leader
 	// proposes no further change.
 	Unsettled
-	// Unanswered means that the controller sent no response, or an error that is not listed above. The
-	// ISR change may have been applied. The leader proposes the same change again.
+	// Unanswered means that the controller sent no response, or an error code that belongs to neither
+	// Reverted nor Unsettled. The controller may have applied the ISR change. The leader proposes the
+	// same change again.
 	Unanswered
 )
 
@@ -123,8 +127,9 @@ const (
 type FetchResponseReceived struct {
 	Request FetchRequest
 	Failure FetchErrorKind
-	// Diverging is set if the follower's last epoch ends at another offset in the leader's
-	// log. Then there are no records.
+	// Diverging is set if the follower's log has diverged from the leader's log. It holds an epoch
+	// and its end offset in the leader's log, which tell the follower where to truncate. The response
+	// then has no records.
 	Diverging     *EpochEndOffset
 	HighWatermark int64
 	LogStart      int64
@@ -141,16 +146,17 @@ const (
 	OutOfRange
 	// Fenced is FENCED_LEADER_EPOCH: the follower does not know the newest leader epoch.
 	Fenced
-	// Later means "retry later": the fetch got any other error, or no response. The follower
-	// fetches again after a backoff.
+	// Later means "retry later": the fetch got no response, or an error that has no FetchErrorKind of
+	// its own. The follower fetches again after a backoff.
 	Later
-	// Early means that the fetch arrived before the new leader had applied the metadata that
-	// makes it the leader (for example UNKNOWN_LEADER_EPOCH). The follower retries with a
-	// short initial backoff.
+	// Early means that the fetch came too early: the new leader does not know yet that it is the
+	// leader. A typical error code is UNKNOWN_LEADER_EPOCH. The follower retries with a short initial
+	// backoff.
 	Early
 )
 
-// LeaderOffsetsReceived carries the leader's earliest and latest offsets, which Effects.AskBounds requested.
+// LeaderOffsetsReceived carries the leader's earliest and latest offsets. The caller sends this event
+// in response to Effects.AskBounds.
 type LeaderOffsetsReceived struct {
 	CurrentEpoch int32 // The leader epoch of the request.
 	Failure      FetchErrorKind
@@ -195,8 +201,8 @@ type Effects struct {
 	// View is true if the caller must publish the partition's updated leader and ISR (see
 	// ReplicaStateMachine.LeaderAndISR).
 	View bool
-	// AssignEpoch is a new leader epoch that the caller must record as starting at the log end
-	// offset.
+	// AssignEpoch is a new leader epoch. The caller must record in the log that this epoch starts at
+	// the current log end offset.
 	AssignEpoch int32
 	// Truncate tells the caller to truncate the log and then send a LogTruncated event.
 	Truncate LogTruncationRequest
@@ -205,7 +211,7 @@ type Effects struct {
 	Append bool
 	// HighWatermark is the log's new high watermark.
 	HighWatermark int64
-	// AdvanceStart is the follower's new log start offset. The State has already recorded it,
+	// AdvanceStart is the follower's new log start offset. The state machine has already recorded it,
 	// so the caller need not send a LogStartAdvanced event.
 	AdvanceStart int64
 	// Answers holds the results for requests that were waiting for a commit or for the low watermark.
@@ -216,9 +222,9 @@ type Effects struct {
 	// AskBounds tells the caller to request the leader's earliest and latest offsets and pass
 	// them back in a LeaderOffsetsReceived event.
 	AskBounds bool
-	// Flush tells the caller to sync the log and then send a LogFlushed event. Until then no more
-	// records are committed or fetched. Appends on the leader do not set Flush, because the caller
-	// syncs them itself, with one sync for several producers.
+	// Flush tells the caller to sync the log and then send a LogFlushed event. Until then, no more
+	// records are committed or fetched. An append on the leader does not set Flush. In that case the
+	// caller starts the sync itself, so that several producers can share one sync.
 	Flush bool
 	// Fetch tells the caller to call NextFetchRequest again, because the follower's next fetch may
 	// have changed.
@@ -239,7 +245,7 @@ type LogTruncationRequest struct {
 	BelowHW bool
 }
 
-// TruncationKind is the kind of a Truncation.
+// TruncationKind says which records a LogTruncationRequest removes.
 type TruncationKind int8
 
 const (
@@ -256,7 +262,8 @@ const (
 type OffsetWaitResult struct {
 	Ticket WaiterID
 	Err    error
-	// LowWatermark is the smallest log start of the live replicas. Only for LowWatermarkWaitRequested.
+	// LowWatermark is the smallest log start offset of the live replicas. It is set only in the
+	// answer to a LowWatermarkWaitRequested event.
 	LowWatermark int64
 }
 

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// followerFetchState is a follower's progress with its leader. The next fetch always begins at the
-// end of the follower's log.
+// followerFetchState tracks how a follower is fetching from its leader. It holds no fetch offset,
+// because the next fetch always begins at the end of the follower's log.
 type followerFetchState struct {
 	status fetchStatus
 	after  time.Time     // No fetch before this time, after a failure.
@@ -21,10 +21,11 @@ type followerFetchState struct {
 	cutEpoch int32
 }
 
-// firstEarlyPause is the initial backoff after fetching from a broker that does not know yet
-// that it is the leader. The backoff doubles up to Config.Backoff. It starts short because
-// brokers learn of an election within milliseconds of each other, and acks=all producers are
-// blocked during the backoff.
+// firstEarlyPause is the initial backoff after a fetch from a broker that does not know yet that it
+// is the leader. The backoff doubles up to Config.Backoff.
+//
+// It starts short for two reasons. Brokers learn of an election within milliseconds of each other.
+// Also, producers with acks=all are blocked during the backoff.
 const firstEarlyPause = 10 * time.Millisecond
 
 type fetchStatus int8
@@ -38,8 +39,8 @@ const (
 	failed  // No fetch until the next leader epoch.
 )
 
-// becomeFollower makes this broker a follower, or updates the assignment if it is already a
-// follower.
+// becomeFollower makes this broker a follower. If it is already a follower, becomeFollower updates
+// the partition's leader, epochs and replicas.
 func (s *ReplicaStateMachine) becomeFollower(a PartitionMetadataReceived) Effects {
 	eff := newEmptyEffects()
 	eff.View = true
@@ -94,9 +95,8 @@ func (s *ReplicaStateMachine) FetchBackoffDeadline() time.Time {
 	return s.fetch.after
 }
 
-// onFetchResponse handles the leader's fetch response. It discards the response if the request is
-// outdated, because the leader has changed or the log was truncated after the request was
-// sent.
+// onFetchResponse handles the leader's fetch response. It discards the response if the leader changed
+// or the log was truncated after the request was sent.
 func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseReceived) Effects {
 	eff := newEmptyEffects()
 	if ask, ok := s.NextFetchRequest(now); !ok || ask.CurrentEpoch != ev.Request.CurrentEpoch ||
@@ -136,15 +136,18 @@ func (s *ReplicaStateMachine) onFetchResponse(now time.Time, ev FetchResponseRec
 	return eff
 }
 
-// truncationOffset returns the offset to which a diverged follower must truncate its log. d holds the
-// leader's largest epoch that is not above the follower's last epoch, and that epoch's end
-// offset in the leader's log.
+// truncationOffset returns the offset to which a diverged follower must truncate its log. d comes
+// from the leader. d.Epoch is the leader's largest epoch that is less than or equal to the follower's
+// last epoch. d.End is the end offset of d.Epoch in the leader's log.
 //
-// If the follower's log also contains epoch d.Epoch, the two logs match up to the smaller of
-// their end offsets for that epoch (KIP-101). Otherwise they match at most up to the end of
-// the follower's next lower epoch, so the follower truncates there and fetches again with that
-// lower epoch (KIP-279). Truncating to the high watermark, or simply to the leader's offset,
-// would lose committed records or keep diverged records.
+// There are two cases:
+//   - The follower's log contains d.Epoch. The two logs then match up to the smaller of their end
+//     offsets for that epoch (KIP-101).
+//   - The follower's log does not contain d.Epoch. The follower then truncates to the end of its
+//     largest epoch below d.Epoch, and fetches again to compare that epoch (KIP-279).
+//
+// Simpler rules are unsafe. Truncating to the high watermark could lose committed records. Always
+// truncating to d.End could keep diverged records.
 func (s *ReplicaStateMachine) truncationOffset(d EpochEndOffset) int64 {
 	if d.End < 0 {
 		return s.end
@@ -162,9 +165,9 @@ func (s *ReplicaStateMachine) truncationOffset(d EpochEndOffset) int64 {
 	return min(end, d.End, s.end)
 }
 
-// requestTruncation sets eff.Truncate, which tells the caller to truncate the log. A truncation is
-// needed even if it removes no records, because it also removes leader epochs that start at the log
-// end offset.
+// requestTruncation sets eff.Truncate, which tells the caller to truncate the log. It does so even if
+// there are no records to remove, because truncation also removes the leader epochs that start at the
+// log end offset.
 func (s *ReplicaStateMachine) requestTruncation(kind TruncationKind, offset int64, eff *Effects) {
 	s.fetch.status = cutting
 	s.fetch.cutEnd, s.fetch.cutEpoch = s.end, s.epochs.LastEpoch()
@@ -193,7 +196,8 @@ func (s *ReplicaStateMachine) startFetchBackoff(now time.Time) {
 	s.fetch.after = now.Add(s.cfg.Backoff)
 }
 
-// onLeaderOffsetsReceived handles the leader's earliest and latest offset, after an OFFSET_OUT_OF_RANGE.
+// onLeaderOffsetsReceived handles the leader's earliest and latest offsets. The follower asked for
+// them because its fetch failed with OFFSET_OUT_OF_RANGE.
 func (s *ReplicaStateMachine) onLeaderOffsetsReceived(now time.Time, ev LeaderOffsetsReceived) Effects {
 	eff := newEmptyEffects()
 	if s.fetch.status != asking || ev.CurrentEpoch != s.known.LeaderEpoch {

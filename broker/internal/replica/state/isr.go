@@ -29,17 +29,18 @@ func (s *ReplicaStateMachine) maximalISRSize() int {
 	return n
 }
 
-// isISREligible reports whether a follower may join the ISR: it is alive, not shutting down, and
-// has fetched since its last registration (KIP-903).
+// isISREligible reports whether a follower may join the ISR. Its broker must be registered, unfenced
+// and not shutting down. The follower must also have fetched since that broker last registered
+// (KIP-903).
 func (s *ReplicaStateMachine) isISREligible(p *FollowerProgress) bool {
 	b, ok := s.brokers.find(p.ID)
 	return ok && !b.Fenced && !b.ShuttingDown && p.HasEpoch && (p.BrokerEpoch == -1 || p.BrokerEpoch == b.Epoch)
 }
 
-// expandISR proposes adding a follower to the ISR if the follower has all committed records.
-// The follower must also have reached the start offset of the current leader epoch, because
-// the previous leader may have committed records up to that offset without this broker
-// knowing.
+// expandISR proposes adding a follower to the ISR if the follower has all committed records. The
+// follower must have reached both the high watermark and the start offset of the current leader
+// epoch. The high watermark alone is not enough, because the previous leader may have committed more
+// records than this broker knows.
 func (s *ReplicaStateMachine) expandISR(p *FollowerProgress, eff *Effects) {
 	if s.pending != nil || slices.Contains(s.isr, p.ID) || !s.isISREligible(p) || p.End < s.hw || p.End < s.epochStart {
 		return
@@ -47,9 +48,10 @@ func (s *ReplicaStateMachine) expandISR(p *FollowerProgress, eff *Effects) {
 	s.proposeISR(append(slices.Clone(s.isr), p.ID), p.ID, eff)
 }
 
-// retryISRExpansion proposes adding fully caught-up followers to the ISR. An earlier attempt may
-// have failed because the follower was fenced or another ISR change was pending. The leader cannot
-// wait for the follower's next fetch to retry, because fetch sessions skip idle partitions.
+// retryISRExpansion proposes adding fully caught-up followers to the ISR. An earlier attempt may have
+// failed because the follower was fenced or another ISR change was pending. Normally the follower's
+// next fetch triggers the retry. For an idle partition that does not happen, because fetch sessions
+// skip idle partitions.
 func (s *ReplicaStateMachine) retryISRExpansion(eff *Effects) {
 	if s.role != Leader {
 		return
@@ -61,15 +63,16 @@ func (s *ReplicaStateMachine) retryISRExpansion(eff *Effects) {
 	}
 }
 
-// onISRCheckTick proposes an ISR without the followers that have lagged for too long. If no
-// follower lags and the partition is idle, it proposes adding a caught-up follower instead. This
-// retries an addition that the controller may have rejected earlier.
+// onISRCheckTick proposes removing from the ISR the followers that have lagged for too long. If there
+// are none, it proposes adding a fully caught-up follower to the ISR, because the controller may have
+// rejected an earlier attempt to add it.
 func (s *ReplicaStateMachine) onISRCheckTick(now time.Time) Effects {
 	if s.role != Leader {
 		return newEmptyEffects()
 	}
-	// Recompute the high watermark. A follower that was about to join the ISR may have held it back,
-	// and is ignored once it has lagged for too long.
+	// Recompute the high watermark, because it may be able to advance now. A follower that is about
+	// to join the ISR holds the high watermark back, but only until that follower has lagged for too
+	// long.
 	eff := s.updateWatermarks(now)
 	if s.pending != nil {
 		return eff

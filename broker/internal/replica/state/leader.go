@@ -32,9 +32,11 @@ func (p *FollowerProgress) isCaughtUp(now time.Time, leaderEnd int64, lag time.D
 	return p.End == leaderEnd || now.Sub(p.LastCaughtUp) <= lag
 }
 
-// recordFetch updates the follower's progress after a fetch. Under constant load a follower
-// never reaches the leader's current log end. So if it reaches the log end that the leader had
-// at the previous fetch, it counts as caught up as of that previous fetch.
+// recordFetch updates the follower's progress after a fetch.
+//
+// Under constant load, a follower never reaches the leader's current log end. So recordFetch also
+// compares the fetch offset with the leader's log end at the time of the previous fetch. If the
+// follower has reached that offset, it counts as caught up at that earlier time.
 func (p *FollowerProgress) recordFetch(now time.Time, ev FollowerFetchServed) {
 	switch {
 	case ev.Offset >= ev.LeaderEnd:
@@ -55,14 +57,14 @@ func laterTime(a, b time.Time) time.Time {
 	return a
 }
 
-// becomeLeader makes this broker the leader, or updates the assignment if it is already the
-// leader.
+// becomeLeader makes this broker the leader. If it is already the leader, becomeLeader updates the
+// partition's epochs, replicas and ISR.
 func (s *ReplicaStateMachine) becomeLeader(now time.Time, a PartitionMetadataReceived) Effects {
 	eff := newEmptyEffects()
 	eff.View = true
-	// A skipped leader epoch counts as a new leadership. One metadata update can cover several
-	// elections, so another broker may have led in between, and the followers may have
-	// truncated their logs.
+	// If the leader epoch grew by more than 1, act as a newly elected leader. One metadata update can
+	// cover several elections. Another broker may have been the leader in between, and the followers
+	// may have truncated their logs.
 	anew := s.role != Leader || a.LeaderEpoch > s.known.LeaderEpoch+1
 	same := a.PartitionEpoch == s.known.PartitionEpoch && a.LeaderEpoch == s.known.LeaderEpoch && !anew
 	newEpoch := a.LeaderEpoch > s.known.LeaderEpoch
@@ -109,10 +111,12 @@ func (s *ReplicaStateMachine) setFollowers(replicas []int32) {
 	}
 }
 
-// resetFollowers resets the followers' progress at the start of a leader epoch. In-sync
-// followers then have Config.LagTime to send a fetch. A new leader discards follower offsets
-// from any earlier leadership. A re-elected leader keeps them, because the logs have not
-// changed.
+// resetFollowers resets the followers' progress at the start of a leader epoch. In-sync followers
+// then have Config.LagTime to send a fetch.
+//
+// If anew is true, this broker has just become the leader, and it discards the followers' offsets.
+// Otherwise it was also the leader in the previous epoch. It then keeps the offsets, because they are
+// still valid.
 func (s *ReplicaStateMachine) resetFollowers(now time.Time, anew bool) {
 	for i := range s.followers {
 		p := &s.followers[i]
@@ -135,9 +139,9 @@ func followerIndex(ps []FollowerProgress, id int32) int {
 	return slices.IndexFunc(ps, func(p FollowerProgress) bool { return p.ID == id })
 }
 
-// CheckAppendAllowed returns an error if records may not be appended: this broker is not the leader,
-// or acks=all and too few replicas are in sync. It uses the committed ISR, because the
-// controller may reject a pending ISR change.
+// CheckAppendAllowed returns an error if this broker is not the leader. If acksAll is true, it also
+// returns an error if too few replicas are in sync. It counts only the ISR that the controller has
+// committed, because the controller may reject a pending ISR change.
 func (s *ReplicaStateMachine) CheckAppendAllowed(acksAll bool) error {
 	if s.role != Leader {
 		return s.notLeaderError()
@@ -148,8 +152,8 @@ func (s *ReplicaStateMachine) CheckAppendAllowed(acksAll bool) error {
 	return nil
 }
 
-// minISR returns min.insync.replicas, or the number of replicas if that is smaller. As in Kafka,
-// this number includes replicas that a reassignment is adding.
+// minISR returns the smaller of min.insync.replicas and the number of replicas. As in Kafka, the
+// number of replicas includes those that a reassignment is adding.
 func (s *ReplicaStateMachine) minISR() int {
 	return min(max(s.cfg.MinISR, 1), len(s.followers)+1)
 }
@@ -159,8 +163,9 @@ func (s *ReplicaStateMachine) onLeaderLogAppended(now time.Time, ev LeaderLogApp
 		panic(fmt.Sprintf("BUG: %s appended to %d, log ended at %d", s.role, ev.End, s.end))
 	}
 	if ev.End > s.end {
-		// A follower that had all records before this append was caught up until now. Update its
-		// LastCaughtUp here. Its fetches did not do so, because fetch sessions skip idle partitions.
+		// A follower that had all records before this append was caught up until now, so set its
+		// LastCaughtUp to now. The value may be old, because fetch sessions skip idle partitions and
+		// so did not update it.
 		for i := range s.followers {
 			if p := &s.followers[i]; p.End == s.end {
 				p.LastCaughtUp = laterTime(p.LastCaughtUp, now)
@@ -182,13 +187,15 @@ func (s *ReplicaStateMachine) updateWatermarks(now time.Time) Effects {
 	return eff
 }
 
-// advanceHighWatermark raises the high watermark to the smallest log end offset in the ISR,
-// including a replica that the pending ISR change adds. It then answers the requests that were
+// advanceHighWatermark raises the high watermark to the smallest log end offset in the ISR. A replica
+// that the pending ISR change adds counts as a member. The method then answers the requests that were
 // waiting for the high watermark.
 //
-// A follower that has caught up and is eligible for the ISR also limits the high watermark.
-// Otherwise the high watermark would stay ahead of that follower, which could then never join
-// the ISR. While fewer than min.insync.replicas replicas are in sync, nothing is committed
+// A follower outside the ISR also limits the high watermark if it has caught up and is eligible to
+// join. Otherwise the high watermark would stay ahead of that follower, and the follower could never
+// join the ISR.
+//
+// The high watermark does not advance while fewer than min.insync.replicas replicas are in sync
 // (KIP-966).
 func (s *ReplicaStateMachine) advanceHighWatermark(now time.Time, eff *Effects) {
 	if len(s.isr) >= s.minISR() {

@@ -3,7 +3,7 @@ package state
 import "slices"
 
 // offsetWaiterQueue holds waiting requests, sorted by the offset that they wait for. Requests mostly
-// arrive in offset order, so put usually just appends.
+// arrive in offset order, so insert usually just appends.
 type offsetWaiterQueue []offsetWaiter
 
 type offsetWaiter struct {

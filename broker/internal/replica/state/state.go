@@ -7,8 +7,9 @@ import (
 
 // Config configures a partition's replication.
 type Config struct {
-	// MinISR is the number of in-sync replicas that acks=all requires, at least 1. Kafka's
-	// min.insync.replicas. If it exceeds the number of replicas, all of them are required.
+	// MinISR is Kafka's min.insync.replicas: the number of in-sync replicas that acks=all requires.
+	// It is at least 1. If the partition has fewer than MinISR replicas, all its replicas must be in
+	// sync.
 	MinISR int
 	// LagTime is how long a follower may lag behind before it leaves the in-sync replicas.
 	// Kafka's replica.lag.time.max.ms, default 30 s.
@@ -30,7 +31,7 @@ type LeaderEpochReader interface {
 	EndOffsetForEpoch(epoch int32) (found int32, end int64)
 }
 
-// InitialLogOffsets holds the offsets of the replica's log when the State is created.
+// InitialLogOffsets holds the offsets of the replica's log when the ReplicaStateMachine is created.
 type InitialLogOffsets struct {
 	Start, End    int64
 	Flushed       int64
@@ -64,7 +65,7 @@ type ReplicaStateMachine struct {
 	node   int32
 	cfg    Config
 	epochs LeaderEpochReader
-	known  PartitionMetadataReceived // The newest assignment; its epochs are -1 if there is none yet.
+	known  PartitionMetadataReceived // The newest partition metadata; its epochs are -1 if there is none yet.
 	role   Role
 
 	start, end, flushed, hw int64
@@ -149,7 +150,8 @@ func (s *ReplicaStateMachine) step(now time.Time, ev Event) Effects {
 	panic("BUG: replication state stepped with an unknown event") // Printing ev here would make every event escape to the heap.
 }
 
-// onPartitionMetadataReceived handles the assignment that the controller published.
+// onPartitionMetadataReceived makes this broker the leader or a follower, as the new partition
+// metadata requires. It ignores outdated metadata.
 func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a PartitionMetadataReceived) Effects {
 	if a.PartitionEpoch < s.known.PartitionEpoch || a.LeaderEpoch < s.known.LeaderEpoch {
 		return newEmptyEffects()
@@ -168,8 +170,8 @@ func (s *ReplicaStateMachine) onPartitionMetadataReceived(now time.Time, a Parti
 // synced.
 func (s *ReplicaStateMachine) needsFlush() bool { return s.committableEndOffset() < s.end }
 
-// committableEndOffset returns the offset up to which the local log counts toward the high watermark:
-// the synced offset if FlushedOnly is set, otherwise the log end offset.
+// committableEndOffset returns the highest value that the local log allows for the high watermark.
+// This is the synced offset if Config.FlushedOnly is set, and otherwise the log end offset.
 func (s *ReplicaStateMachine) committableEndOffset() int64 {
 	if s.cfg.FlushedOnly {
 		return s.flushed
@@ -212,7 +214,7 @@ func (s *ReplicaStateMachine) Role() Role { return s.role }
 // HighWatermark returns the first offset that is not known to be committed.
 func (s *ReplicaStateMachine) HighWatermark() int64 { return s.hw }
 
-// LogEndOffset returns the log end offset that was last reported to the State.
+// LogEndOffset returns the log end offset that was last reported to the state machine.
 func (s *ReplicaStateMachine) LogEndOffset() int64 { return s.end }
 
 func (s *ReplicaStateMachine) checkInvariants() {

@@ -45,8 +45,8 @@ func (v *LeaderAndISR) CheckIsLeader() error {
 	return nil
 }
 
-// CheckFollowerMayFetch returns an error if a broker may not fetch as a follower. hasEpoch is set if
-// its request has a leader epoch.
+// CheckFollowerMayFetch returns *UnknownReplicaError if broker id is not a follower of this
+// partition. hasEpoch says whether that broker's fetch request includes a leader epoch.
 func (v *LeaderAndISR) CheckFollowerMayFetch(id int32, hasEpoch bool) error {
 	if id == v.Leader || !slices.Contains(v.Replicas, id) {
 		return &UnknownReplicaError{Replica: id, Epoch: v.LeaderEpoch, HasEpoch: hasEpoch}
@@ -54,11 +54,12 @@ func (v *LeaderAndISR) CheckFollowerMayFetch(id int32, hasEpoch bool) error {
 	return nil
 }
 
-// CheckLogDivergence checks whether a fetcher's log has diverged from the local log. It takes the
-// request's last fetched epoch and fetch offset, and the local log start offset. If the logs have
-// diverged, it returns the newest local epoch <= lastEpoch and its end offset.
+// CheckLogDivergence checks whether a fetcher's log has diverged from the local log. lastEpoch and
+// offset are the last fetched epoch and the fetch offset from the request. start is the local log
+// start offset.
 //
-// It returns false if the epoch is unknown or the fetch offset is below the log start offset.
+// If the logs have diverged, diverging holds the newest local epoch <= lastEpoch and its end offset.
+// Otherwise diverging is nil. ok is false if lastEpoch is unknown or offset is below start.
 func CheckLogDivergence(epochs LeaderEpochReader, lastEpoch int32, offset, start int64) (diverging *EpochEndOffset, ok bool) {
 	epoch, epochEnd := epochs.EndOffsetForEpoch(lastEpoch)
 	if epoch < 0 || epochEnd < 0 || offset < start {
