@@ -32,18 +32,18 @@ type Manager struct {
 	mu struct {
 		sync.Mutex
 
-		accounts map[uint64]*usageTracker // By hash, because a client id may have 32 KiB.
+		accounts map[uint64]*usageTracker // Keyed by hash, because a client id can be 32 KiB long.
 		sweptAt  time.Time
-		reported int // The number of accounts with a report.
+		reported int // The number of trackers that the metrics show.
 	}
 }
 
 // usageTracker is the usage of the clients that share a quota.
 type usageTracker struct {
 	rate    sampledRate
-	bucket  tokenBucket    // Only for mutations.
-	expires time.Time      // From then on the account equals a new one.
-	report  *entityMetrics // Nil if the metrics do not show the account.
+	bucket  tokenBucket    // Used only for the controller mutation quota.
+	expires time.Time      // After this time, no usage remains and the tracker can be deleted.
+	report  *entityMetrics // Nil if the metrics do not show this tracker.
 }
 
 // NewManager returns a Manager with no quotas set. The arguments are the time windows over which
@@ -64,7 +64,8 @@ func (m *Manager) SetQuotas(records iter.Seq[*metadata.ClientQuotaRecord]) {
 	}
 }
 
-// HasQuotas reports whether any quota is set. It costs one atomic load, and m may be nil.
+// HasQuotas reports whether any quota is set. It is cheap (one atomic load), and may be called on a
+// nil Manager.
 func (m *Manager) HasQuotas() bool { return m != nil && m.limits.Load() != nil }
 
 // withUsageTracker calls the callback with the client's recorded usage and its limit for the given
@@ -107,7 +108,8 @@ func (m *Manager) withUsageTracker(now time.Time, quota string, c ClientIdentity
 	a.expires = now.Add(m.window.length() + throttleTime(-a.bucket.used, limit))
 }
 
-// RecordUsage adds to the usage of a quota such as producer_byte_rate, and returns the throttle time.
+// RecordUsage adds amount to the client's usage of a quota, such as producer_byte_rate. It returns
+// how long the client must be throttled.
 func (m *Manager) RecordUsage(now time.Time, quota string, c ClientIdentity, amount float64) (throttle time.Duration) {
 	m.withUsageTracker(now, quota, c, func(a *usageTracker, limit float64) {
 		a.rate.add(m.window, now, amount)
@@ -120,16 +122,16 @@ func (m *Manager) RecordUsage(now time.Time, quota string, c ClientIdentity, amo
 	return throttle
 }
 
-// RecordRequestTime charges a request's processing time to the client's request_percentage quota
-// and returns the throttle time. As in Kafka, that is at most quota.window.size.seconds, because a
-// pause of the broker can inflate the measured time.
+// RecordRequestTime charges a request's processing time to the client's request_percentage quota and
+// returns the throttle time. As in Kafka, the throttle time is at most quota.window.size.seconds,
+// because the measured time can be far too long if the broker process was paused.
 func (m *Manager) RecordRequestTime(now time.Time, c ClientIdentity, busy time.Duration) time.Duration {
 	return m.RecordUsage(now, metadata.QuotaRequestPercent, c, 100*busy.Seconds())
 }
 
 // RemainingFetchBytes returns how many bytes a consumer's quota allows it to fetch now, at most
-// math.MaxInt32. It returns 0 only for a throttled consumer, because an unthrottled consumer would
-// retry an empty fetch in a busy loop.
+// math.MaxInt32. The result is 0 if the consumer has exceeded its quota. Otherwise it is at least 1,
+// because a consumer that gets neither data nor a throttle time would retry in a busy loop.
 func (m *Manager) RemainingFetchBytes(now time.Time, c ClientIdentity) int {
 	bytes := float64(math.MaxInt32)
 	m.withUsageTracker(now, metadata.QuotaConsumerBytes, c, func(a *usageTracker, limit float64) {
@@ -142,9 +144,9 @@ func (m *Manager) RemainingFetchBytes(now time.Time, c ClientIdentity) int {
 	return int(bytes)
 }
 
-// RecordPartitionMutations charges created or deleted partitions to the client's quota, and returns the throttle
-// time. If strict is true and the throttle time is positive, nothing was charged, and
-// the caller must reject the change.
+// RecordPartitionMutations charges created or deleted partitions to the client's quota, and returns
+// the throttle time. If strict is true and the client has already exceeded its quota, it charges
+// nothing and returns a positive throttle time. The caller must then reject the change.
 func (m *Manager) RecordPartitionMutations(now time.Time, c ClientIdentity, partitions int, strict bool) (throttle time.Duration) {
 	m.withUsageTracker(now, metadata.QuotaMutations, c, func(a *usageTracker, limit float64) {
 		balance := a.bucket.availableTokens(m.mutationWindow, now, limit)
@@ -159,8 +161,9 @@ func (m *Manager) RecordPartitionMutations(now time.Time, c ClientIdentity, part
 	return throttle
 }
 
-// RecordConnection counts a new connection, and returns the throttle time. If that time is positive,
-// the connection was not counted. The caller must then wait for that time and close the connection.
+// RecordConnection charges a new connection to the quota of its IP address, and returns the throttle
+// time. If the connection would exceed the quota, it is not charged and the throttle time is
+// positive. The caller must then wait for that time and close the connection.
 func (m *Manager) RecordConnection(now time.Time, ip netip.Addr) (throttle time.Duration) {
 	m.withUsageTracker(now, metadata.QuotaConnections, ClientIdentity{User: ip.String()}, func(a *usageTracker, limit float64) {
 		if throttle = throttleTime(a.rate.remainingQuota(m.window, now, limit)-1, limit); throttle == 0 {

@@ -15,7 +15,8 @@ type SamplingWindow struct {
 
 func (w SamplingWindow) length() time.Duration { return time.Duration(w.Samples) * w.Period }
 
-// sampledRate measures usage in a sliding window, like Kafka's class Rate. It never reads the clock.
+// sampledRate measures usage in a sliding time window, like Kafka's Java class Rate. The caller
+// passes the current time to each method.
 type sampledRate struct{ samples []usageSample }
 
 // usageSample holds the quota usage measured during one time interval.
@@ -43,7 +44,8 @@ func (r *sampledRate) dropOldSamples(w SamplingWindow, now time.Time) {
 	r.samples = slices.DeleteFunc(r.samples, func(s usageSample) bool { return now.Sub(s.last) >= w.length() })
 }
 
-// sum returns the usage in the window, and the time over which it is averaged.
+// sum returns the total usage in the sampling window, and the duration by which to divide that total
+// to get a rate.
 func (r *sampledRate) sum(w SamplingWindow, now time.Time) (used float64, elapsed time.Duration) {
 	r.dropOldSamples(w, now)
 	for _, s := range r.samples {
@@ -54,15 +56,17 @@ func (r *sampledRate) sum(w SamplingWindow, now time.Time) (used float64, elapse
 	return used, max(elapsed, w.length()-w.Period+elapsed%w.Period, w.Period)
 }
 
-// tokenBucket limits a rate. A client may use the quota of a whole window in one burst. The balance
-// can become negative, so that one large request can pass (KIP-599). The zero value is a full
-// bucket. It never reads the clock.
+// tokenBucket is a token bucket rate limiter. A full bucket holds the quota of a whole sampling
+// window, and a client may use all of it in one burst. The number of tokens can become negative, so
+// that one large request can pass (KIP-599). The zero value is a full bucket. The caller supplies the
+// current time.
 type tokenBucket struct {
 	used   float64
 	usedAt time.Time
 }
 
-// availableTokens refills the bucket and returns its tokens.
+// availableTokens refills the bucket for the time that has passed, and returns the number of tokens
+// in it.
 func (b *tokenBucket) availableTokens(w SamplingWindow, now time.Time, perSecond float64) float64 {
 	if now.After(b.usedAt) {
 		b.used, b.usedAt = max(0, b.used-perSecond*now.Sub(b.usedAt).Seconds()), now
@@ -70,8 +74,9 @@ func (b *tokenBucket) availableTokens(w SamplingWindow, now time.Time, perSecond
 	return perSecond*w.length().Seconds() - b.used
 }
 
-// throttleTime returns how long a client must wait after exceeding its quota. A negative balance is
-// the excess usage. The result is capped so that it fits into throttle_time_ms.
+// throttleTime returns how long a client must wait to get back within its quota. balance is the
+// remaining quota, and is negative if the client has used too much. The result is capped so that it
+// fits into the int32 response field throttle_time_ms.
 func throttleTime(balance, perSecond float64) time.Duration {
 	if balance >= 0 {
 		return 0

@@ -11,8 +11,8 @@ import (
 // number of client ids.
 const maxReportedAccounts = 1000
 
-// Entity identifies the clients that share a quota. User or ID is empty if the quota does not
-// depend on it.
+// Entity identifies the clients that share a quota. User is empty if the quota is not counted per
+// user. ID is empty if the quota is not counted per client id.
 type Entity struct {
 	Quota string // Such as producer_byte_rate.
 	ClientIdentity
@@ -21,7 +21,7 @@ type Entity struct {
 // Usage holds a client's measured rate and mean throttle time in the current quota window.
 type Usage struct {
 	Rate                float64 // In the unit of the quota.
-	MeanThrottleSeconds float64 // For each request.
+	MeanThrottleSeconds float64 // Averaged over the requests.
 }
 
 // entityMetrics holds the request rate and throttle time of the clients that share a quota. Only
@@ -31,8 +31,9 @@ type entityMetrics struct {
 	requests, throttleSeconds sampledRate
 }
 
-// enableUsageMetricsLocked starts to report a quota's usage in the metrics, unless maxReportedAccounts is
-// reached. It skips connection and mutation quotas, which Kafka's dashboards do not show.
+// enableUsageMetricsLocked adds the usage of a tracker to the metrics, unless they already show
+// maxReportedAccounts trackers. It skips connection quotas and controller mutation quotas, because
+// Kafka's dashboards do not show them.
 func (m *Manager) enableUsageMetricsLocked(a *usageTracker, key limitKey) {
 	if m.mu.reported < maxReportedAccounts && key.quota != metadata.QuotaConnections && key.quota != metadata.QuotaMutations {
 		m.mu.reported++
@@ -47,7 +48,7 @@ func (r *entityMetrics) countRequest(w SamplingWindow, now time.Time, throttle t
 	}
 }
 
-// UsageByEntity returns the quota usage of each account (a user, a client id or both) that sent a
+// UsageByEntity returns the quota usage of each entity (a user, a client id or both) that sent a
 // request in the current quota window.
 func (m *Manager) UsageByEntity(now time.Time) map[Entity]Usage {
 	m.mu.Lock()

@@ -29,7 +29,7 @@ func newAuthorizer(cfg Config) (*Authorizer, error) {
 	case "":
 		return nil, nil
 	case standardAuthorizer:
-	case "kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer": // They had the same rules.
+	case "kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer": // These older Kafka authorizers had the same rules.
 	default:
 		return nil, fmt.Errorf("authorizer.class.name names the Java class %s, which Moldau cannot run; use %s", class, standardAuthorizer)
 	}
@@ -70,8 +70,8 @@ func (a *Authorizer) AllowsAnyResource(action acl.AccessRequest) bool {
 	return a.Allows(action, acl.UnusedName) || im != nil && im.ACLIndex().AllowsAnyResource(&action)
 }
 
-// LogDenial writes a denied action to the audit log. The log is rate limited. After lines were
-// dropped, the next line reports their number.
+// LogDenial writes a denied action to the audit log. The log is rate limited. If the limit drops
+// lines, the next line says how many were dropped.
 func (a *Authorizer) LogDenial(action acl.AccessRequest, name string) {
 	reason := "no ACL allows it"
 	if im := a.image(); im == nil {

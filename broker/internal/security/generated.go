@@ -35,9 +35,10 @@ func (g *generatedCertificate) getOrRenew(*tls.ClientHelloInfo) (*tls.Certificat
 	return cert, err
 }
 
-// LoadOrCreateCertAuthority loads the certificate authority (CA) from the data directory, or creates a new CA.
-// It returns the CA certificate as PEM. The listeners' certificate will be valid for the given
-// hosts. With moldau.tls=true, call LoadOrCreateCertAuthority before any listener opens.
+// LoadOrCreateCertAuthority loads the certificate authority (CA) from the data directory, or creates
+// a new CA. It returns the CA certificate as PEM. The CA later signs a certificate for the listeners,
+// which is valid for the given hosts. If moldau.tls is true, call this method before any listener
+// opens.
 func (n *Manager) LoadOrCreateCertAuthority(fsys vfs.FS, dir string, hosts []string) ([]byte, error) {
 	path := filepath.Join(dir, AuthorityFile)
 	text, err := vfs.ReadFile(fsys, path)

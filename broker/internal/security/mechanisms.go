@@ -71,8 +71,8 @@ func (n *Manager) saslExchangeFactory(s listenerSettings) (func() sasl.AuthExcha
 }
 
 // newPasswordVerifier returns the function that verifies PLAIN passwords. The passwords come from the
-// user_NAME options of the JAAS login module. If there is no module, the function uses the SCRAM
-// credentials in the metadata log.
+// JAAS options of the form user_NAME="PASSWORD". If no JAAS login module is configured, the function
+// uses the SCRAM credentials in the metadata log.
 func (n *Manager) newPasswordVerifier(jaasOptions map[string]string) sasl.PasswordVerifier {
 	if jaasOptions == nil {
 		return n.users.CheckPassword

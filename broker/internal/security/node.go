@@ -30,7 +30,7 @@ func (p Protocol) UsesTLS() bool { return p == "SSL" || p == "SASL_SSL" }
 // UsesSASL reports whether clients authenticate with SASL.
 func (p Protocol) UsesSASL() bool { return strings.HasPrefix(string(p), "SASL_") }
 
-// protocols lists the protocols by their number in Kafka's requests.
+// protocols lists the security protocols. The index is the protocol's numeric id in Kafka requests.
 var protocols = []Protocol{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}
 
 // ID returns the protocol's number in Kafka's requests, or -1 if the protocol is invalid.
@@ -58,7 +58,7 @@ type Listener struct {
 // Config configures a Manager. All fields are required.
 type Config struct {
 	NodeID    int32
-	OnlyVoter bool              // The node may be alone, so it starts even without a login for other nodes.
+	OnlyVoter bool              // The node may be the only one, so it starts even without credentials for other nodes.
 	Settings  map[string]string // The node's static settings.
 	Listeners []Listener
 	Image     func() *controller.Image // Returns nil until the node has read the metadata.

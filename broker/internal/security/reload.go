@@ -44,7 +44,8 @@ func (n *Manager) WatchCertificates(ctx context.Context) {
 }
 
 // ReloadCertificates loads the keystores and truststores whose files or dynamic settings have
-// changed. Open connections are not affected. If a store is invalid, the listener keeps its old one.
+// changed. Open connections are not affected. If a new store is invalid, the listener keeps its old
+// stores.
 func (n *Manager) ReloadCertificates() {
 	n.reloading <- struct{}{}
 	defer func() { <-n.reloading }()

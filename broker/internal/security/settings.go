@@ -10,7 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/jaas"
 )
 
-// listenerSettings finds the settings of one listener and, if mechanism is set, of one SASL mechanism.
+// listenerSettings looks up the settings of one listener. If the mechanism field is set, it also
+// looks up the settings that are specific to that SASL mechanism.
 type listenerSettings struct {
 	Listener
 	mechanism       string
@@ -89,8 +90,8 @@ func (s listenerSettings) rejectCustomJavaClasses(names ...string) error {
 }
 
 // jaasOptions returns the options of the mechanism's JAAS login module, or nil if no module is
-// configured. As in Kafka, sasl.jaas.config is ignored unless its name starts with
-// listener.name.LISTENER.MECHANISM.
+// configured. It reads listener.name.LISTENER.MECHANISM.sasl.jaas.config, or else the JAAS file. As
+// in Kafka, sasl.jaas.config without that prefix is ignored.
 func (s listenerSettings) jaasOptions() (map[string]string, error) {
 	class := jaas.SCRAMModule
 	switch s.mechanism {

@@ -69,7 +69,8 @@ func (l *listenerTLSConfig) parseKeyAndTrustStores(source keystore.UnparsedStore
 	return out, nil
 }
 
-// TLSHandshake returns the function that encrypts a listener's connections, or nil if it has no TLS.
+// TLSHandshake returns the function that runs the TLS handshake on a listener's connections. It
+// returns nil if the listener does not use TLS.
 func (n *Manager) TLSHandshake(listener string) func(context.Context, net.Conn) (encrypted net.Conn, principal string, err error) {
 	if l := n.tls[listener]; l != nil {
 		return l.handshake
@@ -100,8 +101,9 @@ func (l *listenerTLSConfig) handshake(ctx context.Context, plain net.Conn) (net.
 	return conn, "User:" + user, err
 }
 
-// AnonymousClientTLSConfig returns the configuration for a connection to a TLS listener on the given host.
-// It leaves out the node's certificate, so that the connection does not get the node's rights.
+// AnonymousClientTLSConfig returns the configuration for a connection to a TLS listener on the given
+// host. It omits this node's certificate, so that the connection does not get this node's
+// permissions.
 func (n *Manager) AnonymousClientTLSConfig(listener, host string) (*tls.Config, error) {
 	l := n.tls[listener]
 	return keystore.KeyAndTrustStores{Trusted: l.current.Load().stores.Trusted}.ClientTLSConfig(l.settings.getOrDefault, host)

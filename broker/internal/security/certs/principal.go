@@ -1,7 +1,7 @@
 // Package certs maps client certificates to user names as Kafka does (principal.go, name.go), and
 // generates certificates for brokers that have none (authority.go).
 //
-// Not here: reading keystores (protocol/keystore).
+// This package does not read keystores; package protocol/keystore does that.
 package certs
 
 import (
@@ -58,9 +58,9 @@ func ParsePrincipalMappingRules(text string) (PrincipalMappingRules, error) {
 	}
 }
 
-// javaReplacementToGoTemplate converts a Java regex replacement string to a template for package regexp.
-// As in Java, $12 means group 1 followed by "2" if there is no group 12. As in Kafka, a reference to
-// a missing group stays literal text.
+// javaReplacementToGoTemplate converts a Java regex replacement string to a template for package
+// regexp. As in Java, $12 means group 1 followed by "2" if there is no group 12. As in Kafka, a
+// reference to a group that does not exist is kept as literal text.
 func javaReplacementToGoTemplate(replacement string, groups int) string {
 	return replacementToken.ReplaceAllStringFunc(replacement, func(token string) string {
 		switch {

@@ -21,7 +21,8 @@ const (
 	// minFetchInterval is the shortest time between two fetches of the keys. It protects the
 	// identity provider from clients that send many unknown key ids.
 	minFetchInterval = time.Second
-	// retryInterval is the time between attempts to refresh the keys while the provider fails.
+	// retryInterval is the time between attempts to refresh the keys after a request to the identity
+	// provider has failed.
 	retryInterval  = 10 * time.Second
 	fetchTimeout   = 5 * time.Second
 	maxKeySetBytes = 1 << 20

@@ -21,8 +21,9 @@ type TokenValidator struct {
 	// AcceptUnsigned makes the validator accept only unsigned tokens, and ignore their issuer and
 	// audience. Any client can then log in as any user, so use it only in tests.
 	AcceptUnsigned bool
-	// AnyIssuer and AnyAudience turn off the check of one claim. Kafka's
-	// sasl.oauthbearer.allow.unverified.issuer and sasl.oauthbearer.allow.unverified.audience.
+	// AnyIssuer turns off the issuer check, and AnyAudience turns off the audience check. They are
+	// Kafka's sasl.oauthbearer.allow.unverified.issuer and
+	// sasl.oauthbearer.allow.unverified.audience.
 	AnyIssuer, AnyAudience bool
 
 	Issuer    string        // Kafka's sasl.oauthbearer.expected.issuer.
@@ -83,7 +84,7 @@ func (v *TokenValidator) verifyAndDecodeClaims(ctx context.Context, token string
 		if key.Algorithm != "" && key.Algorithm != header.Algorithm || parsed.Claims(key) != nil {
 			continue
 		}
-		if parsed.UnsafeClaimsWithoutVerification(claims...) != nil { // Claims has checked the signature.
+		if parsed.UnsafeClaimsWithoutVerification(claims...) != nil { // parsed.Claims has checked the signature.
 			return errors.New("the token's claims are malformed")
 		}
 		return nil

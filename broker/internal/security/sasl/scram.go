@@ -83,8 +83,9 @@ func (x *scramExchange) verifyClientFinalMessage(message string) (string, *Ident
 	case err != nil || len(proof) != len(signature):
 		return "", nil, errMalformedSCRAM
 	case header != "biws" && header != base64.StdEncoding.EncodeToString([]byte(x.header)):
-		// The client must repeat the GS2 header of its first message. "biws" (base64 for "n,,") is
-		// accepted too, because some clients send it even if their first header had an authorization id.
+		// The client must repeat the GS2 header of its first message (RFC 5802). The broker also
+		// accepts "biws", which is base64 for the default header "n,,". Some clients send that value
+		// even if their first header had an authorization id.
 		return "", nil, errMalformedSCRAM
 	case nonce != x.nonce && nonce != x.clientNonce+x.nonce: // librdkafka before 2.6.1 repeats its own nonce.
 		return "", nil, errors.New("the client did not repeat the nonce")

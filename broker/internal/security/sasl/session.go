@@ -1,7 +1,8 @@
-// Package sasl authenticates clients with PLAIN, SCRAM and OAUTHBEARER. Session has the state of
-// one connection, including re-authentication (KIP-368). Each mechanism has its own file.
+// Package sasl authenticates clients with PLAIN, SCRAM and OAUTHBEARER. Session has the state of one
+// connection, including re-authentication (KIP-368). Each mechanism has its own file.
 //
-// Not here: GSSAPI, the requests that carry the messages (api), and the settings (security).
+// GSSAPI is not supported. Package api handles the requests that carry the SASL messages, and package
+// security reads the settings.
 package sasl
 
 import (
@@ -107,8 +108,8 @@ func (s *Session) ExpectsAuthMessage() bool { return s != nil && s.exchange != n
 // ExpectsRawAuthMessage reports whether the client's next frame is a SASL message instead of a request.
 func (s *Session) ExpectsRawAuthMessage() bool { return s.ExpectsAuthMessage() && s.raw }
 
-// Handshake selects a mechanism. The errors are ILLEGAL_SASL_STATE and UNSUPPORTED_SASL_MECHANISM.
-// s may be nil, for a listener without SASL.
+// Handshake selects the SASL mechanism that the client asked for. It can fail with ILLEGAL_SASL_STATE
+// or UNSUPPORTED_SASL_MECHANISM. s may be nil, which means that the listener does not use SASL.
 func (s *Session) Handshake(now time.Time, mechanism string, raw bool) *kerr.Error {
 	if s == nil || s.exchange != nil {
 		return kerr.IllegalSaslState
@@ -157,8 +158,8 @@ func (s *Session) Authenticate(ctx context.Context, now time.Time, message []byt
 	return []byte(reply), nil
 }
 
-// fail ends the SASL exchange and returns the failure to report to the client. A *Failure is
-// returned unchanged. Any other error gets Kafka's generic "invalid credentials" message.
+// fail ends the SASL exchange and returns the error to report to the client. An *AuthenticationError
+// is returned unchanged. Any other error gets Kafka's generic "invalid credentials" message.
 func (s *Session) fail(err error) *AuthenticationError {
 	s.exchange = nil
 	if f, ok := errors.AsType[*AuthenticationError](err); ok {

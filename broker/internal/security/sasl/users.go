@@ -36,8 +36,9 @@ type UserAuthenticator struct {
 	hashing chan struct{}
 }
 
-// NewUserAuthenticator returns a verifier that gets the newest credentials from the store callback. tokenSecret
-// is Kafka's delegation.token.secret.key. If it is empty, no delegation token is valid.
+// NewUserAuthenticator returns an authenticator that calls store to get the newest credentials.
+// tokenSecret is Kafka's delegation.token.secret.key. If tokenSecret is empty, no delegation token is
+// valid.
 func NewUserAuthenticator(store func() CredentialStore, tokenSecret string) *UserAuthenticator {
 	return &UserAuthenticator{
 		store: store, tokenSecret: tokenSecret, saltKey: []byte(rand.Text()),
@@ -50,11 +51,12 @@ func NewUserAuthenticator(store func() CredentialStore, tokenSecret string) *Use
 type scramAccount struct {
 	*metadata.UserScramCredentialRecord
 	identity Identity
-	missing  error // If not nil, the credential is invented, and this is the reason.
+	missing  error // Set only for a decoy account. It says why there is no real credential.
 }
 
-// verifyStoredKey returns an error unless the key derived from the client's password equals the
-// account's StoredKey. It always fails for a fake account.
+// verifyStoredKey compares the key derived from the client's password with the account's StoredKey,
+// and returns an error if they differ. It always fails for a decoy account, which stands in for an
+// unknown user or an invalid token.
 func (a scramAccount) verifyStoredKey(key []byte) error {
 	switch equal := hmac.Equal(key, a.StoredKey); {
 	case a.missing != nil:
@@ -66,15 +68,16 @@ func (a scramAccount) verifyStoredKey(key []byte) error {
 }
 
 func (u *UserAuthenticator) userAccount(m scram.Mechanism, name string) scramAccount {
-	invented := u.newDecoyAccount(m, name, errUnknownUser) // For known users too, so that both take the same time.
+	invented := u.newDecoyAccount(m, name, errUnknownUser) // Always built, so that known and unknown users take the same time.
 	if c, ok := u.store().SCRAMCredential(int8(m), name); ok && c.Iterations >= scram.MinIterations {
 		return scramAccount{UserScramCredentialRecord: c, identity: Identity{User: c.Name}}
 	}
 	return invented
 }
 
-// newDecoyAccount returns a fake account that no password matches. The fake salt looks like a real
-// user's salt, and stays the same while this process runs.
+// newDecoyAccount returns a fake account that no password matches, so that a client cannot tell
+// whether a user exists. The fake salt looks like a real user's salt, and stays the same while this
+// process runs.
 func (u *UserAuthenticator) newDecoyAccount(m scram.Mechanism, name string, reason error) scramAccount {
 	model := &metadata.UserScramCredentialRecord{Salt: make([]byte, 32), Iterations: scram.MinIterations}
 	for c := range u.store().SCRAMCredentials() {
@@ -83,8 +86,8 @@ func (u *UserAuthenticator) newDecoyAccount(m scram.Mechanism, name string, reas
 	}
 	salt := scram.SHA512.HMAC(u.saltKey, "salt "+m.String()+name)
 	salt = salt[:min(len(salt), len(model.Salt))]
-	// Make the fake salt look like a real salt. If the real salt has only base-36 digits, as Kafka's
-	// tools generate, use only those digits too.
+	// Make the fake salt look like a real salt. Kafka's tools generate salts that contain only 0-9
+	// and a-z. If the real salt is of that kind, use the same characters.
 	if digits := "0123456789abcdefghijklmnopqrstuvwxyz"; strings.Trim(string(model.Salt), digits) == "" {
 		for i, b := range salt {
 			salt[i] = digits[int(b)%len(digits)]
@@ -99,8 +102,9 @@ func (u *UserAuthenticator) newDecoyAccount(m scram.Mechanism, name string, reas
 func (u *UserAuthenticator) delegationTokenAccount(ctx context.Context, now time.Time, m scram.Mechanism, id string) scramAccount {
 	t, ok := u.store().DelegationToken(id)
 	if !ok || u.tokenSecret == "" || t.ExpirationTimestamp < now.UnixMilli() {
-		// Use a fake account for the invalid token. Its salt is derived from its name, so the prefix
-		// makes the salt differ from that of an unknown user with the same name.
+		// Use a fake account for the invalid token. The fake salt is derived from the account name.
+		// The "\x00" prefix ensures that a token and an unknown user with the same name get different
+		// salts.
 		return u.newDecoyAccount(m, "\x00"+id, errors.New("the delegation token does not exist or has expired"))
 	}
 	password := base64.StdEncoding.EncodeToString(scram.TokenHMAC(u.tokenSecret, id))
