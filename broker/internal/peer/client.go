@@ -31,9 +31,11 @@ func (e Endpoint) String() string { return e.Listener + "://" + e.Address() }
 type Options struct {
 	// Dial opens a connection. It resolves the host name on every call.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Credentials returns the TLS and SASL settings for a new connection. Nil means PLAINTEXT.
+	// Credentials returns the TLS and SASL settings for a new connection. If this field is nil,
+	// connections use PLAINTEXT.
 	Credentials func(Endpoint) (Credentials, error)
-	// ClientID is sent with each request. Kafka sends the node's id.
+	// ClientID is the client id in the header of each request. Apache Kafka uses the node id as the
+	// client id.
 	ClientID string
 	Logger   *slog.Logger
 	// RequestTimeout limits the total time to send a request and read its response. Default 30 s.
@@ -57,7 +59,8 @@ type Options struct {
 	Traffic *TrafficCounters
 }
 
-// TrafficCounters counts the frames of connections and their bytes. It is safe for concurrent use.
+// TrafficCounters counts the requests sent, the responses received, and their sizes in bytes. It is
+// safe for concurrent use.
 type TrafficCounters struct{ Requests, RequestBytes, Responses, ResponseBytes atomic.Int64 }
 
 func (o Options) withDefaults() Options {
@@ -182,8 +185,8 @@ func (c *Client) DoWithMinVersion(ctx context.Context, req kmsg.Request, oldest 
 	return resp, nil
 }
 
-// ensureConnected makes sure that there is a connection. After a failure it first waits for the
-// end of the backoff.
+// ensureConnected opens a connection if there is none, or if the SASL session of the current one
+// expires soon. If the previous attempt failed, it first waits for the backoff delay.
 func (c *Client) ensureConnected(ctx context.Context) error {
 	if c.conn != nil && !c.conn.replaceAt.IsZero() && time.Now().After(c.conn.replaceAt) {
 		c.closeConn()
@@ -207,7 +210,8 @@ func (c *Client) ensureConnected(ctx context.Context) error {
 	return err
 }
 
-// dialAndFetchVersions connects and asks for the versions that the node serves.
+// dialAndFetchVersions opens a connection and sets up TLS and SASL. Unless Options.FixedVersions is
+// set, it then asks which API versions the node supports.
 func (c *Client) dialAndFetchVersions(ctx context.Context) error {
 	stream, err := c.opts.dialEndpoint(ctx, c.at)
 	if err != nil {

@@ -137,7 +137,7 @@ func (c *ControllerClient) Close() {
 	}
 }
 
-// hasNotControllerError says whether the node that answered is not the active controller.
+// hasNotControllerError reports whether a response contains the error code NOT_CONTROLLER.
 func hasNotControllerError(resp kmsg.Response) bool {
 	return hasErrorCode(reflect.ValueOf(resp), kerr.NotController.Code)
 }

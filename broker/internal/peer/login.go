@@ -21,7 +21,8 @@ type Credentials struct {
 	OnRejected func(error)
 }
 
-// setUpTLSAndSASL encrypts the new connection and logs in, as the listener requires.
+// setUpTLSAndSASL performs the TLS handshake and the SASL authentication on a new connection. It
+// skips each step that the listener does not require.
 func (c *Client) setUpTLSAndSASL(ctx context.Context) error {
 	if c.opts.Credentials == nil {
 		return nil
@@ -45,7 +46,8 @@ func (c *Client) setUpTLSAndSASL(ctx context.Context) error {
 	return err
 }
 
-// authenticateSASL authenticates with SASL. Every release of Kafka with KRaft serves the request versions used here.
+// authenticateSASL performs the SASL handshake and authentication. It uses fixed request versions,
+// which every Kafka release with KRaft supports.
 func (c *conn) authenticateSASL(ctx context.Context, mechanism sasl.Mechanism, address string) error {
 	began := time.Now()
 	resp, _, err := c.roundTrip(ctx, &kmsg.SASLHandshakeRequest{Mechanism: mechanism.Name()}, 1)

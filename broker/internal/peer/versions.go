@@ -26,7 +26,7 @@ func (e *UnsupportedVersionError) Error() string {
 		kmsg.NameForKey(e.Key), e.Min, e.Max)
 }
 
-// supportedAPIVersions are the versions that a node serves, by API.
+// supportedAPIVersions maps an API key to the range of versions that another node supports.
 type supportedAPIVersions map[int16]kmsg.ApiVersionsResponseApiKey
 
 // highestCommonVersion returns the highest version in the range [oldest, newest] that the node supports.

@@ -11,7 +11,8 @@ import (
 // ListenerStats measures the connections of one listener. It is safe for concurrent use.
 type ListenerStats struct {
 	Opened, Closed instrument.RateMeter
-	// BlockedNanos is the time in which the listener accepted nothing because of connection limits.
+	// BlockedNanos is the total time during which connection limits kept the listener from accepting
+	// connections.
 	BlockedNanos atomic.Int64
 
 	mu struct {
@@ -43,7 +44,7 @@ func (a *ListenerStats) adjustConnectionCount(software ClientSoftware, n int) {
 	}
 }
 
-// StatsByListener returns the activity of the listeners that have been started, by name.
+// StatsByListener returns the statistics of each started listener, keyed by listener name.
 func (m *Metrics) StatsByListener() map[string]*ListenerStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -27,9 +27,9 @@ const unlimited = 1<<31 - 1
 // means no limit.
 type connCounter struct {
 	open int
-	// recent is the level of a leaky bucket. Each accepted connection adds 1, and the level falls at
-	// the allowed connection rate. The bucket permits a burst of as many connections as are allowed
-	// per second.
+	// recent is the level of a leaky bucket that limits the connection rate. Each accepted connection
+	// adds 1, and the level falls at the allowed rate. With a rate of N connections per second, the
+	// bucket permits a burst of N connections.
 	recent    float64
 	updatedAt time.Time
 }
@@ -58,8 +58,9 @@ func newConnLimiter(c Config) *connLimiter {
 	return a
 }
 
-// SetConnLimits replaces the limits on connections. It closes no connection. A listener that is
-// already waiting for a client accepts that client, even if the new MaxConnections is reached.
+// SetConnLimits replaces the limits on connections. It does not close existing connections. A
+// listener that is already blocked in Accept still accepts one more client, even if that exceeds the
+// new MaxConnections.
 func (s *Server) SetConnLimits(limits ConnLimits) {
 	a := s.admission
 	a.mu.Lock()
@@ -94,9 +95,9 @@ func (a *connLimiter) waitForCapacity(ctx context.Context, l Listener) error {
 	}
 }
 
-// checkAcceptLimits reports whether a connection may be accepted now. If there are too many connections, it
-// returns a channel that is closed when that may have changed. If the accept rate is exceeded, it
-// returns the time to wait.
+// checkAcceptLimits returns nil and 0 if the listener may accept a connection now. If too many
+// connections are open, it returns a channel that is closed when a connection ends or the limits
+// change. If the accept rate is exceeded, it returns the time to wait.
 func (a *connLimiter) checkAcceptLimits(l Listener, now time.Time) (freed <-chan struct{}, pause time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -107,9 +108,9 @@ func (a *connLimiter) checkAcceptLimits(l Listener, now time.Time) (freed <-chan
 	return nil, a.throttleAcceptsLocked(l, now, 0)
 }
 
-// throttleAcceptsLocked counts newly accepted connections against the listener's rate limit and, except
-// on an inter-broker listener, against the server's. It returns how long the listener's next
-// connection must wait.
+// throttleAcceptsLocked counts newly accepted connections toward the rate limits of the listener and
+// of the server. An inter-broker listener is exempt from the server's limit. The result is how long
+// the listener's next connection must wait.
 func (a *connLimiter) throttleAcceptsLocked(l Listener, now time.Time, accepted int) time.Duration {
 	pause := a.mu.listeners[l.Name].throttleAccepts(now, accepted, a.mu.limits.PerListener[l.Name].AcceptRate)
 	if l.InterBroker {

@@ -26,14 +26,14 @@ type memoryBudget struct {
 		sync.Mutex
 
 		used int64
-		line []*pendingReservation // Waiting claims, the oldest first.
+		line []*pendingReservation // Waiting reservations, the oldest first.
 	}
 }
 
 // pendingReservation is a memory reservation that is waiting to be granted.
 type pendingReservation struct {
 	n     int64
-	grant chan struct{} // Closed when the claim is granted.
+	grant chan struct{} // Closed when the reservation is granted.
 }
 
 func newMemoryBudget(total int64, wait time.Duration, gauge prometheus.Gauge) *memoryBudget {
@@ -107,7 +107,7 @@ func (b *memoryBudget) acquire(ctx context.Context, n int64) (int64, error) {
 	if b.cancelReservation(c) {
 		return 0, err
 	}
-	return n, nil // The claim was granted just now.
+	return n, nil // The reservation was granted just now.
 }
 
 // cancelReservation removes a waiting reservation from the queue. It returns false if the
@@ -119,7 +119,7 @@ func (b *memoryBudget) cancelReservation(c *pendingReservation) bool {
 		if other == c {
 			b.mu.line = append(b.mu.line[:i], b.mu.line[i+1:]...)
 			b.demand.add(-1)
-			b.grantToWaitersLocked() // Smaller claims behind this one may fit.
+			b.grantToWaitersLocked() // Smaller reservations behind this one may fit.
 			return true
 		}
 	}

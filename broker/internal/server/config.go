@@ -16,9 +16,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// Handler answers requests. If Serve returns an error, the server closes the connection. A Call and
-// its Body are valid until Serve returns. The data of an EncodedResponse must stay valid until the
-// server calls its Release function.
+// Handler answers requests. If Serve returns an error, the server closes the connection. A RawRequest
+// and its Body are valid until Serve returns. The data of an EncodedResponse must stay valid until
+// the server calls its Release function.
 type Handler interface {
 	Serve(ctx context.Context, call *api.RawRequest) (api.EncodedResponse, error)
 }
@@ -39,23 +39,27 @@ type Config struct {
 	// Limits has the maximum sizes of requests, such as socket.request.max.bytes.
 	Limits protocol.FrameSizeLimits
 	// QueuedBytes limits the total memory of all requests, except for a small allowance per
-	// connection. One half is for decoded requests. The other half is for raw request bytes, and is
-	// raised if needed to at least 4 MiB and the largest request size. Small requests have an
-	// additional QueuedBytes/16 for decoding, so that they need not wait for large requests. A request
-	// other than Produce may be at most QueuedBytes / 2 / protocol.DecodeFactor bytes long: 1.4 MiB by
-	// default.
+	// connection. The default is 256 MiB. The server derives these limits from it:
+	//   - Decoded requests may use QueuedBytes/2.
+	//   - Raw request bytes may use QueuedBytes/2, but at least 4 MiB and at least the maximum
+	//     request size.
+	//   - Decoding small requests may use an additional QueuedBytes/16, so that they need not wait
+	//     for large requests.
+	//   - A request other than Produce may have at most QueuedBytes / 2 / protocol.DecodeFactor
+	//     bytes, which is 1.4 MiB by default.
+	//   - Responses that clients have not read yet may use an additional QueuedBytes/4.
 	//
-	// Responses that clients have not read yet may use an additional QueuedBytes/4. Above that limit,
-	// the server closes the connection that has been stalled longest, once it has been stalled for a
-	// second. Above twice that limit, the server closes it immediately.
+	// If unread responses exceed their limit, the server closes the connection that has been stalled
+	// longest. That connection must have been stalled for a second, unless the responses exceed twice
+	// the limit.
 	//
-	// The default is 256 MiB. The setting corresponds to Kafka's queued.max.request.bytes, which
-	// counts only raw request bytes and is off by default.
+	// The setting corresponds to Kafka's queued.max.request.bytes, which counts only raw request
+	// bytes and is off by default.
 	QueuedBytes int64
-	// QueuedWait is how long a client may stall while sending a large request if other
-	// requests are waiting for memory. After that, its connection is closed. A request waits
-	// for memory for at most twice this time. Default 30 s, the request.timeout.ms of Kafka
-	// clients.
+	// QueuedWait is how long a client may pause in the middle of sending a large request. After this
+	// time, the server closes the connection if other requests are waiting for memory. QueuedWait
+	// also limits how long a request waits for memory: at most 2*QueuedWait. The default is 30 s,
+	// like request.timeout.ms in Kafka clients.
 	QueuedWait time.Duration
 
 	// ConnLimits has the initial limits on connections.
@@ -110,8 +114,9 @@ type Listener struct {
 	// clients cannot stop replication.
 	InterBroker bool
 	// Upgrade, if not nil, runs the TLS handshake. It returns the encrypted connection and the
-	// principal of the client certificate. It must return when ctx ends. It may block only to read or
-	// write nc. At all other times it holds a semaphore that other handshakes need (handshake.go).
+	// principal of the client certificate. It must return when ctx ends. It must not block except to
+	// read or write nc, because between these calls it holds a semaphore that other handshakes need
+	// (handshake.go).
 	Upgrade func(ctx context.Context, nc net.Conn) (upgraded net.Conn, principal string, err error)
 	// SASL has the mechanisms of a SASL_PLAINTEXT or SASL_SSL listener.
 	SASL *sasl.Config

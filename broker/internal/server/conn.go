@@ -18,8 +18,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol"
 )
 
-// conn is one client connection. Only the goroutine that runs serve may use it, with the
-// exceptions described in watch.go and pending.go.
+// conn is one client connection. In general, only the goroutine that runs serve may use it. The
+// exceptions are the goroutines that detect a disconnect (watch.go) and that write delayed Produce
+// responses (pending.go).
 type conn struct {
 	server   *Server
 	listener Listener

@@ -17,15 +17,16 @@ var (
 	errHandshakeOverload = errors.New("the TLS handshake waited too long for the CPU, because too many clients connect at once; max.connection.creation.rate can slow them down")
 )
 
-// tlsHandshakeLimiter limits how many TLS handshakes use the CPU at the same time. Go's scheduler has
-// no priorities, so a request would otherwise wait behind the signatures for all new connections.
-// Any goroutine may use it.
+// tlsHandshakeLimiter limits how many TLS handshakes use the CPU at the same time. Handshakes compute
+// expensive signatures, and Go's scheduler has no priorities. Without a limit, a burst of new
+// connections would delay the requests of connected clients. Any goroutine may use the limiter.
 type tlsHandshakeLimiter struct {
 	// slots is a semaphore that keeps half of the CPU cores free for other work.
 	slots chan struct{}
-	// entry lets only one new handshake at a time wait on the slots semaphore. This favours running
-	// handshakes, which must acquire that semaphore again after every read and write. Otherwise they
-	// would wait behind all new handshakes, and under overload all clients would time out.
+	// entry is a semaphore that lets only one new handshake at a time wait for a CPU slot. This
+	// favours handshakes in progress, which need a slot again after every read and write. Without
+	// entry, they would queue behind all new handshakes, and under overload all clients would time
+	// out.
 	entry chan struct{}
 }
 
@@ -33,9 +34,9 @@ func newTLSHandshakeLimiter() tlsHandshakeLimiter {
 	return tlsHandshakeLimiter{slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), entry: make(chan struct{}, 1)}
 }
 
-// tlsHandshakePermit is one handshake's use of the limiter. The handshake releases its slot during every
-// read and write, so a slow or silent client never holds one. Only the connection's goroutine may
-// use it.
+// tlsHandshakePermit tracks whether one TLS handshake holds a CPU slot of the tlsHandshakeLimiter.
+// The handshake releases its slot during every read and write, so a slow or silent client cannot
+// block other handshakes. Only the connection's goroutine may use the permit.
 type tlsHandshakePermit struct {
 	limiter  tlsHandshakeLimiter
 	ctx      context.Context

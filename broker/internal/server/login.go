@@ -35,8 +35,9 @@ func (c *conn) stopAuthTimer() {
 	}
 }
 
-// maxLoginTurns is how many login requests may wait in the queue of Go's scheduler. Together they
-// need about 1 ms of CPU time. With fewer, logins would be very slow on a busy broker.
+// maxLoginTurns is how many requests of unauthenticated clients may wait in Go's run queue at the
+// same time (see yieldCPUIfUnauthenticated). Together they need about 1 ms of CPU time. A lower limit
+// would make logins very slow on a busy broker.
 const maxLoginTurns = 16
 
 // yieldCPUIfUnauthenticated yields the CPU to other goroutines if the client is not authenticated yet. Without
@@ -61,8 +62,9 @@ func (c *conn) serveRawSASLMessage() error {
 	return c.finishRequest(api.ServeRawSASLMessage(c.life, &c.info, message), false)
 }
 
-// checkConnectionRate returns an error if the client's address is over its quota. It first waits for
-// the throttle time, so that the client does not reconnect at once (KIP-612).
+// checkConnectionRate returns an error if the client's IP address has exceeded its quota for new
+// connections (KIP-612). Before it returns the error, it waits for the throttle time, so that the
+// client does not reconnect at once.
 func (c *conn) checkConnectionRate(ctx context.Context) error {
 	quotas := c.server.cfg.Quotas
 	if !quotas.HasQuotas() {

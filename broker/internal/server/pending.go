@@ -40,7 +40,7 @@ func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse, 
 	}
 	go func() {
 		defer close(done)
-		defer awaitTurn() // After a panic, too, the next response must not run beside an earlier one.
+		defer awaitTurn() // Even after a panic, the next response must wait for all earlier responses.
 		defer c.recoverAsyncResponsePanic()
 		answer := complete(c.life)
 		requests := c.server.cfg.Metrics.Requests
@@ -56,9 +56,9 @@ func (c *conn) respondAsync(complete func(context.Context) api.EncodedResponse, 
 	return nil
 }
 
-// awaitEarlierResponses waits until the current request may be handled. Only a Produce request may start
-// while earlier Produce responses are pending. Any other request waits, because it could
-// otherwise observe that the records produced before it are not committed yet.
+// awaitEarlierResponses waits until the current request may be handled. Only a Produce request may
+// start while earlier Produce responses are pending. Any other request waits for those responses,
+// because it could otherwise run before the client's earlier records are committed.
 func (c *conn) awaitEarlierResponses() error {
 	if c.call.Key == int16(kmsg.Produce) {
 		return c.awaitPendingResponses(maxPending - 1)

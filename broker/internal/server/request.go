@@ -149,9 +149,9 @@ func (c *conn) readDeadline(began time.Time) time.Time {
 // budget. Such a request needs no more memory than the connection itself.
 const freeDecodeBytes = 64 << 10 / protocol.DecodeFactor
 
-// smallDecodeBytes is the most memory that one request may take from the pool reserved for decoding
-// small requests. It is enough to decode a request of 11 KiB. Nearly all requests except Produce
-// are smaller than that.
+// smallDecodeBytes is the most memory that one request may reserve from the budget for small
+// requests. It is enough to decode a request of 11 KiB. Apart from Produce requests, nearly all
+// requests are smaller than 11 KiB.
 const smallDecodeBytes = 1 << 20
 
 // reservedMemory records how many bytes a request has reserved, and from which memoryBudget.
@@ -168,9 +168,9 @@ func (h *reservedMemory) release() {
 	}
 }
 
-// chooseMemoryBudget chooses the budget from which the current request reserves n more bytes. Small
-// requests have their own budget; all others share the decoding budget. The result tracks how much
-// the request has reserved there.
+// chooseMemoryBudget chooses the budget from which the current request will reserve n more bytes.
+// Small requests have their own budget; all other requests share the decoding budget. It returns the
+// record of what the request has already reserved from the chosen budget.
 func (c *conn) chooseMemoryBudget(n int64) *reservedMemory {
 	if c.made.bytes == 0 && c.small.bytes+n <= smallDecodeBytes {
 		c.small.of = c.server.small
@@ -181,7 +181,7 @@ func (c *conn) chooseMemoryBudget(n int64) *reservedMemory {
 }
 
 // reserveDecodingMemory reserves the memory that decoding a request of this size may need. The
-// handler releases the unused part by calling Call.Retain.
+// handler releases the unused part by calling api.RawRequest.Retain.
 func (c *conn) reserveDecodingMemory(size int) error {
 	h := c.chooseMemoryBudget(int64(size) * protocol.DecodeFactor)
 	n, err := h.of.acquire(c.ctx, int64(size)*protocol.DecodeFactor)

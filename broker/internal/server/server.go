@@ -17,8 +17,8 @@ import (
 
 // Server accepts connections and serves them. Any goroutine may use it.
 //
-// Bind and Start are separate, because the broker needs its port to register, but clients
-// must not be served before the broker is ready.
+// Bind and Start are separate steps. The broker must know its port before it registers with the
+// controller, but it must not serve clients until it is ready.
 type Server struct {
 	cfg       Config
 	frames    *memoryBudget          // Memory for the bytes of large requests.
@@ -32,7 +32,7 @@ type Server struct {
 
 	handshakes tlsHandshakeLimiter
 	loginTurns chan struct{} // A semaphore; see yieldCPUIfUnauthenticated.
-	tlsBuffers chan struct{} // A semaphore for the buffers of all tlsSockets.
+	tlsBuffers chan struct{} // A semaphore for the buffers of all bufferedTLSTransports.
 
 	ctx      context.Context // The parent of the contexts of all connections.
 	cancel   context.CancelCauseFunc

@@ -10,19 +10,22 @@ import (
 const (
 	// tlsRecordBytes is the most plaintext that one TLS record carries.
 	tlsRecordBytes = 16 << 10
-	// tlsBufferBytes is the size of a buffer for the TLS records of one system call.
+	// tlsBufferBytes is the size of a buffer that lets one system call read or write many TLS
+	// records.
 	tlsBufferBytes = 256 << 10
-	// maxTLSBuffers limits the TLS record buffers of the whole server to 16 MiB, because a client that
-	// stalls keeps its buffer. A connection that gets no buffer transfers its records one by one.
+	// maxTLSBuffers limits the number of TLS record buffers in the whole server (16 MiB in total).
+	// The limit is needed because a stalled client keeps its buffer in use. If no buffer is free, a
+	// connection reads and writes one record at a time.
 	maxTLSBuffers = 64
 )
 
-// bufferedTLSTransport is the socket below a TLS connection. Package crypto/tls reads and writes about one
-// record at a time, and bufferedTLSTransport combines these calls into large system calls. It holds a buffer
-// only during a large request or response.
+// bufferedTLSTransport is the socket below a TLS connection. Package crypto/tls reads and writes
+// about one record at a time, and this type combines those calls into large system calls. It holds a
+// buffer only during a large request or response.
 //
-// One goroutine may read while another one writes. The locks of tls.Conn ensure this, also when a
-// read causes a write, such as the reply to a key update.
+// One goroutine may read while another goroutine writes. The locks of tls.Conn prevent two concurrent
+// reads or two concurrent writes. They do so even if a read causes a write, such as the reply to a
+// TLS key update.
 type bufferedTLSTransport struct {
 	net.Conn
 	server    *Server
@@ -32,9 +35,10 @@ type bufferedTLSTransport struct {
 	in         *protocol.Buffer
 	unread     []byte // A slice of in.
 
-	// expectedOut tells Write when to flush. It starts as the plaintext size of the response, and
-	// Write subtracts the size of each TLS record. Encryption adds bytes, so the count runs out at the
-	// last record or earlier.
+	// expectedOut is the number of response bytes that Write still expects. It starts as the
+	// plaintext size of the response. Write subtracts the size of each TLS record, and flushes when
+	// the result is zero or less. Encryption adds bytes, so this happens no later than at the last
+	// record.
 	expectedOut atomic.Int64
 	out         *protocol.Buffer
 	unsent      int // The number of bytes in out.
@@ -92,8 +96,9 @@ func (s *bufferedTLSTransport) flush() error {
 	return err
 }
 
-// writeAll extends the deadline as long as the client reads. This must happen below TLS, because a
-// tls.Conn cannot write again after a timeout.
+// writeAll writes all of p to the socket, and extends the write deadline as long as the client keeps
+// reading. Timeouts must be handled here, below the TLS layer, because a tls.Conn cannot write again
+// after a timeout.
 func (s *bufferedTLSTransport) writeAll(p []byte) (int, error) {
 	for written := 0; ; {
 		n, err := s.Conn.Write(p[written:])

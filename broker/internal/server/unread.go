@@ -20,14 +20,16 @@ const unreadGrace = time.Second
 // errUnread ends a connection whose client does not read its response.
 var errUnread = errors.New("the client did not read its response for longer than all others, and unread responses took too much memory (a share of queued.max.request.bytes)")
 
-// responseMemoryLimiter limits the memory of responses that clients have not read yet. A connection has
-// one such response at a time, but there may be many connections, and a client that does
-// not read keeps its response until the connection is idle for too long.
+// responseMemoryLimiter limits the memory of responses that clients have not read yet. A connection
+// has only one such response at a time, but there may be many connections. If a client does not read,
+// its response stays in memory until the idle timeout.
 //
-// Responses never wait for memory. If their combined size exceeds the limit (the field total),
-// the connection that has been stalled longest is closed. Up to twice the limit, only clients
-// that have read nothing for unreadGrace are disconnected, because many healthy clients may
-// send requests at the same time. The type is safe for concurrent use.
+// Responses never wait for memory. Instead, if their combined size exceeds the limit (the field
+// total), the limiter closes the connection that has been stalled longest. While the size is at most
+// twice the limit, it closes only connections whose client has read nothing for unreadGrace. This
+// protects healthy clients, because many of them may send requests at the same time.
+//
+// The type is safe for concurrent use.
 type responseMemoryLimiter struct {
 	total int64
 	gauge prometheus.Gauge
@@ -51,8 +53,8 @@ func newResponseMemoryLimiter(total int64, gauge prometheus.Gauge) *responseMemo
 	return u
 }
 
-// track counts the size of c's next response as unread memory. It returns false for a small
-// response, which is not counted.
+// track adds the size of c's next response to the memory of unread responses. It returns false for a
+// small response, which is not counted.
 func (u *responseMemoryLimiter) track(c *conn, parts []api.ResponsePart) bool {
 	n := int64(0)
 	for _, p := range parts {

@@ -15,17 +15,18 @@ import (
 // that they are sent in one write.
 const heldBytes = 16 << 10
 
-// sendfileBytes is the minimum size of a span (a byte range of the log) that is sent with
-// sendfile. Smaller spans are sent in one writev with the rest of the response, which needs
-// fewer system calls. For larger spans both methods cost the same, but sendfile does not
-// increase resident memory.
+// sendfileBytes is the minimum size of a byte range of the log that the server sends with sendfile.
+// Smaller ranges go into one writev with the rest of the response, because that needs fewer system
+// calls. For larger ranges, sendfile and writev cost the same, but sendfile does not increase
+// resident memory.
 const sendfileBytes = 128 << 10
 
 // stagingBytes is the chunk size for writing large responses, and for copying log data to
 // connections that cannot use sendfile.
 const stagingBytes = 64 << 10
 
-// maxIOV is the largest capacity of a writev buffer list that a connection keeps for reuse.
+// maxIOV limits the capacity of the slice of writev buffers that a connection keeps for reuse. A
+// larger slice is discarded after the write.
 const maxIOV = 64
 
 // responseBuffer holds small responses until they are written to the connection. Normally only the
@@ -51,8 +52,9 @@ func (c *conn) sendResponse(parts []api.ResponsePart, more bool) error {
 		return nil
 	}
 	if c.tcp == nil {
-		// Do not combine TLS records into large writes if the server watches this response for a stalled
-		// client. Each small write that completes shows that the client is still reading.
+		// Combine TLS records into large writes, unless the limiter of unread responses tracks this
+		// response. The limiter needs small writes, because each completed write shows it that the
+		// client is still reading.
 		if c.tlsSocket != nil && !c.counted {
 			c.tlsSocket.expectedOut.Store(int64(c.out.n + total))
 		}
@@ -91,8 +93,8 @@ func (c *conn) takeBufferedResponses() ([]byte, *protocol.Buffer) {
 	return b, buf
 }
 
-// sendViaWritevAndSendfile writes the parts of a response with few system calls: one writev for byte slices and
-// small spans of log data, and one sendfile for each large span.
+// sendViaWritevAndSendfile writes the parts of a response with few system calls. It uses one writev
+// for byte slices and small ranges of log data, and one sendfile for each large range.
 func (c *conn) sendViaWritevAndSendfile(parts []api.ResponsePart) error {
 	held, buf := c.takeBufferedResponses()
 	defer c.server.cfg.Buffers.Put(buf)
@@ -197,8 +199,8 @@ func (c *conn) sendPartsViaBuffer(parts []api.ResponsePart) error {
 	return w.flush()
 }
 
-// sendFileRangeViaBuffer sends a span of log data by copying it through a buffer. It is used if the span is
-// neither memory-mapped nor contained in a single file.
+// sendFileRangeViaBuffer sends a range of log data by copying it through a buffer. It is the fallback
+// for a range that is not memory-mapped and is not sent with sendfile.
 func (c *conn) sendFileRangeViaBuffer(s api.FileRange) error {
 	staging := c.server.cfg.Buffers.Get(stagingBytes)
 	defer c.server.cfg.Buffers.Put(staging)

@@ -43,7 +43,7 @@ func nextEpoch(e int32) int32 {
 	return e + 1
 }
 
-// Config sets the limits of a Cache.
+// Config sets the limits of a FetchSessionCache.
 type Config struct {
 	// Slots is the maximum number of sessions. Default 1000; negative allows none.
 	// Kafka's max.incremental.fetch.session.cache.slots.
@@ -153,11 +153,12 @@ func (c *FetchSessionCache) tryAddSession(now time.Time, rng *rand.Rand, s *Fetc
 	return evicted, true
 }
 
-// evictionCandidate returns the session that the new session may replace, or nil. It prefers a
-// session that has been unused for EvictAfter. Otherwise it picks the lowest-ranked session,
-// if the new session ranks higher: follower sessions rank above client sessions, and then
-// larger sessions above smaller ones. A client cannot replace a session that is younger than
-// EvictAfter, but a follower can replace a client's session of any age.
+// evictionCandidate returns the session that the new session (fresh) may replace, or nil.
+//
+// It prefers a session that has been unused for EvictAfter. Otherwise it picks the session with the
+// lowest priority, if fresh has a higher priority. Followers have a higher priority than consumers.
+// Among sessions of the same kind, more partitions mean a higher priority. A session that is younger
+// than EvictAfter is protected, except that a follower may replace a consumer's session of any age.
 func (c *FetchSessionCache) evictionCandidate(now time.Time, fresh *FetchSession) *FetchSession {
 	all := make([]*FetchSession, 0, len(c.sessions))
 	for _, s := range c.sessions {

@@ -24,7 +24,7 @@ type followerPartitionState struct {
 	changed bool // The partition is in FollowerFetchSession.changed.
 }
 
-// NewFollowerFetchSession returns a follower that fetches nothing yet.
+// NewFollowerFetchSession returns a session that has no partitions yet.
 func NewFollowerFetchSession() *FollowerFetchSession {
 	return &FollowerFetchSession{parts: map[PartitionKey]*followerPartitionState{}}
 }

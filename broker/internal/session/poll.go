@@ -33,8 +33,8 @@ const (
 type PartitionToRead struct {
 	*CachedPartition
 	PartitionFetchParams
-	// Name is the topic name that Session.ResolveTopicNames found for a topic id; empty if there
-	// was none.
+	// Name is the topic name that FetchSession.ResolveTopicNames found for the topic id. It is empty
+	// if no name was found.
 	Name string
 }
 
@@ -57,8 +57,8 @@ type PartitionReadResult struct {
 	Failed        bool  // The response has an error code.
 	Diverging     bool  // The response has a diverging epoch.
 	Preferred     bool  // The response names a preferred read replica.
-	// ReadAgain makes the next fetch read the partition even if it has not changed. For example, more
-	// records were available than the size limit allowed.
+	// ReadAgain makes the next fetch read the partition even if it has not changed. Set it, for
+	// example, if the partition had more records than the size limit allowed.
 	ReadAgain bool
 }
 
@@ -110,8 +110,8 @@ func (p *FetchContext) Finish(now time.Time, rng *rand.Rand) (id int32, err erro
 	return NoSession, nil
 }
 
-// IsSessionCached reports whether the session still exists after Finish. If not, the caller stops
-// watching its partitions.
+// IsSessionCached reports whether the session is in the cache after Finish. If it is not, the caller
+// must stop watching the session's partitions for changes.
 func (p *FetchContext) IsSessionCached() bool {
 	return p.Session.id != NoSession && p.cache.sessions[p.Session.id] == p.Session
 }

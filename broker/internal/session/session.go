@@ -46,8 +46,8 @@ type PartitionFetchParams struct {
 // CachedPartition is the state that a fetch session keeps for one partition between requests.
 type CachedPartition struct {
 	PartitionKey
-	// Tag holds data for the Fetch handler, which stores its subscription to changes of this
-	// partition here.
+	// Tag is for use by the Fetch handler. The handler stores here its subscription to changes of
+	// this partition.
 	Tag any
 
 	name string // The topic name that ResolveTopicNames found.
@@ -56,13 +56,13 @@ type CachedPartition struct {
 	highWatermark, logStart int64
 	turn                    uint64 // Position in the serving order; lower values are read first.
 	ready                   bool
-	listed                  bool // True if the entry is in Session.listed.
+	listed                  bool // True if the entry is in FetchSession.listed.
 }
 
 // FetchSession is the set of partitions that one client fetches.
 type FetchSession struct {
-	// Tag holds data for the Fetch handler, which stores here the object that notifies it of changes
-	// in the session's partitions.
+	// Tag is for use by the Fetch handler. The handler stores here the object that signals changes in
+	// the session's partitions.
 	Tag any
 
 	id         int32
