@@ -19,24 +19,27 @@ import (
 )
 
 const (
-	// maxDeadLetterWrites limits the batches of dead letters that are in memory at the same time.
+	// maxDeadLetterWrites limits how many batches are built and written to dead-letter topics at the
+	// same time. This bounds their memory.
 	maxDeadLetterWrites = 8
 	// deadLetterBatchBytes is the size at which a batch for the dead-letter topic is full.
 	deadLetterBatchBytes = 1 << 20
-	// deadLetterOptInSetting is the setting with which a topic allows share groups to write to it.
+	// deadLetterOptInSetting is the topic setting that allows share groups to use the topic as their
+	// dead-letter topic.
 	deadLetterOptInSetting = "errors.deadletterqueue.group.enable"
 )
 
-// writePendingDeadLetters writes records in the state Archiving to the dead-letter topic (KIP-1191), until
-// none is left. It archives a record only after its dead letter is committed. So a crash can repeat a
-// dead letter, but cannot lose it.
+// writePendingDeadLetters writes a dead letter (KIP-1191) for each record in the state Archiving,
+// until no such record is left. It marks a record as archived only after the dead letter is committed
+// in the dead-letter topic. So a crash can duplicate a dead letter, but cannot lose it.
 func (p *sharePartition) writePendingDeadLetters() {
 	g, m := p.group, p.group.manager
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	for letters := p.pendingDeadLetters(); len(letters) > 0; letters = p.pendingDeadLetters() {
 		end, err := p.writeDeadLetterBatch(letters)
 		if isNonRetriableKafkaError(err) {
-			// As in Kafka, a misconfigured topic does not stop the group.
+			// As in Kafka, a misconfigured dead-letter topic does not block the share group. The
+			// records are archived without dead letters.
 			p.logWarning("records were archived without dead letters, check the dead-letter topic of the group", err)
 			for _, l := range letters {
 				m.metrics().droppedDeadLetters.Add(float64(max(0, min(l.End, end)-l.First)))
@@ -61,14 +64,15 @@ func (p *sharePartition) writePendingDeadLetters() {
 	}
 }
 
-// isNonRetriableKafkaError reports whether an error means that the dead-letter topic is misconfigured.
+// isNonRetriableKafkaError reports whether err is a non-retriable Kafka error other than
+// UNKNOWN_SERVER_ERROR. Such an error is taken to mean that the dead-letter topic is misconfigured.
 func isNonRetriableKafkaError(err error) bool {
 	refusal, ok := errors.AsType[*kerr.Error](err)
 	return ok && !refusal.Retriable && refusal.Code != kerr.UnknownServerError.Code
 }
 
 // pendingDeadLetters returns the records that wait to be written to the dead-letter topic. If there
-// are none, it marks the writing as finished, and the caller must stop.
+// are none, it clears p.writingDeadLetters, and the calling goroutine must exit.
 func (p *sharePartition) pendingDeadLetters() (letters []inflight.DeadLetter) {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
@@ -79,9 +83,9 @@ func (p *sharePartition) pendingDeadLetters() (letters []inflight.DeadLetter) {
 	return letters
 }
 
-// writeDeadLetterBatch writes one batch to the dead-letter topic, with as many of the records as
-// fit. It returns the offset after the last record that it handled. A permanent error applies only
-// to the records below that offset.
+// writeDeadLetterBatch writes as many dead letters as fit into one batch to the dead-letter topic. It
+// returns the offset after the last source record that it handled. If it returns a non-retriable
+// error, that error applies only to the records below this offset.
 func (p *sharePartition) writeDeadLetterBatch(letters []inflight.DeadLetter) (end int64, err error) {
 	m := p.group.manager
 	m.deadLetterSlots <- struct{}{}
@@ -102,7 +106,9 @@ func (p *sharePartition) writeDeadLetterBatch(letters []inflight.DeadLetter) (en
 	return end, nil
 }
 
-// findOrCreateDeadLetterTopic returns a topic that may receive dead letters, and its rules for batches.
+// findOrCreateDeadLetterTopic returns the named dead-letter topic and its rules for validating
+// batches. It creates a missing topic if the broker's settings allow that. It returns an error if the
+// topic may not receive dead letters.
 func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *batch.ValidationRules, error) {
 	im := m.cfg.Image()
 	layers := m.cfg.Layers(im)
@@ -134,8 +140,9 @@ func (m *Manager) findOrCreateDeadLetterTopic(name string) (*controller.Topic, *
 }
 
 // buildDeadLetterBatch puts as many dead letters as fit into one batch. It also returns the offset
-// after the last one included. A dead letter has no key and value if the original record is gone or
-// is too large for the dead-letter topic.
+// after the last source record that the batch covers. If copyRecords is set, a dead letter has the
+// key and value of its source record, unless that record was deleted or is too large for the
+// dead-letter topic.
 func (p *sharePartition) buildDeadLetterBatch(letters []inflight.DeadLetter, copyRecords bool, rules *batch.ValidationRules) (records batch.Batch, end int64, err error) {
 	builder, nowMs := batch.NewBuilder(batch.DefaultHeaderFields(0, batch.NoLeaderEpoch)), time.Now().UnixMilli()
 	originals := recordFinder{replica: p.replica, maxRecordBytes: int64(max(rules.MaxBytes, p.replica.Config().Rules.MaxBytes))}
@@ -154,7 +161,8 @@ func (p *sharePartition) buildDeadLetterBatch(letters []inflight.DeadLetter, cop
 				key, value = nil, nil
 			}
 			isFull := builder.Len()+overheadBytes+len(key)+len(value) > min(rules.MaxBytes, deadLetterBatchBytes)
-			// A compacted topic refuses a whole batch if one record has no key, so such records go separately.
+			// A compacted topic rejects a whole batch if one record has no key. So records with and
+			// without a key go into separate batches.
 			needsOtherBatch := rules.Compacted && batchHasKeys != (key != nil)
 			if builder.RecordCount() > 0 && (isFull || needsOtherBatch) {
 				return builder.Build(), end, nil
@@ -188,7 +196,8 @@ func (p *sharePartition) deadLetterHeaders(l inflight.DeadLetter, offset int64) 
 	return headers, overheadBytes
 }
 
-// recordFinder reads single records in ascending order. It holds one batch in memory.
+// recordFinder reads single records from a partition's log, in ascending offset order. It holds one
+// batch in memory.
 type recordFinder struct {
 	replica        *replica.Partition
 	maxRecordBytes int64

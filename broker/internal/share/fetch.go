@@ -15,16 +15,18 @@ import (
 	"github.com/moldau-broker/moldau/logstore"
 )
 
-// maxUnknownPartitions limits how many partitions a session keeps that do not exist or that the
-// client may not read. Further ones get their error once and are then forgotten.
+// maxUnknownPartitions limits the number of unknown partitions in a share session. A partition is
+// unknown if it does not exist or if the client may not read it. Unknown partitions above the limit
+// get an error in one response, and are removed from the session.
 const maxUnknownPartitions = 256
 
-// FetchRequester gives a fetch access to the permissions and the connection of the requesting client.
+// FetchRequester represents the client that sent a ShareFetch request. A fetch uses it to check the
+// client's permissions, to find replicas and to wait for records.
 type FetchRequester interface {
 	// CheckPartitionAccess returns an error unless the partition exists and the client may read it.
 	CheckPartitionAccess(PartitionID) error
-	// FindReplica returns this broker's replica of a partition. Call it only after CheckPartition has
-	// succeeded.
+	// FindReplica returns this broker's replica of a partition. Call it only after
+	// CheckPartitionAccess has succeeded.
 	FindReplica(PartitionID) (*replica.Partition, error)
 	// WaitForRecords blocks until wakeup is signaled. It returns true if the response must be sent now, and an
 	// error if the client has disconnected.
@@ -34,9 +36,10 @@ type FetchRequester interface {
 // FetchRequest asks for records from the partitions of a session.
 type FetchRequest struct {
 	Client FetchRequester
-	// Acks are the acknowledgements that came with the request. Fetch treats them as Acknowledge does.
+	// Acks are the acknowledgements that came with the request. Fetch handles them in the same way as
+	// MemberSession.Acknowledge.
 	Acks []PartitionAcks
-	// Added and Forgotten change the partitions of the session.
+	// Added lists the partitions to add to the session, and Forgotten lists the partitions to remove.
 	Added, Forgotten   []PartitionID
 	Demand             inflight.AcquireRequest
 	MinBytes, MaxBytes int
@@ -61,8 +64,9 @@ type activeFetch struct {
 	// wokenBy is the partition that has woken this fetch since the fetch last tried to acquire
 	// records. The group's mutex guards this field and the following ones.
 	wokenBy *sharePartition
-	// mayDecline is set if this fetch may keep waiting although records are available, because of
-	// MinBytes or an error. A partition with new records must then wake another fetch too.
+	// mayDecline is set if this fetch might not take the available records when it is woken. That can
+	// happen because of MinBytes or after an error. A partition that wakes such a fetch must also
+	// wake the next waiting fetch.
 	mayDecline bool
 }
 
@@ -72,15 +76,16 @@ type partitionFetchState struct {
 	inSession           *sessionPartition
 	partition           *sharePartition
 	hasRoom, hasRecords bool
-	hasWokenFetch       bool // The fetch must pass the wakeup on when it ends.
+	hasWokenFetch       bool // The partition woke this fetch, and must wake the next fetch when this one ends.
 	wasLoading          bool // The state of the partition was not loaded when the fetch began.
 }
 
 // Fetch acquires records for the member, and waits if there are too few. It returns only the
 // partitions that the response must list.
 //
-// As in Kafka, the fetch runs while its acknowledgements are being stored. If it waited for them, a
-// member would get its released records straight back, and use up their delivery attempts.
+// As in Kafka, Fetch acquires records while the request's acknowledgements are still being stored. If
+// it stored them first, the member would immediately acquire the records that it has just released,
+// and would use up their delivery attempts.
 func (s *MemberSession) Fetch(ctx context.Context, req FetchRequest) ([]FetchResult, error) {
 	waitUntilStored := s.startAcknowledgements(req.Acks)
 	f := &activeFetch{FetchRequest: req, session: s, wakeup: make(chan struct{}, 1), mayDecline: req.MinBytes > 1}
@@ -119,14 +124,14 @@ func (f *activeFetch) selectPartitionsToFetch() {
 		if src.Err = f.Client.CheckPartitionAccess(src.PartitionID); src.Err != nil {
 			unknown = append(unknown, src.PartitionID)
 			if src.partition != nil && errors.Is(src.Err, kerr.UnknownTopicID) {
-				src.Err = kerr.UnknownTopicOrPartition // Kafka's answer for a topic that the session has known.
+				src.Err = kerr.UnknownTopicOrPartition // As in Kafka, if the session has used the topic before.
 			}
 		}
 	}
 	if len(unknown) > maxUnknownPartitions {
 		g.mu.Lock()
 		s.updatePartitionsLocked(nil, unknown[maxUnknownPartitions:])
-		s.partitions = maps.Collect(maps.All(s.partitions)) // A map does not shrink.
+		s.partitions = maps.Collect(maps.All(s.partitions)) // Copy the map to free memory, because Go maps do not shrink.
 		g.mu.Unlock()
 	}
 }
@@ -161,8 +166,8 @@ func (f *activeFetch) loadPartitionsAndJoinQueue() (usable bool) {
 	return usable
 }
 
-// refreshPartitionStates notes which partitions have records. It reports whether the fetch must end even
-// without records.
+// refreshPartitionStates updates f.sources with the errors of the partitions and with whether they
+// have records available. It reports whether the fetch must end even if it gets no records.
 func (f *activeFetch) refreshPartitionStates() (mustEnd bool) {
 	g, settings := f.session.group, f.session.group.settings()
 	g.mu.Lock()
@@ -173,8 +178,8 @@ func (f *activeFetch) refreshPartitionStates() (mustEnd bool) {
 			src.Err = src.partition.evicted
 			src.hasWokenFetch = src.hasWokenFetch || src.partition == f.wokenBy
 			src.hasRoom, src.hasRecords = src.partition.checkRecordsAvailableLocked(settings)
-			// Among errors, only a lost leadership ends the fetch at once. After other errors the fetch
-			// keeps waiting, so that the client does not retry at full speed.
+			// The only error that ends the fetch at once is errNotLeader. After any other error the
+			// fetch keeps waiting, so that the client does not retry in a tight loop.
 			mustEnd = mustEnd || errors.Is(src.Err, errNotLeader) || src.hasRoom && f.MinBytes <= 0
 		}
 		f.mayDecline = f.mayDecline || src.Err != nil
@@ -200,8 +205,9 @@ func (f *activeFetch) tryAcquireRecords(ignoreMinBytes bool) (complete bool) {
 			src.Deliveries, src.Records, src.Err = src.partition.acquireRecords(f, demand, read)
 		}
 		if _, deleted := errors.AsType[*replica.OffsetError](src.Err); deleted || errors.Is(src.Err, syscall.EMFILE) && !read.MinOne {
-			// Retention has just removed the records, or this response holds too many files open. The next
-			// fetch can continue.
+			// Either retention has just deleted the records, or the process ran out of file
+			// descriptors while this response holds files open. Respond now without an error. The
+			// next fetch can continue.
 			src.Err, complete = nil, true
 		}
 		for _, d := range src.Deliveries {
@@ -211,9 +217,9 @@ func (f *activeFetch) tryAcquireRecords(ignoreMinBytes bool) (complete bool) {
 		read.MinOne = read.MaxBytes == f.MaxBytes
 		complete = complete || src.Err != nil || len(src.Deliveries) > 0
 		if src.wasLoading && len(src.Deliveries) > 0 && f.MaxBytes-read.MaxBytes >= f.MinBytes {
-			// Skip the remaining partitions, as Kafka does: it loads partitions one at a time and responds
-			// as soon as it has enough bytes. librdkafka's tests rely on this. As a result, a new group
-			// needs one extra fetch.
+			// This partition was just loaded and the response has enough bytes, so skip the remaining
+			// partitions. Kafka does the same, because it loads partitions one at a time, and
+			// librdkafka's tests rely on that. As a result, a new group needs one extra fetch.
 			break
 		}
 	}
@@ -266,7 +272,8 @@ func (f *activeFetch) collectResults() (results []FetchResult) {
 	for i := range f.sources {
 		src := &f.sources[i]
 		if len(src.Deliveries) > 0 && src.partition.evicted != nil {
-			// The member's locks are gone, and another leader may already have delivered these records.
+			// The partition was evicted from memory, so the member has lost its record locks. Do not
+			// return the records, because another leader may already have delivered them.
 			src.Records.Release()
 			src.FetchResult = FetchResult{PartitionID: src.PartitionID, Err: src.partition.evicted}
 		}

@@ -1,14 +1,16 @@
 // Package share is the partition leader's side of share groups (KIP-932). It keeps share sessions,
-// hands out records, and stores acknowledgements at the share coordinator. Package inflight makes all
-// decisions about records; this package holds the locks, reads the log and waits.
+// delivers records, and stores acknowledgements at the share coordinator. Package inflight makes all
+// decisions about records. This package does the locking, the log reads and the waiting.
 //
-// A request finds its Session (session.go). MemberSession.Acknowledge changes the windows of its partitions
-// and waits for the write (store.go). MemberSession.Fetch loads partitions on first use, and acquires
-// records or waits for them (fetch.go). A partition is dropped when this broker stops leading it, when
-// the coordinator fences it, or when its group has no session here (partition.go).
+// A request first finds its MemberSession (session.go). MemberSession.Acknowledge updates the state
+// of in-flight records, and waits until the share coordinator has stored that state (store.go).
+// MemberSession.Fetch loads partitions on first use, and acquires records or waits for them
+// (fetch.go). A partition is removed from memory when this broker stops leading it, when the
+// coordinator fences it, or when its group has no session on this broker (partition.go).
 //
 // One mutex guards all state of a group. It is never held during I/O. Locks are taken in this order:
-// Manager.mu or partition.reading, then group.mu. Without sessions, the package has no goroutines.
+// Manager.mu or sharePartition.reading, then shareGroup.mu. Without sessions, the package has no
+// goroutines.
 package share
 
 import (
@@ -32,8 +34,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// StateStore reaches the share coordinators. A response has a result for each partition, in the order
-// of the request.
+// StateStore reads and writes share partition state through the share coordinators. A response has
+// one result for each partition, in the order of the request.
 type StateStore interface {
 	ReadStates(context.Context, *kmsg.ReadShareGroupStateRequest) *kmsg.ReadShareGroupStateResponse
 	WriteStates(context.Context, *kmsg.WriteShareGroupStateRequest) *kmsg.WriteShareGroupStateResponse
@@ -41,7 +43,8 @@ type StateStore interface {
 
 // Config holds the dependencies of a Manager. All fields except Now are required.
 type Config struct {
-	// Now is the clock of record locks. Default time.Now. If it jumps forward, call ReleaseExpiredLocks.
+	// Now is the clock that decides when record locks expire. The default is time.Now. If the clock
+	// jumps forward, call ReleaseExpiredLocks.
 	Now func() time.Time
 	// MaxSessions is group.share.max.share.sessions.
 	MaxSessions int
@@ -50,9 +53,9 @@ type Config struct {
 	// the given metadata.
 	Image  func() *controller.Image
 	Layers func(*controller.Image) config.LayeredSettings
-	// CreateTopic creates a dead-letter topic. Produce appends to such a topic on any broker, with
-	// acks=all. The manager retries failed calls. It gives up on non-retriable Kafka errors other than
-	// UNKNOWN_SERVER_ERROR.
+	// CreateTopic creates a dead-letter topic. Produce appends a batch to a dead-letter topic with
+	// acks=all; the leader may be any broker. The manager retries a failed call, unless the error is
+	// a non-retriable Kafka error. It treats UNKNOWN_SERVER_ERROR as retriable.
 	CreateTopic func(context.Context, kmsg.CreateTopicsRequestTopic) error
 	Produce     func(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error
 	Logger      *slog.Logger

@@ -36,7 +36,8 @@ func (m *Manager) registerMetrics() *metrics {
 	return all
 }
 
-// countAcknowledgements counts the acknowledged offsets from startOffset on. Earlier ones were already finished.
+// countAcknowledgements adds the acknowledged offsets to the metrics, by acknowledgement type. It
+// skips offsets below startOffset, because their delivery was already complete.
 func (m *metrics) countAcknowledgements(acks []inflight.Acknowledgement, startOffset int64) {
 	var counts [len(m.acknowledged)]float64
 	for _, a := range acks {

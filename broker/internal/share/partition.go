@@ -36,7 +36,8 @@ type sharePartition struct {
 	writingDeadLetters      bool
 }
 
-// addPartitionLocked adds a partition that this broker leads. The caller must then load it.
+// addPartitionLocked adds a partition that this broker leads to the group. The caller must then load
+// the partition's state from the share coordinator.
 func (g *shareGroup) addPartitionLocked(id PartitionID, client FetchRequester) (*sharePartition, error) {
 	r, err := client.FindReplica(id)
 	if err != nil {
@@ -110,9 +111,9 @@ func (p *sharePartition) onDeliveryStateChangedLocked() {
 	p.evictIfUnusedLocked()
 }
 
-// scheduleLockExpiryLocked sets the timer for the record lock that expires first. It keeps a timer
-// that fires earlier, because one needless wakeup is cheaper than resetting the timer for each
-// acknowledgement.
+// scheduleLockExpiryLocked sets the timer for the record lock that expires first. If the timer is
+// already set to an earlier time, it stays unchanged, because one needless wakeup is cheaper than
+// resetting the timer for each acknowledgement.
 func (p *sharePartition) scheduleLockExpiryLocked() {
 	due, ok := p.window.NextLockExpiry()
 	if !ok || p.lockTimerDue != 0 && p.lockTimerDue <= due {
@@ -141,9 +142,9 @@ func (p *sharePartition) releaseExpiredLocks() {
 	p.evictIfUnusedLocked() // Retention may have removed the last locked records.
 }
 
-// checkRecordsAvailableLocked reports whether the limit on in-flight records allows acquiring another
-// record, and whether the log also has such a record. It first skips the records that retention has
-// deleted.
+// checkRecordsAvailableLocked reports whether a fetch could acquire a record now. hasRoom is true if
+// the limit on in-flight records allows another record. hasRecords is true if, in addition, the log
+// has a record to deliver. The method first skips the offsets that retention has deleted.
 func (p *sharePartition) checkRecordsAvailableLocked(s *groupSettings) (hasRoom, hasRecords bool) {
 	if p.window == nil {
 		return false, false

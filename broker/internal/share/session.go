@@ -11,7 +11,7 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/share/inflight"
 )
 
-// The session epochs with which a request opens and closes a session.
+// A request opens a share session with the epoch OpeningEpoch, and closes it with ClosingEpoch.
 const (
 	OpeningEpoch = 0
 	ClosingEpoch = -1
@@ -36,17 +36,17 @@ type MemberSession struct {
 // sessionPartition is a partition that a member fetches from. The group's mutex guards it.
 type sessionPartition struct {
 	id PartitionID
-	// mustList is set if the next response must list the partition even without records, because it is
-	// new or had an error.
+	// mustList is set if the partition is new in the session or had an error. The next response must
+	// then list the partition, even if it has no records.
 	mustList bool
 	lastUsed *sharePartition // Saves a lookup in each fetch. It may be nil or evicted.
 }
 
-// OpenSession opens a share session, which ends at the latest with its connection. If the member
-// already has a session, the new one replaces it, and the member keeps its record locks.
+// OpenSession opens a share session. The session ends automatically when the connection closes. If
+// the member already has a session, the new one replaces it, and the member keeps its record locks.
 //
-// The optional draining channel signals that the broker is stopping and will soon close its
-// connections.
+// The optional draining channel signals that the broker is stopping. A connection that closes after
+// this signal does not end the session.
 func (m *Manager) OpenSession(connection context.Context, draining <-chan struct{}, groupID, member string) (*MemberSession, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -181,8 +181,8 @@ func (s *MemberSession) Acknowledge(ctx context.Context, partitions []PartitionA
 	s.startAcknowledgements(partitions)(ctx)
 }
 
-// startAcknowledgements does the first half of Acknowledge, up to the start of the writes. The
-// returned function does the second half.
+// startAcknowledgements applies acknowledgements and starts writing them to the share coordinator.
+// The returned function waits for these writes, and sets Err for the partitions whose write failed.
 func (s *MemberSession) startAcknowledgements(partitions []PartitionAcks) (waitUntilStored func(context.Context)) {
 	g, rules := s.group, s.group.settings().DeliveryPolicy
 	writes, startOffsets := make([]*pendingStateWrite, len(partitions)), make([]int64, len(partitions))

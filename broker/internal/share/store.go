@@ -16,7 +16,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// pendingStateWrite is one update of a partition at the share coordinator. Many requests may wait for it.
+// pendingStateWrite is one write of a partition's delivery state to the share coordinator. Many
+// client requests may wait for the same write.
 type pendingStateWrite struct {
 	done chan struct{}
 	err  error
@@ -87,7 +88,8 @@ func (p *sharePartition) addToWriteRequestLocked(req *kmsg.WriteShareGroupStateR
 	topic.Partitions = append(topic.Partitions, out)
 }
 
-// writePartitionStates sends a request for the given partitions, and returns the result of each.
+// writePartitionStates sends req to the share coordinators, and returns one error or nil for each
+// partition. The partitions must be in the same order as in req.
 func (g *shareGroup) writePartitionStates(req *kmsg.WriteShareGroupStateRequest, partitions []*sharePartition) (errs []error) {
 	m := g.manager
 	for _, topic := range m.cfg.Store.WriteStates(m.lifetime, req).Topics {
@@ -150,8 +152,8 @@ func coordinatorErrorFromCode(code int16, message *string) error {
 }
 
 // startStateLoadLocked reads the state of new partitions from the share coordinator in the
-// background. The request carries the leader epoch, so the coordinator then rejects earlier
-// leaders.
+// background. The request carries this broker's leader epoch, so that the coordinator rejects later
+// requests from previous leaders of the partition.
 func (g *shareGroup) startStateLoadLocked(partitions []*sharePartition) {
 	if len(partitions) == 0 {
 		return
@@ -173,8 +175,9 @@ func (g *shareGroup) loadPartitions(req *kmsg.ReadShareGroupStateRequest, partit
 	for _, topic := range g.manager.cfg.Store.ReadStates(g.manager.lifetime, req).Topics {
 		states = append(states, topic.Partitions...)
 	}
-	// A start offset that depends on the current time is stored before the first delivery. Otherwise the
-	// next leader would choose a later offset, and skip records that no member has processed.
+	// With share.auto.offset.reset=latest or by_duration, the first start offset depends on the
+	// current time. Store that offset before delivering any record. Otherwise the next leader would
+	// choose a later offset, and skip records that no member has processed.
 	starts, settings := &kmsg.WriteShareGroupStateRequest{GroupID: g.id}, g.settings()
 	var unstored []*sharePartition
 	var windows []*inflight.Window
@@ -233,8 +236,9 @@ func (p *sharePartition) restoreInFlightWindow(state kmsg.ReadShareGroupStateRes
 	return inflight.RestoreWindow(state.StartOffset, stored, settings.DeliveryPolicy)
 }
 
-// chooseStartOffset applies share.auto.offset.reset. If no record is young enough for by_duration,
-// the group starts at the end.
+// chooseStartOffset returns the offset at which the group starts to read the partition. reset is the
+// value of share.auto.offset.reset. With by_duration, the result is the latest offset if all records
+// are older than the duration.
 func (p *sharePartition) chooseStartOffset(reset string) (int64, error) {
 	if reset == "earliest" {
 		return p.replica.LogStartOffset(), nil

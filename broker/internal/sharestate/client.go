@@ -1,11 +1,13 @@
 // Package sharestate connects a broker with the share coordinators of its cluster (KIP-932).
 //
-// Client (client.go) sends each request to the coordinator of its share partition, which may be on this
-// broker, and retries while coordinators move. Requests for the same remote shard queue up and travel
-// together (remote.go). wire.go converts between share.PartitionStateRequest and Kafka's five state APIs.
+// Client (client.go) sends each request to the coordinator of its share partition, and retries while
+// coordinators move. That coordinator may be on this broker. A shard is one partition of
+// __share_group_state. Requests for the same shard on another broker are queued and sent in batches
+// (remote.go). wire.go converts between share.PartitionStateRequest and Kafka's five share group
+// state APIs.
 //
 // groups.go and offsets.go hold the operations that need both the group coordinator and the share
-// coordinator. The callers check authorization.
+// coordinator. The callers must check authorization.
 package sharestate
 
 import (
@@ -22,7 +24,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// LocalCoordinator is the part of the group coordinator or the share coordinator that runs on this broker.
+// LocalCoordinator is the interface to this broker's group coordinator or share coordinator.
 type LocalCoordinator interface {
 	// FindCoordinator returns the broker that coordinates a key. It creates the internal topic if necessary.
 	FindCoordinator(ctx context.Context, key string) (nodeID int32, err error)
@@ -36,13 +38,15 @@ type Options struct {
 	NodeID         int32
 	Logger         *slog.Logger
 	Shares, Groups LocalCoordinator
-	// ErrorCode returns Kafka's code for an error of a Coordinator.
+	// ErrorCode converts an error from a LocalCoordinator to a Kafka error code.
 	ErrorCode func(error) int16
 	// Image returns the newest metadata.
 	Image func() *controller.Image
-	// Send sends a request to another broker once. It must fail after a time limit, and when the broker stops.
+	// Send sends a request to another broker, without retries. It must return an error if no response
+	// arrives within a time limit, or if this broker stops.
 	Send func(ctx context.Context, nodeID int32, req kmsg.Request) (kmsg.Response, error)
-	// SendToShard is like Send, but uses a separate connection for each shard.
+	// SendToShard is like Send, but uses a separate connection for each shard (a partition of
+	// __share_group_state).
 	SendToShard func(ctx context.Context, nodeID, shard int32, req kmsg.Request) (kmsg.Response, error)
 	// ShardForKey returns the partition of __share_group_state that stores a key.
 	ShardForKey func(key string) int32
@@ -57,13 +61,13 @@ type Client struct {
 	mu struct {
 		sync.Mutex
 
-		// queues holds the unsent requests for each remote shard. A shard is in the map while a
-		// goroutine sends to it.
+		// queues holds the unsent requests for each __share_group_state partition on another broker.
+		// A key is in the map exactly while a goroutine is sending the requests of that queue.
 		queues map[remoteShard][]*remoteCall
 	}
 }
 
-// NewClient returns a client. It has no goroutine while it is unused.
+// NewClient returns a Client. The Client runs goroutines only while it has requests to send.
 func NewClient(opts Options) *Client {
 	c := &Client{opts: opts}
 	c.mu.queues = map[remoteShard][]*remoteCall{}
@@ -71,11 +75,13 @@ func NewClient(opts Options) *Client {
 }
 
 const (
-	// retryTime is how long a request is repeated. It is longer than the 9 s in which a cluster replaces
-	// a crashed broker, and shorter than the 30 s for which clients and the group coordinator wait.
+	// retryTime is how long the Client retries a request. It is longer than the 9 s that a cluster
+	// needs to replace a crashed broker. It is shorter than the 30 s that Kafka clients and the group
+	// coordinator wait for a result.
 	retryTime                    = 15 * time.Second
 	minRetryPause, maxRetryPause = 20 * time.Millisecond, time.Second
-	// maxParallelRequests limits the goroutines for the partitions of one call.
+	// maxParallelRequests is the maximum number of goroutines that one call uses to send its
+	// per-partition requests.
 	maxParallelRequests = 128
 )
 

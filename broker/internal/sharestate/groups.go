@@ -14,7 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// sendAndCollectTopicErrors executes requests. It returns an error code for each topic in which a partition has failed.
+// sendAndCollectTopicErrors sends the requests to their share coordinators. It returns an error code
+// for each topic that has a failed partition.
 func (c *Client) sendAndCollectTopicErrors(ctx context.Context, requests []share.PartitionStateRequest) map[[16]byte]int16 {
 	codes := map[[16]byte]int16{}
 	for i, result := range c.sendAllWithRetries(ctx, requests) {

@@ -18,8 +18,8 @@ type (
 	describedPartition = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 )
 
-// ListGroupTopics returns the partitions for which a group has a state. This broker must be the
-// group's coordinator.
+// ListGroupTopics returns the topics and partitions for which a share group has initialized state.
+// This broker must be the group's coordinator.
 func (c *Client) ListGroupTopics(ctx context.Context, groupID string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
 	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.InitializedPartitionsRequest{Group: groupID})
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/share"
 )
 
-// ReadGroupStartOffsets returns the start offsets of share groups that this broker coordinates, so that their lag
-// can be measured. It leaves out a group if its partitions are unknown or would exceed maxPositions.
+// ReadGroupStartOffsets returns the start offsets of share groups, so that the caller can compute
+// their lag. This broker must coordinate the groups. A group is omitted if its partitions cannot be
+// listed, or if it would raise the total number of partitions above maxPositions.
 func (c *Client) ReadGroupStartOffsets(ctx context.Context, groupIDs []string, maxPositions int) map[string][]lag.GroupPartitionLag {
 	im := c.opts.Image()
 	positions := map[string][]lag.GroupPartitionLag{}

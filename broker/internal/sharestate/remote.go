@@ -13,15 +13,16 @@ const (
 	// maxBatchedRequests is the maximum number of per-partition requests in one message to another
 	// broker.
 	maxBatchedRequests = 256
-	// sendTimeout is twice the default time for which a share coordinator waits for a commit.
+	// sendTimeout limits the wait for a response from another broker. It is twice as long as a share
+	// coordinator waits for a commit by default.
 	sendTimeout = 10 * time.Second
 )
 
 var errMissingResult = errors.New("the share coordinator's response lacks the partition")
 
-// remoteShard is one partition of __share_group_state on another broker. Each has its own queue and
-// connection, because a broker answers the requests of a connection in order. Otherwise a shard that
-// cannot commit would delay the others.
+// remoteShard identifies one partition of __share_group_state on another broker. Each remoteShard has
+// its own queue and connection, because a broker answers the requests of a connection in order. On a
+// shared connection, a partition that cannot commit would delay the requests for other partitions.
 type remoteShard struct{ nodeID, partition int32 }
 
 // remoteCall is a request to the share coordinator on another broker, with a channel for the
@@ -58,7 +59,8 @@ func (c *Client) callRemoteShard(ctx context.Context, shard remoteShard, req sha
 	return c.newErrorResult(ctx.Err())
 }
 
-// sendQueuedCalls sends one message after the other, until the queue of a shard is empty.
+// sendQueuedCalls sends the queued calls for a shard in batches, one batch at a time. It returns when
+// the queue is empty.
 func (c *Client) sendQueuedCalls(ctx context.Context, shard remoteShard) {
 	for calls := c.takeCallBatch(shard); len(calls) > 0; calls = c.takeCallBatch(shard) {
 		requests := make([]share.PartitionStateRequest, len(calls))
@@ -82,8 +84,9 @@ func (c *Client) sendQueuedCalls(ctx context.Context, shard remoteShard) {
 	}
 }
 
-// takeCallBatch takes the oldest call from a queue, and the calls that fit into the same message. A message
-// has one operation and one group, and names each partition once.
+// takeCallBatch removes calls from a shard's queue and returns them. It takes the oldest call, and
+// all later calls that can go into the same Kafka request. Such calls must have the same operation
+// and group, and different partitions.
 func (c *Client) takeCallBatch(shard remoteShard) (batch []*remoteCall) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

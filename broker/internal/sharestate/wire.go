@@ -32,7 +32,8 @@ func encodeStateBatches[B readBatch | writtenBatch](batches []share.StateBatch) 
 	return out
 }
 
-// topicWithPartitions is the underlying type of the topics in all requests and responses.
+// topicWithPartitions is the struct layout that the kmsg topic types of all share group state
+// requests and responses have in common. P is the partition type.
 type topicWithPartitions[P any] = struct {
 	TopicID     [16]byte
 	Partitions  []P
@@ -171,7 +172,8 @@ func buildResponse(message kmsg.Request, requests []share.PartitionStateRequest,
 	return resp
 }
 
-// splitResponseByPartition returns the result for each partition of a response. Kafka answers in any order.
+// splitResponseByPartition returns the result for each partition of a response. It returns a map,
+// because Kafka may list the partitions in any order.
 func splitResponseByPartition(group string, resp kmsg.Response) map[share.PartitionKey]share.PartitionStateResult {
 	results := map[share.PartitionKey]share.PartitionStateResult{}
 	add := func(topicID [16]byte, partition int32, code int16, message *string, state share.PartitionState) {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The types of acknowledgements. The values are Kafka's.
+// The types of acknowledgements. The numbers are the same as in Kafka's protocol.
 const (
 	Gap     int8 = iota // The offset has no record for the application.
 	Accept              // The record was processed.
@@ -15,8 +15,8 @@ const (
 	Renew               // The member needs more time (KIP-1222).
 )
 
-// Acknowledgement is a member's report on the offsets from First to Last. Types has either one
-// element for all offsets, or one for each.
+// Acknowledgement is a member's acknowledgement of the offsets from First to Last, inclusive. Types
+// holds either a single type for all these offsets, or one type per offset.
 type Acknowledgement struct {
 	First, Last int64
 	Types       []int8
@@ -50,9 +50,12 @@ func ValidateAcknowledgements(acks []Acknowledgement, announcesRenewal bool) err
 	return nil
 }
 
-// Acknowledge applies all of a member's acknowledgements, or none. They must already be validated.
-// As in Kafka, deleted records and offsets below the start offset are ignored. If queued is true, the
-// response must wait for the next write to the share coordinator.
+// Acknowledge applies a member's acknowledgements, which must have passed ValidateAcknowledgements.
+// If it returns an error, it has applied none of them. As in Kafka, it ignores deleted records and
+// offsets below the start offset.
+//
+// If queued is true, the caller must wait for the next write to the share coordinator before it
+// responds to the member.
 func (w *Window) Acknowledge(now time.Duration, rules DeliveryPolicy, member string, acks []Acknowledgement) (queued bool, err error) {
 	var ranges []OffsetRange
 	var types []int8
@@ -96,8 +99,9 @@ func (w *Window) Acknowledge(now time.Duration, rules DeliveryPolicy, member str
 	return queued, nil
 }
 
-// checkMemberHoldsLocks returns an error unless the member holds the locks of all acknowledged offsets
-// that SkipDeletedOffsets has not archived.
+// checkMemberHoldsLocks returns an error if the member does not hold the lock of an offset that it
+// acknowledges. Offsets that were deleted from the log and archived by SkipDeletedOffsets need no
+// lock.
 func (w *Window) checkMemberHoldsLocks(member string, a Acknowledgement) error {
 	if len(w.entries) == 0 {
 		return fmt.Errorf("%w: no record of the partition is acquired", ErrRecordState)
@@ -127,7 +131,8 @@ func (r DeliveryPolicy) stateAfterAck(ackType int8, deliveries int16) RecordStat
 	return Archived
 }
 
-// ReleaseMemberLocks queues the release of all records of a member, and reports whether there are any.
+// ReleaseMemberLocks queues the release of all records that the member has acquired. It reports
+// whether it queued any.
 func (w *Window) ReleaseMemberLocks(rules DeliveryPolicy, member string) bool {
 	return w.releaseLocks(rules, func(e *windowEntry) bool { return e.owner == member })
 }

@@ -32,9 +32,9 @@ type AcquiredRange struct {
 	Count int16 // 1 for the first delivery.
 }
 
-// NextAcquirableOffset returns the lowest offset that a member could acquire. The log may not contain this
-// offset yet. It returns false if the limit of in-flight records is reached and none of them is
-// available.
+// NextAcquirableOffset returns the lowest offset that a member could acquire. The log may not contain
+// this offset yet. The second result is false if the limit of in-flight records is reached and no
+// in-flight record is in the state Available.
 func (w *Window) NextAcquirableOffset(rules DeliveryPolicy) (int64, bool) {
 	for i := range w.entries {
 		if w.entries[i].state == Available {
@@ -67,9 +67,11 @@ func (w *Window) OffsetsToRead(rules DeliveryPolicy, maxRecords int64) OffsetRan
 	return OffsetRange{first, end}
 }
 
-// Acquire locks available records for a member, lowest offsets first. The batches must be
-// consecutive in the log, and there must be at least one. As in Kafka, the result includes control
-// records and compacted offsets between the batches, which the member acknowledges as gaps.
+// Acquire locks available records for a member, lowest offsets first. The caller must pass at least
+// one batch, and the batches must be consecutive in the log.
+//
+// As in Kafka, the returned ranges may include control records and offsets that compaction has
+// removed. The member acknowledges such offsets with the type Gap.
 func (w *Window) Acquire(now time.Duration, rules DeliveryPolicy, demand AcquireRequest, batches []LogBatch) []AcquiredRange {
 	a := acquisitionPlan{AcquireRequest: demand, maxDeliveries: rules.MaxDeliveries, batches: batches, remaining: demand.MaxRecords}
 	rest := OffsetRange{max(batches[0].First, w.start), batches[len(batches)-1].End}
@@ -109,8 +111,8 @@ type acquisitionPlan struct {
 	planned   []OffsetRange
 }
 
-// planFirstDelivery chooses records for the member from the start of an offset range that has never
-// been delivered.
+// planFirstDelivery adds records to the plan that have never been delivered. It takes them from the
+// beginning of the range free.
 func (a *acquisitionPlan) planFirstDelivery(free OffsetRange) {
 	exact := OffsetRange{free.First, free.First + min(free.Len(), a.remaining)}
 	first, last := BatchIndexForOffset(a.batches, exact.First), BatchIndexForOffset(a.batches, exact.End-1)
@@ -131,12 +133,13 @@ func (a *acquisitionPlan) planFirstDelivery(free OffsetRange) {
 	a.addRange(chunk)
 }
 
-// planRedelivery selects records to deliver again from one chunk (a range of records that were
-// first delivered together).
+// planRedelivery selects records to deliver again from one chunk. A chunk is a range of records that
+// were first delivered together.
 //
-// A record that crashes its consumer must not use up the delivery attempts of nearby records. So
-// once half of the attempts are used, the chunk is delivered separately, in smaller pieces each
-// time. In the last attempt, each record is delivered alone.
+// A record that crashes its consumer must not use up the delivery attempts of nearby records. So when
+// half of the attempts are used, the chunk is no longer delivered together with other chunks. Each
+// further attempt delivers a smaller part of the chunk, and the last attempt delivers a single
+// record.
 func (a *acquisitionPlan) planRedelivery(part OffsetRange, entries []windowEntry) {
 	threshold := max(2, (a.maxDeliveries+1)/2)
 	hasFailedOften := func(e windowEntry) bool { return e.state == Available && e.deliveries >= threshold }

@@ -1,18 +1,19 @@
 // Package inflight decides which member of a share group gets which records of one partition
-// (KIP-932). It is pure: the caller passes in the time and the headers of record batches, and stores
-// the updates that the package returns.
+// (KIP-932). The package does no I/O and reads no clock. The caller passes in the time and the
+// headers of record batches, and stores the updates that the package returns.
 //
-// A Window covers the offsets from the oldest unfinished record to the newest delivered record. Each
-// offset in it has a State:
+// A Window covers the offsets from the oldest record that is not yet acknowledged or archived to the
+// newest delivered record. Each of these offsets has a RecordState:
 //
 //	Available ──► Acquired ──► Acknowledged            accepted
 //	    ▲          │   │
 //	    └──────────┘   └─────► (Archiving) ──► Archived   rejected, or delivered too often
 //	released, or the lock expired
 //
-// Acquisitions are not stored, so a new leader delivers acquired records again. Every change from
-// Acquired or Archiving is first queued, then written to the share coordinator (BeginStateWrite), and takes
-// effect only afterwards (FinishStateWrite). No member can acquire or acknowledge the record in between.
+// The state Acquired is not stored, so a new leader delivers acquired records again. A record leaves
+// the state Acquired or Archiving in three steps. The Window queues the change, the caller writes it
+// to the share coordinator (BeginStateWrite), and then the change takes effect (FinishStateWrite).
+// During these steps, no member can acquire or acknowledge the record.
 //
 // Times are durations since any fixed moment, on a monotonic clock. Begin with Window, then read
 // acquire.go, acknowledge.go and write.go.
@@ -26,7 +27,7 @@ import (
 	"time"
 )
 
-// RecordState is the delivery state of a record. The values are Kafka's.
+// RecordState is the delivery state of a record. The numbers are the same as in Kafka.
 type RecordState int8
 
 // The delivery states.
@@ -40,11 +41,12 @@ const (
 
 func (s RecordState) isFinal() bool { return s == Acknowledged || s == Archived }
 
-// DeliveryPolicy are the settings of a share group that a Window follows. They may change between calls.
+// DeliveryPolicy holds the share group settings that control the delivery of records. The caller may
+// pass different settings in each call of a Window method.
 type DeliveryPolicy struct {
 	LockDuration   time.Duration // share.record.lock.duration.ms
 	MaxDeliveries  int16         // share.delivery.count.limit
-	MaxInFlight    int64         // share.sharePartition.max.record.locks
+	MaxInFlight    int64         // share.partition.max.record.locks
 	AllowRenewal   bool          // share.renew.acknowledge.enable
 	UseDeadLetters bool          // The group has a dead-letter topic.
 }
@@ -66,8 +68,9 @@ type windowEntry struct {
 }
 
 type deliveryStatus struct {
-	// chunk is the range of offsets that a member acquired together at their first delivery. They are
-	// also redelivered together. It is zero if this leader does not know of any delivery.
+	// chunk is the range of offsets that a member acquired together at their first delivery. These
+	// offsets are also redelivered together. chunk is the zero range if this leader knows of no
+	// delivery of the offsets.
 	chunk      OffsetRange
 	owner      string        // The member id, in the state Acquired.
 	lockExpiry time.Duration // Set in the state Acquired.
@@ -82,17 +85,18 @@ func (s *deliveryStatus) isStableInState(state RecordState) bool {
 	return s.state == state && s.change.stage == noChange
 }
 
-// Window is the delivery state of one partition for one share group. It is not safe for concurrent
-// use.
+// Window tracks the in-flight records of one partition for one share group. It is not safe for
+// concurrent use.
 //
 // Each entry is a range of offsets with the same status. Between calls, the entries are sorted and
-// cover [start, end) without gaps. Adjacent entries with equal status are merged, and finished
-// entries at the start are removed. So memory grows with the number of acquired ranges, not with
-// the number of records.
+// cover [start, end) without gaps. Adjacent entries with equal status are merged. Acknowledged and
+// archived entries at the start are removed. So memory grows with the number of acquired ranges, not
+// with the number of records.
 type Window struct {
 	start, end int64
 	entries    []windowEntry
-	// logStart is the start of the log. It is above start while deleted records wait for a write or for
+	// logStart is the log start offset of the partition. It can be greater than w.start, because a
+	// deleted record stays in the window while it waits for a write to the share coordinator or to
 	// the dead-letter topic.
 	logStart int64
 }
@@ -119,11 +123,12 @@ func RestoreWindow(start int64, stored []StateBatch, rules DeliveryPolicy) (*Win
 	return w, nil
 }
 
-// StartOffset returns the offset below which all records are finished.
+// StartOffset returns the start offset of the share partition. The group will not get any record
+// below this offset again.
 func (w *Window) StartOffset() int64 { return w.start }
 
-// IsIdle reports whether no record is locked by a member or waits to be copied to the dead-letter
-// topic. An idle Window may be discarded.
+// IsIdle reports whether the window has no record in the state Acquired or Archiving (waiting for the
+// dead-letter topic). The caller may discard an idle Window.
 func (w *Window) IsIdle() bool {
 	return !slices.ContainsFunc(w.entries, func(e windowEntry) bool { return e.state == Acquired || e.state == Archiving })
 }
@@ -140,7 +145,8 @@ func (w *Window) SkipDeletedOffsets(logStart int64) {
 	})
 }
 
-// SkipCompactedOffsets archives the available offsets of a range that has no records.
+// SkipCompactedOffsets handles a range of offsets whose records were removed by log compaction. It
+// changes the offsets in the state Available to Archived.
 func (w *Window) SkipCompactedOffsets(gap OffsetRange) { w.skipOffsets(gap, archiveIfAvailable) }
 
 // skipOffsets archives a range of offsets that has no records. The change is not sent to the share
@@ -154,7 +160,8 @@ func (w *Window) skipOffsets(gap OffsetRange, archive func(int, *windowEntry)) {
 	w.trimAndMergeEntries()
 }
 
-// extendTo adds offsets that were never delivered to the end of the window.
+// extendTo extends the window up to the given end offset. The added offsets are in the state
+// Available, with a delivery count of 0.
 func (w *Window) extendTo(end int64) {
 	if end > w.end {
 		w.entries = append(w.entries, windowEntry{OffsetRange: OffsetRange{w.end, end}})
@@ -162,16 +169,18 @@ func (w *Window) extendTo(end int64) {
 	}
 }
 
-// findOverlappingEntries returns the part of the sorted entries that has offsets in r.
+// findOverlappingEntries returns the subslice of entries that overlap r. The entries must be sorted.
 func findOverlappingEntries(entries []windowEntry, r OffsetRange) []windowEntry {
 	entries = entries[sort.Search(len(entries), func(i int) bool { return entries[i].End > r.First }):]
 	return entries[:sort.Search(len(entries), func(i int) bool { return entries[i].First >= r.End })]
 }
 
-// updateEntriesInRanges splits entries at the bounds of the ranges, which must be sorted and disjoint. It then
-// calls modify for each entry within a range, with the index of that range.
+// updateEntriesInRanges calls modify for each entry inside one of the ranges, and passes the index of
+// that range. It first splits the entries that cross the boundary of a range. The ranges must be
+// sorted and disjoint.
 func (w *Window) updateEntriesInRanges(ranges []OffsetRange, modify func(int, *windowEntry)) {
-	// New entries are appended and sorted once, because inserting each would take quadratic time.
+	// Append the entries that result from splitting, and sort once at the end. Inserting each entry
+	// in place would take quadratic time.
 	sorted := len(w.entries)
 	for _, r := range slices.Backward(ranges) {
 		for _, bound := range [...]int64{r.End, r.First} {
@@ -193,8 +202,8 @@ func (w *Window) updateEntriesInRanges(ranges []OffsetRange, modify func(int, *w
 	}
 }
 
-// trimAndMergeEntries advances the start offset past finished records, and merges adjacent entries that have
-// the same status.
+// trimAndMergeEntries advances the start offset past acknowledged and archived records. It also
+// merges adjacent entries that have the same status.
 func (w *Window) trimAndMergeEntries() {
 	kept, next := w.entries[:0], w.start
 	for _, e := range w.entries {

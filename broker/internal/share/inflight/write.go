@@ -29,14 +29,14 @@ type StateBatch struct {
 type StateUpdate struct {
 	// Start is the share partition's start offset before this update is applied, as in Kafka.
 	Start int64
-	// Finished counts the offsets at or after Start that need no further delivery after the update.
-	// They do not count towards the group's lag (KIP-1226).
+	// Finished is the number of offsets at or after Start that are acknowledged or archived once this
+	// update is applied. These offsets do not count towards the group's lag (KIP-1226).
 	Finished int32
 	Ranges   []StateBatch
 }
 
-// BeginStateWrite returns all queued changes. The caller must store them and call FinishStateWrite before it
-// calls BeginStateWrite again.
+// BeginStateWrite returns all queued state changes. The caller must write them to the share
+// coordinator and then call FinishStateWrite. Only one write may be in progress at a time.
 func (w *Window) BeginStateWrite() StateUpdate {
 	var ranges []StateBatch
 	var finished int64
@@ -53,10 +53,12 @@ func (w *Window) BeginStateWrite() StateUpdate {
 	return StateUpdate{w.start, int32(min(finished, math.MaxInt32)), ranges}
 }
 
-// FinishStateWrite applies the state changes that BeginStateWrite returned. If the write was not confirmed,
-// it discards the changes made by acknowledgements, so the member gets an error and keeps its
-// locks. It still applies the other changes. If those are lost, the next leader only delivers some
-// records again.
+// FinishStateWrite applies the state changes that BeginStateWrite returned. stored says whether the
+// share coordinator confirmed the write.
+//
+// If stored is false, FinishStateWrite discards the changes that came from acknowledgements. The
+// member then gets an error and keeps its locks. Other changes, such as expired locks, are applied
+// anyway, because losing them only makes the next leader deliver some records again.
 func (w *Window) FinishStateWrite(stored bool) {
 	for i := range w.entries {
 		switch e := &w.entries[i]; {
