@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/testcluster"
 )
 
-// Cluster is one or more nodes that run for a test. The nodes have the numbers 1, 2 and so on.
-// It is safe for concurrent use. A method that fails also fails the test.
+// Cluster is one or more nodes that run for a test. The nodes are numbered from 1. A Cluster is safe
+// for concurrent use. If one of its methods fails, the test fails.
 type Cluster struct {
 	t           testing.TB
 	cluster     *testcluster.Cluster
@@ -40,7 +40,8 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 	return newClusterForTest(t, cluster, err)
 }
 
-// newClusterForTest stops a new cluster at the end of the test. It fails the test if the cluster has not started.
+// newClusterForTest wraps a started cluster in a Cluster, and registers a cleanup that stops it at
+// the end of the test. It fails the test if startErr is not nil.
 func newClusterForTest(t testing.TB, cluster *testcluster.Cluster, startErr error) *Cluster {
 	t.Helper()
 	if startErr != nil {
@@ -72,8 +73,8 @@ func (c *Cluster) Addrs() []string { return c.cluster.Addrs() }
 // Addr returns Addrs as one comma-separated string, the format that many clients expect.
 func (c *Cluster) Addr() string { return strings.Join(c.Addrs(), ",") }
 
-// Dial connects to a node. Clients must use Dial inside a testing/synctest bubble or with
-// MemoryNetwork. Otherwise it behaves like net.Dialer.
+// Dial connects to a node. Clients must connect with Dial if the test runs in a testing/synctest
+// bubble or uses the option MemoryNetwork. In all other tests, Dial behaves like net.Dialer.
 func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return c.cluster.Dial(ctx, network, address)
 }

@@ -16,7 +16,8 @@ type (
 	Header = testcluster.Header
 )
 
-// CreateTopic creates a topic like the option Topic, and returns when all nodes serve it.
+// CreateTopic creates a topic and returns when all nodes serve it. It takes the same arguments as the
+// option Topic.
 func (c *Cluster) CreateTopic(name string, partitions int, config ...string) {
 	c.t.Helper()
 	configs, err := parseSettings(config)
@@ -71,10 +72,10 @@ func (c *Cluster) Group(group string) GroupState {
 	return state
 }
 
-// BatchRecords decodes the records of batches in a request or response:
-// ProduceRequestTopicPartition.Records and FetchResponseTopicPartition.RecordBatches. Hooks
-// can use it to see what a client writes or reads. Partition is always zero. In a Produce
-// request the offsets are not final, because the broker assigns them.
+// BatchRecords decodes the record batches in ProduceRequestTopicPartition.Records or
+// FetchResponseTopicPartition.RecordBatches. A hook (see On) can use it to see what a client writes
+// or reads. The field Partition of the returned records is always zero. The offsets in a Produce
+// request are not final, because the broker assigns them later.
 func BatchRecords(batches []byte) ([]Record, error) { return testcluster.DecodeRecordBatches(batches) }
 
 // Do sends any request directly to a running node, without a client or connection, and returns the

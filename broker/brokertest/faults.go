@@ -8,11 +8,12 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/testcluster"
 )
 
-// Crash simulates a power failure of the given nodes, or of all nodes if none are given. A node
-// stops at once and loses everything that was not fsynced. As in Kafka this may include
-// acknowledged records, unless another replica has them or log.flush.interval.messages=1 makes the
-// broker fsync before it acknowledges. Restart starts the node again. Crash works only with
-// in-memory storage, which is the default.
+// Crash simulates a power failure of the given nodes, or of all nodes if none are given. A node stops
+// at once and loses everything that was not fsynced. Restart starts the node again. Crash works only
+// with in-memory storage, which is the default.
+//
+// As in Kafka, acknowledged records can be lost if no other replica has them. To prevent this, set
+// log.flush.interval.messages=1, which makes the broker fsync before it acknowledges.
 func (c *Cluster) Crash(nodes ...int) {
 	c.t.Helper()
 	c.failOnError(c.cluster.Crash(nodes...))
@@ -33,12 +34,13 @@ func (c *Cluster) Stop(nodes ...int) {
 	c.failOnError(c.cluster.Stop(nodes...))
 }
 
-// Restart starts the given nodes, or all nodes if none are given, with their existing data
-// after Crash, Kill or Stop. Nodes that are still running are first shut down cleanly.
-// Addresses do not change.
+// Restart starts the given nodes again, or all nodes if none are given. Use it after Crash, Kill or
+// Stop. Nodes that are still running are first shut down cleanly. The nodes keep their data and their
+// addresses.
 //
-// Restart returns when the nodes serve clients. It does not wait for a node that may be unable
-// to reach an active controller, because too many nodes are down or because of Cut.
+// Restart returns when the nodes serve clients. However, it does not wait for a node that might not
+// reach an active controller. That happens if too many nodes are down, or if Cut has disconnected
+// nodes.
 func (c *Cluster) Restart(nodes ...int) {
 	c.t.Helper()
 	c.failOnError(c.cluster.Restart(nodes...))
@@ -51,47 +53,54 @@ func (c *Cluster) Pause(nodes ...int) {
 	c.failOnError(c.cluster.Pause(nodes...))
 }
 
-// Resume ends Pause. The nodes answer the requests that have waited.
+// Resume undoes Pause for the given nodes. They then answer the requests that arrived during the
+// pause.
 func (c *Cluster) Resume(nodes ...int) {
 	c.t.Helper()
 	c.failOnError(c.cluster.Resume(nodes...))
 }
 
-// Cut breaks connections and refuses new ones until Heal. All nodes keep running.
+// Cut simulates a network partition: it breaks connections and refuses new ones until Heal is called.
+// All nodes keep running. The arguments select the connections:
 //
 //	mb.Cut()     // Between the clients and all nodes.
 //	mb.Cut(1)    // Between node 1 and all other nodes. Clients still reach node 1.
 //	mb.Cut(1, 2) // Between node 1 and node 2.
 //
-// With more than two arguments, Cut disconnects the first node from each of the other given
-// nodes.
+// With more than two arguments, Cut disconnects the first node from each of the other given nodes.
 func (c *Cluster) Cut(nodes ...int) {
 	c.t.Helper()
 	c.failOnError(c.cluster.PartitionNetwork(nodes...))
 }
 
-// Heal undoes all earlier calls of Cut.
+// Heal ends all network partitions that Cut has created.
 func (c *Cluster) Heal() { c.cluster.HealNetwork() }
 
-// Advance lets time pass at once, as if no client did anything in that time. Members of groups,
-// transactions and offsets expire, and retention and compaction run. The clocks of clients and the
-// timeouts between nodes are not affected; a testing/synctest bubble moves those too.
+// Advance moves the cluster's clock forward by d, as if all clients had been idle for that time.
+// Group members, transactions and committed offsets expire if they are due. Retention and compaction
+// run.
+//
+// Advance does not affect the clocks of clients or the timeouts between nodes. To move those too, run
+// the test in a testing/synctest bubble.
 func (c *Cluster) Advance(d time.Duration) {
 	c.t.Helper()
 	c.failOnError(c.cluster.AdvanceClock(c.t.Context(), d))
 }
 
-// SetMaxVersions replaces the option MaxVersions until the next Reset. Connections break, so that clients
-// ask for the versions again.
+// SetMaxVersions changes the highest API versions that the brokers support. It overrides the option
+// MaxVersions until the next Reset. It closes the client connections, so that clients ask for the
+// versions again.
 func (c *Cluster) SetMaxVersions(lookup func(key int16) (highest int16, ok bool)) {
 	c.cluster.SetMaxVersions(lookup)
 }
 
 type (
-	// Rule selects the requests that a hook intercepts. Its methods Times, Skip, Client, Topic, Node and If
-	// return a copy with an additional condition. Its other methods add the hook; see On.
+	// Rule selects the requests that a hook intercepts (see On). The methods Times, Skip, Client,
+	// Topic, Node and If return a copy of the rule with an additional condition. The other methods,
+	// such as Fail and Delay, install the hook.
 	Rule = testcluster.Rule
-	// Hook intercepts the requests that match a Rule. Count returns their number, and Remove ends the hook.
+	// Hook intercepts the requests that match a Rule. Its method Count returns how many requests it
+	// has intercepted, and its method Remove uninstalls it.
 	Hook = testcluster.Hook
 	// Request is a request of a client, before the broker processes it.
 	Request = testcluster.Request

@@ -19,13 +19,13 @@ type options struct {
 	errs []error
 }
 
-// Nodes sets the number of nodes. Default: 1. Each is a broker and a controller, so the cluster
-// needs a majority of them to elect leaders. Topics get a replica on every node, but at most
-// three, unless default.replication.factor says otherwise.
+// Nodes sets the number of nodes. The default is 1. Each node is both a broker and a controller, so
+// the cluster needs a majority of the nodes to elect leaders. The replication factor of topics is the
+// number of nodes, but at most three. Set default.replication.factor to override it.
 func Nodes(n int) Option { return func(o *options) { o.Nodes = n } }
 
-// Topic creates a topic. Its configs have the form "cleanup.policy=compact", with Kafka's
-// names.
+// Topic creates a topic when the cluster starts. Each config is a Kafka topic config in the form
+// name=value, for example "cleanup.policy=compact".
 func Topic(name string, partitions int, config ...string) Option {
 	return func(o *options) {
 		set, err := parseSettings(config)
@@ -44,9 +44,10 @@ func Records(topic string, records ...Record) Option {
 	}
 }
 
-// Config sets broker settings in the form "auto.create.topics.enable=false", with Kafka's
-// names. Without it, Kafka's defaults apply, with two exceptions: new groups do not wait for
-// more members (group.initial.rebalance.delay.ms=0), and internal topics have one partition.
+// Config sets Kafka broker settings in the form name=value, for example
+// "auto.create.topics.enable=false". All other settings have Kafka's defaults, with two exceptions:
+// new groups do not wait for more members (group.initial.rebalance.delay.ms=0), and internal topics
+// have one partition.
 func Config(config ...string) Option {
 	return func(o *options) {
 		set, err := parseSettings(config)
@@ -74,8 +75,8 @@ func NodeConfig(node int, config ...string) Option {
 	}
 }
 
-// Disk stores the data in a temporary directory and not in memory, with real files and fsyncs.
-// It is removed after the test.
+// Disk stores the data in a temporary directory instead of in memory, with real files and fsyncs. The
+// directory is removed after the test.
 func Disk() Option { return func(o *options) { o.Disk = true } }
 
 // Dir stores the data in dir and keeps it after the test. The directory may contain data from
@@ -96,8 +97,9 @@ func MemoryNetwork() Option { return func(o *options) { o.MemoryNetwork = true }
 // ClusterID sets the cluster id that clients see in Metadata. Default: a random id, which Reset keeps.
 func ClusterID(id string) Option { return func(o *options) { o.ClusterID = id } }
 
-// Seed makes the cluster id, topic ids and the member ids that the broker chooses the same in each run of
-// a test, if one node gets the same requests in the same order. The seed must not be 0.
+// Seed makes the ids that the broker generates the same in each run of a test: the cluster id, topic
+// ids and member ids. This works only if one node gets the same requests in the same order in each
+// run. The seed must not be 0.
 func Seed(seed uint64) Option { return func(o *options) { o.Seed = seed } }
 
 // Logger sets the logger that the brokers write to. By default the last log lines are kept and

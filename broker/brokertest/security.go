@@ -27,7 +27,7 @@ func TLS() Option { return func(o *options) { o.TLS = true } }
 
 // ACLs turns authorization on: a user may do only what an ACL allows. The users named in superUsers
 // may do everything. The methods of Cluster may also do everything, so a test can create ACLs with
-// Cluster.SendToAnyNode. This option requires the option Users.
+// Cluster.Do. This option requires the option Users.
 func ACLs(superUsers ...string) Option {
 	return func(o *options) { o.ACLs, o.SuperUsers = true, append(o.SuperUsers, superUsers...) }
 }
@@ -45,8 +45,8 @@ func (c *Cluster) TLSConfig() *tls.Config {
 	return &tls.Config{RootCAs: trusted, ServerName: "localhost", MinVersion: tls.VersionTLS12}
 }
 
-// DialTLS is like Dial, but also does the TLS handshake. It is for clients such as franz-go, which
-// accept either a dialer or a TLS configuration.
+// DialTLS is like Dial, but also does the TLS handshake. Use it for clients such as franz-go, which
+// accept a custom dialer or a TLS configuration, but not both.
 func (c *Cluster) DialTLS(ctx context.Context, network, address string) (net.Conn, error) {
 	cfg := c.TLSConfig()
 	if cfg == nil {

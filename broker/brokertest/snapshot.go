@@ -18,8 +18,9 @@ func (c *Cluster) Reset() {
 // has stopped.
 type Snapshot = testcluster.Snapshot
 
-// Snapshot saves the topics, groups and transactions. It copies no records and does not disturb clients.
-// It works only with in-memory storage, which is the default.
+// Snapshot saves the cluster's data: its topics with their records, its groups and its transactions.
+// It shares the records with the cluster instead of copying them, and does not disturb clients. It
+// works only with in-memory storage, which is the default.
 func (c *Cluster) Snapshot() *Snapshot {
 	c.t.Helper()
 	snapshot, err := c.cluster.Snapshot()
@@ -27,14 +28,15 @@ func (c *Cluster) Snapshot() *Snapshot {
 	return snapshot
 }
 
-// Restore is like Reset, but returns to a snapshot of this cluster or of one of its forks.
+// Restore is like Reset, but returns the cluster to the state in s. The snapshot must come from this
+// cluster or from one of its forks (see Fork).
 func (c *Cluster) Restore(s *Snapshot) {
 	c.t.Helper()
 	c.failOnError(c.cluster.Restore(s))
 }
 
-// Fork is like Start, but the cluster has the data of a snapshot and the options of the snapshot's cluster.
-// It listens on free ports.
+// Fork starts a new cluster with the data in s. The new cluster has the same options as the cluster
+// that the snapshot was taken from, but listens on free ports. In all other ways Fork is like Start.
 func Fork(t testing.TB, s *Snapshot) *Cluster {
 	t.Helper()
 	cluster, err := testcluster.StartFromSnapshot(s, testcluster.SnapshotStartConfig{Logger: newTestLogger(t), ReportDefect: t.Errorf})

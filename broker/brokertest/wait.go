@@ -13,8 +13,9 @@ type (
 	GroupState = testcluster.GroupState
 )
 
-// Within returns the same cluster with another timeout for Leader, Controller, Settle and the WaitFor
-// methods. The default is two minutes. A wait that gives up fails the test and says what it saw instead.
+// Within returns a handle to the same cluster that uses the given timeout in Leader, Controller,
+// Settle and the WaitFor methods. The default timeout is two minutes. If a method times out, it fails
+// the test and reports the last state that it saw.
 func (c *Cluster) Within(timeout time.Duration) *Cluster { return &Cluster{c.t, c.cluster, timeout} }
 
 // WaitForTopic waits until each partition of a topic has a working leader that all nodes know.
@@ -25,7 +26,8 @@ func (c *Cluster) WaitForTopic(topic string) TopicState {
 	return state
 }
 
-// WaitForRecords waits until a topic has at least count records, and returns all of them like Records.
+// WaitForRecords waits until a topic has at least count records. It then returns all records of the
+// topic, as the method Records does.
 func (c *Cluster) WaitForRecords(topic string, count int) []Record {
 	c.t.Helper()
 	records, err := c.cluster.WaitForRecords(c.t.Context(), c.waitTimeout, testcluster.RecordQuery{Topic: topic}, count)
@@ -42,7 +44,8 @@ func (c *Cluster) WaitForStableGroup(group string, members int) GroupState {
 	return state
 }
 
-// WaitForGroupAtEnd waits until a group has committed offsets past all CommittedRecords of a topic.
+// WaitForGroupAtEnd waits until a group has consumed a whole topic: a read_committed consumer would
+// find no more records after the group's committed offsets.
 func (c *Cluster) WaitForGroupAtEnd(group, topic string) GroupState {
 	c.t.Helper()
 	state, err := c.cluster.WaitForGroupCaughtUp(c.t.Context(), c.waitTimeout, group, topic)
@@ -73,8 +76,8 @@ func (c *Cluster) WaitForRequests(h *Hook, count int) {
 	c.failOnError(testcluster.WaitForRequestCount(c.t.Context(), c.waitTimeout, h.Count, count))
 }
 
-// Leader returns the node that leads a partition. If the leader is down or cut off from the
-// majority, it waits for the next one.
+// Leader returns the id of the node that leads a partition. If the leader is down or cannot reach a
+// majority of the nodes, Leader waits until a new leader is elected.
 func (c *Cluster) Leader(topic string, partition int32) int {
 	c.t.Helper()
 	id, err := c.cluster.WaitForLeader(c.t.Context(), c.waitTimeout, topic, partition)
@@ -84,7 +87,8 @@ func (c *Cluster) Leader(topic string, partition int32) int {
 	return id
 }
 
-// Controller returns the node of the active controller. During an election it waits.
+// Controller returns the node id of the active controller. If an election is running, it waits for
+// the result.
 func (c *Cluster) Controller() int {
 	c.t.Helper()
 	id, err := c.cluster.WaitForController(c.t.Context(), c.waitTimeout)
@@ -92,13 +96,14 @@ func (c *Cluster) Controller() int {
 	return id
 }
 
-// Settle waits until the cluster has reacted to all failures and restarts so far. A node
-// counts as alive if it is running and can reach a majority of the nodes. After Settle, every
-// live node lists exactly the live nodes as brokers, all live nodes agree on the leaders, and
-// the ISR of each partition with a leader consists of its replicas on live nodes.
+// Settle waits until the cluster has reacted to all failures and restarts so far. A node counts as
+// live if it is running and can reach a majority of the nodes. After Settle returns:
+//   - Every live node lists exactly the live nodes as brokers.
+//   - All live nodes agree on the partition leaders.
+//   - If a partition has a leader, its ISR consists of its replicas on live nodes.
 //
-// Settle fails the test if the cluster is not stable within two minutes, for example because
-// two live nodes cannot reach each other.
+// Settle fails the test if the cluster is not stable within the timeout (two minutes by default), for
+// example because two live nodes cannot reach each other.
 func (c *Cluster) Settle() {
 	c.t.Helper()
 	c.failOnError(c.cluster.WaitUntilStable(c.t.Context(), c.waitTimeout))

@@ -12,8 +12,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// rejectPublicListeners returns an error if a listener is not on loopback, unless InContainer or
-// AllowRemote is set. Such a broker may have real users, and the test API can delete all data.
+// rejectPublicListeners returns an error if a listener binds a non-loopback address. A broker with
+// such a listener may have real users, and the test API can delete all their data. The check is
+// skipped if InContainer or AllowRemote is set.
 func (cfg Config) rejectPublicListeners(adminAddress string, listeners []broker.ClientListener) error {
 	adminHost, _, err := net.SplitHostPort(adminAddress)
 	if err != nil {
@@ -31,9 +32,13 @@ func (cfg Config) rejectPublicListeners(adminAddress string, listeners []broker.
 	return nil
 }
 
-// rejectBrowserRequest refuses requests that a web page could have caused. A browser adds the header Origin to
-// all such requests except GET. A page can read the response to a GET only if its own domain name resolves to
-// this server (DNS rebinding), and the header Host then has that name.
+// rejectBrowserRequest returns an error for a request that a web page could have sent through the
+// user's browser.
+//
+// Browsers add the Origin header to all such requests except GET, so any request with Origin or with
+// a page's Sec-Fetch-Site header is rejected. A page can read the response to a GET only if the
+// page's domain name resolves to this server (DNS rebinding). So a request is also rejected if its
+// Host header is a public domain name, unless AllowRemote is set.
 func (cfg Config) rejectBrowserRequest(r *http.Request) error {
 	if site := r.Header.Get("Sec-Fetch-Site"); r.Header.Get("Origin") != "" || site != "" && site != "none" {
 		return &statusError{http.StatusForbidden, "web pages may not use the test API; send the request without the headers Origin and Sec-Fetch-Site"}

@@ -14,8 +14,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/testcluster"
 )
 
-// These limits bound the memory for the requests that one injected fault captures. In addition, the
-// fault may hold back one request per connection.
+// An injected fault with the action "observe" or "hold" stores the requests that match it. These
+// constants limit the memory for those requests. Requests that the fault still holds are kept beyond
+// maxCapturedRequests, but there is at most one per connection.
 const (
 	maxCapturedRequests  = 100
 	maxCapturedBodyBytes = 256 << 10

@@ -21,13 +21,15 @@ import (
 // mainCluster is the name of the cluster that the command line configures.
 const mainCluster = "main"
 
-// These limits make a test suite that never cleans up fail with a clear message before memory runs out.
+// These limits catch a test suite that never deletes its clusters or snapshots. The suite gets a
+// clear error before the server runs out of memory.
 const (
 	maxClusters  = 64
 	maxSnapshots = 256
 )
 
-// managedCluster is a cluster with the faults that were added over HTTP.
+// managedCluster is a named test cluster, together with the faults that tests have injected into it
+// through the HTTP API.
 type managedCluster struct {
 	*testcluster.Cluster
 	name   string

@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/testcluster"
 )
 
-// maxFaults bounds the work for each request of a client, which is compared with every fault.
+// maxFaults is the maximum number of injected faults in one cluster. There is a limit because each
+// client request is compared with every fault.
 const maxFaults = 256
 
 type faultRule struct {

@@ -23,7 +23,8 @@ const BasePath = "/test/v1"
 
 const (
 	maxBodyBytes = 16 << 20
-	// maxRequestTime is longer than the longest wait that a request can ask for.
+	// maxRequestTime is the deadline for one HTTP request. It must be longer than the largest
+	// timeoutMs that a wait operation accepts.
 	maxRequestTime = 6 * time.Minute
 )
 
@@ -129,8 +130,8 @@ func (op *Operation) readInput(w http.ResponseWriter, r *http.Request) (map[stri
 	return input, err
 }
 
-// writeError is the only place that translates errors to HTTP. A timeout has the status 409, because some
-// HTTP clients silently repeat a request after 408 or 504.
+// writeError writes the HTTP response for an error. No other function maps errors to status codes. A
+// timeout gets the status 409, because some HTTP clients silently repeat a request after 408 or 504.
 func writeError(w http.ResponseWriter, err error) {
 	status, body := http.StatusConflict, ErrorResponse{Code: "refused", Message: err.Error()}
 	if timeout, ok := errors.AsType[*testcluster.TimeoutError](err); ok {

@@ -45,7 +45,8 @@ type kafkaErrorName string
 func (kafkaErrorName) EnumValues() []string { return slices.Sorted(maps.Keys(errorCodesByName())) }
 
 func errorCodesByName() map[string]int16 {
-	// Package kerr has an older name for this code.
+	// Add NOT_LEADER_OR_FOLLOWER by hand, because package kerr knows this error only by its older
+	// name.
 	codes := map[string]int16{"NOT_LEADER_OR_FOLLOWER": kerr.NotLeaderForPartition.Code}
 	for code := int16(1); code <= math.MaxUint8; code++ {
 		e := kerr.TypedErrorForCode(code) // It returns UNKNOWN_SERVER_ERROR for unused codes.

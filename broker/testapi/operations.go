@@ -98,7 +98,7 @@ func Operations() []*Operation {
 	}
 }
 
-// operationContext is one running operation.
+// operationContext holds what the handler of one API operation needs.
 type operationContext struct {
 	ctx     context.Context
 	server  *Server
@@ -108,7 +108,7 @@ type operationContext struct {
 // emptyPayload is the input or output of an operation that has no fields.
 type emptyPayload struct{}
 
-// newServerOperation defines an operation that belongs to no cluster.
+// newServerOperation defines an API operation that acts on the whole server, not on one cluster.
 func newServerOperation[In, Out any](command, route, summary string, handle func(operationContext, In) (Out, error)) *Operation {
 	op := &Operation{Command: command, Summary: summary, Input: schema.FromType(reflect.TypeFor[In]()), output: schema.FromType(reflect.TypeFor[Out]())}
 	op.Method, op.Path, _ = strings.Cut(route, " ")

@@ -1,12 +1,14 @@
-// Package testapi lets tests in any language control a cluster over HTTP. It is `moldau serve --test-api`;
-// docs/test-api.md is its manual. Go tests use package brokertest, which has the same implementation.
+// Package testapi lets tests in any language control a cluster over HTTP. It implements `moldau serve
+// --test-api`, and docs/test-api.md is its manual. Go tests use package brokertest instead. Both
+// packages are built on package testcluster.
 //
-// operations.go has the table of operations. Each has a Go struct for its input and one for its output. The
-// validation of requests (http.go), the OpenAPI document (openapi.go) and the command `moldau test` are all
-// derived from this table, so they cannot disagree.
+// operations.go has the table of operations. Each operation has a Go struct for its input and one for
+// its output. The validation of requests (http.go), the OpenAPI document (openapi.go) and the command
+// `moldau test` are all derived from this table, so they cannot disagree.
 //
-// The Server owns the admin listener, so the listener stays open while nodes are down. It passes requests
-// outside of /test/v1 to a node. The API has no login; access.go decides who may reach it.
+// The Server owns the admin listener, so the listener stays open while nodes are down. The Server
+// forwards requests for paths outside /test/v1 to a node. The API has no login; access.go decides who
+// may reach it.
 package testapi
 
 import (
@@ -30,8 +32,8 @@ import (
 // DefaultPort is the port of the admin listener if moldau.admin.listener is not set.
 const DefaultPort = "9464"
 
-// apiPrincipal is the identity of the API's own requests. No client can have it, because the principals of
-// clients begin with "User:".
+// apiPrincipal is the principal of the Kafka requests that the test API itself sends. No client can
+// have this principal, because client principals begin with "User:".
 const apiPrincipal = "Test:api"
 
 // Config configures a Server.
@@ -40,8 +42,9 @@ type Config struct {
 	Broker broker.Config
 	// Nodes is the size of the cluster. Default 1.
 	Nodes int
-	// KeepData stores the data in the broker's data directory. Reset, snapshots and power cuts are then
-	// refused. By default the data is in memory, and the directory is neither read nor written.
+	// KeepData stores the data in the broker's data directory. The API then refuses resets, snapshots
+	// and simulated power cuts. By default the data is in memory, and the directory is neither read
+	// nor written.
 	KeepData bool
 	// Seed, if not 0, makes the cluster id, topic ids and member ids predictable.
 	Seed uint64
@@ -82,7 +85,8 @@ func Start(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, clientListener: cluster.Listeners[0]}
-	// Bind first, because Testcontainers sends its first request as soon as a broker logs that it has started.
+	// Open the admin listener before starting the brokers, because Testcontainers sends its first
+	// HTTP request as soon as a broker logs that it has started.
 	if s.listener, err = net.Listen("tcp", address); err != nil {
 		return nil, fmt.Errorf("the test API cannot have %s: %w; set another address by %s", address, err, config.AdminListener)
 	}

@@ -167,8 +167,9 @@ func (f *RequestGenerator) fillSlice(name string, v reflect.Value, depth int) {
 	}
 }
 
-// tryFillFromKnownValues tries, in 80% of the calls, to fill a request field with a known value,
-// such as an id from an earlier response. It reports whether it set the field.
+// tryFillFromKnownValues tries to set the request field v to a known value, such as an id from an
+// earlier response. In 20% of the calls it does nothing, so that random values are tested too. It
+// reports whether it has set the field.
 func (f *RequestGenerator) tryFillFromKnownValues(name string, v reflect.Value) bool {
 	list := f.known[name]
 	if list == nil {

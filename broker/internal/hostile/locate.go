@@ -51,9 +51,9 @@ type fieldLocator struct {
 	scratch []byte
 }
 
-// stretch is used to locate a length field in an encoded request: the locator increases the length
-// by this amount and sees which bytes change. Adding 257 changes both bytes of a 16-bit length, and
-// the first byte of a varint.
+// stretch is the number of bytes or elements that fieldLocator adds to a string or array in order to
+// find its length prefix. The value is 257 (0x0101), because adding it changes both bytes of a 16-bit
+// length, and also the first byte of a varint.
 const stretch = 257
 
 func (l *fieldLocator) locateFields(path string, v reflect.Value) {
@@ -151,9 +151,9 @@ func (l *fieldLocator) locateFieldByDiff(v, to reflect.Value, f FieldPosition) {
 		return // This version does not have the field, or it is an absent tagged field.
 	}
 	if f.Width == 4 && !f.Compact && f.Kind != Number && at >= 2 {
-		// The count is a big-endian int32, and the change affected only its last two bytes. So move back
-		// two bytes to the start of the field. If the count was -1 (null), all four bytes changed, and
-		// the position is already correct.
+		// The length prefix is a big-endian int32. Adding stretch has changed only its last two
+		// bytes, so the prefix starts two bytes before the first difference. The exception is a
+		// length of -1 (null): then all four bytes have changed, and the position is already correct.
 		if int32(binary.BigEndian.Uint32(padToFourBytes(body[at:]))) != -1 {
 			at -= 2
 		}

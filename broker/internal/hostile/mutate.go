@@ -8,8 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// MutateRequest returns a randomly corrupted body of request f and the name of the mutation. Some
-// mutations copy bytes from the second request.
+// MutateRequest returns a randomly corrupted copy of the body of request f, and the names of the
+// mutations that it has applied. The parameter other is a second request, from which some mutations
+// copy bytes.
 func MutateRequest(rng *rand.Rand, f, other EncodedRequest) (body []byte, how string) {
 	m := mutations[rng.IntN(len(mutations))]
 	body = m.do(rng, f, other)

@@ -1,6 +1,7 @@
-// Package planted builds tests from sources with deliberate faults, to show that the tests find them.
-// One build contains all faults, and an environment variable switches one of them on. The files of
-// the repository do not change, because the go command reads the faulty copies from an overlay.
+// Package planted supports mutation testing: it builds tests from source code with deliberate faults,
+// to show that the tests detect these faults. One test binary contains all faults, and an environment
+// variable switches one of them on. The files in the repository do not change, because the go command
+// reads the faulty copies through its -overlay flag.
 package planted
 
 import (
@@ -25,8 +26,8 @@ type FaultInjector struct {
 	files map[string]string // The content of changed and new files, by absolute path.
 }
 
-// NewFaultInjector returns the Sources of the Go module in the given directory, with no faults added yet.
-// Its methods take paths relative to that directory.
+// NewFaultInjector returns a FaultInjector for the Go module in the directory root. No faults are
+// added yet. The methods of the FaultInjector take paths relative to root.
 func NewFaultInjector(t *testing.T, root string) *FaultInjector {
 	t.Helper()
 	root, err := filepath.Abs(root)
@@ -87,7 +88,8 @@ func (s *FaultInjector) BuildTestBinary(dir string) TestBinary {
 // TestBinary is the test binary of one package. Any goroutine may use it.
 type TestBinary struct{ path, dir string }
 
-// Run runs the program with one fault switched on, or none if the name is empty. It returns the output.
+// Run runs the test binary with the named fault switched on, and returns its output. If fault is
+// empty, all faults are off.
 func (p TestBinary) Run(ctx context.Context, fault string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, p.path, args...)
 	cmd.Dir, cmd.Env = p.dir, append(os.Environ(), faultVariable+"="+fault)

@@ -24,8 +24,8 @@ func (c *Cluster) SendToAnyNode(ctx context.Context, req kmsg.Request) (kmsg.Res
 	return c.SendToNode(ctx, c.chooseNodeForRequest(), req)
 }
 
-// SendToNode sends a request to a node, in the newest version that clients may use. It needs no connection,
-// and hooks do not see it.
+// SendToNode passes a request directly to a node's request handler, without a connection. It uses the
+// newest API version that the node offers to clients. Test hooks do not intercept the request.
 func (c *Cluster) SendToNode(ctx context.Context, node int, req kmsg.Request) (kmsg.Response, error) {
 	return c.sendRequest(ctx, node, req, true)
 }
@@ -145,7 +145,8 @@ func (c *Cluster) CreateTopic(ctx context.Context, t broker.Topic) (TopicState, 
 	return c.WaitForTopic(ctx, DefaultWaitTimeout, t.Name)
 }
 
-// DeleteTopic deletes a topic and waits until all serving nodes know that.
+// DeleteTopic deletes a topic. It then waits until the topic is gone from the metadata of every
+// available node that can reach the controller.
 func (c *Cluster) DeleteTopic(ctx context.Context, topic string) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}

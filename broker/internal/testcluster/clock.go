@@ -10,22 +10,22 @@ import (
 	"time"
 )
 
-// These limit how far and how often a test can advance the clock before it resets the cluster. They
-// prevent overflows of durations and limit memory use.
+// These constants limit how far and how often a test can advance the clock between two resets of the
+// cluster. They keep durations from overflowing, and they limit memory use.
 const (
 	maxSkippedTime = 100 * 365 * 24 * time.Hour
 	maxTimeSkips   = 10_000
 )
 
-// clockJump records one call of Advance.
+// clockJump records one call of AdvanceClock.
 type clockJump struct {
 	at    time.Time     // The real time of the call.
-	total time.Duration // The sum of this skip and all earlier ones.
+	total time.Duration // The sum of this jump and all earlier ones.
 }
 
-// clockJumpHistory records each jump of the test clock and when it happened. The total alone is not
-// enough. Clients give records real timestamps, so only the jumps after a record was written may
-// add to its age.
+// clockJumpHistory records each jump of the test clock and when it happened. The times are needed to
+// compute the age of a record. A record has a real timestamp from its client, so its age includes
+// only the jumps that happened after that timestamp.
 type clockJumpHistory struct {
 	skips atomic.Pointer[[]clockJump] // Oldest first. Copied on every change.
 }
@@ -49,16 +49,17 @@ func (s *clockJumpHistory) timeSkippedSince(t time.Time) (skipped time.Duration)
 	return skipped
 }
 
-// AdvanceClock moves the clock of groups, transactions and retention forward immediately. The cluster
-// behaves as if all clients were idle during the skipped time.
+// AdvanceClock immediately moves forward the clock that the brokers use for groups, transactions and
+// retention. The cluster behaves as if all clients were idle during the skipped time.
 func (c *Cluster) AdvanceClock(ctx context.Context, d time.Duration) error {
 	return c.withNodesLocked(nil, func(nodes []*node) (err error) {
 		at, earlier, total := time.Now(), slices.Clip(c.clock.list()), c.clock.timeSkippedSince(time.Time{})
 		if d < 0 || d > maxSkippedTime-total || len(earlier) >= maxTimeSkips {
 			return fmt.Errorf("cannot skip %v: between two resets, time can only go forward, at most %d times and by 100 years", d, maxTimeSkips)
 		}
-		// Time passes in growing steps, because one expiry can start the period of the next. For example,
-		// offsets begin to expire only after the last member of their group has expired.
+		// Advance the clock in steps of increasing size, because one timeout can start another. For
+		// example, the retention time of a group's offsets starts only after the group's last member
+		// has expired.
 		for passed := time.Duration(0); ; {
 			passed = min(d, max(time.Second, 2*passed))
 			if d-passed < passed/2 {

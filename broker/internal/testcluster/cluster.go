@@ -19,7 +19,8 @@ type NotFoundError string
 
 func (e NotFoundError) Error() string { return string(e) }
 
-// Cluster is one or more nodes, with the numbers 1, 2 and so on. It is safe for concurrent use.
+// Cluster is a test cluster of one or more nodes, which are numbered from 1. It is safe for
+// concurrent use.
 type Cluster struct {
 	cfg   Config
 	nodes []*node
@@ -102,8 +103,9 @@ func (c *Cluster) Addrs() []string {
 	return addrs
 }
 
-// Dial connects to a node, also if the network is in memory or if the address is a mapped port of a
-// container, which this process cannot reach.
+// Dial connects to a node as a client. Unlike net.Dial, it also works with the in-memory network. It
+// also accepts a node's advertised address even if this process cannot reach that address, such as
+// the mapped port of a container.
 func (c *Cluster) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	to := c.nodes[0].ports[0] // Unknown addresses use the first node's network.
 	for _, n := range c.nodes {

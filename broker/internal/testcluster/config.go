@@ -50,7 +50,8 @@ type Config struct {
 	TLS        bool
 	ACLs       bool
 	SuperUsers []string
-	// Principal is the identity of the cluster's own requests. Default User:ANONYMOUS.
+	// Principal is the principal of the requests that the Cluster itself sends, for example in
+	// CreateTopic. The default is User:ANONYMOUS.
 	Principal string
 
 	ClusterID     string
@@ -112,8 +113,8 @@ func (cfg *Config) checkNodeIDs(ids ...int) error {
 	return nil
 }
 
-// nodePortStride returns the distance between the ports of two consecutive nodes. It is the smallest distance
-// at which no two listeners get the same port.
+// nodePortStride returns the difference between a listener's port number on one node and on the next
+// node. It chooses the smallest difference that gives every listener in the cluster its own port.
 func (cfg *Config) nodePortStride() int {
 	for step := 1; ; step++ {
 		collides := false
@@ -188,8 +189,8 @@ func (cfg *Config) addTLSSettings() error {
 	return err
 }
 
-// defaultTestSettings returns the settings that differ from Kafka's defaults, because they suit tests
-// better.
+// defaultTestSettings returns the default broker settings of a test cluster. They replace Kafka
+// defaults that do not suit tests.
 func defaultTestSettings(nodes int) map[string]string {
 	replicas := min(nodes, 3)
 	factor, minISR := strconv.Itoa(replicas), strconv.Itoa(max(1, replicas-1))
@@ -197,7 +198,8 @@ func defaultTestSettings(nodes int) map[string]string {
 		// Kafka's default of 3 s would delay the first member of each group.
 		"group.initial.rebalance.delay.ms":         "0",
 		"group.streams.initial.rebalance.delay.ms": "0",
-		// Kafka's default of 1 s would delay the assignment of each further member.
+		// With Kafka's default of 1 s, a member that joins an existing group could have to wait for
+		// its assignment.
 		"group.consumer.assignment.interval.ms": "0",
 		"group.share.assignment.interval.ms":    "0",
 		"group.streams.assignment.interval.ms":  "0",

@@ -67,8 +67,8 @@ func cancelOnShutdown(ctx context.Context, draining <-chan struct{}) (context.Co
 	return ctx, func() { close(done); cancel() }
 }
 
-// interceptedCall is a request on its way through the hooks. Only the goroutine of its connection
-// uses it.
+// interceptedCall holds the state of one client request while test hooks process it. Only the
+// goroutine that serves the client's connection uses it.
 type interceptedCall struct {
 	next server.Handler
 	call *api.RawRequest

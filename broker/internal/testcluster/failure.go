@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// buildErrorResponse builds the response to a request that fails as a whole: each element of the request,
-// such as a topic or partition, is returned with the error code. A response without an error
-// code field, such as Metadata for all topics, carries no error.
+// buildErrorResponse builds a response that fails the whole request. The response lists each topic,
+// partition or other item of the request with the error code. Some responses have no field for the
+// code and so report no error, such as the response to a Metadata request for all topics.
 //
 // buildErrorResponse works for all APIs, because kmsg uses the same field names in requests and
 // responses. requestFieldsByResponseField lists the exceptions.
@@ -18,8 +18,8 @@ func buildErrorResponse(req kmsg.Request, code int16) kmsg.Response {
 	return resp
 }
 
-// requestFieldsByResponseField maps a list field of a response to the request fields that can hold its entries.
-// It is needed only if the field names can differ.
+// requestFieldsByResponseField maps the name of a list in a response to the possible names of the
+// corresponding list in the request. A list that always has the same name in both needs no entry.
 var requestFieldsByResponseField = map[string][]string{
 	"Coordinators":      {"CoordinatorKeys"},
 	"Topics":            {"Topics", "TopicNames"},
@@ -42,8 +42,8 @@ var unknowns = map[string]bool{
 	"HighWatermark": true, "LastStableOffset": true, "LowWatermark": true, "LeaderEpoch": true, "EndOffset": true,
 }
 
-// fillErrorResponseEntry fills an element of a response from an element of the request, which may be a struct
-// or a plain name or number.
+// fillErrorResponseEntry fills the response struct dst with the error code, and with the names and
+// ids from src. src is the corresponding part of the request: a struct, or a single name or number.
 func fillErrorResponseEntry(src, dst reflect.Value, code int16) {
 	if src.Kind() != reflect.Struct {
 		copyNameOrIDField(src, dst)

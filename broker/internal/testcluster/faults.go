@@ -56,12 +56,15 @@ func (c *Cluster) Restart(ids ...int) error {
 	})
 }
 
-// PartitionNetwork separates the first given node from the other given nodes, or from all nodes if only one is given.
-// Without ids, it separates the clients from all nodes.
+// PartitionNetwork breaks network links until HealNetwork is called:
+//   - With no ids, it disconnects all clients from all nodes.
+//   - With one id, it disconnects that node from all other nodes.
+//   - With several ids, it disconnects the first node from the other listed nodes.
 func (c *Cluster) PartitionNetwork(ids ...int) error {
 	if len(ids) > 0 {
-		// Wait for a running restart or reset. It would otherwise wait for a node that can no longer
-		// start, and hold the lock meanwhile.
+		// Take the nodes lock, so that a restart or reset in progress finishes first. If the links
+		// broke during a restart, the restart would keep the lock while it waits for a node that can
+		// no longer start.
 		return c.withNodesLocked(ids, func([]*node) error {
 			for _, other := range c.selectNodes(ids[1:]) {
 				if other.id != ids[0] {
@@ -80,7 +83,7 @@ func (c *Cluster) PartitionNetwork(ids ...int) error {
 	return nil
 }
 
-// HealNetwork undoes all earlier calls of Cut.
+// HealNetwork undoes all earlier calls of PartitionNetwork.
 func (c *Cluster) HealNetwork() {
 	c.links.restoreAllLinks()
 	c.mu.Lock()

@@ -16,8 +16,8 @@ import (
 
 // Request is a request of a client, before the broker processes it.
 type Request struct {
-	// Body is the request in the client's version. A Handler may change it, except for its
-	// version, and the broker gets the changed request.
+	// Body is the decoded request, in the API version that the client sent. A Handler may change
+	// Body, and the broker then gets the changed request. A Handler must not change the version.
 	Body kmsg.Request
 	// ClientID is the client.id of the client, or empty.
 	ClientID string
@@ -79,8 +79,8 @@ func (r Rule) Skip(n int) Rule {
 	return r
 }
 
-// Topic limits the hook to requests that name this topic or its id. With Fail, the broker still processes
-// the other topics of the request.
+// Topic limits the hook to requests that contain this topic's name or id. If the hook's action is
+// Fail, only this topic fails, and the broker still processes the other topics of the request.
 func (r Rule) Topic(name string) Rule {
 	r.topic = name
 	return r
@@ -157,8 +157,9 @@ func (r Rule) Throttle(d time.Duration) *Hook {
 }
 
 // Drop closes the connection without a response. The broker does not process the request.
-// (franz-go assumes that SASL is missing if a connection is closed before its first response,
-// and does not retry some requests then.)
+//
+// If a connection closes before its first response, the franz-go client assumes that the broker
+// requires SASL. It then does not retry some requests.
 func (r Rule) Drop() *Hook {
 	return r.registerHook(func(context.Context, *interceptedCall, int) (api.EncodedResponse, error) {
 		return api.EncodedResponse{None: true, Close: true}, nil
@@ -237,7 +238,7 @@ func (h *Hook) Count() int {
 	return h.mu.count
 }
 
-// Remove removes the hook. Requests that it is handling continue.
+// Remove uninstalls the hook. It does not interrupt requests that the hook is already handling.
 func (h *Hook) Remove() {
 	h.hooks.mu.Lock()
 	defer h.hooks.mu.Unlock()
@@ -251,7 +252,9 @@ func (h *Hook) IsRemoved() bool {
 	return !slices.Contains(h.hooks.mu.list, h)
 }
 
-// appliesToSender reports whether the hook is still active, and selects the request's client and node.
+// appliesToSender reports whether the request's client id and node match the hook's rule. It returns
+// false if the hook has reached its Times limit. Requests from the web console and the health check
+// match only if the rule names their client id.
 func (h *Hook) appliesToSender(r *Request) bool {
 	if h.rule.client == "" && (r.ClientID == broker.ConsoleClientID || r.ClientID == broker.HealthCheckClientID) {
 		return false

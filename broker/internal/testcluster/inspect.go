@@ -12,7 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// The types in this file are also responses of the HTTP API. Package testapi reads their tags.
+// Package testapi also returns the types in this file as HTTP responses. It builds their JSON schemas
+// from the struct tags.
 
 // NodeState describes a node.
 type NodeState struct {

@@ -83,8 +83,9 @@ func (c *Cluster) findLatestLeader(ctx context.Context, topic string, partition 
 	return int(newest.Leader), nil
 }
 
-// nodeNumberForBrokerID returns the number of the node with the given node.id. They differ only if a single node has
-// a node.id from its settings.
+// nodeNumberForBrokerID converts a Kafka node.id to the node's number in the test cluster. The two
+// are equal, except in a single-node cluster: that node has the number 1, but its settings may give
+// it any node.id.
 func (c *Cluster) nodeNumberForBrokerID(id int32) int {
 	if len(c.nodes) == 1 && id >= 0 {
 		return 1
@@ -92,7 +93,8 @@ func (c *Cluster) nodeNumberForBrokerID(id int32) int {
 	return int(id)
 }
 
-// WaitForController returns the node of the active controller. During an election it waits.
+// WaitForController returns the number of the node that is the active controller. If there is none,
+// it waits until one is elected.
 func (c *Cluster) WaitForController(ctx context.Context, timeout time.Duration) (id int, err error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
@@ -123,8 +125,9 @@ func (c *Cluster) WaitUntilStable(ctx context.Context, timeout time.Duration) er
 	return retryUntilSuccess(ctx, timeout, c.checkLeadersAndISRsStable)
 }
 
-// checkLeadersAndISRsStable returns an error unless all live nodes agree on the leaders and have up-to-date
-// broker lists and ISRs.
+// checkLeadersAndISRsStable checks the metadata of each node that can reach a majority of the
+// cluster. It returns an error if these nodes disagree about a partition leader, or if one of them
+// has an outdated broker list or ISR.
 func (c *Cluster) checkLeadersAndISRsStable(ctx context.Context) error {
 	var alive []int32
 	for _, n := range c.nodes {

@@ -12,8 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/memnet"
 )
 
-// The ports for traffic between nodes. They are unusually low so that they do not collide with
-// the client port, because all listeners of a node need different ports.
+// controllerPort and brokerPort are the ports for traffic between nodes, on the in-memory network.
+// The numbers are unusually low so that they do not collide with the port of a client listener.
 const controllerPort, brokerPort = 1, 2
 
 // maxNodes is the maximum cluster size, limited by the number of IP addresses that nodeHostAddress can
@@ -59,8 +59,8 @@ func (l *interNodeNetwork) dialer(from int, dialClientPort dialFunc) dialFunc {
 			return dialClientPort(ctx, network, address)
 		}
 		conn, err := l.mem.DialFrom(ctx, nodeHostAddress(from), network, address)
-		// Check reachability after dialing, because a concurrent call of disconnectNodePair may miss this
-		// connection.
+		// Check reachability after dialing, not before. If disconnectNodePair runs during the dial,
+		// it may fail to close this new connection.
 		if err == nil && !slices.Contains(l.reachableNodes(from), l.ids[host]) {
 			conn.Close()
 			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("connect", syscall.EHOSTUNREACH)}

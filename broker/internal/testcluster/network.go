@@ -77,7 +77,7 @@ func (m *memoryNetwork) dial(ctx context.Context, network, address string) (net.
 		return nil, refused
 	}
 	c, err := m.mem.Dial(ctx, network, address)
-	if err == nil && m.severed.Load() { // sever may have run during Dial and missed this connection.
+	if err == nil && m.severed.Load() { // blockConnections may have run during Dial and missed this connection.
 		c.Close()
 		return nil, refused
 	}
@@ -181,7 +181,7 @@ func (s *tcpNetwork) trackConnLocked(c *net.TCPConn) {
 // resetConnection closes a connection so that the peer gets an error and not EOF.
 func resetConnection(c *net.TCPConn) {
 	c.SetLinger(0) //nolint:errcheck // Cannot fail in a way that matters.
-	c.Close()      //nolint:errcheck // Nor does it need this.
+	c.Close()      //nolint:errcheck // The connection is discarded in any case.
 }
 
 func (s *tcpNetwork) blockConnections() {

@@ -27,7 +27,7 @@ type node struct {
 	ports   []clientPort // One for each of Config.Listeners.
 	storage nodeStorage  // Guarded by Cluster.nodesLock.
 	admin   atomic.Pointer[http.Handler]
-	pause   pauseGate // Shut while the node is paused.
+	pause   pauseGate // Closed while the node is paused.
 }
 
 // clientPort is a client listener of one node. Its ports are already chosen, so none of them is 0.
@@ -94,8 +94,8 @@ func (c *Cluster) interBrokerListener() string {
 	return name
 }
 
-// advertisedAddress returns the HOST:PORT that the clients of a node's listener are told. The host is
-// empty if each client gets the address that it connected to.
+// advertisedAddress returns the HOST:PORT that a node advertises for the listener with the given
+// index. An empty host means that the broker advertises the address to which each client connected.
 func (c *Cluster) advertisedAddress(n *node, listener int) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,7 +143,8 @@ func (c *Cluster) brokerConfig(n *node) broker.Config {
 		Harness: broker.Harness{SkippedSince: c.clock.timeSkippedSince, FirstProducerID: c.firstProducerID},
 	}
 	if c.brokerStarts++; c.cfg.Seed != 0 {
-		// Topic ids must not repeat after a reset, because clients recognize a new topic by its id.
+		// Use a different seed for each broker start, so that topic ids do not repeat after a reset.
+		// Clients recognize a recreated topic by its new id.
 		cfg.Harness.Seed = c.cfg.Seed + c.brokerStarts<<32
 	}
 	if c.cfg.ShareAdmin {
@@ -206,7 +207,8 @@ func (c *Cluster) startNodes(nodes []*node) error {
 	return nil
 }
 
-// startNodeWithoutWaiting runs a node and does not wait for it.
+// startNodeWithoutWaiting starts a node's broker in the background. It does not wait until the broker
+// is ready.
 func (c *Cluster) startNodeWithoutWaiting(n *node) (err error) {
 	p := &runningBroker{done: make(chan struct{})}
 	cfg := c.brokerConfig(n)

@@ -9,7 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/server"
 )
 
-// pauseGate lets goroutines wait while it is shut. The zero value is open. It is safe for concurrent use.
+// pauseGate blocks the callers of its wait method while it is closed. The zero value is open. It is
+// safe for concurrent use.
 type pauseGate struct {
 	opened atomic.Pointer[chan struct{}] // Nil while the gate is open.
 }
@@ -39,7 +40,7 @@ func (g *pauseGate) wait(ctx context.Context, abort <-chan struct{}) bool {
 	return false
 }
 
-// pausableHandler holds the requests of clients and their responses while a node is paused.
+// pausableHandler delays client requests and their responses while a node is paused.
 type pausableHandler struct {
 	next  server.Handler
 	pause *pauseGate

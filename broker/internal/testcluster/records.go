@@ -20,7 +20,7 @@ type Record struct {
 	Partition int32
 	Offset    int64     // Ignored when writing.
 	Time      time.Time // Millisecond precision. When writing, zero means now.
-	// Key and Value are nil for null.
+	// A nil Key or Value stands for null in Kafka's record format.
 	Key, Value []byte
 	Headers    []Header
 }
@@ -115,7 +115,8 @@ type RecordQuery struct {
 	Topic      string
 	Partition  *int32 // Nil selects all partitions.
 	FromOffset int64
-	// CommittedOnly leaves out the records that a consumer with isolation.level=read_committed does not get.
+	// If CommittedOnly is set, the query returns only the records that a consumer with
+	// isolation.level=read_committed would get.
 	CommittedOnly bool
 	MaxRecords    int // 0 for no limit.
 	MaxBytes      int // A larger result is an error. 0 for no limit.
@@ -243,7 +244,8 @@ func DecodeRecordBatches(batches []byte) ([]Record, error) {
 	return collector.records, err
 }
 
-// DecodeProducedRecords decodes the records of a Produce request. It fails if they have more than maxBytes.
+// DecodeProducedRecords decodes the records of a Produce request. It returns an error if their total
+// decoded size exceeds maxBytes.
 func DecodeProducedRecords(req *kmsg.ProduceRequest, maxBytes int) ([]Record, error) {
 	collector := recordCollector{query: RecordQuery{MaxBytes: maxBytes}}
 	for _, t := range req.Topics {
@@ -256,7 +258,7 @@ func DecodeProducedRecords(req *kmsg.ProduceRequest, maxBytes int) ([]Record, er
 	return collector.records, nil
 }
 
-// overheadBytes is about the memory that a record or header takes besides its key and value.
+// overheadBytes estimates the memory that a record or header needs in addition to its key and value.
 const overheadBytes = 64
 
 // maxRecordBytes is the greatest size of a decompressed record.
@@ -273,8 +275,8 @@ func (r *recordCollector) isFull() bool {
 	return r.query.MaxRecords > 0 && len(r.records) >= r.query.MaxRecords
 }
 
-// addBatches adds the records from the given offset on, except those of the listed aborted transactions.
-// It returns the offset after the last batch that it has read.
+// addBatches collects the records in p whose offset is at least from. It skips the records of the
+// transactions in p.AbortedTransactions. It returns the offset after the last batch that it has read.
 func (r *recordCollector) addBatches(p kmsg.FetchResponseTopicPartition, from int64) (int64, error) {
 	for in := p.RecordBatches; len(in) > 0 && !r.isFull(); {
 		b, rest, err := batch.ParseFirstBatch(in)

@@ -25,7 +25,8 @@ type Snapshot struct {
 	firstProducerID int64
 }
 
-// Snapshot saves everything that the nodes have written. It copies no records and does not disturb clients.
+// Snapshot saves everything that the nodes have written. It does not interrupt clients. It is cheap,
+// because the snapshot shares the file contents with the nodes instead of copying them.
 func (c *Cluster) Snapshot() (s *Snapshot, err error) {
 	if !c.isInMemory() {
 		return nil, errors.New("snapshots need a cluster with data in memory")
@@ -41,12 +42,13 @@ func (c *Cluster) Snapshot() (s *Snapshot, err error) {
 	return s, err
 }
 
-// SnapshotStartConfig holds the parts of Config in which a fork differs from its original.
+// SnapshotStartConfig holds the settings for a cluster that StartFromSnapshot starts. All other
+// settings come from the cluster of which the snapshot was taken.
 type SnapshotStartConfig struct {
-	Port         int // For the first listener; 0 takes a free port. Other listeners always do.
+	Port         int // For the first listener; 0 takes a free port. Other listeners always take free ports.
 	Advertise    []string
 	Logger       *slog.Logger                     // Required.
-	ReportDefect func(format string, args ...any) // Default: that of the original.
+	ReportDefect func(format string, args ...any) // Default: the function of the original cluster.
 }
 
 // StartFromSnapshot starts another cluster with the data and the configuration of a snapshot.

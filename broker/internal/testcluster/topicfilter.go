@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// topicFilter finds a topic in requests of any API. It relies on the field names that kmsg uses throughout.
+// topicFilter finds a topic in requests of any API. It uses reflection, and relies on kmsg using the
+// same field names, such as Topic and TopicID, in all APIs.
 type topicFilter struct {
 	name string
 	id   [16]byte // Zero if the topic does not exist.

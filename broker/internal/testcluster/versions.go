@@ -21,8 +21,9 @@ type apiVersionLimiter struct {
 // VersionLimits returns the highest version of an API to support, or false to disable the API.
 type VersionLimits = func(key int16) (highest int16, ok bool)
 
-// SetMaxVersions changes the limits until the next reset; nil removes them. It breaks the connections
-// of clients, because a client asks for the versions only when it connects.
+// SetMaxVersions replaces the limits on API versions until the next reset of the cluster. A nil
+// argument removes the limits. SetMaxVersions breaks all client connections, because a client sends
+// ApiVersions only when it connects.
 func (c *Cluster) SetMaxVersions(limits VersionLimits) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,9 +91,9 @@ func (l apiVersionLimiter) removeUnsupportedVersions(resp *kmsg.ApiVersionsRespo
 		}
 	}
 	resp.ApiKeys = kept
-	// Kafka 4.0 added the feature transaction.version together with these versions (KIP-890). A client that
-	// sees the feature does not add partitions to its transactions, and with older versions the broker
-	// does not add them either.
+	// Hide the feature transaction.version if Produce v12, TxnOffsetCommit v5 or EndTxn v5 is
+	// disabled (KIP-890, Kafka 4.0). A client that sees the feature expects the broker to add
+	// partitions to its transactions. The broker does that only for these newer request versions.
 	if !l.allows(kmsg.Produce, 12) || !l.allows(kmsg.TxnOffsetCommit, 5) || !l.allows(kmsg.EndTxn, 5) {
 		const name = "transaction.version"
 		resp.SupportedFeatures = slices.DeleteFunc(resp.SupportedFeatures, func(f kmsg.ApiVersionsResponseSupportedFeature) bool { return f.Name == name })

@@ -8,18 +8,20 @@ import (
 	"time"
 )
 
-// DefaultWaitTimeout is the timeout of waits for which the caller gives none. It is well above the slowest reaction
-// with Kafka's defaults: a leader removes an unresponsive follower from the ISR after at most 45 s.
+// DefaultWaitTimeout is how long the Cluster waits for a condition if the caller gives no timeout. It
+// is well above 45 s, the longest time that a cluster with Kafka's defaults needs to react to a
+// failure. (That is how long a leader can take to remove an unresponsive follower from the ISR.)
 const DefaultWaitTimeout = 2 * time.Minute
 
 const (
 	// maxPollInterval is the longest pause between two checks of an awaited condition.
 	maxPollInterval = 20 * time.Millisecond
-	// lastAttemptGrace lets the last attempt of a wait finish, so that the error can say what it saw.
+	// lastAttemptGrace is the extra time that pollUntil gives its last attempt after the timeout. It
+	// lets the attempt finish, so that the TimeoutError can report the last observed state.
 	lastAttemptGrace = 2 * time.Second
 )
 
-// TimeoutError means that a wait has given up.
+// TimeoutError means that an awaited condition did not become true within the timeout.
 type TimeoutError struct {
 	Timeout time.Duration
 	Reason  error // Why the last attempt failed.
@@ -64,8 +66,8 @@ func retryUntilSuccess(ctx context.Context, timeout time.Duration, try func(cont
 	return err
 }
 
-// WaitForTopic waits until each partition of a topic has a leader that answers, and all serving nodes
-// name these leaders.
+// WaitForTopic waits until each partition of a topic has a leader that answers requests, and the
+// metadata of every available node lists these leaders.
 func (c *Cluster) WaitForTopic(ctx context.Context, timeout time.Duration, topic string) (TopicState, error) {
 	read := func(ctx context.Context) (TopicState, error) { return c.DescribeTopic(ctx, topic) }
 	return pollUntil(ctx, timeout, read, func(ctx context.Context, t TopicState) error {
@@ -120,8 +122,10 @@ func (c *Cluster) WaitForGroupOffset(ctx context.Context, timeout time.Duration,
 	})
 }
 
-// WaitForGroupCaughtUp waits until a topic has no committed records after the offsets of a group. Comparing
-// offsets would not do, because many clients never commit past a transaction marker or an aborted record.
+// WaitForGroupCaughtUp waits until a group has consumed all committed records of a topic. It checks
+// this by trying to read a record at the group's offset in each partition. It cannot just compare
+// that offset with the end offset, because many clients never commit past a transaction marker or an
+// aborted record.
 func (c *Cluster) WaitForGroupCaughtUp(ctx context.Context, timeout time.Duration, group, topic string) (GroupState, error) {
 	return c.waitForGroup(ctx, timeout, group, func(ctx context.Context, g GroupState) error {
 		t, err := c.DescribeTopic(ctx, topic)

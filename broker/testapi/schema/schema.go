@@ -1,8 +1,10 @@
-// Package schema derives JSON schemas from Go types and validates JSON against them. It has only what
-// package testapi needs, because a general validator would be linked into every broker.
+// Package schema derives JSON schemas from Go types and validates JSON against them. It supports only
+// what package testapi needs. A general validation library is not used, because it would be linked
+// into every broker binary.
 //
-// A struct field is described by its tags: json, doc, default, enum, min and max. It is required unless it
-// has a default or the option omitzero, or is a pointer. A pointer without omitzero may also be null.
+// The tags json, doc, default, enum, min and max describe a struct field. A field is optional if it
+// has a default, has the json option omitzero, or is a pointer. All other fields are required. A
+// pointer field without omitzero may also be null.
 package schema
 
 import (
@@ -103,8 +105,8 @@ func (s *Schema) addProperty(field reflect.StructField) {
 // HasType reports whether the schema has the given JSON type.
 func (s *Schema) HasType(jsonType string) bool { return slices.Contains(s.Types, jsonType) }
 
-// ParseParameter converts text from a URL or a command line to a JSON value. If the text is not of the schema's
-// type, Normalize rejects the result.
+// ParseParameter converts text from a URL or a command line to a JSON value. It does not check that
+// the value has the schema's type; ValidateAndFillDefaults does that.
 func (s *Schema) ParseParameter(text string) any {
 	if value, err := ParseJSON([]byte(text)); err == nil && !s.HasType("string") {
 		return value
