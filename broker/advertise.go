@@ -37,9 +37,10 @@ func (r *runningNode) logListenerAddresses() {
 func (l listener) advertisedAddress() (address, serves string) {
 	switch {
 	case l.AdvertisedHost == "":
-		// If a port is forwarded to a container, the broker advertises the container's own address.
-		// Clients on the container's Linux host can reach that address. Clients on other machines cannot,
-		// and neither can a host that runs containers in a virtual machine.
+		// Each client is told the local address of its connection. In a container with a forwarded
+		// port, that is the container's own address. Only clients on the container's Linux host can
+		// reach it. If the host runs its containers in a virtual machine, even the host cannot reach
+		// it.
 		return "", "whoever reaches that address itself, by a forwarded port or without"
 	case isLoopback(l.AdvertisedHost):
 		serves = "clients on this machine"
@@ -97,8 +98,9 @@ func (m *loopbackAddressWarner) warnOncePerListener(c *api.Conn, host string) {
 		slog.String("mend_in_a_container", "KAFKA_ADVERTISED_LISTENERS="+mend))
 }
 
-// suggestAdvertisedListeners returns a suggested value for advertised.listeners that uses the address that the
-// client connected to.
+// suggestAdvertisedListeners returns a value for advertised.listeners that would work for the client
+// on connection c. For that client's listener, the value names the address that the client connected
+// to.
 func (m *loopbackAddressWarner) suggestAdvertisedListeners(c *api.Conn) string {
 	var out []string
 	for _, l := range m.listeners {

@@ -12,15 +12,17 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// recreateDelay is how long after a topic's deletion Metadata requests do not auto-create it.
-// Without the delay, running clients would recreate the topic at once, and a test that deletes
-// a topic to create it with other settings would find that it already exists. Apache Kafka
-// behaves similarly, because its brokers still know the old topic for 20 to 100 ms. sarama and
-// franz-go retry after 250 ms, so the delay costs them one retry.
+// recreateDelay is how long auto-creation is blocked for a topic name after the topic was deleted.
+//
+// Without the delay, the Metadata requests of running clients would recreate the topic at once. A
+// test that deletes a topic and creates it again with other settings would then fail. Apache Kafka
+// has a similar delay, because its brokers still know a deleted topic for 20 to 100 ms. The clients
+// sarama and franz-go retry after 250 ms, so the delay costs them one retry.
 const recreateDelay = 200 * time.Millisecond
 
-// autoCreateTopic creates a topic for a Metadata request, using the broker's defaults. As in Kafka,
-// the controller's defaults apply only to CreateTopics, and an internal topic gets its own settings.
+// autoCreateTopic creates a topic that a Metadata request asks for. As in Kafka, it uses
+// num.partitions and default.replication.factor of this broker, not those of the controller. An
+// internal topic, such as __consumer_offsets, gets its own settings instead.
 func (r *runningNode) autoCreateTopic(ctx context.Context, topic string, send api.ControllerSender) error {
 	if r.control.deletions.contains(topic, time.Now()) {
 		return kerr.UnknownTopicOrPartition

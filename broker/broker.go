@@ -5,12 +5,18 @@
 //	<-b.Ready()
 //	// clients connect to b.Addr()
 //
-// This package only connects other packages. A request passes through
-// broker/internal/server (connections), api (one file per Kafka API), replica (partitions)
-// and logstore (files). The controller is coordinator/controller, which writes to
-// broker/internal/quorum; the group coordinator is coordinator/group. Begin with broker.go
-// (start) and stop.go, then read controlplane.go and groups.go. docs/ARCHITECTURE.md describes
-// the whole.
+// This package only wires other packages together. A request passes through these packages, in order:
+//
+//   - broker/internal/server handles connections.
+//   - broker/internal/api has one file per Kafka API.
+//   - broker/internal/replica manages partitions.
+//   - logstore manages the log files.
+//
+// The controller is in coordinator/controller. It writes its records through broker/internal/quorum.
+// The group coordinator is in coordinator/group.
+//
+// To learn this package, read broker.go (startup) and stop.go (shutdown), then controlplane.go and
+// groups.go. docs/ARCHITECTURE.md describes the whole system.
 package broker
 
 import (
@@ -97,10 +103,11 @@ func New(cfg Config) (*Broker, error) {
 	return b, nil
 }
 
-// Ready returns a channel that is closed when clients are served.
+// Ready returns a channel that is closed when startup is complete and the broker serves clients.
 func (b *Broker) Ready() <-chan struct{} { return b.ready }
 
-// Addr returns the address of the first client listener; nil before Ready.
+// Addr returns the address of the first client listener. It may return nil until the channel from
+// Ready is closed. It always returns nil on a node that is only a controller.
 func (b *Broker) Addr() net.Addr {
 	if len(b.settings.listeners) == 0 {
 		return nil // A controller serves no clients.
@@ -182,13 +189,13 @@ type runningNode struct {
 	controllers *server.Server
 	metrics     *server.Metrics // Shared by the client and controller servers.
 	clientEnv   *api.HandlerEnv // The handler of the client listeners.
-	// connSettings has the newest settings that limit client connections.
+	// connSettings holds the latest values of the connection limit settings, such as max.connections.
 	connSettings map[string]string
 
 	telemetry *telemetry.Receiver // Nil unless the node is a broker with an admin listener.
 
 	neighbours *interBrokerClients
-	lagClients *interBrokerClients // For scrapes, which must not delay transactions. May be nil.
+	lagClients *interBrokerClients // For lag metrics, so that scrapes do not delay transactions. May be nil.
 	fetchers   *replication.FetcherManager
 	proposals  *replication.ISRChangeSender
 
@@ -197,7 +204,8 @@ type runningNode struct {
 	replicasCaughtUp atomic.Bool       // A health check has seen all replicas in sync since the start.
 
 	sharePartitions *share.Manager
-	// deadLetterClients has its own connections, so that a slow topic does not delay transaction markers.
+	// deadLetterClients sends records of share groups to dead-letter topics. It has its own
+	// connections, so that a slow dead-letter topic does not delay transaction markers.
 	deadLetterClients *interBrokerClients
 
 	fatal chan error // An error that stops the broker, such as a failed metadata log.
@@ -323,8 +331,9 @@ func (r *runningNode) startController(ctx context.Context) error {
 	slow := time.AfterFunc(quorumPatience, r.warnNoQuorum)
 	err = r.control.awaitMetadataOffset(ctx, 0)
 	if err == nil {
-		// Wait until this node has caught up and can vote. In a rolling restart, the next node is stopped
-		// as soon as this node reports that it is ready.
+		// Do not finish startup until this node has caught up with the metadata log and can vote. A
+		// rolling restart stops the next node as soon as this node is ready, and the quorum may then
+		// need this node's vote.
 		_, err = r.control.node.WaitForStatus(ctx, func(st quorum.Status) bool { return !st.CatchingUp })
 	}
 	slow.Stop()
@@ -402,8 +411,8 @@ func (r *runningNode) setUpAndRegisterBroker(ctx context.Context) error {
 	return r.member.awaitState(ctx, lifecycle.Recovery)
 }
 
-// createReplicasAndCoordinators creates the replica manager and the three coordinators. They do
-// not lead any partition yet.
+// createReplicasAndCoordinators creates the replica manager and the group, transaction and share
+// coordinators. They do not lead any partition yet.
 func (r *runningNode) createReplicasAndCoordinators() {
 	r.groups = newGroupCoordinator(r.settings, r.control, r.cfg)
 	r.ids = api.NewProducerIDManager(r.allocateProducerIDs)
@@ -424,7 +433,8 @@ func (r *runningNode) createReplicasAndCoordinators() {
 			r.txns.onLeadershipChange(l)
 			r.shareCoordinator.onLeadershipChange(l)
 		},
-		// Kafka, too, stops when its only log directory fails.
+		// Stop the broker if a disk failure prevents it from leading a partition. Kafka also stops
+		// when its only log directory fails.
 		CannotLead: func(err error) {
 			r.stopWithError(fmt.Errorf("%w; this broker stops so that other replicas take over: restart it when its disk works again", err))
 		},
@@ -503,8 +513,8 @@ func (r *runningNode) startServingClients(ctx context.Context) error {
 	return nil
 }
 
-// logKafkaStyleStartupMessages logs the lines with which Kafka reports its start, because test harnesses wait
-// for them.
+// logKafkaStyleStartupMessages logs the same startup messages as Apache Kafka, because test tools
+// wait for these lines to detect that the broker is ready.
 func (r *runningNode) logKafkaStyleStartupMessages() {
 	id := r.meta.NodeID
 	say := func(line, logger string) {
@@ -574,7 +584,9 @@ func (r *runningNode) metadataSnapshotLoop(ctx context.Context) {
 	}
 }
 
-// snapshotMetadataIfDue writes a snapshot if one is due. It logs the first failure, not each attempt.
+// snapshotMetadataIfDue writes a metadata snapshot if one is due, and returns true if that fails. The
+// parameter failing is the result of the previous call. It is used to log only the first failure in a
+// series.
 func (r *runningNode) snapshotMetadataIfDue(ctx context.Context, now time.Time, every snapshotThresholds, failing bool) bool {
 	err := r.control.writeSnapshotIfDue(ctx, now, every)
 	switch {

@@ -57,8 +57,10 @@ func (r *runningNode) anyOtherControllerHasMetadata(ctx context.Context) bool {
 	return false
 }
 
-// checkVotersMatchQuorum checks that this controller's view of the voters matches the quorum's. It must
-// be called after the first metadata image is available.
+// checkVotersMatchQuorum checks this controller against the voters of the quorum. In a static quorum,
+// it returns an error if the leader has a different voter list. In a dynamic quorum, it logs an error
+// if the voter set lists this node with another directory id. It must be called after the first
+// metadata image is available.
 func (r *runningNode) checkVotersMatchQuorum(ctx context.Context) error {
 	st := r.control.node.Status()
 	if !r.settings.roles.Controller {

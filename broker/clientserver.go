@@ -50,7 +50,8 @@ func (r *runningNode) openListeners() error {
 	return nil
 }
 
-// serverMetrics returns the metrics that the client server and the controller server share.
+// serverMetrics returns the metrics that the servers for client listeners and for controller
+// listeners share.
 func (r *runningNode) serverMetrics() *server.Metrics {
 	if r.metrics == nil {
 		r.metrics = server.NewMetrics(r.cfg.Metrics)

@@ -108,10 +108,10 @@ func parseAddress(key, text string) (host string, port int, err error) {
 
 // quorumSettings says how a node finds the controllers of its cluster.
 type quorumSettings struct {
-	// Voters are the controllers of a static quorum. Kafka's controller.quorum.voters.
+	// Voters lists the controllers of a static quorum, from controller.quorum.voters.
 	Voters []voter
-	// Servers are addresses of controllers of a dynamic quorum. Kafka's
-	// controller.quorum.bootstrap.servers. It is empty if there are Voters.
+	// Servers lists the controller addresses of a dynamic quorum, from
+	// controller.quorum.bootstrap.servers. It is empty if Voters is not empty.
 	Servers []string
 	// ListsSelf is true if controller.quorum.bootstrap.servers includes this node's own address.
 	// Servers omits that address.
@@ -244,8 +244,8 @@ func (s *settings) isOwnControllerAddress(server string) bool {
 		})
 }
 
-// newClusterID is the id with which an empty data directory is formatted, if the user gives
-// none.
+// newClusterID returns a cluster id for formatting an empty data directory. It is used if the user
+// has not configured an id.
 func (s *settings) newClusterID() (string, error) {
 	switch {
 	case s.isSingleNode():

@@ -28,14 +28,15 @@ type Config struct {
 	// formatted directory must have the same id. If ClusterID is empty, the broker generates the id of
 	// a new cluster.
 	ClusterID string
-	// InitialFeatureLevels overrides feature levels of a new cluster, by feature name. It has no effect
-	// on a formatted directory. Default: the newest metadata.version, and Kafka's defaults for it.
+	// InitialFeatureLevels overrides the feature levels of a new cluster, by feature name. It has no
+	// effect if the data directory is already formatted. By default, a new cluster gets the newest
+	// metadata.version, and the other features get Kafka's default levels for that version.
 	InitialFeatureLevels map[string]int16
 	// KeepClusterID allows an already formatted directory to keep an id that differs from
 	// ClusterID, with a warning. Kafka's Docker images behave the same way.
 	KeepClusterID bool
-	// Topics are created before clients are served, unless they exist. If that fails, the
-	// broker logs an error and continues.
+	// Topics lists topics that the broker creates at startup, before it serves clients. Existing
+	// topics are skipped. If a topic cannot be created, the broker logs an error and continues.
 	Topics []Topic
 
 	// FS is the file system of Dir. Default vfs.OS.
@@ -48,7 +49,7 @@ type Config struct {
 	// answer them itself. Only packages under broker/ can set it, because server.Handler is an
 	// internal type.
 	Wrap func(server.Handler) server.Handler
-	// Harness is for brokers that tests control.
+	// Harness lets tests control the broker, for example its clock. Leave it zero in production.
 	Harness Harness
 	// Logger receives the broker's log. Default: none.
 	Logger *slog.Logger
@@ -58,15 +59,15 @@ type Config struct {
 	// Gatherer provides the metrics that the admin listener serves at /metrics. It defaults to the
 	// field Metrics, if that value implements prometheus.Gatherer.
 	Gatherer prometheus.Gatherer
-	// Console returns the handler that the admin listener serves at /console. Default: none. The moldau
-	// command passes its web console.
+	// Console returns the HTTP handler that the admin listener serves at /console. If it is nil, the
+	// node has no web console. The moldau command sets this field to its built-in web console.
 	Console func(ConsoleNode) http.Handler
 }
 
 // Topic is a topic to create at startup.
 type Topic struct {
 	Name       string
-	Partitions int32             // 0 is num.partitions.
-	Replicas   int16             // 0 is default.replication.factor.
+	Partitions int32             // 0 selects num.partitions.
+	Replicas   int16             // 0 selects default.replication.factor.
 	Configs    map[string]string // Keyed by Kafka's topic config names.
 }

@@ -49,9 +49,11 @@ func connLimitSettings(layers ...map[string]string) map[string]string {
 	return out
 }
 
-// parseConnLimits returns the limits for the server of the given listeners.
+// parseConnLimits parses the connection limit settings in values. It returns the server-wide limits
+// and the limits of each given listener.
 func parseConnLimits(ctx context.Context, values map[string]string, listeners []listener) (limits server.ConnLimits, err error) {
-	// Package server treats 0 as "no limit", so these values replace a configured limit of 0.
+	// In server.ConnLimits, 0 means "no limit". So if the user configures a limit of 0, one of these
+	// constants is passed instead.
 	const (
 		noConnections = -1
 		lowestRate    = 1 // Kafka delays a connection by 1 s at most.

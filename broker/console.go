@@ -17,31 +17,34 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// ConsoleNode is what a web console gets from the node that serves it. It grants no rights: the console
-// connects, logs in and is authorized like any other client.
+// ConsoleNode holds the information and functions that a node gives to its web console. It grants no
+// access rights: the console connects, logs in and is authorized like any other Kafka client.
 type ConsoleNode struct {
 	ID       int32
 	Settings config.ValueLookup // The node's static settings, with defaults.
 	Logger   *slog.Logger
 	// Address returns the HOST:PORT to bootstrap from, or an error if the node does not serve clients.
 	Address func() (string, error)
-	// Dial connects to a broker, with TLS if the listener has it. It presents no client certificate.
+	// Dial connects to a broker. It uses TLS if the listener that the console uses requires TLS. It
+	// presents no client certificate.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// SASLMechanisms is empty if the listener has no SASL.
+	// SASLMechanisms lists the SASL mechanisms of the listener that the console uses. It is empty if
+	// that listener does not use SASL.
 	SASLMechanisms []string
 	// IsLocalRequest reports whether a request comes from this machine and shows no sign of a proxy.
 	IsLocalRequest func(*http.Request) bool
-	// Traffic returns the samples of the last minutes, oldest first.
+	// Traffic returns samples of the node's traffic counters from the last ten minutes, oldest first.
 	Traffic func() []TrafficSample
 }
 
-// TrafficSample holds a node's totals BytesIn, RecordsIn and BytesOut at the time At.
+// TrafficSample is a reading of a node's cumulative traffic counters: BytesIn, RecordsIn and
+// BytesOut. Its field At is the time of the reading.
 type TrafficSample = replica.TrafficSample
 
-// chooseWebConsoleListener selects the listener that the console connects to. If none is configured,
-// it picks the most secure listener, so that users cannot bypass authentication through the
-// console. Among plaintext listeners, it prefers the inter-broker listener, because this node can
-// reach its addresses.
+// chooseWebConsoleListener selects the listener that the web console connects to. If the settings
+// name no listener for the console, it picks the most secure one, so that users cannot bypass
+// authentication through the console. If all listeners are plaintext, it prefers the inter-broker
+// listener, because this node can reach the other brokers on that listener.
 func (s *settings) chooseWebConsoleListener() error {
 	name := s.values(config.ConsoleListener)
 	if len(s.listeners) == 0 {
@@ -76,7 +79,8 @@ func (r *runningNode) newWebConsole() http.Handler {
 	return r.cfg.Console(node)
 }
 
-// webConsoleBootstrapAddress returns the address at which this process reaches its own listener.
+// webConsoleBootstrapAddress returns the local address at which the web console can connect to this
+// node.
 func (r *runningNode) webConsoleBootstrapAddress() (string, error) {
 	bound := r.ListenerAddr(r.settings.console.Name)
 	if bound == nil {
@@ -89,8 +93,9 @@ func (r *runningNode) webConsoleBootstrapAddress() (string, error) {
 	return net.JoinHostPort(host, port), err
 }
 
-// dialBrokerForWebConsole connects to a broker. It replaces this node's advertised address by the bound address,
-// because a container often cannot reach the address that it advertises.
+// dialBrokerForWebConsole connects the web console to a broker. If address is this node's own
+// advertised address, it dials the address that the listener is bound to instead. The reason is that
+// a container often cannot reach the address that it advertises.
 func (r *runningNode) dialBrokerForWebConsole(ctx context.Context, network, address string) (net.Conn, error) {
 	l := r.settings.console
 	own, err := r.webConsoleBootstrapAddress()

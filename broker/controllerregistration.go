@@ -36,8 +36,9 @@ func (r *runningNode) keepControllerRegistered(ctx context.Context) {
 		case registered == req.IncarnationID:
 			accepted, replaced = false, registered
 		case replaced == req.IncarnationID && registered != [16]byte{}:
-			// Two controllers with the same id would overwrite each other's registration
-			// forever.
+			// Another controller with the same id has replaced this controller's registration. Wait a
+			// minute before registering again, or the two would overwrite each other's registration
+			// without pause.
 			r.log.Error("another controller runs with the node.id of this one: give each node an id of its own",
 				slog.Int("node_id", int(req.ControllerID)))
 			replaced = registered
@@ -89,9 +90,10 @@ func (r *runningNode) controllerRegistrationRequest() *kmsg.ControllerRegistrati
 	return req
 }
 
-// updateVoterEndpointsLoop sends this controller's endpoints to the quorum's leader whenever the voter
-// set has other endpoints for it, for example after the controller has moved to another host
-// (KIP-853). It returns when ctx is done. A leader updates its own entry when it is elected.
+// updateVoterEndpointsLoop keeps this controller's endpoints in the voter set up to date (KIP-853).
+// They become outdated if, for example, the controller moves to another host. The loop then sends the
+// current endpoints to the quorum leader. It sends nothing while this node is the leader, because a
+// leader updates its own entry when it is elected. It returns when ctx is done.
 func (r *runningNode) updateVoterEndpointsLoop(ctx context.Context) {
 	own := r.settings.kraftConfig(r.meta).Endpoints
 	req := kmsg.NewPtrUpdateRaftVoterRequest()

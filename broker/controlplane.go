@@ -23,9 +23,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// controlPlane connects this process to the controllers of the cluster. It holds the quorum
-// node with the metadata log, the newest metadata image and, while this node leads the quorum,
-// the controller's state machine. Its methods may be called concurrently unless noted
+// controlPlane connects this process to the controllers of the cluster. It holds this process's KRaft
+// node, the metadata log and the newest metadata image. While this node leads the quorum,
+// controlPlane also runs the active controller. Its methods may be called concurrently unless noted
 // otherwise.
 type controlPlane struct {
 	log         *slog.Logger
@@ -51,8 +51,9 @@ type controlPlane struct {
 	// active controller starts from this copy.
 	seed atomic.Pointer[controller.ClusterStateSnapshot]
 
-	// snapshotted describes the last snapshot: its offset, when it was written, and the
-	// size of the log then. Only the snapshot loop uses it.
+	// snapshotted describes the last metadata snapshot: its offset, the size of the metadata log at
+	// that point, and the time. Only the goroutine of metadataSnapshotLoop uses it, so it needs no
+	// lock.
 	snapshotted struct {
 		offset int64
 		bytes  int64
@@ -153,9 +154,9 @@ func (c *controlPlane) openMetadataLog(s *settings, store *logstore.Store, meta 
 	return err
 }
 
-// replaceUnusableMetadataLog starts a new metadata log and keeps the files of the unusable one. The other
-// controllers then replicate the records to this node. If there are no other controllers,
-// restoreLostTopics restores the topics.
+// replaceUnusableMetadataLog moves an unusable metadata log aside, without deleting its files, and
+// starts a new log. This node then fetches the records from the other controllers. If there are no
+// other controllers, restoreLostTopics later recreates the topics from the partitions on disk.
 func (c *controlPlane) replaceUnusableMetadataLog(lost *quorum.UnrecoverableLogError, s *settings, store *logstore.Store, meta logstore.MetaProperties, cfg Config) error {
 	if err := store.MarkLogAsStray(c.metadataLog); err != nil {
 		return err
@@ -377,8 +378,9 @@ func (c *controlPlane) CallLocalController(ctx context.Context, req controller.R
 }
 
 // callLocalControllerWithRetry sends a request to the controller in this process. If this node leads
-// the quorum and its controller is still loading, the call waits instead of failing. Kafka's
-// brokers never report a loading controller to clients, so some clients would not retry.
+// the quorum but its controller is still loading, it retries for up to forwardTimeout. It retries
+// here because some clients would not retry such an error: Apache Kafka never reports a loading
+// controller to clients.
 func (c *controlPlane) callLocalControllerWithRetry(ctx context.Context, req controller.Request) (kmsg.Response, error) {
 	backoff := peer.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
 	for until := time.Now().Add(forwardTimeout); ; {
@@ -495,8 +497,9 @@ func (c *controlPlane) writeSnapshotIfDue(ctx context.Context, now time.Time, ev
 	return nil
 }
 
-// loadLastSnapshotInfo reads from disk when the last snapshot was written and how much of the log
-// follows it. Without this, frequent restarts would keep postponing the next snapshot.
+// loadLastSnapshotInfo initializes c.snapshotted from disk. It reads when the last metadata snapshot
+// was written, and how many bytes were appended to the log since then. If these values were reset at
+// each start, frequent restarts would keep postponing the next snapshot.
 func (c *controlPlane) loadLastSnapshotInfo() error {
 	offset, at, err := c.node.LastSnapshot()
 	if err != nil {

@@ -102,8 +102,8 @@ func (s *settings) checkDirectoryBelongsToNode(cfg Config, meta logstore.MetaPro
 }
 
 // formatDataDirectory initializes the data directory for a new node. In a single-node cluster, the
-// node becomes the only voter. Otherwise the given quorumBootstrapConfig supplies the voters. The file
-// meta.properties is written last, so that the directory still counts as unformatted after a crash.
+// node becomes the only voter. Otherwise f supplies the voters. The file meta.properties is written
+// last, so that the directory still counts as unformatted if the node crashes during formatting.
 func formatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig, store *logstore.Store) (logstore.MetaProperties, error) {
 	meta := logstore.MetaProperties{ClusterID: cfg.ClusterID, NodeID: s.nodeID, DirectoryID: cmp.Or(f.directory, newRandomUUID())}
 	if meta.ClusterID == "" {
@@ -121,7 +121,7 @@ func formatDataDirectory(cfg Config, s *settings, f quorumBootstrapConfig, store
 	if err := cfg.FS.Remove(filepath.Join(s.dir, reservedIDFile)); !errors.Is(err, fs.ErrNotExist) {
 		return meta, err
 	}
-	return meta, nil // The id came from the caller of Format.
+	return meta, nil // No id file exists, because the directory id came from Format.
 }
 
 // writeInitialMetadataSnapshot writes the initial snapshot of a new node's metadata log. f.voters is nil if
@@ -162,8 +162,8 @@ func newRandomUUID() [16]byte {
 	}
 }
 
-// checkNoUnrelatedFiles returns an error if dir is not a broker's data directory and contains
-// unrelated files.
+// checkNoUnrelatedFiles returns an error if dir has no meta.properties file but contains a metadata
+// log or unrelated files. Such a directory must not be formatted.
 func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
 	files, err := fsys.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -179,7 +179,8 @@ func checkNoUnrelatedFiles(fsys vfs.FS, dir string) error {
 			return nil
 		case strings.HasPrefix(name, "."), name == "lost+found", strings.HasSuffix(name, ".tmp"):
 		case name == metadataDir:
-			// If formatting was interrupted, the metadata directory contains only a snapshot.
+			// Look for log segments. A metadata directory without segments is accepted, because an
+			// interrupted formatting leaves only a snapshot there.
 			inside, err := fsys.ReadDir(filepath.Join(dir, name))
 			if err != nil {
 				return err

@@ -36,7 +36,7 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEn
 	settings := func() config.ValueLookup { return layers(r.control.image.Load()).BrokerValueLookup() }
 	slots := int(r.settings.values.Int("max.incremental.fetch.session.cache.slots"))
 	if slots == 0 {
-		slots = -1 // 0 would be the default.
+		slots = -1 // In session.Config, 0 would select the default number of slots.
 	}
 	env := &api.HandlerEnv{
 		NodeID: r.meta.NodeID, ClusterID: r.meta.ClusterID, Logger: r.log, Buffers: buffers,
@@ -83,7 +83,8 @@ func (r *runningNode) newHandlerEnv(buffers *protocol.BufferPool) *api.HandlerEn
 	return env
 }
 
-// featuresForAPIVersions returns the features for ApiVersions.
+// featuresForAPIVersions returns the supported and finalized feature levels for an ApiVersions
+// response.
 func (r *runningNode) featuresForAPIVersions() api.Features {
 	f := api.Features{Epoch: -1, Supported: advertisedFeatureRanges()}
 	if im := r.control.image.Load(); im != nil { // Nil if another controller asks before metadata is loaded.
@@ -116,7 +117,7 @@ func (r *runningNode) writeTxnMarkers(ctx context.Context, broker int32, req *km
 	return resp.(*kmsg.WriteTxnMarkersResponse)
 }
 
-// peerConnectionOptions are the options of all connections to other nodes.
+// peerConnectionOptions returns the options that all connections to other nodes use.
 func (r *runningNode) peerConnectionOptions() peer.Options {
 	return peer.Options{
 		Dial: r.cfg.DialFunc, Credentials: r.security.PeerCredentials, ClientID: strconv.Itoa(int(r.settings.nodeID)), Logger: r.log,
@@ -202,7 +203,8 @@ func (r *runningNode) setUpTelemetry() {
 	})
 }
 
-// serveMetricsAndConsole adds the paths that need a started node to the admin listener, if there is one.
+// serveMetricsAndConsole makes the admin listener serve metrics, the web console and the other HTTP
+// paths that need a started node. It does nothing if there is no admin listener.
 func (r *runningNode) serveMetricsAndConsole() {
 	if r.adminRouter == nil {
 		return

@@ -28,23 +28,25 @@ import (
 // askTimeout is the timeout for asking one controller for the cluster id.
 const askTimeout = 500 * time.Millisecond
 
-// quorumBootstrapConfig holds the directory id and the voter set with which a controller formats its data
-// directory. Only the initial voters of a dynamic quorum (controller.quorum.bootstrap.servers) need
-// it. All other nodes use the zero value.
+// quorumBootstrapConfig holds the directory id, the voter set and the SCRAM users with which a node
+// formats its data directory. Only the initial voters of a dynamic quorum
+// (controller.quorum.bootstrap.servers) need the directory id and the voter set.
 type quorumBootstrapConfig struct {
 	directory [16]byte
 	voters    *metadata.VotersRecord                // nil if another controller has formatted its directory first.
-	users     []*metadata.UserScramCredentialRecord // Given to Format.
+	users     []*metadata.UserScramCredentialRecord // The SCRAM users that were passed to Format.
 }
 
-// discoverCluster finds the cluster of a node whose data directory is empty, so that the user need
-// not format the directory. The cluster may run Apache Kafka. If ctx is canceled, discoverCluster
-// returns no error.
+// discoverCluster finds out which cluster this node belongs to if its data directory is empty, so
+// that the user does not have to format the directory. The other nodes may run Apache Kafka. If ctx
+// is canceled, discoverCluster returns no error.
 //
-// A broker waits until a controller reports the cluster id. A controller with static voters asks
-// the other controllers once. If it gets no answer, it computes the id from the voter list, which
-// gives the same id on every controller. A controller with bootstrap servers negotiates with them
-// whether to create or join a cluster (see package formation).
+// The method depends on the kind of node:
+//   - A broker waits until a controller reports the cluster id.
+//   - A controller with static voters asks the other controllers once. If none answers, it computes
+//     the cluster id from the voter list, so every controller gets the same id.
+//   - A controller with bootstrap servers negotiates with those servers whether to create a cluster
+//     or to join one (see package formation).
 func (r *runningNode) discoverCluster(ctx context.Context) (quorumBootstrapConfig, error) {
 	s := r.settings
 	dynamic := s.roles.Controller && len(s.quorum.Servers) > 0
@@ -65,8 +67,8 @@ func (r *runningNode) discoverCluster(ctx context.Context) (quorumBootstrapConfi
 	return quorumBootstrapConfig{}, err
 }
 
-// negotiateClusterBootstrap shares this node's ids and address with the other unformatted controllers, until
-// it is decided whether this node creates a new cluster or joins an existing one.
+// negotiateClusterBootstrap decides whether this node creates a new cluster or joins an existing one.
+// Until then, it serves its node id, directory id and address to the other unformatted controllers.
 func (r *runningNode) negotiateClusterBootstrap(ctx context.Context) (f quorumBootstrapConfig, err error) {
 	s := r.settings
 	if f.directory, err = reserveDirectoryID(r.cfg.FS, s.dir); err != nil {
@@ -114,12 +116,14 @@ func reserveDirectoryID(fsys vfs.FS, dir string) ([16]byte, error) {
 	return id, errors.Join(fsys.SyncDir(filepath.Dir(dir)), vfs.WriteFileAtomic(fsys, path, id[:]))
 }
 
-// reservedIDFile stores the directory id until meta.properties is written.
+// reservedIDFile is the name of the file that stores the directory id until meta.properties is
+// written.
 const reservedIDFile = ".moldau_directory_id"
 
-// chooseBootstrapPlan queries the other controllers to decide whether to create a cluster or join one.
-// If repeat is true, it retries until there is a decision. When joining, it sets the cluster
-// id. self is nil for a node that cannot create a cluster.
+// chooseBootstrapPlan queries the other controllers to decide whether this node creates a cluster or
+// joins one. If repeat is true, it retries until there is a decision. If the node joins a cluster and
+// r.cfg.ClusterID is empty, chooseBootstrapPlan stores the cluster's id there. Pass nil for self if
+// this node cannot create a cluster.
 func (r *runningNode) chooseBootstrapPlan(ctx context.Context, self *formation.UnformattedController, repeat bool) (formation.BootstrapPlan, error) {
 	backoff := peer.Backoff{Min: 10 * time.Millisecond, Max: askTimeout / 2}
 	warn := time.After(quorumPatience)

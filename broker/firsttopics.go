@@ -14,8 +14,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/admin"
 )
 
-// brokersWait is how long a starting node waits for enough brokers to hold the replicas of the
-// topics in Config.Topics.
+// brokersWait is how long a starting node waits until the cluster has enough brokers for the
+// replication factors of the topics in Config.Topics.
 const brokersWait = 30 * time.Second
 
 // createConfiguredTopics creates the topics in Config.Topics that do not exist. If one topic fails, the
@@ -51,7 +51,7 @@ func (r *runningNode) createConfiguredTopic(ctx context.Context, topic Topic, un
 	}
 }
 
-// toCreateTopicsEntry returns the topic for a CreateTopics request.
+// toCreateTopicsEntry converts t to an entry of a CreateTopics request.
 func (t Topic) toCreateTopicsEntry() kmsg.CreateTopicsRequestTopic {
 	rt := kmsg.NewCreateTopicsRequestTopic()
 	rt.Topic, rt.NumPartitions, rt.ReplicationFactor = t.Name, -1, -1

@@ -71,8 +71,9 @@ func Format(cfg Config, first FirstVoters, users ...*metadata.UserScramCredentia
 	return levels, nil
 }
 
-// readBootstrapRecords returns the records that this node writes if it becomes the first controller
-// of a new cluster: those with which it was formatted, or else the default feature levels.
+// readBootstrapRecords returns the metadata records that this node writes if it becomes the first
+// active controller of a new cluster. These records were stored when the data directory was
+// formatted. If they set no metadata.version, the default feature levels are added.
 func readBootstrapRecords(cfg Config, s *settings) []metadata.Record {
 	records, err := quorum.ReadBootstrapRecords(cfg.FS, filepath.Join(s.dir, metadataDir))
 	if err != nil {

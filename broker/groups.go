@@ -33,17 +33,17 @@ type groupCoordinator struct {
 	deletions struct {
 		sync.Mutex
 
-		// pending holds, for each partition of __consumer_offsets, the deleted topics that its
-		// coordinator shard has not been notified of yet. A partition stays in the map while a
-		// goroutine is notifying its shard.
+		// pending maps each partition of __consumer_offsets to the topic deletions that still have to
+		// be sent to the partition's coordinator shard. A partition stays in the map as long as a
+		// goroutine is sending deletions for it.
 		pending map[int32][]*controller.Topic
 	}
 }
 
 var _ api.GroupCoordinator = (*groupCoordinator)(nil)
 
-// parseAssignors parses group.consumer.assignors. Configuration files for Kafka before 4.0 list the
-// assignors by Java class name.
+// parseAssignors parses group.consumer.assignors. It also accepts Java class names, because
+// configuration files for Kafka before 4.0 list the assignors that way.
 func parseAssignors(list string) []string {
 	const classes = "org.apache.kafka.coordinator.group.assignor."
 	var names []string
@@ -112,11 +112,12 @@ func offsetsTopicCreateRequest(s *settings) kmsg.CreateTopicsRequestTopic {
 	)
 }
 
-// handleShardMessage starts the work that a shard asks for. It does not block.
+// handleShardMessage starts the work that a group coordinator shard requests: it initializes share
+// group state or resolves subscription patterns. It does not block.
 func (g *groupCoordinator) handleShardMessage(partition, _ int32, message any) {
 	switch message := message.(type) {
 	case sharegroup.InitializeStateRequest:
-		// Ignore errors, because a later heartbeat of the group asks again.
+		// Ignore errors, because the shard repeats this request on a later heartbeat of the group.
 		g.work.Go(func() { _, _ = g.shareState.InitializeStates(g.ctx, message) })
 	case group.ResolveRegexRequest:
 		g.resolveTopicPatterns(partition, message)
@@ -176,7 +177,7 @@ func (g *groupCoordinator) removeDeletedTopicOffsets(im *controller.Image) {
 	}
 }
 
-// sendTopicDeletionsToShard sends queued topic deletions to the group coordinator of one
+// sendTopicDeletionsToShard sends queued topic deletions to the coordinator shard of one
 // __consumer_offsets partition, until the queue is empty.
 func (g *groupCoordinator) sendTopicDeletionsToShard(partition int32) {
 	for {

@@ -7,29 +7,32 @@ import (
 	"time"
 )
 
-// The client ids of the console and of `moldau health`. They send requests at times that a test cannot
-// predict, so a test's fault applies to them only if it names their id.
+// These are the client ids of the web console and of `moldau health`. A test cannot predict when
+// these two clients send requests. Therefore an injected fault affects them only if the test selects
+// their client id explicitly.
 const (
 	ConsoleClientID     = "moldau-console"
 	HealthCheckClientID = "moldau-health"
 )
 
-// Harness holds the inputs that the packages brokertest and testapi give to a broker. A broker that
-// stores real data uses the zero value.
+// Harness holds the test-only options that the packages brokertest and testapi set on a broker. A
+// production broker uses the zero value.
 type Harness struct {
-	// SkippedSince returns how much time a test has skipped since the given real time. Groups,
-	// transactions and retention add it to the time that has really passed. The controller and
-	// replication do not, so that the cluster stays healthy.
+	// SkippedSince returns how far a test has moved the clock forward since the given wall-clock
+	// time. Groups, transactions and retention add this duration to the time that has really passed.
+	// The controller and replication ignore it, so that the cluster stays healthy.
 	SkippedSince func(time.Time) time.Duration
 	// Seed, if not 0, makes topic ids, member ids and the placement of replicas predictable.
 	Seed uint64
 	// FirstProducerID is the lowest producer id that the controller assigns.
 	FirstProducerID int64
-	// MountAdmin receives the handler of the admin listener. The broker then does not open that listener.
+	// MountAdmin, if not nil, is called with the HTTP handler of the admin listener, so that the
+	// caller can serve it. The broker then does not open the admin listener itself.
 	MountAdmin func(http.Handler)
 }
 
-// coordinatorClock returns the clock of groups and transactions, or nil for the real clock.
+// coordinatorClock returns the clock for groups and transactions, which includes the time that a test
+// has skipped. It returns nil if they should use the real clock.
 func (h Harness) coordinatorClock() func() time.Time {
 	if h.SkippedSince == nil {
 		return nil
@@ -38,8 +41,9 @@ func (h Harness) coordinatorClock() func() time.Time {
 }
 
 // ApplySkippedTime runs the work that is due after a test has moved the clock forward (see
-// Harness.SkippedSince). It expires members, record locks, offsets and transactions, and runs
-// retention and compaction. The call must end before the context of Run is canceled.
+// Harness.SkippedSince). It expires group members, record locks of share groups, committed offsets
+// and transactions. It also runs retention and compaction. Do not cancel the context of Run until
+// ApplySkippedTime has returned.
 func (b *Broker) ApplySkippedTime(ctx context.Context) error {
 	b.mu.Lock()
 	r := b.mu.serving
@@ -61,7 +65,8 @@ type ClientListener struct {
 	Protocol string // PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 	Host     string // The host to bind; empty for all interfaces.
 	Port     int    // The port to bind; 0 takes a free one.
-	// AdvertisedHost is empty if each client gets the address that it connected to.
+	// AdvertisedHost is the host that the broker advertises to clients. If it is empty, the broker
+	// advertises to each client the address that the client connected to.
 	AdvertisedHost string
 	AdvertisedPort int // 0 for the bound port.
 }
@@ -75,5 +80,5 @@ func (b *Broker) ClientListeners() []ClientListener {
 	return out
 }
 
-// IsSingleNode reports whether the configuration names no other node.
+// IsSingleNode reports whether the broker is configured as a cluster of one node.
 func (b *Broker) IsSingleNode() bool { return b.settings.isSingleNode() }

@@ -38,7 +38,7 @@ func (r *runningNode) openAdminListener() error {
 	return nil
 }
 
-// closeAdminListener closes the admin listener if it is open, and waits for its requests.
+// closeAdminListener closes the admin listener if it is open, and waits for running requests to end.
 func (r *runningNode) closeAdminListener() {
 	if r.adminServer.stop != nil {
 		r.adminServer.stop()
@@ -46,8 +46,9 @@ func (r *runningNode) closeAdminListener() {
 	}
 }
 
-// setHealthState sets the state that health checks report, and a text that says what the node is waiting
-// for. After the call, health checks may safely read all components created so far.
+// setHealthState sets the state that health checks report. The parameter waiting says what the node
+// is waiting for. setHealthState takes the same lock as the health checks, so they can then safely
+// read every component that was created before the call.
 func (b *Broker) setHealthState(state admin.BrokerState, waiting string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -99,8 +100,9 @@ func (r *runningNode) notReadyReason() string {
 	return ""
 }
 
-// countLaggingReplicas counts a broker's replicas that are not in sync. It leaves out partitions
-// without a leader and replicas that a reassignment adds, because a restart is not their cause.
+// countLaggingReplicas counts a broker's replicas that are not in the ISR. It skips partitions
+// without a leader and replicas that a reassignment is adding, because those are not out of sync as a
+// result of the broker's restart.
 func countLaggingReplicas(im *controller.Image, broker int32) (count int, example string) {
 	for t := range im.Topics() {
 		for _, p := range t.Partitions {

@@ -36,7 +36,8 @@ func (s *settings) checkCordonedDirs(value string) error {
 	return nil
 }
 
-// isDirCordoned reports whether the data directory takes no new replicas (KIP-1066).
+// isDirCordoned reports whether the data directory is cordoned, which means that it accepts no new
+// replicas (KIP-1066).
 func (s *settings) isDirCordoned(im *controller.Image) bool {
 	dirs := config.SplitList(staticAndDynamicSettings(s.static, im, s.nodeID).BrokerValueLookup()(config.CordonedLogDirs))
 	return im.MetadataVersion() >= metadata.Level43IV0 && slices.ContainsFunc(dirs, s.matchesDataDir)

@@ -129,7 +129,8 @@ func (m *lifecycleManager) run(ctx context.Context) error {
 	}
 }
 
-// newMetadataAppliedEvent describes the newest metadata image for the state machine.
+// newMetadataAppliedEvent returns the event that tells the lifecycle state machine that the broker
+// has applied the metadata log up to the given offset.
 func (m *lifecycleManager) newMetadataAppliedEvent(offset int64) lifecycle.MetadataApplied {
 	ev := lifecycle.MetadataApplied{Offset: offset}
 	if im := m.control.image.Load(); im != nil {
@@ -212,8 +213,9 @@ func (m *lifecycleManager) awaitState(ctx context.Context, want lifecycle.Broker
 	}
 }
 
-// runControlledShutdown asks the controller to move partition leadership away from this broker, and waits. The
-// broker keeps serving requests in the meantime.
+// runControlledShutdown asks the controller to move partition leadership away from this broker, and
+// waits until the shutdown has ended. The broker keeps serving requests in the meantime. Set alone if
+// leadership cannot or should not move to another broker.
 func (m *lifecycleManager) runControlledShutdown(alone bool) {
 	m.sendEvent(lifecycle.StopRequested{Alone: alone})
 	<-m.ended

@@ -18,8 +18,8 @@ type listener struct {
 	Protocol security.Protocol
 	Host     string // The host to bind; empty for all interfaces.
 	Port     int    // The port to bind; 0 takes a free one.
-	// AdvertisedHost is the host that clients get. If it is empty, each client gets the
-	// address that it connected to.
+	// AdvertisedHost is the host that the broker advertises to clients. If it is empty, the broker
+	// advertises to each client the address that the client connected to.
 	AdvertisedHost string
 	AdvertisedPort int // 0 for the bound port.
 }

@@ -11,25 +11,27 @@ import (
 )
 
 const (
-	// producerIDGap is how many producer ids to skip above the highest id found in any
-	// partition, because producers that have not written yet may already have higher ids.
+	// producerIDGap is how many producer ids are skipped when the next producer id is restored from
+	// the partition logs. The gap is needed because a producer that has not written yet may have a
+	// higher id than any id in the logs.
 	producerIDGap = 1_000_000
-	// maxPlausibleProducerID is the upper bound for producer ids that are assumed to come from
-	// the controller. A client can write any id to a log, and a huge id must not exhaust the
-	// id space.
+	// maxPlausibleProducerID limits the ids that count when the next producer id is restored from the
+	// partition logs. Higher ids are ignored, because a client can write any id to a log, and a huge
+	// id would use up all remaining ids.
 	maxPlausibleProducerID = 1 << 48
 )
 
-// restoreEpochsAndProducerID raises the leader epochs and the next producer id in the metadata log above
-// the values found in the partition logs. The metadata can be behind only if the tail of the
-// metadata log was lost.
+// restoreEpochsAndProducerID repairs a metadata log that has lost its newest records. It raises the
+// leader epochs and the next producer id in the metadata above the values found in the partition
+// logs. If no metadata was lost, the partition logs never have higher values.
 //
-// A producer id or leader epoch that is too low would lose acknowledged records. If a producer
-// id is reused, the partition drops the new producer's first batch as a duplicate. If a batch
-// has a lower epoch than the previous batch, recovery treats it as corruption.
+// Without this repair, acknowledged records could be lost. If a producer id is reused, the partition
+// drops the new producer's first batch as a duplicate. If a batch has a lower leader epoch than the
+// previous batch, recovery treats it as corruption.
 //
-// The leader epochs in __share_group_state are not read. If one is higher, its share partition stays
-// fenced. docs/share-groups.md describes the repair.
+// The repair does not read the leader epochs in __share_group_state. If an epoch there is higher than
+// the restored epoch, that share partition stays fenced. docs/share-groups.md describes how to fix
+// this manually.
 //
 // restoreEpochsAndProducerID does nothing if the quorum has other voters, because their metadata is
 // authoritative.

@@ -31,9 +31,9 @@ const (
 // are corrupted, truncated or deleted. restoreLostTopics finds the topics from their partition
 // directories, which the broker would otherwise treat as stray. It cannot recover topic settings.
 //
-// The last arguments describe internal topics, such as __consumer_offsets, as this broker would
-// create them. restoreLostTopics does nothing if the quorum has other voters, because their metadata is
-// authoritative.
+// The parameter internal supplies the settings and partition counts of internal topics, such as
+// __consumer_offsets. restoreLostTopics does nothing if the quorum has other voters, because their
+// metadata is authoritative.
 func (c *controlPlane) restoreLostTopics(ctx context.Context, store *logstore.Store, meta logstore.MetaProperties, internal ...kmsg.CreateTopicsRequestTopic) error {
 	dirs, err := store.ListPartitionDirs()
 	if err != nil {
@@ -71,8 +71,9 @@ func (c *controlPlane) restoreLostTopics(ctx context.Context, store *logstore.St
 	return c.appendMetadataRepairRecords(ctx, r.records)
 }
 
-// appendMetadataRepairRecords stops the controller, appends records to the metadata log, and starts a new controller
-// that has read them.
+// appendMetadataRepairRecords stops the controller and appends records directly to the metadata log.
+// It then resigns the quorum leadership, so that the controller starts again in a new epoch and reads
+// the records.
 func (c *controlPlane) appendMetadataRepairRecords(ctx context.Context, records []metadata.Record) error {
 	l, err := c.node.WaitForLeadership(ctx)
 	if err != nil {
@@ -120,8 +121,8 @@ func (c *controlPlane) readDeletedTopicIDs(ctx context.Context) (map[[16]byte]bo
 	return ids, err
 }
 
-// partitionDirInfo is the information read from a partition's directory. If unknown, the topic
-// id is zero and the epoch is -1.
+// partitionDirInfo is the information read from a partition's directory. id is the topic id, or zero
+// if it is unknown. epoch is -1 if it is unknown.
 type partitionDirInfo struct {
 	number int32
 	id     [16]byte
@@ -140,8 +141,8 @@ type lostTopicRestorer struct {
 	names   []string
 }
 
-// restoreTopic recreates the metadata records of a topic or of partitions that exist on disk but
-// are missing from the cluster metadata.
+// restoreTopic builds the metadata records for the parts of a topic that exist on disk but are
+// missing from the cluster metadata: the whole topic, some partitions, or newer leader epochs.
 func (r *lostTopicRestorer) restoreTopic(name string, found []partitionDirInfo) {
 	id := r.topicID(name, found)
 	known, ok := r.im.Topic(name)
@@ -203,8 +204,9 @@ func (r *lostTopicRestorer) topicID(name string, found []partitionDirInfo) (id [
 	return id
 }
 
-// restoreTopicConfigs restores a topic's settings as far as they are known, and returns how many
-// partitions it should have at least.
+// restoreTopicConfigs builds the config records of a restored topic. For an internal topic, it uses
+// the known settings and returns the configured partition count. For any other topic, it disables
+// retention and returns 0.
 func (r *lostTopicRestorer) restoreTopicConfigs(name string) (partitions int32) {
 	set := func(key, value string) {
 		r.records = append(r.records, &metadata.ConfigRecord{

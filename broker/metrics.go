@@ -10,8 +10,8 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/metrics"
 )
 
-// newMetricsSources collects the components that the metrics endpoints read. Call it only after the
-// node has started.
+// newMetricsSources returns a metrics exporter that reads from the components of this node. Call it
+// only after the node has started.
 func (r *runningNode) newMetricsSources() *metrics.Exporter {
 	node := &metrics.Exporter{
 		ID: r.meta.NodeID, Image: r.control.image.Load, Registry: r.cfg.Gatherer,
@@ -32,7 +32,7 @@ func (r *runningNode) newMetricsSources() *metrics.Exporter {
 	return node
 }
 
-// newPrometheusGatherer returns the gatherer for one request for /metrics.
+// newPrometheusGatherer returns the Prometheus gatherer that serves one scrape of /metrics.
 func (r *runningNode) newPrometheusGatherer(ctx context.Context) prometheus.Gatherer {
 	own := prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) { return r.metricsNode.Gather(ctx) })
 	if r.telemetry == nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// interBrokerClients sends requests to the other brokers of the cluster, over one connection to
-// each by default. It is safe for concurrent use.
+// interBrokerClients sends requests to the other brokers of the cluster. By default it uses one
+// connection per broker. It is safe for concurrent use.
 type interBrokerClients struct {
 	opts     peer.Options
 	listener string // Name of the inter-broker listener.
@@ -34,7 +34,8 @@ type interBrokerClients struct {
 // brokerConnection identifies one of the connections to a broker.
 type brokerConnection struct{ nodeID, shard int32 }
 
-// noShard selects the default connection to a broker.
+// noShard is the value of brokerConnection.shard for the default connection to a broker. That
+// connection is not dedicated to a coordinator shard.
 const noShard = -1
 
 func newInterBrokerClients(opts peer.Options, listener string, image func() *controller.Image) *interBrokerClients {
@@ -48,7 +49,8 @@ func (n *interBrokerClients) Do(ctx context.Context, id int32, req kmsg.Request)
 	return n.sendOnShardConnection(ctx, id, noShard, req)
 }
 
-// sendOnShardConnection is like Do, but uses a connection that serves only one shard of a coordinator.
+// sendOnShardConnection is like Do, but uses a separate connection for each coordinator shard. A
+// shard is the state machine for one partition of a coordinator's internal topic.
 func (n *interBrokerClients) sendOnShardConnection(ctx context.Context, id, shard int32, req kmsg.Request) (kmsg.Response, error) {
 	at, ok := brokerListenerAddress(n.image(), id, n.listener)
 	if !ok {

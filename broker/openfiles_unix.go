@@ -4,9 +4,9 @@ package broker
 
 import "syscall"
 
-// maxOpenFiles returns how many unused log files may stay open: half of the process's file
-// descriptor limit. The other half is for connections. The Go runtime has already raised the limit
-// to the system's maximum.
+// maxOpenFiles returns how many idle log files may stay open: half of the process's file descriptor
+// limit. The other half is for connections. The broker does not raise the limit, because the Go
+// runtime has already raised it to the system's maximum.
 func maxOpenFiles() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {

@@ -18,9 +18,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// applyUsersAndTLSSettings applies moldau.users and moldau.tls. On a single node, moldau.users enables
-// SASL on all client listeners, unless a client listener already uses SASL. moldau.tls enables TLS
-// in the same way.
+// applyUsersAndTLSSettings applies the settings moldau.users and moldau.tls. On a single node,
+// moldau.users enables SASL on all client listeners if none of them uses SASL yet. Likewise,
+// moldau.tls enables TLS on all client listeners if none of them uses TLS yet.
 func (s *settings) applyUsersAndTLSSettings() (err error) {
 	if s.users, err = security.ParseUsers(s.values(config.FirstUsers)); err != nil {
 		return err
@@ -140,7 +140,8 @@ func (s *settings) checkControllerProtocols() error {
 
 // maxRequestBytesBeforeAuth returns the size limit for requests before authentication:
 // sasl.server.max.receive.size, but at most 32 KiB. That is enough for the largest bearer token (16
-// KiB). Larger requests would take memory from the budget of authenticated clients.
+// KiB). With a higher limit, unauthenticated clients could take memory that authenticated clients
+// need.
 func (s *settings) maxRequestBytesBeforeAuth() int {
 	return int(min(s.values.Int("sasl.server.max.receive.size"), 32<<10))
 }
@@ -203,7 +204,8 @@ func (r *runningNode) generateCertificate(context.Context) error {
 }
 
 // CACertificate returns the PEM certificate that clients must trust if the broker runs with
-// moldau.tls=true. It is nil without that setting, and may be nil before Ready.
+// moldau.tls=true. It returns nil without that setting, and may return nil until the broker is ready
+// (see Ready).
 func (b *Broker) CACertificate() []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -219,7 +221,8 @@ func (r *runningNode) serverListenerConfig(l listener, isController bool) server
 	}
 }
 
-// warnIfConfiguredUsersDiffer logs the users of moldau.users that do not exist or have another password.
+// warnIfConfiguredUsersDiffer logs a warning for each user in the setting moldau.users that does not
+// exist in the cluster or has a different password there.
 func (r *runningNode) warnIfConfiguredUsersDiffer(ctx context.Context) {
 	for _, u := range r.settings.users {
 		if err := r.security.CheckPassword(ctx, u); err != nil && ctx.Err() == nil {

@@ -33,7 +33,7 @@ type settings struct {
 // ignoredSettingWarning says why a setting has no effect.
 type ignoredSettingWarning struct{ Name, Reason string }
 
-// A SettingError says which broker setting is invalid, and what to do.
+// A SettingError says which broker setting is invalid, and how to correct it.
 type SettingError struct {
 	Name, Value string
 	Mend        string
@@ -103,14 +103,14 @@ func resolveSettings(c Config) (*settings, error) {
 	return s, nil
 }
 
-// addSetting checks and stores one setting of the user.
+// addSetting validates and stores one broker setting that the user has configured.
 func (s *settings) addSetting(name, value string) error {
 	d, ok := config.LookupBrokerSetting(name)
 	switch {
 	case ok && d.Class == config.Rejected && value != d.Default:
 		return &SettingError{name, value, "this release does not have it; take the line out"}
 	case ok:
-		// Kafka accepts a trailing comma in advertised.listeners.
+		// Drop empty list items, because Kafka accepts a trailing comma in advertised.listeners.
 		if d.Type == config.List {
 			value = strings.Join(dropEmptyStrings(config.SplitList(value)), ",")
 		}
@@ -214,9 +214,12 @@ func (s *settings) checkInterBrokerListener() error {
 	return &SettingError{"inter.broker.listener.name", name, "it is not in listeners"}
 }
 
-// interBrokerListener is the name of the listener on which brokers talk to each other.
-// Without inter.broker.listener.name it is the value of security.inter.broker.protocol. Without both,
-// it is PLAINTEXT, or the first listener if there is none of that name.
+// interBrokerListener returns the name of the listener on which brokers talk to each other. It
+// returns the first of these that applies:
+//   - the value of inter.broker.listener.name, if it is set;
+//   - the value of security.inter.broker.protocol, unless it is PLAINTEXT (the default);
+//   - PLAINTEXT, if a client listener has that name;
+//   - the name of the first client listener.
 func (s *settings) interBrokerListener() string {
 	if name := s.values("inter.broker.listener.name"); name != "" {
 		return strings.ToUpper(name)

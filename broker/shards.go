@@ -24,7 +24,8 @@ type shardedCoordinator struct {
 	// topic is the CreateTopics entry that is used to create the coordinator's internal topic if it is
 	// missing.
 	topic kmsg.CreateTopicsRequestTopic
-	// fewerReplicas allows the topic to have fewer replicas if there are too few brokers.
+	// fewerReplicas allows the internal topic to be created with a lower replication factor than
+	// configured, if there are too few brokers.
 	fewerReplicas bool
 
 	control *controlPlane
@@ -42,7 +43,7 @@ type shardedCoordinator struct {
 type initialPartitionCount struct {
 	topic [16]byte
 	n     int32
-	seen  int64 // Offset of the image.
+	seen  int64 // Offset of the metadata image from which n was read.
 }
 
 // newShardedCoordinator returns a shardedCoordinator that does not lead any partition yet.
@@ -101,7 +102,8 @@ func (p *shardedCoordinator) FindCoordinator(ctx context.Context, key string) (i
 	return at.Leader, nil
 }
 
-// internalTopicSpec returns the internal topic as it should be created with the brokers that run now.
+// internalTopicSpec returns the CreateTopics entry for the coordinator's internal topic. If
+// p.fewerReplicas is set, it limits the replication factor to the number of live brokers.
 func (p *shardedCoordinator) internalTopicSpec() kmsg.CreateTopicsRequestTopic {
 	t := p.topic
 	if p.fewerReplicas {
@@ -138,7 +140,8 @@ func (p *shardedCoordinator) onLeadershipChange(l replica.LeadershipChange) bool
 	return true
 }
 
-// close stops the shards and the goroutines that use them. It writes nothing.
+// close stops the coordinator shards and the goroutines that use them. It writes no records to the
+// internal topic.
 func (p *shardedCoordinator) close() {
 	p.stop()
 	p.runtime.Close()
@@ -157,11 +160,12 @@ func internalTopicCreateRequest(name string, partitions, replicas int64, configs
 	return t
 }
 
-// canLowerReplicationFactor reports whether an internal topic may be created with fewer replicas
-// than the given setting requires. This is allowed only on a single-node cluster that uses the
-// setting's default, because requiring three replicas there would make consumer groups
-// unusable. Otherwise, as in Kafka, creation waits for enough brokers: a topic created only on
-// the first of three nodes would be lost with that node.
+// canLowerReplicationFactor reports whether an internal topic may be created with fewer replicas than
+// the given setting requires. It returns true only in a single-node cluster where the user has not
+// configured the setting. There, the default of three replicas would make consumer groups unusable.
+//
+// In all other cases, as in Kafka, the topic is not created until there are enough brokers. If the
+// topic existed only on the first node that starts, it would be lost when that node is lost.
 func (s *settings) canLowerReplicationFactor(setting string) bool {
 	return s.isSingleNode() && s.static[setting] == ""
 }

@@ -23,8 +23,8 @@ const shareStateTopic = "__share_group_state"
 type shareCoordinator struct {
 	*shardedCoordinator
 
-	// peers reaches the other share coordinators. It has its own connections, so that acknowledgements
-	// and transactions do not wait for each other.
+	// peers sends requests to the share coordinators on other brokers. It has its own connections, so
+	// that share group acknowledgements and transaction requests do not delay each other.
 	peers *interBrokerClients
 }
 

@@ -36,7 +36,8 @@ func (r *runningNode) setUpSharePartitionManager() {
 	})
 }
 
-// produceToDeadLetterTopic appends a batch at the partition's leader, and waits until it is committed.
+// produceToDeadLetterTopic writes a batch to a partition of a share group's dead-letter topic, and
+// waits until the batch is committed. The partition's leader may be another broker.
 func (r *runningNode) produceToDeadLetterTopic(ctx context.Context, topic *controller.Topic, partition int32, records batch.Batch) error {
 	ctx, cancel := context.WithTimeout(ctx, deadLetterTimeout)
 	defer cancel()
@@ -52,8 +53,9 @@ func (r *runningNode) produceToDeadLetterTopic(ctx context.Context, topic *contr
 	}}
 	resp, err := r.deadLetterClients.Do(ctx, leader, req)
 	if err != nil {
-		// Wrap NetworkException first, because the caller uses the first Kafka error to decide whether to
-		// retry. Otherwise a failed login would look like a permanent error of the dead-letter topic.
+		// Put NetworkException first in the error chain, because the caller uses the first Kafka
+		// error to decide whether to retry. Otherwise a failed authentication with the leader would
+		// look like a permanent error of the dead-letter topic.
 		return fmt.Errorf("%w: %w", kerr.NetworkException, err)
 	}
 	topics := resp.(*kmsg.ProduceResponse).Topics

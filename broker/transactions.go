@@ -60,8 +60,8 @@ func newTxnCoordinator(s *settings, control *controlPlane, host Config, ids func
 		NewShard: func(int32) coordinator.Shard { return txn.New(cfg) },
 		Deliver:  t.handleShardMessage,
 		Logger:   host.Logger,
-		// Kafka waits for the log write for up to the transaction's timeout. This broker uses
-		// request.timeout.ms, because clients wait no longer than that anyway.
+		// Kafka uses the transaction's timeout as the timeout for writing to __transaction_state.
+		// This broker uses request.timeout.ms, because clients wait no longer than that anyway.
 		CommitTimeout: s.values.DurationFromMillis("request.timeout.ms"),
 		Metrics:       metrics,
 	})
@@ -111,9 +111,9 @@ func (t *txnCoordinator) handleShardMessage(partition, epoch int32, message any)
 	}
 }
 
-// sendToShard sends a message to the coordinator of one __transaction_state partition, and retries
-// while that coordinator is unavailable. Other errors are ignored, because a reloaded coordinator
-// requests any missing data again.
+// sendToShard sends a message to the coordinator shard of one __transaction_state partition, and
+// retries while that shard is unavailable. It ignores other errors, because a shard that is loaded
+// again repeats its unanswered requests.
 func (t *txnCoordinator) sendToShard(partition int32, in any) {
 	for {
 		_, err := t.runtime.SubmitAndWait(t.ctx, partition, in)

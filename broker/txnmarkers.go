@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/txn/marker"
 )
 
-// writeTxnMarkersFunc writes markers to partitions that a broker leads and waits until they are
-// committed. It returns nil if the broker does not answer.
+// writeTxnMarkersFunc writes transaction markers to partitions that the given broker leads, and waits
+// until the markers are committed. It returns nil if the broker does not answer.
 type writeTxnMarkersFunc func(ctx context.Context, broker int32, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse
 
 // txnMarkerSender sends the transaction markers of this broker's transaction coordinators. The
@@ -46,7 +46,8 @@ func newTxnMarkerSender(t *txnCoordinator, write writeTxnMarkersFunc) *txnMarker
 	return m
 }
 
-// enqueue queues the transaction markers that a coordinator shard needs to have written.
+// enqueue queues transaction markers for sending. partition and epoch identify the
+// __transaction_state partition whose coordinator shard requested the markers.
 func (m *txnMarkerSender) enqueue(partition, epoch int32, owes txn.WriteMarkersRequest) {
 	m.handleEvent(marker.SendMarkersEvent{Partition: partition, Epoch: epoch, Markers: owes})
 }

@@ -1,16 +1,16 @@
-// Package admin serves metrics, health checks and profiles over HTTP. Metrics and health checks
-// need no login, so only a trusted network should reach the listener.
+// Package admin serves metrics, health checks and profiles over HTTP. Metrics and health checks need
+// no login, so only a trusted network should reach the listener.
 //
 //	/metrics       Prometheus metrics
-//	/metrics/NAME  the same under the names that Kafka's dashboards read
+//	/metrics/NAME  the metrics, with the names that existing Kafka dashboards expect
 //	/livez         200 while the process runs
 //	/readyz        200 if the node is ready, otherwise 503 and the reason; also /healthz
-//	/v1/           the same check as Strimzi's agent and Redpanda answer it
-//	/ca.pem        the certificate that clients must trust, with moldau.tls=true
+//	/v1/           health checks in the formats of Strimzi's agent and of Redpanda
+//	/ca.pem        the certificate that clients must trust, if moldau.tls=true
 //	/console/      the web console, which has its own login and may change the cluster
 //	/debug/pprof/  profiles, only for loopback clients; see net/http/pprof
 //
-// Not here: Kafka's own protocol (server, api).
+// The Kafka protocol is not served here, but by the packages server and api.
 package admin
 
 import (
@@ -29,7 +29,8 @@ import (
 
 // Options configures the handler.
 type Options struct {
-	// NewGatherer returns the gatherer for one request for /metrics. It gets the context of the request.
+	// NewGatherer returns the Prometheus gatherer that serves one scrape of /metrics. Its argument is
+	// the context of the HTTP request.
 	NewGatherer func(context.Context) prometheus.Gatherer
 	// KafkaMetrics serves the paths below /metrics. It may be nil.
 	KafkaMetrics http.Handler
@@ -39,10 +40,12 @@ type Options struct {
 	Console http.Handler
 }
 
-// maxConcurrentScrapes limits memory, because each request for /metrics holds a copy of all series.
+// maxConcurrentScrapes is how many requests for /metrics may run at the same time. It limits memory
+// use, because each request holds a copy of all time series.
 const maxConcurrentScrapes = 4
 
-// Handler returns the handler for the paths that need a started node. Router serves the health checks.
+// Handler returns the handler for the HTTP paths that work only after the node has started, such as
+// /metrics. It does not serve the health checks; Router does.
 func Handler(o Options) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", limitConcurrentScrapes(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -69,7 +72,8 @@ func Handler(o Options) http.Handler {
 	return mux
 }
 
-// limitConcurrentScrapes makes a request wait while maxConcurrentScrapes others are served.
+// limitConcurrentScrapes wraps h so that at most maxConcurrentScrapes requests run at the same time.
+// Further requests wait.
 func limitConcurrentScrapes(h http.Handler) http.HandlerFunc {
 	running := make(chan struct{}, maxConcurrentScrapes)
 	return func(w http.ResponseWriter, r *http.Request) {
@@ -83,8 +87,9 @@ func limitConcurrentScrapes(h http.Handler) http.HandlerFunc {
 	}
 }
 
-// requireLocalRequest refuses clients on other machines. It protects the pprof handlers, which reveal
-// the broker's internals and slow it down. Other machines may still need the listener for /metrics or /ca.pem.
+// requireLocalRequest wraps a handler so that it refuses clients on other machines. It protects the
+// pprof handlers, which reveal the broker's internals and slow the broker down. Binding the listener
+// to a loopback address is not always possible, because other machines may need /metrics or /ca.pem.
 func requireLocalRequest(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !IsLocalRequest(r) {

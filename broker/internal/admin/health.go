@@ -27,12 +27,14 @@ type Health struct {
 	LogsToLoad int64
 }
 
-// startupWait is how long a request waits for a starting node. Most nodes start much faster, so a
-// script that only waits for the port gets no error.
+// startupWait is how long a request other than a health check waits for the node to finish starting.
+// Most nodes start much faster than this. A script can therefore send a request as soon as the port
+// is open, without getting an error.
 const startupWait = 2 * time.Second
 
-// Router answers health checks from the beginning of a node's startup. It serves the other paths
-// after SetFallbackHandler. It is safe for concurrent use.
+// Router is the HTTP handler of the admin listener. It answers health checks even while the node is
+// starting. It serves all other paths only after SetFallbackHandler has been called. It is safe for
+// concurrent use.
 type Router struct {
 	http.ServeMux
 
@@ -78,7 +80,8 @@ func NewRouter(checkHealth func() Health) *Router {
 	return r
 }
 
-// registerGetRoute also accepts the path with a final slash, which Strimzi's scripts send.
+// registerGetRoute registers a handler for GET requests to path. It also registers the path with a
+// trailing slash, because Strimzi's scripts send that form.
 func (r *Router) registerGetRoute(path string, serve http.HandlerFunc) {
 	r.Handle("GET "+path, serve)
 	r.Handle("GET "+path+"/{$}", serve)

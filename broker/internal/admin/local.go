@@ -22,18 +22,22 @@ func IsLocalRequest(r *http.Request) bool {
 		}
 	}
 	// Check the Host header too, because any web site can make its name resolve to 127.0.0.1 (DNS
-	// rebinding). A remote request that a local nginx forwards would pass all other checks. Most
-	// versions of nginx forward with HTTP/1.0 by default, so reject that version.
+	// rebinding).
+	//
+	// Also reject HTTP/1.0, because most versions of nginx forward requests with that version by
+	// default. A remote request that a local nginx forwards would pass all other checks.
 	return isLoopbackAddress(r.RemoteAddr) && isLoopbackAddress(r.Host) && r.ProtoAtLeast(1, 1)
 }
 
-// isLoopbackAddress accepts HOST or HOST:PORT.
+// isLoopbackAddress reports whether address is localhost or a loopback IP address. The address has
+// the form HOST or HOST:PORT.
 func isLoopbackAddress(address string) bool {
 	host := (&url.URL{Host: address}).Hostname()
 	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }
 
-// isProxyHeader reports whether reverse proxies, Envoy or Linkerd add the header.
+// isProxyHeader reports whether an HTTP header is one that proxies add to requests. It knows the
+// common reverse proxy headers and those of Envoy and Linkerd.
 func isProxyHeader(canonicalName string) bool {
 	return slices.ContainsFunc([]string{"Forwarded", "Via", "X-Forwarded-", "X-Real-Ip", "X-Envoy-", "L5d-"},
 		func(prefix string) bool { return strings.HasPrefix(canonicalName, prefix) })

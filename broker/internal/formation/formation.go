@@ -1,12 +1,13 @@
-// Package formation decides which cluster a node with an empty data directory belongs to,
-// so that users need not format directories by hand.
+// Package formation decides which cluster a node with an empty data directory belongs to, so that
+// users need not format directories by hand.
 //
-// The node queries each address in controller.quorum.bootstrap.servers. If one of those
-// servers belongs to a cluster, the node joins that cluster. If all of them are also
-// controllers with empty data directories, they create a new cluster together: each computes
-// the same voters and the same cluster id independently. Otherwise the node waits.
+// The node queries each address in controller.quorum.bootstrap.servers. If one of those servers
+// belongs to a cluster, the node joins that cluster. If all of them are also controllers with empty
+// data directories, they create a new cluster together: each computes the same voters and the same
+// cluster id independently. Otherwise the node waits.
 //
-// The package does no I/O: Decide works only on the responses received so far.
+// The package does no I/O. The caller sends the queries and passes the responses to
+// ChooseBootstrapPlan.
 package formation
 
 import (
@@ -38,10 +39,11 @@ type BootstrapPlan struct {
 	// Join is the id of an existing cluster that the node joins. It learns the voters from
 	// the cluster's metadata log.
 	Join string
-	// Found lists the voters of the new cluster to create, including this node, sorted by id.
+	// Found is set if this node must create (found) a new cluster. It lists the voters of that
+	// cluster, including this node, sorted by id.
 	Found []UnformattedController
-	// Wait lists the controller addresses that have not responded yet. It is empty once the node has
-	// decided to join or create a cluster.
+	// Wait lists the addresses of the controllers that the node must wait for, because they have not
+	// responded or have not created the cluster yet. It is empty if Join or Found is set.
 	Wait []string
 }
 

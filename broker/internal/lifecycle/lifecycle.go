@@ -1,9 +1,9 @@
-// Package lifecycle decides how a broker joins its cluster, stays in it and leaves it.
+// Package lifecycle is the state machine with which a broker joins its cluster, stays in it and
+// leaves it. It corresponds to Kafka's BrokerLifecycleManager.
 //
-// A broker registers with the controller, follows the metadata log until it has caught
-// up, loads its logs, asks to be unfenced, and then sends heartbeats. Before it stops it
-// asks the controller to move its leaderships away. Kafka's BrokerLifecycleManager does
-// the same.
+// A broker registers with the controller, catches up with the metadata log, loads its logs, asks to
+// be unfenced, and then keeps sending heartbeats. Before it stops, it asks the controller to move its
+// partition leaderships to other brokers.
 //
 // The package does no I/O and never blocks: StateMachine.Step takes the time and one event, and
 // returns the actions that the caller must perform. Start reading at machine.go.
@@ -65,16 +65,20 @@ type (
 	// harmless.
 	Tick struct{}
 	// MetadataApplied reports that this broker has applied the metadata log up to and including
-	// Offset. Awaited is true if another broker is in controlled shutdown. That broker cannot stop
-	// until all brokers have reported that they know the new partition leaders.
+	// Offset.
+	//
+	// Awaited is true if a broker is in controlled shutdown. Such a broker cannot stop until all
+	// brokers have reported that they know the new partition leaders. The state machine therefore
+	// sends a heartbeat at once.
 	MetadataApplied struct {
 		Offset  int64
 		Awaited bool
-		// CanCordon is true if the cluster's metadata.version has cordoned directories (KIP-1066).
-		// Cordoned is true if this broker's settings cordon its directories.
+		// CanCordon is true if the cluster's metadata.version supports cordoned log directories
+		// (KIP-1066), which accept no new partitions. Cordoned is true if this broker is configured
+		// to cordon its log directories.
 		CanCordon, Cordoned bool
 	}
-	// ResponseReceived has the response to the last request.
+	// ResponseReceived delivers the controller's response to the last request.
 	ResponseReceived struct{ Response kmsg.Response }
 	// RequestFailed reports that the last request to the controller got no response. Err is used only
 	// in error and log messages. If Hopeless is true, a retry would fail too, so a broker that is

@@ -9,14 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// catchUpPoll is the heartbeat interval while a broker catches up with the metadata log, up to
-// its own registration record. The broker polls because only the controller knows the offset
-// of that record.
+// catchUpPoll is the heartbeat interval while a starting broker catches up with the metadata log. The
+// broker has to poll, because only a heartbeat response tells it that the controller considers it
+// caught up.
 const catchUpPoll = 10 * time.Millisecond
 
-// shutdownPoll is the time between the heartbeats of a broker that waits for its
-// leaderships to move. Kafka asks once after 50 ms and then at each heartbeat interval,
-// which makes most controlled shutdowns take two seconds.
+// shutdownPoll is the heartbeat interval during a controlled shutdown, while the broker waits for its
+// partition leaderships to move. Kafka sends one heartbeat after 50 ms and then returns to the normal
+// interval, so most of its controlled shutdowns take two seconds.
 const shutdownPoll = 50 * time.Millisecond
 
 // StateMachine is the lifecycle state machine of one broker. It is not safe for concurrent use.
@@ -105,8 +105,9 @@ func (m *StateMachine) Step(now time.Time, ev Event) Effects {
 	return out
 }
 
-// nextTickTime returns the time of the next tick: when the next request is due or the deadline
-// expires. No request is due while one is in flight. Zero means that no tick is needed.
+// nextTickTime returns when the next Tick is needed: when the next request is due or when m.deadline
+// expires, whichever is earlier. While a request is in flight, only m.deadline counts. The zero time
+// means that no Tick is needed.
 func (m *StateMachine) nextTickTime() time.Time {
 	switch {
 	case m.inFlight:
@@ -196,7 +197,8 @@ func (m *StateMachine) onHeartbeatResponse(now time.Time, resp *kmsg.BrokerHeart
 	err := kerr.ErrorForCode(resp.ErrorCode)
 	switch {
 	case errors.Is(err, kerr.StaleBrokerEpoch), errors.Is(err, kerr.BrokerIDNotRegistered):
-		// This broker was unregistered, or another process took its id.
+		// The controller no longer knows this broker's registration: either the broker was
+		// unregistered, or another process registered with the same id.
 		if m.state == Leaving {
 			m.state = Left
 			return

@@ -208,8 +208,8 @@ func (s *oneWayPipe) fail(err error) {
 	s.changed.Broadcast()
 }
 
-// deadline is the read or the write deadline of a stream. The lock of the stream guards
-// it.
+// deadline is the read or the write deadline of a oneWayPipe. The mutex of that pipe protects its
+// fields.
 type deadline struct {
 	stream *oneWayPipe
 	timer  *time.Timer
