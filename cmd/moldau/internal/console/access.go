@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	// Together these two limits allow ten wrong passwords per second.
+	// These two limits slow down password guessing. Two concurrent logins, each delayed by 200 ms on
+	// failure, allow at most ten wrong passwords per second.
 	maxConcurrentLogins = 2
 	failedLoginDelay    = 200 * time.Millisecond
 	maxLoginFormBytes   = 32 << 10
@@ -69,12 +70,14 @@ func (s *server) authenticate(ctx context.Context, r *http.Request) (*session, e
 	return nil, errNotLoggedIn
 }
 
-// logIn checks credentials. To slow down password guessing, a failed login counts against the limit
-// of concurrent logins for failedLoginDelay, even if the client disconnects.
+// logIn checks a user's name and password, and returns a session. Only a few logins may run at the
+// same time. To slow down password guessing, a failed login keeps its place among them for
+// failedLoginDelay, even if the client disconnects.
 func (s *server) logIn(ctx context.Context, clientAddress, name, password string) (user *session, err error) {
 	err = s.logins.acquireAndRun(ctx, func() (err error) {
 		if user, err = s.checkCredentials(ctx, name, password); err != nil {
-			// The Kafka listener sees only the broker's address, so the client's address is logged here.
+			// Log the HTTP client's address here. The Kafka listener cannot log it, because the
+			// console connects to that listener from the broker's own address.
 			s.node.Logger.Info("a console login failed", slog.String("user", fmt.Sprintf("%.100s", name)), slog.String("client", clientAddress), slog.Any("err", err))
 			<-time.After(failedLoginDelay)
 		}
@@ -116,7 +119,8 @@ func (s *server) serveLogin(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	r.Body = http.MaxBytesReader(w, r.Body, maxLoginFormBytes)
 	next := r.PostFormValue("next")
-	// Go only to pages of the console. Browsers read a backslash as a slash.
+	// After the login, redirect only to a page of the console. Backslashes are rejected because
+	// browsers treat them as slashes.
 	if !strings.HasPrefix(next, ui.Root) || strings.HasPrefix(next, formActionURL("")) || strings.Contains(next, "/..") || strings.Contains(next, `\`) {
 		next = ui.Root
 	}
@@ -135,7 +139,8 @@ func (s *server) serveLogout(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, ui.Root, http.StatusSeeOther)
 }
 
-// cookieName contains the node id, because browsers share cookies between the ports of a host.
+// cookieName returns the name of the session cookie. The name contains the node id, because browsers
+// share cookies between all ports of a host, and several nodes may run on one host.
 func (s *server) cookieName() string { return fmt.Sprintf("moldau-console-%d", s.node.ID) }
 
 func (s *server) sessionToken(r *http.Request) string {

@@ -140,7 +140,8 @@ func renderRecordValueCell(r records.Record, format records.DisplayFormat) g.Nod
 	}
 }
 
-// loadRecord returns the record that the parameters "partition" and "offset" name.
+// loadRecord returns the record that the request parameters "partition" and "offset" select. It
+// truncates the record's key, value and headers to keepBytes bytes each.
 func (v *userRequest) loadRecord(keepBytes int) (t topic, r records.Record, err error) {
 	if t, err = v.loadTopic(); err != nil {
 		return t, r, err

@@ -1,20 +1,24 @@
-// Package console is the web console that a broker serves at /console of its admin listener.
-// docs/console.md describes it for users.
+// Package console is the web console that a broker serves at the path /console of its HTTP admin
+// listener. docs/console.md describes it for users.
 //
-// The console is a Kafka client. It sends ordinary requests to a client listener with the credentials of
-// the person who has logged in, so ACLs and quotas apply and one node shows the whole cluster. Only the
-// throughput of the overview comes from the node itself.
+// The console is a Kafka client. It sends ordinary Kafka requests to a client listener, with the
+// credentials of the logged-in user. Therefore ACLs and quotas apply, and the console of any node
+// shows the whole cluster. The only exception is the throughput on the overview page, which the
+// console reads directly from its own node.
 //
-// A request takes this way:
+// An HTTP request is handled in these steps:
 //
-//  1. ServeHTTP refuses other machines (access.go), and forms that other web sites send.
-//  2. runAsAuthenticatedUser finds the session, waits for a free slot and borrows a Kafka client (session.go).
-//  3. A function from the tables in newRouter does the work. A page only reads, and returns a ui.Page. An
-//     action changes the cluster, and returns the URL to show next.
-//  4. writePage renders and compresses the document.
+//  1. ServeHTTP rejects requests from other machines, unless remote access is configured (access.go).
+//     It also rejects forms that other web sites submit.
+//  2. runAsAuthenticatedUser finds the session, waits until the concurrency limit admits the request,
+//     and gets a Kafka client (session.go).
+//  3. A page function or a form action does the work; newRouter registers both kinds. A page function
+//     only reads, and returns a ui.Page. A form action changes the cluster, and returns the URL to
+//     show next.
+//  4. writePage renders and compresses the HTML document.
 //
-// Nothing runs before the first request, and a client is closed soon after its last use. Package records
-// reads topics, and package ui has the HTML components.
+// The console does no work before the first HTTP request, and it closes each Kafka client soon after
+// its last use. Package records reads topics, and package ui has the HTML components.
 package console
 
 import (
@@ -38,8 +42,9 @@ import (
 )
 
 const (
-	// These limits bound the CPU and memory that the console takes from the broker. Downloads have their
-	// own slots, because they last as long as the browser needs.
+	// These constants limit the CPU time and memory that the console uses in the broker's process.
+	// Downloads have a separate concurrency limit, because a slow browser can keep a download running
+	// for a long time.
 	maxConcurrentPages, maxConcurrentDownloads = 4, 2
 	pageTimeout, downloadTimeout               = 30 * time.Second, 10 * time.Minute
 	maxFormBytes                               = 4 << 20
@@ -142,8 +147,9 @@ func (s *server) newRouter() http.Handler {
 	return http.NewCrossOriginProtection().Handler(mux)
 }
 
-// runAsAuthenticatedUser authenticates an HTTP request and calls the given function with a Kafka client for that
-// user. If either step fails, it writes the login page or an error page and returns nil.
+// runAsAuthenticatedUser authenticates an HTTP request and then calls work with a Kafka client for
+// that user. If authentication or work fails, it writes the login page or an error page and returns
+// nil.
 func (s *server) runAsAuthenticatedUser(w http.ResponseWriter, r *http.Request, limit concurrencyLimiter, timeout time.Duration, work func(*userRequest) error) *userRequest {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
@@ -221,12 +227,12 @@ func (s *server) serveDownload(prepare func(*userRequest) (fileDownload, error))
 			if err != nil {
 				return err
 			}
-			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(downloadTimeout)) // Otherwise the server's limit applies.
+			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(downloadTimeout)) // If this fails, the HTTP server's write timeout applies.
 			w.Header().Set("Content-Type", "application/octet-stream")
 			w.Header().Set("Content-Disposition", `attachment; filename="`+file.fileName+`"`)
 			if err := file.write(w); err != nil {
 				s.node.Logger.Warn("a console download failed", slog.String("file", file.fileName), slog.Any("err", err))
-				panic(http.ErrAbortHandler) // Break the connection, so that nobody takes a part of the file for the whole.
+				panic(http.ErrAbortHandler) // Break the connection, so that the partial file does not look complete.
 			}
 			return nil
 		})

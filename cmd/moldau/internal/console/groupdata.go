@@ -14,18 +14,19 @@ import (
 	"github.com/moldau-broker/moldau/cmd/moldau/internal/cluster"
 )
 
-// group is a group of any type.
+// group holds the console's data about a classic, consumer, share or streams group.
 type group struct {
 	id, state string
 	kind      string // classic, consumer, share or streams.
-	// loadOffsetsAndLags fills these two. A share group has start offsets instead of committed offsets.
+	// offsets and lags are set by loadOffsetsAndLags. offsets holds the committed offsets, or the
+	// start offsets if this is a share group.
 	offsets, lags int64ByPartition
 }
 
 func (gr *group) isShare() bool { return gr.kind == "share" }
 
-// totalLag returns the lag in one topic, or in all topics if topic is empty. It returns nil if the group has
-// no offsets there, or if a lag is unknown.
+// totalLag returns the group's lag in one topic, or in all topics if topic is empty. It returns nil
+// if the group has no offsets in those topics, or if the lag of any partition is unknown.
 func (gr *group) totalLag(topic string) (total *int64) {
 	for p := range gr.offsets {
 		if topic != "" && p.Topic != topic {
@@ -71,7 +72,8 @@ func (v *userRequest) loadGroups() (groups []*group, _ error) {
 	return groups, nil
 }
 
-// loadGroup returns the group that the parameter "id" names. Only ListGroups tells the type of a group.
+// loadGroup returns the group that the request parameter "id" names. It lists all groups to find it,
+// because only the ListGroups response contains a group's type.
 func (v *userRequest) loadGroup() (*group, error) {
 	groups, err := v.loadGroups()
 	i := slices.IndexFunc(groups, func(gr *group) bool { return gr.id == v.param("id") })
@@ -81,8 +83,8 @@ func (v *userRequest) loadGroup() (*group, error) {
 	return groups[i], nil
 }
 
-// loadGroupOffsets fills the offsets of groups, and the lags of share groups. After an error, some
-// offsets are missing.
+// loadGroupOffsets loads the offsets of each group into its offsets field. For share groups it also
+// loads the lags. If it returns an error, some offsets may be missing.
 func (v *userRequest) loadGroupOffsets(groups ...*group) (err error) {
 	var consumerIDs, shareIDs []string
 	for _, gr := range groups {
@@ -109,8 +111,8 @@ func (v *userRequest) loadGroupOffsets(groups ...*group) (err error) {
 	return err
 }
 
-// loadOffsetsAndLags fills the offsets and lags of groups, and returns the end offsets of their partitions. After an
-// error, some offsets are missing.
+// loadOffsetsAndLags sets the offsets and lags fields of each group. It returns the end offsets of
+// the partitions that the groups consume. If it returns an error, some offsets may be missing.
 func (v *userRequest) loadOffsetsAndLags(groups ...*group) (ends int64ByPartition, err error) {
 	err = v.loadGroupOffsets(groups...)
 	consumed := int64ByPartition{}

@@ -17,7 +17,8 @@ import (
 
 const (
 	groupsURL = ui.Root + "groups"
-	// maxSearchedGroups limits the search for a topic's consumers, which loads the offsets of each group.
+	// maxSearchedGroups is the maximum number of groups that the console checks to find a topic's
+	// consumers. The limit is needed because each check loads the group's offsets.
 	maxSearchedGroups = 1000
 )
 
@@ -118,7 +119,8 @@ func groupPage(v *userRequest) (ui.Page, error) {
 	}, nil
 }
 
-// renderGroupOffsetsTable shows the partitions that have an offset or a member.
+// renderGroupOffsetsTable renders a table with one row for each partition in which the group has an
+// offset, or which is assigned to one of the members.
 func (v *userRequest) renderGroupOffsetsTable(gr *group, members []cluster.GroupMember, ends int64ByPartition) g.Node {
 	var largestLag int64
 	clients := map[cluster.TopicPartition][]string{}

@@ -19,8 +19,9 @@ func overviewPage(v *userRequest) (ui.Page, error) {
 	if err != nil {
 		return ui.Page{}, err
 	}
-	// The throughput covers all topics, so only users who may describe the cluster see it. A user who
-	// could read the quorum's state has that permission.
+	// Only users with Describe permission on the cluster may see the throughput, because it includes
+	// all topics. If DescribeQuorum succeeded, the user has that permission and no further check is
+	// needed.
 	mayDescribeCluster := health.Quorum != nil || v.mayDescribeCluster()
 	partitions := health.Offline
 	nodes := ui.NewTable("Nodes", "", "Node", "Broker", "Quorum", "Address", "Rack", "Leaders", "Replicas")
@@ -58,7 +59,8 @@ func (v *userRequest) mayDescribeCluster() bool {
 	return err == nil && resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) != 0
 }
 
-// renderHealthNotices says what is wrong with the cluster, the worst first.
+// renderHealthNotices renders notices about the cluster's problems, with the most serious problem
+// first.
 func renderHealthNotices(health *cluster.Health, mayDescribeCluster bool) g.Node {
 	var notices g.Group
 	addIf := func(condition bool, tone ui.StatusColor, text string) {

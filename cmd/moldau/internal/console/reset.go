@@ -20,12 +20,14 @@ import (
 const (
 	activeGroupMessage = "This group has members. Stop them first."
 	allTopics          = "all topics" // No topic has this name, because it contains a space.
-	// plannedOffsetFormat is one line of the preview's form: topic, partition and new offset.
+	// plannedOffsetFormat formats one planned offset as a line: topic, partition and new offset. The
+	// preview page of an offset reset puts these lines into a hidden form field.
 	plannedOffsetFormat = "%s %d %d\n"
 )
 
-// resetOffsetsPage shows the preview of an offset reset. Its form carries the offsets themselves, so the reset does
-// exactly what the preview shows, even if records arrive in between.
+// resetOffsetsPage shows the preview of an offset reset. The page's form submits the computed
+// offsets, not a target such as "end". So the reset applies exactly the previewed offsets, even if
+// new records arrive before the user submits the form.
 func resetOffsetsPage(v *userRequest) (ui.Page, error) {
 	gr, err := v.loadGroup()
 	if err != nil {
@@ -66,7 +68,8 @@ func resetOffsetsPage(v *userRequest) (ui.Page, error) {
 	return page, nil
 }
 
-// summarizeResetPlan describes the whole plan, because the table shows only one page of it.
+// summarizeResetPlan returns a short summary of an offset reset over all its partitions. The summary
+// is needed because the preview table shows only one page of partitions at a time.
 func summarizeResetPlan(plan []cluster.PartitionOffsetReset) string {
 	var skipped, repeated int64
 	for _, c := range plan {

@@ -29,8 +29,9 @@ type recordSelection struct {
 	unavailablePartitions int
 }
 
-// buildRecordSelection determines which records of a topic the request asks for. It fails if the console
-// is configured to hide records. All pages get records through it, so no other check is needed.
+// buildRecordSelection determines which records of a topic the request asks for. It fails if the
+// console is configured to hide records. This is the only place that must enforce that setting,
+// because every page that shows records calls this function.
 func (v *userRequest) buildRecordSelection(t topic) (sel recordSelection, _ error) {
 	if !v.showsRecords {
 		return sel, newHTTPError(http.StatusForbidden, hiddenRecordsMessage)
@@ -66,7 +67,8 @@ func (v *userRequest) buildRecordSelection(t topic) (sel recordSelection, _ erro
 	return sel, nil
 }
 
-// resolveStartOffsets converts the parameter "from" to the lowest selected offset of each partition.
+// resolveStartOffsets converts the request parameter "from" to the offset at which the selected
+// records start in each partition. from is an offset, a time, "newest", "beginning" or empty.
 func (v *userRequest) resolveStartOffsets(from string, partitions []cluster.TopicPartition) (int64ByPartition, error) {
 	if at, ok := parseTime(from, time.Now()); ok {
 		return v.loadOffsets(partitions, at.UnixMilli()), nil
@@ -103,8 +105,9 @@ func parseTime(text string, now time.Time) (time.Time, bool) {
 // 15 in partition 0 and offset 7 in partition 1. The cursor "start" holds lower bounds, and the
 // cursor "end" holds upper bounds.
 
-// maxBrowsedPartitions limits the partitions that are browsed together. The URL of a page holds an
-// offset for each of them, and must stay below the 8 KiB that proxies accept.
+// maxBrowsedPartitions is the maximum number of partitions that one list of records reads from. The
+// page's URL holds an offset for each partition, and the URL must stay below the 8 KiB that proxies
+// accept.
 const maxBrowsedPartitions = 256
 
 func rangeStart(r records.OffsetRange) int64 { return r.Start }

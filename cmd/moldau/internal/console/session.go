@@ -22,8 +22,9 @@ import (
 const (
 	maxSessions     = 256
 	sessionLifetime = 12 * time.Hour
-	// clientLifetime is how long a session reuses its connections. After that it logs in to Kafka again, so
-	// a deleted user or a changed password ends the session.
+	// clientLifetime is how long a session reuses its Kafka client. After this time, the session logs
+	// in to Kafka again. That login fails, and so ends the session, if the user was deleted or the
+	// password was changed.
 	clientLifetime = 30 * time.Second
 	kafkaTimeout   = 5 * time.Second
 )
@@ -42,8 +43,9 @@ type cachedKafkaClient struct {
 	expiresAt time.Time
 }
 
-// withClient calls work with a client that no other request uses at the same time. A stored session keeps
-// one client for its next request, because a SCRAM login to each broker costs more CPU than a page.
+// withClient calls work with a Kafka client that no other request uses at the same time. If the
+// session is in a sessionStore, it keeps one client open for its next request. This saves CPU time,
+// because a SCRAM login to each broker costs more than building a page.
 func (s *session) withClient(node broker.ConsoleNode, work func(*cluster.Client) error) error {
 	cl := s.idle.Swap(nil)
 	if cl == nil {
@@ -97,8 +99,9 @@ type sessionStore struct {
 	}
 }
 
-// add stores a session and returns its secret token. If the store is full, the user with the most
-// sessions loses the oldest one, so that one user cannot log out all others.
+// add stores a session and returns its secret token. If the store is full, add first removes the
+// oldest session of the user who has the most sessions. So a user who logs in many times cannot push
+// out the sessions of all other users.
 func (st *sessionStore) add(s *session, now time.Time) (token string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -121,7 +124,8 @@ func (st *sessionStore) add(s *session, now time.Time) (token string) {
 	return token
 }
 
-// find returns nil if the token is unknown or its session has expired.
+// find returns the session for a token. It returns nil if the token is unknown or the session has
+// expired.
 func (st *sessionStore) find(token string, now time.Time) *session {
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -20,8 +20,9 @@ type topic struct {
 	err        error
 }
 
-// loadTopics returns the named topics, or all topics that the user may describe. It asks this node, which is
-// known to be up, and does not use the client's metadata cache.
+// loadTopics returns the metadata of the named topics. Without names, it returns all topics that the
+// user may describe. It bypasses the client's metadata cache. It sends the request to the node that
+// serves the console, because that node is certainly running.
 func (v *userRequest) loadTopics(names ...string) ([]topic, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	for _, name := range names {
@@ -39,7 +40,7 @@ func (v *userRequest) loadTopics(names ...string) ([]topic, error) {
 	return topics, nil
 }
 
-// loadTopic returns the topic that the path names.
+// loadTopic returns the metadata of the topic that is named in the request's URL path.
 func (v *userRequest) loadTopic() (topic, error) {
 	topics, err := v.loadTopics(v.request.PathValue("topic"))
 	if err != nil {
@@ -64,7 +65,8 @@ func onlinePartitions(topics ...topic) (online []cluster.TopicPartition) {
 	return online
 }
 
-// int64ByPartition has an offset, a count or a size for each partition. Unknown values are missing.
+// int64ByPartition maps partitions to numbers such as offsets, record counts or sizes. A partition
+// has no entry if its value is unknown.
 type int64ByPartition map[cluster.TopicPartition]int64
 
 func (values int64ByPartition) getOrNil(p cluster.TopicPartition) *int64 {
@@ -74,7 +76,7 @@ func (values int64ByPartition) getOrNil(p cluster.TopicPartition) *int64 {
 	return nil
 }
 
-// sum returns nil if the value of any partition of the topic is unknown.
+// sum adds up the values of all partitions of t. It returns nil if any partition has no value.
 func (values int64ByPartition) sum(t topic) *int64 {
 	var total int64
 	for _, p := range t.partitions {
@@ -87,8 +89,9 @@ func (values int64ByPartition) sum(t topic) *int64 {
 	return &total
 }
 
-// countOffsetsUntilEnd returns, for each partition, the end offset minus the offset in the receiver. An offset
-// of -1 means the end of the partition, and gives 0.
+// countOffsetsUntilEnd returns ends[p] minus values[p] for each partition p that is in both maps. A
+// count is never negative. If values[p] is -1, which stands for the end of the partition, the count
+// is 0.
 func (values int64ByPartition) countOffsetsUntilEnd(ends int64ByPartition) int64ByPartition {
 	counts := make(int64ByPartition, len(values))
 	for p, start := range values {
@@ -159,8 +162,11 @@ func (v *userRequest) loadPartitionSizes(topics ...topic) int64ByPartition {
 // lookup reads a batch.
 const maxTimeLookups = 500
 
-// loadRecordRateHistory returns a topic's records per second during the given time before now, oldest first. It
-// looks up offsets by time, so it needs no stored samples, but relies on the timestamps of the records.
+// loadRecordRateHistory returns a topic's rate in records per second over the recent past. It divides
+// the time from now-window to now into equal periods, and returns one rate per period, oldest first.
+//
+// It computes the rates by looking up offsets by timestamp. So it needs no stored metrics, but the
+// result is only as accurate as the records' timestamps.
 func (v *userRequest) loadRecordRateHistory(t topic, ends int64ByPartition, window time.Duration) []float64 {
 	const maxPeriods = 30
 	rates := make([]float64, min(maxPeriods, maxTimeLookups/len(t.partitions)))

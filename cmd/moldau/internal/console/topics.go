@@ -66,11 +66,13 @@ func topicsPage(v *userRequest) (ui.Page, error) {
 	}, nil
 }
 
-// maxMeasuredPartitions limits the CPU time of the list of topics. Each partition needs three lookups.
+// maxMeasuredPartitions is the maximum number of partitions for which the topic list page loads
+// record counts and sizes. It limits the page's CPU time, because each partition needs three lookups.
 const maxMeasuredPartitions = 5000
 
-// topicsWithinPartitionLimit returns the topics for which the list shows records and sizes. It leaves out
-// a topic if its partitions would exceed maxMeasuredPartitions.
+// topicsWithinPartitionLimit selects the topics for which the topic list page shows record counts and
+// sizes. It skips a topic if adding it would bring the total number of partitions above
+// maxMeasuredPartitions.
 func topicsWithinPartitionLimit(topics []topic) (selected []topic) {
 	left := maxMeasuredPartitions
 	for _, t := range topics {
@@ -185,7 +187,8 @@ func createTopic(v *userRequest) (string, error) {
 		settings[pair[0]] = &pair[1]
 	}
 	result, err := v.kafka.CreateTopic(v.ctx, int32(partitions), int16(replicas), settings, v.param("topic"))
-	// Show the list, because the topic's own page fails until its leaders are ready.
+	// Redirect to the topic list. The new topic's own page would fail until the partition leaders are
+	// ready.
 	return setQueryParams(topicsURL, "search", v.param("topic")), wrapWithBrokerMessage(err, result.ErrMessage)
 }
 

@@ -65,7 +65,8 @@ func (v *userRequest) describeActionTarget() string {
 	return strings.Join(parts, " ")
 }
 
-// warnIfLoadFailed adds a notice that a part of the page is missing. A part that the user may not see needs no notice.
+// warnIfLoadFailed adds a warning to the page if err is not nil. The warning says that the named part
+// of the page could not be loaded. Authorization errors cause no warning.
 func (v *userRequest) warnIfLoadFailed(part string, err error) {
 	if err != nil && !isAuthorizationError(err) {
 		v.notices = append(v.notices, ui.NoticeBox(ui.Warning, fmt.Sprintf("%s could not be loaded: %v", part, err)))
@@ -85,7 +86,8 @@ func (v *userRequest) addActionColumnUnlessReadOnly(columns ...string) []string 
 	return columns
 }
 
-// setQueryParams sets query parameters, given as names and values in turn. An empty value removes the parameter.
+// setQueryParams returns the URL address with the given query parameters set. pairs is a list of the
+// form name, value, name, value. An empty value removes that parameter.
 func setQueryParams(address string, pairs ...string) string {
 	path, rawQuery, _ := strings.Cut(address, "?")
 	query, _ := url.ParseQuery(rawQuery) // Invalid parameters are dropped.
@@ -97,7 +99,8 @@ func setQueryParams(address string, pairs ...string) string {
 	return strings.TrimSuffix(path+"?"+query.Encode(), "?")
 }
 
-// currentURL returns the URL of this page with changed parameters.
+// currentURL returns the URL of the current page with the given query parameters changed. pairs is a
+// list of the form name, value, name, value.
 func (v *userRequest) currentURL(pairs ...string) string {
 	return setQueryParams(v.request.URL.RequestURI(), append(pairs, "done", "")...)
 }
@@ -110,7 +113,8 @@ func (v *userRequest) renderSearchBar(label string, moreFields ...g.Node) g.Node
 	return ui.Toolbar("Search", ui.Input(label, "search", v.param("search"), h.Type("search"), h.Placeholder("Press / to search")), g.Group(moreFields))
 }
 
-// searchAndSort keeps the items whose name contains the search text, and sorts them by name. It changes items.
+// searchAndSort returns the items whose name contains the request parameter "search", sorted by name.
+// It modifies the items slice in place.
 func searchAndSort[T any](v *userRequest, items []T, name func(T) string) []T {
 	wanted := strings.ToLower(strings.TrimSpace(v.param("search")))
 	items = slices.DeleteFunc(items, func(item T) bool { return !strings.Contains(strings.ToLower(name(item)), wanted) })
@@ -118,7 +122,7 @@ func searchAndSort[T any](v *userRequest, items []T, name func(T) string) []T {
 	return items
 }
 
-// paginate returns the items of the requested page, and links to its neighbors.
+// paginate returns the items of the requested page, and links to the previous and next pages.
 func paginate[T any](v *userRequest, items []T) (shown []T, links g.Node) {
 	if len(items) <= rowsPerPage {
 		return items, nil

@@ -17,8 +17,8 @@ const (
 	// MaxBatchBytes limits the decompressed size of a batch. It is a little more than the largest request
 	// that a broker accepts by default.
 	MaxBatchBytes = 128 << 20
-	// MaxSearchBytes is the number of bytes that a filter searches at the start of each key, value or
-	// header.
+	// MaxSearchBytes is how much of each key, value or header a filter searches. The filter ignores
+	// all later bytes.
 	MaxSearchBytes = 1 << 20
 	maxHeaders     = 1000
 )
@@ -28,7 +28,7 @@ var (
 	errOffsetOrder   = errors.New("its offsets are out of order")
 )
 
-// Field is a key, a value, or a part of a header.
+// Field holds the bytes of a record's key or value, or of a header's key or value.
 type Field struct {
 	Bytes []byte // The beginning of the field.
 	Size  int    // The size of the whole field, or -1 for null.
@@ -45,7 +45,7 @@ func (f Field) Truncate(maxBytes int) Field {
 // Header is a record header.
 type Header struct{ Key, Value Field }
 
-// Record is a record with its position.
+// Record is a Kafka record together with its partition and offset.
 type Record struct {
 	Partition           int32
 	Offset, TimestampMs int64
@@ -96,8 +96,9 @@ func (s *scanner) matchingRecords(b Batch, within OffsetRange) iter.Seq[Record] 
 	}
 }
 
-// batchReader decompresses and parses one batch at a time. Unlike batch.RecordIterator, it never holds a
-// whole record in memory. After the first error, all fields read as zero.
+// batchReader decompresses and parses one batch at a time, as a stream. Unlike batch.RecordIterator,
+// it keeps only the beginning of a large key, value or header in memory. After the first error, every
+// read returns a zero value.
 type batchReader struct {
 	stream    io.ReadCloser
 	buffered  bufio.Reader
@@ -122,7 +123,8 @@ func (in *batchReader) close() (costBytes int64) {
 	return in.costBytes
 }
 
-// readRecord replaces r by the next record. The fields are valid until the next call.
+// readRecord reads the next record of the batch into r. The bytes of r's key, value and headers are
+// valid only until the next call.
 func (in *batchReader) readRecord(b Batch, r *Record) {
 	in.fields, r.Headers, r.Problem = in.fields[:0], r.Headers[:0], ""
 	in.readVarint() // The length of the record.

@@ -17,9 +17,10 @@ import (
 // DisplayFormat says how the bytes of a field are shown.
 type DisplayFormat string
 
-// The formats. Numbers are big-endian, as Kafka's serializers write them.
+// These are the display formats. Integer and Float read the bytes as big-endian, because Kafka's
+// serializers write numbers that way.
 const (
-	Auto    DisplayFormat = "auto" // JSON, text or hex, by the content.
+	Auto    DisplayFormat = "auto" // JSON, text or hex, depending on the content.
 	Text    DisplayFormat = "text"
 	JSON    DisplayFormat = "json"
 	Integer DisplayFormat = "integer" // 1, 2, 4 or 8 bytes, signed.
@@ -28,8 +29,8 @@ const (
 	Base64  DisplayFormat = "base64"
 )
 
-// Decode returns the field as text, and the format that it used. If the bytes do not fit the wanted
-// format, it chooses a format like Auto does.
+// Decode returns the field as text, and the format that it used. If the bytes are not valid in the
+// wanted format, Decode chooses JSON, text or hex based on the content.
 func (f Field) Decode(wanted DisplayFormat) (string, DisplayFormat) {
 	b := f.Bytes
 	switch {
@@ -49,7 +50,7 @@ func (f Field) Decode(wanted DisplayFormat) (string, DisplayFormat) {
 		return string(b), Text
 	}
 	for i := 1; f.IsTruncated() && i < utf8.UTFMax && !utf8.Valid(b); i++ {
-		b = b[:len(b)-1] // The cut may have split a character.
+		b = b[:len(b)-1] // Truncation may have split a UTF-8 character.
 	}
 	isContainer := len(b) > 0 && (b[0] == '{' || b[0] == '[')
 	switch {

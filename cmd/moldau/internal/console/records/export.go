@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// Export passes all matching records to write, one partition after the other and oldest first. It holds
-// one page in memory.
+// Export calls write for each record in ranges that matches the filter. It exports the partitions one
+// after another, each in offset order. To limit memory use, it holds the result of only one Scan call
+// at a time.
 func Export(ctx context.Context, fetch FetchFunc, ranges []OffsetRange, filter Filter, write func(ExportedRecord) error) error {
 	for _, rest := range ranges {
 		for rest.Len() > 0 {
@@ -92,11 +93,12 @@ func NewJSONLinesWriter(w io.Writer) func(ExportedRecord) error {
 	return func(r ExportedRecord) error { return out.Encode(r) }
 }
 
-// NewCSVWriter returns a function that writes a record as one row of CSV. It writes the column names
-// at once, so that an export without records has them, too.
+// NewCSVWriter returns a function that writes a record as one row of CSV. NewCSVWriter itself writes
+// the header row, so that even an export without records has column names.
 func NewCSVWriter(w io.Writer) func(ExportedRecord) error {
 	out := csv.NewWriter(w)
-	// If writing the column names fails, writing the first record returns the same error.
+	// The error can be ignored here, because the writer returns it again when the first record is
+	// written.
 	_ = out.WriteAll([][]string{{"partition", "offset", "timestamp", "key", "key_encoding", "value", "value_encoding", "headers", "transaction", "problem"}})
 	return func(r ExportedRecord) error {
 		headers, err := json.Marshal(r.Headers)

@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TransactionOutcome is the state of the transaction that wrote a record. It is empty without a transaction.
+// TransactionOutcome is the state of the transaction that wrote a record. It is empty if the record
+// is not transactional.
 type TransactionOutcome string
 
 // The outcomes of a transaction.
@@ -30,12 +31,13 @@ type Batch struct {
 	Outcome TransactionOutcome
 }
 
-// FetchFunc returns consecutive batches, beginning with the first batch that ends after offset. Only that
-// batch may exceed maxBytes. The result is empty if there is no such batch.
+// FetchFunc fetches consecutive record batches from a partition. The first batch is the one that
+// contains offset, or the next one if no batch contains it. Only the first batch may exceed maxBytes.
+// The result is empty if there is no batch at or after offset.
 type FetchFunc func(ctx context.Context, partition int32, offset int64, maxBytes int32) ([]Batch, error)
 
-// NewLeaderFetchFunc returns a FetchFunc that sends Fetch requests to the leaders of a topic. The partitions
-// must be sorted.
+// NewLeaderFetchFunc returns a FetchFunc that sends Fetch requests to the partition leaders of a
+// topic. topic.Partitions must be sorted by partition number.
 func NewLeaderFetchFunc(cl *kgo.Client, topic kmsg.MetadataResponseTopic) FetchFunc {
 	return func(ctx context.Context, partition int32, offset int64, maxBytes int32) ([]Batch, error) {
 		wanted := kmsg.NewFetchRequestTopicPartition()
@@ -73,8 +75,10 @@ func sendFetch(ctx context.Context, leader *kgo.Broker, req *kmsg.FetchRequest) 
 	return got, kerr.ErrorForCode(got.ErrorCode)
 }
 
-// splitBatches returns the complete batches that end after offset. Transactional batches get the given
-// outcome, unless the response lists their transaction as aborted.
+// splitBatches splits the data of a Fetch response into batches. It leaves out batches that lie
+// entirely before offset, and an incomplete last batch. A transactional batch is marked Aborted if
+// the response lists its transaction as aborted. Other transactional batches are marked with the
+// given outcome.
 func splitBatches(got *kmsg.FetchResponseTopicPartition, offset int64, outcome TransactionOutcome) (batches []Batch, _ error) {
 	aborted := got.AbortedTransactions
 	slices.SortFunc(aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {

@@ -1,12 +1,14 @@
 // Package records reads, filters, decodes and exports the records of a topic for the web console.
 //
-// The console runs in the broker's process, so no topic may make it use much memory or CPU. This is why
-// the package does not use a Kafka consumer, which decompresses whole batches. It sends single fetches
-// (fetch.go), streams each batch and keeps only the beginning of large fields (batch.go).
+// The console runs in the broker's process, so it must use little memory and CPU, whatever a topic
+// contains. For this reason the package does not use a Kafka consumer, which decompresses whole
+// batches. Instead it sends individual Fetch requests (fetch.go). It decompresses each batch as a
+// stream, and keeps only the beginning of large keys, values and headers (batch.go).
 //
-// Start reading at Scan. It merges partitions by timestamp and stops when it has a page or has used up
-// its budget. It returns the offset ranges that remain. Invariant: scanning the remaining ranges again
-// and again returns each matching record exactly once, and in offset order within a partition.
+// Start reading at Scan. Scan merges the records of several partitions by timestamp. It stops when it
+// has a full page of records, or when it has processed Query.BudgetBytes bytes. It also returns the
+// offset ranges that are still unread. If the caller keeps scanning those ranges, it gets each
+// matching record exactly once, and in offset order within a partition.
 package records
 
 import (
@@ -16,13 +18,14 @@ import (
 )
 
 const (
-	// DefaultBudgetBytes is the default limit on the bytes that one scan processes. That much data
-	// takes about 30 ms.
+	// DefaultBudgetBytes is the default limit on the bytes that one scan processes. Processing that
+	// much data takes about 30 ms.
 	DefaultBudgetBytes = 24 << 20
-	// A scan's work limit is measured in bytes. Each fetch and each field counts as this many extra
-	// bytes, to account for its CPU time.
+	// A scan limits its work by counting the bytes that it processes. To account for CPU overhead, it
+	// adds fetchCostBytes to the count for each fetch, and fieldCostBytes for each key or value.
 	fetchCostBytes, fieldCostBytes = 64 << 10, 48
-	// The fetch size begins small, because most pages need few records of each partition.
+	// The size of a partition's fetches grows from firstFetchBytes to maxFetchBytes. The first fetch
+	// is small because most pages need only a few records from each partition.
 	firstFetchBytes, maxFetchBytes = 16 << 10, 1 << 20
 )
 
@@ -110,7 +113,9 @@ func Scan(ctx context.Context, fetch FetchFunc, q Query) (page Page, err error) 
 	return page, nil
 }
 
-// findMatchInEachPartition reads the partitions in turn, until each has a match or is read completely.
+// findMatchInEachPartition fetches from the partitions in turn, until each partition has a matching
+// record buffered or has no unread offsets left. It stops early and returns true if the scan has
+// exceeded Query.BudgetBytes.
 func (s *scanner) findMatchInEachPartition(ctx context.Context, cursors []*partitionCursor) (outOfBudget bool, err error) {
 	read := s.readForward
 	if s.NewestFirst {

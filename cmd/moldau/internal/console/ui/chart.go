@@ -10,8 +10,9 @@ import (
 	h "maragu.dev/gomponents/html"
 )
 
-// Sparkline draws values at equal distances, oldest first. The vertical axis begins at zero. It returns
-// nil for fewer than two values.
+// Sparkline renders a small line chart. values must be ordered oldest first, and they are spaced
+// evenly along the horizontal axis. The vertical axis begins at zero. Sparkline returns nil if there
+// are fewer than two values.
 func Sparkline(values []float64, period string, format func(float64) FormattedNumber) g.Node {
 	if len(values) < 2 {
 		return nil
@@ -30,7 +31,8 @@ func Sparkline(values []float64, period string, format func(float64) FormattedNu
 	}
 }
 
-// CountWithBar shows a count, and draws its share of the largest count in the column.
+// CountWithBar renders a count next to a horizontal bar. The length of the bar shows value as a
+// fraction of largest, which is the largest count in the table column.
 func CountWithBar(value, largest int64) g.Node {
 	return h.Span(h.Class("bar"),
 		h.Progress(h.Value(strconv.FormatInt(value, 10)), h.Max(strconv.FormatInt(max(largest, 1), 10)), h.Aria("hidden", "true")),

@@ -35,7 +35,8 @@ func Toolbar(submitLabel string, fields ...g.Node) g.Node {
 	return h.Form(h.Class("toolbar"), g.Group(fields), h.Button(g.Text(submitLabel)))
 }
 
-// PostForm is a form that changes something.
+// PostForm renders a form that is submitted to url with HTTP POST. Use it for actions that change
+// state.
 func PostForm(url string, content ...g.Node) g.Node {
 	return h.Form(h.Method("post"), h.Action(url), g.Group(content))
 }
@@ -43,8 +44,9 @@ func PostForm(url string, content ...g.Node) g.Node {
 // SubmitButton is the main button of a form.
 func SubmitButton(label string) g.Node { return h.Button(h.Class("primary"), g.Text(label)) }
 
-// Dialog is a button that opens a form above the page. It needs no script. The tone Bad marks an action
-// that destroys something. The dialogs of a page must have different URLs.
+// Dialog renders a button that opens a form in a pop-up, without JavaScript. Pass the color Bad for a
+// destructive action. Each dialog on a page must have a different url, because the dialog's HTML id
+// is derived from it.
 func Dialog(tone StatusColor, label, url string, fields ...g.Node) g.Node {
 	id := fmt.Sprintf("dialog-%x", crc32.ChecksumIEEE([]byte(url)))
 	toggle := g.Group{h.Type("button"), g.Attr("popovertarget", id)}

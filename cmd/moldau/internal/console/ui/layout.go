@@ -1,6 +1,6 @@
-// Package ui has the HTML components, the style sheet and the script of the web console. It knows nothing
-// about Kafka. All text is escaped, and no component has an inline style or script, because the console's
-// content security policy forbids them. Start reading at Document.
+// Package ui has the HTML components, the style sheet and the script of the web console. It knows
+// nothing about Kafka. The components escape all text. They use no inline styles or scripts, because
+// the console's content security policy forbids them. Start reading at HTMLDocument.
 package ui
 
 import (
@@ -13,7 +13,7 @@ import (
 	h "maragu.dev/gomponents/html"
 )
 
-// Root is the path of the console.
+// Root is the URL path under which the console is served.
 const Root = "/console/"
 
 var (
@@ -40,7 +40,8 @@ func LookupAsset(name string) (content, mediaType string) {
 
 var assetsChecksum = sync.OnceValue(func() uint32 { return crc32.ChecksumIEEE([]byte(styleSheet + script + logo)) })
 
-// assetURL changes with the content, so that browsers can cache assets forever.
+// assetURL returns the URL of a static file. The URL contains a checksum of the static files, so it
+// changes when they change. Browsers can therefore cache the file forever.
 func assetURL(name string) string {
 	return fmt.Sprintf("%sassets/%s?v=%x", Root, name, assetsChecksum())
 }
@@ -69,7 +70,8 @@ func icon(pathData string) g.Node {
 	return h.SVG(h.Class("icon"), g.Attr("viewBox", "0 0 24 24"), h.Aria("hidden", "true"), g.El("path", g.Attr("d", pathData)))
 }
 
-// HTMLDocument returns a whole HTML document. Without sections it has no sidebar, which suits the login.
+// HTMLDocument renders a complete HTML document for a page. sections are the links in the sidebar. If
+// sections is nil, as on the login page, the document has no sidebar.
 func HTMLDocument(p Page, sections []NavLink, status g.Node) g.Node {
 	return h.Doctype(h.HTML(h.Lang("en"),
 		h.Head(
@@ -105,7 +107,8 @@ func Tabs(links []NavLink) g.Node {
 	return h.Nav(h.Class("tabs"), h.Aria("label", "Views"), g.Map(links, NavLink.render))
 }
 
-// AutoRefreshRegion marks content that the script reloads every few seconds. A page may have one such part.
+// AutoRefreshRegion wraps content that the console's JavaScript reloads every few seconds. A page may
+// have at most one such region.
 func AutoRefreshRegion(content ...g.Node) g.Node { return h.Div(h.ID("live"), g.Group(content)) }
 
 // Section is content with a heading. Extras appear beside the heading.
@@ -116,7 +119,7 @@ func Section(title string, content g.Node, extras ...g.Node) g.Node {
 // StatusColor is the color of a badge or a notice.
 type StatusColor string
 
-// The tones.
+// These are the colors for badges and notices.
 const (
 	Neutral StatusColor = "neutral"
 	Good    StatusColor = "good"
@@ -151,7 +154,7 @@ func Footer(summary string, buttons ...g.Node) g.Node {
 	return h.Div(h.Class("footer"), MutedText(summary), h.Div(h.Class("actions"), g.Group(buttons)))
 }
 
-// StatCardRow is a row of cards, each made by Stat.
+// StatCardRow renders a row of cards. Use StatCard to create each card.
 func StatCardRow(cards ...g.Node) g.Node { return h.Dl(h.Class("stats"), g.Group(cards)) }
 
 // StatCard renders a card with one value and its label. The value may have any type that Table.AddRow

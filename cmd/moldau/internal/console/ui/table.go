@@ -8,7 +8,8 @@ import (
 	h "maragu.dev/gomponents/html"
 )
 
-// maxTableRows bounds the size of tables that have no pages.
+// maxTableRows is the maximum number of rows that a table shows. It limits the size of tables that
+// are not paginated.
 const maxTableRows = 500
 
 // Table is an HTML table that is built row by row. Numeric columns are right-aligned.
@@ -25,8 +26,8 @@ func NewTable(label, emptyText string, columns ...string) *Table {
 	return &Table{label: label, emptyText: emptyText, columns: columns, isNumeric: make([]bool, len(columns))}
 }
 
-// AddRow adds one value for each column: a node, a string, an integer, a Number, or a *int64. An empty
-// string and nil appear as a dash.
+// AddRow adds a row with one value for each column. A value may be a g.Node, a string, an int, an
+// int32, an int64, a *int64 or a FormattedNumber. An empty string or nil is shown as a dash.
 func (t *Table) AddRow(values ...any) {
 	if t.rowCount++; t.rowCount > maxTableRows {
 		return
@@ -74,7 +75,7 @@ func renderCellValue(value any) (node g.Node, isNumeric bool) {
 		return g.Text(string(v)), true
 	case int:
 		return renderCellValue(FormatCount(v))
-	case int32: // Node ids and partition numbers are names, so they get no separators.
+	case int32: // Node ids and partition numbers are identifiers, so they get no thousands separators.
 		return g.Textf("%d", v), false
 	case int64:
 		return renderCellValue(FormatCount(v))

@@ -11,7 +11,8 @@ import (
 	h "maragu.dev/gomponents/html"
 )
 
-// maxTextBytes bounds names and messages. A client may choose a group id of 32 KiB.
+// maxTextBytes is the length at which displayed names and messages are truncated. The limit is needed
+// because clients can choose very long names, such as a group id of 32 KiB.
 const maxTextBytes = 600
 
 // TruncatedText renders untrusted text, such as a name chosen by a client. It truncates long text and
@@ -23,8 +24,9 @@ func TruncatedText(text string) g.Node {
 	return SanitizedText(text)
 }
 
-// SanitizedText is text of any length. It replaces invalid bytes and control characters, including the
-// characters that could reverse the text around them.
+// SanitizedText renders untrusted text without truncating it. It replaces invalid UTF-8, and control
+// characters other than white space. It also replaces Unicode's bidirectional control characters,
+// which could reverse the direction of the surrounding text.
 func SanitizedText(text string) g.Node {
 	return g.Text(strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) && !unicode.IsSpace(r) || r > unicode.MaxLatin1 && unicode.Is(unicode.Bidi_Control, r) {
@@ -40,7 +42,7 @@ func MonospaceText(text string) g.Node { return h.Code(TruncatedText(text)) }
 // FormattedNumber is a formatted quantity.
 type FormattedNumber string
 
-// FormatCount formats an integer with separators.
+// FormatCount formats an integer with commas as thousands separators.
 func FormatCount[T int | int64](n T) FormattedNumber {
 	text := strconv.FormatInt(int64(n), 10)
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
@@ -49,7 +51,8 @@ func FormatCount[T int | int64](n T) FormattedNumber {
 	return FormattedNumber(text)
 }
 
-// FormatCountWithNoun formats a count with a regular English noun.
+// FormatCountWithNoun formats a count followed by a noun, such as "1 topic" or "2 topics". It forms
+// the plural by adding "s".
 func FormatCountWithNoun[T int | int64](n T, noun string) string {
 	if n != 1 {
 		noun += "s"
@@ -57,7 +60,7 @@ func FormatCountWithNoun[T int | int64](n T, noun string) string {
 	return string(FormatCount(n)) + " " + noun
 }
 
-// FormatBytes formats a size with a binary unit.
+// FormatBytes formats a size in bytes with a unit such as KiB or MiB.
 func FormatBytes[T int | int64 | float64](n T) FormattedNumber {
 	size, unit := float64(n), -1
 	for ; size >= 1024; unit++ {
@@ -85,8 +88,9 @@ func Timestamp(unixMs int64) g.Node {
 	return h.Time(g.Text(time.UnixMilli(unixMs).UTC().Format("2006-01-02 15:04:05.000")))
 }
 
-// HighlightedJSON indents and colors JSON text, which may end in the middle. Unlike json.Indent it limits the
-// indentation, so the output is proportional to the input.
+// HighlightedJSON renders JSON text with indentation and syntax colors. The text may be truncated.
+// Unlike json.Indent, it limits the indentation depth, so that deeply nested input cannot produce a
+// huge output.
 func HighlightedJSON(text string) g.Node {
 	const maxIndentLevels, whitespace = 16, " \t\r\n"
 	var out g.Group
