@@ -31,7 +31,8 @@ func printEnvSettingsCommand() *cobra.Command {
 				return writePropertiesFile(f.writeConfig, cfg.Settings)
 			}
 			for name := range cfg.Settings {
-				// An unknown setting may be a password with a misspelled name.
+				// Also hide the values of unknown settings, because such a setting may be a password
+				// with a misspelled name.
 				if d, known := config.LookupBrokerSetting(name); !known || d.IsSensitive() {
 					cfg.Settings[name] = "[hidden]"
 				}

@@ -46,8 +46,8 @@ func healthCommand() *cobra.Command {
 			ctx, cancel := context.WithTimeout(cmd.Context(), pingTimeout)
 			defer cancel()
 			useTLS := listenerUsesTLS(cfg.Settings, name)
-			// If the ping fails, try again with the opposite TLS choice. The broker's command line
-			// may have settings that this check cannot see.
+			// If the ping fails, try again with TLS switched on or off. The broker may have got its
+			// TLS settings from its command line, which this check cannot see.
 			if err := pingBroker(ctx, addr, useTLS); err != nil && pingBroker(ctx, addr, !useTLS) != nil {
 				return err
 			}

@@ -34,8 +34,9 @@ func (f *serveFlags) newLogger(out io.Writer) (*slog.Logger, error) {
 	return nil, &cli.UsageError{Err: fmt.Errorf("--log-format %s: use text, json or kafka", f.logFormat)}
 }
 
-// formatStringerAttr makes JSON logs show the same values as the other formats. Without it, a state would
-// appear as a number, and a struct with all its fields.
+// formatStringerAttr replaces a log value that implements fmt.Stringer with its string, so that JSON
+// logs show the same values as the other formats. Otherwise an enum would appear as a number, and a
+// struct would show all its fields.
 func formatStringerAttr(_ []string, a slog.Attr) slog.Attr {
 	if s, ok := a.Value.Any().(fmt.Stringer); ok && a.Value.Kind() != slog.KindTime {
 		return slog.String(a.Key, s.String())
@@ -162,8 +163,9 @@ func writeAttr(b *strings.Builder, group string, a slog.Attr) {
 	b.WriteString(" " + group + a.Key + "=" + text)
 }
 
-// needsQuotes includes control characters and invalid bytes, because clients choose values such as
-// group ids, and could otherwise forge a line or send commands to the operator's terminal.
+// needsQuotes reports whether a log value that contains r must be quoted. Control characters and
+// invalid UTF-8 need quotes, because clients choose values such as group ids. A client could
+// otherwise forge a log line or send commands to the operator's terminal.
 func needsQuotes(r rune) bool {
 	return r == ' ' || r == '"' || r == utf8.RuneError || !strconv.IsPrint(r)
 }

@@ -18,8 +18,8 @@ func main() {
 	os.Exit(run(os.Args))
 }
 
-// run runs a command line and returns the exit code (see package cli). If the program is
-// called by the name of one of Kafka's tools, it runs that tool.
+// run runs a command line and returns the exit code. Package cli lists the exit codes. If the program
+// was started under the name of a Kafka tool, such as kafka-topics, run runs that tool.
 func run(argv []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -66,7 +66,8 @@ func serveCommand() *cobra.Command {
 			f.levelGiven = cmd.Flags().Changed("log-level")
 			err := serve(cmd.Context(), f)
 			if err != nil && f.logFormat == "json" {
-				// Log collectors often drop the plain line that main prints.
+				// Also log the error as JSON. main prints it as plain text, and log collectors often
+				// drop lines that are not JSON.
 				slog.New(slog.NewJSONHandler(os.Stdout, nil)).Error("the broker failed", slog.Any("err", err))
 			}
 			return err
@@ -125,7 +126,8 @@ func serve(ctx context.Context, f serveFlags) error {
 	return <-done
 }
 
-// announceReadiness writes the port file and notifies systemd.
+// announceReadiness tells other programs that the broker is ready. It writes the broker's port to the
+// port file, if one is configured, and it notifies systemd.
 func (f *serveFlags) announceReadiness(ctx context.Context, log *slog.Logger, addr string) {
 	if f.portFile != "" {
 		if err := writePortFile(f.portFile, addr); err != nil {

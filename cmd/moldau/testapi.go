@@ -21,8 +21,9 @@ type testAPIFlags struct {
 	environmentErr error // Says which environment variable is invalid.
 }
 
-// defineFlags returns the flags. It sets each one from its environment variable, such as MOLDAU_TEST_API for
-// --test-api, because the scripts of Testcontainers pass no flags.
+// defineFlags returns the flags of the test API. It initializes each flag from an environment
+// variable, for example --test-api from MOLDAU_TEST_API. The variables exist because the start
+// scripts of Testcontainers pass no flags.
 func (t *testAPIFlags) defineFlags() *flag.FlagSet {
 	flags := new(flag.FlagSet)
 	flags.BoolVar(&t.enabled, "test-api", false, "let tests control the broker over HTTP, and keep all data in memory; see docs/test-api.md")
@@ -47,7 +48,8 @@ func (t *testAPIFlags) validate() error {
 	return t.environmentErr
 }
 
-// serveWithTestAPI runs a test cluster instead of a broker.
+// serveWithTestAPI runs a cluster that tests can control through the HTTP test API. It is used
+// instead of a normal broker if --test-api is set.
 func serveWithTestAPI(ctx context.Context, f serveFlags, cfg broker.Config) error {
 	f.testAPI.Broker = cfg
 	server, err := testapi.Start(f.testAPI.Config)

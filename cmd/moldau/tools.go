@@ -24,8 +24,8 @@ func kafkaToolCommand() *cobra.Command {
 			".sh, for example through a symbolic link.\n\nTools: " + strings.Join(names, ", ") + ".",
 		DisableFlagParsing: true,
 		ValidArgs:          names,
-		// The function run dispatches known tools before cobra parses the arguments, so only
-		// help requests and unknown tool names reach this code.
+		// The function run in main.go starts a known tool before cobra parses the arguments. So this
+		// code handles only help requests and unknown tool names.
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && args[0] != "--help" && args[0] != "-h" {
 				return &cli.UsageError{Err: fmt.Errorf("moldau has no tool %q; see moldau tool --help", args[0])}

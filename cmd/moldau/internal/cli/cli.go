@@ -95,7 +95,8 @@ func (a *app) addFormatFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// newClient returns a client of the cluster. With TLS or SASL, it fails if a broker refuses the login.
+// newClient returns a client for the cluster. If TLS or SASL is configured, newClient also tries to
+// log in, and returns an error if a broker refuses the login.
 func (a *app) newClient(ctx context.Context, opts ...kgo.Opt) (*cluster.Client, error) {
 	security, err := a.security.clientOptions()
 	if err != nil {

@@ -30,7 +30,8 @@ func (r *configResource) registerFlags(c *cobra.Command) {
 	c.Flags().StringVar(&r.broker, "broker", "", "the `id` of a broker, or \"all\" for the defaults of all brokers")
 }
 
-// brokerIDs returns the broker ids to pass to kadm. kadm treats an empty list as all brokers.
+// brokerIDs converts the --broker flag to the list of broker ids for kadm, franz-go's admin client.
+// For "all" the list is empty, because kadm treats an empty list as all brokers.
 func (r configResource) brokerIDs() ([]int32, error) {
 	switch {
 	case (r.topic == "") == (r.broker == ""):

@@ -62,8 +62,9 @@ func (a *app) consume(cmd *cobra.Command, topic string, f consumeFlags) error {
 	if f.group != "" && (len(f.partitions) > 0) {
 		return usageErrorf("use either --group or --partition: a group assigns the partitions itself")
 	}
-	// Keep transaction markers although they are not printed, because a marker may be the last
-	// record of a partition and is then needed to detect the end.
+	// Ask the client to return transaction markers, although they are never printed. The last record
+	// of a partition may be a marker, and the reader must see that record to know that it has reached
+	// the end.
 	opts := []kgo.Opt{kgo.FetchMaxWait(500 * time.Millisecond), kgo.KeepControlRecords()}
 	if f.committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))

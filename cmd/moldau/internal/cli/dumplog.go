@@ -21,7 +21,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// maxRecordBytes limits the size of a record from a compressed batch.
+// maxRecordBytes is the maximum size of one record after its batch is decompressed.
 const maxRecordBytes = 128 << 20
 
 func dumpLogCommand() *cobra.Command {
@@ -75,7 +75,8 @@ func dumpLogOrIndexFile(w io.Writer, name string, records bool) error {
 }
 
 // dumpIndexEntries prints the fixed-size entries of an index file. It stops at an all-zero entry,
-// because a running Kafka broker preallocates its index files.
+// unless that is the first entry. A running Kafka broker preallocates its index files, so their
+// unused part contains zeros.
 func dumpIndexEntries(w io.Writer, in []byte, size int, show func([]byte) string) error {
 	for i := 0; len(in) >= size; i++ {
 		if i > 0 && bytes.Equal(in[:size], make([]byte, size)) {
@@ -215,7 +216,7 @@ func decodeMetadataRecord(_, value []byte) string {
 	}
 	switch r := r.(type) {
 	case *metadata.UserScramCredentialRecord:
-		r.Salt, r.StoredKey, r.ServerKey = nil, nil, nil // They are enough to guess the password offline.
+		r.Salt, r.StoredKey, r.ServerKey = nil, nil, nil // These fields would allow offline password guessing.
 	case *metadata.ConfigRecord:
 		if r.Value != nil && cluster.IsSecretSetting(r.Name) {
 			r.Value = new(cluster.Hidden)

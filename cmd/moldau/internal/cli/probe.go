@@ -11,9 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// checkForUnreadRecords fetches once from each given partition to check whether records remain to
-// be read. Compaction or deletion may have removed the last records, and the reader must not wait
-// for them. It returns true if records remain, or if it moved a read position past removed records.
+// checkForUnreadRecords fetches once from each partition in next, to check whether it still has
+// unread records. The check is needed because compaction or deletion may have removed the last
+// records, and the reader would wait for them in vain. If records were removed, the function moves
+// the read position past them.
+//
+// It returns true if it found unread records or moved a read position.
 func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client, next map[int32]int64, patience time.Duration) (hasRecords bool) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -37,9 +40,9 @@ func (r *topicReader) checkForUnreadRecords(ctx context.Context, cl *kgo.Client,
 	return hasRecords
 }
 
-// probePartition checks, with one fetch that does not wait, whether a partition has records at or after
-// the given offset. It returns true if so. Otherwise it returns the offset to which the reader can
-// skip.
+// probePartition checks whether a partition has records at or after offset. It sends one Fetch
+// request with a wait time of zero. If there are such records, the result "waiting" is true.
+// Otherwise the result "at" is the offset to which the reader can skip.
 func (r *topicReader) probePartition(ctx context.Context, leader *kgo.Broker, id [16]byte, partition int32, offset int64) (at int64, waiting bool, err error) {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = 0, 1, 1<<20, -1

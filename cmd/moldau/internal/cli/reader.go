@@ -46,8 +46,9 @@ func newTopicReader(topic string, layout []recordFieldWriter, f consumeFlags, ou
 	}
 }
 
-// setEndOffsets sets the offsets at which the reader stops. Pass alone=true if the reader is not in
-// a consumer group. The reader then assigns itself all partitions at the given start offsets.
+// setEndOffsets sets the offsets at which the reader stops. alone must be true if the reader is not
+// in a consumer group. In that case, setEndOffsets also assigns the partitions in starts to the
+// reader, at those start offsets.
 func (r *topicReader) setEndOffsets(starts, ends map[int32]int64, alone bool) {
 	r.ends = ends
 	if alone {
@@ -144,8 +145,9 @@ func (r *topicReader) isDone() bool {
 	return assigned && len(next) == 0
 }
 
-// pollAndPrintRecords prints records until it reaches the record limit or the end offsets. It fails if records
-// remain but none arrive within the given timeout.
+// pollAndPrintRecords prints records until it reaches the record limit or the end offsets. patience
+// is a timeout: the function fails if it has not reached the end offsets and makes no progress for
+// that long.
 func (r *topicReader) pollAndPrintRecords(ctx context.Context, cl *kgo.Client, patience time.Duration) error {
 	heard := time.Now()
 	for !r.isDone() {

@@ -24,8 +24,8 @@ import (
 
 const testSummary = "Control a broker that runs with --test-api: faults, waits, resets"
 
-// testAPICommand returns `moldau test`. It builds its subcommands only when it runs, so that they cost a broker
-// neither time nor memory.
+// testAPICommand returns the command `moldau test`. The subcommands are built only when that command
+// runs. This saves startup time and memory when the same binary runs as a broker.
 func testAPICommand() *cobra.Command {
 	run := func(cmd *cobra.Command, args []string) error {
 		root := &cobra.Command{Use: cmd.Root().Use, SilenceUsage: true, SilenceErrors: true}

@@ -155,7 +155,8 @@ func topicsDescribeCommand(a *app) *cobra.Command {
 	return a.addFormatFlag(c)
 }
 
-// wrapTopicOrGroupError returns a NotFoundError if err means that the topic or group does not exist.
+// wrapTopicOrGroupError adds the name of a topic or group to err. It returns a NotFoundError if err
+// means that the topic or group does not exist. kind is "topic" or "group".
 func wrapTopicOrGroupError(kind, name string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.GroupIDNotFound) {
 		return &NotFoundError{fmt.Sprintf("%s %s does not exist", kind, name)}

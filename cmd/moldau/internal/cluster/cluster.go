@@ -36,8 +36,8 @@ func NewClient(timeout time.Duration, opts ...kgo.Opt) (*Client, error) {
 	return &Client{Client: kadm.NewClient(raw), Raw: raw, Timeout: timeout}, nil
 }
 
-// SendRequest sends one request and returns the response. The request goes to the responsible broker,
-// or to any broker if every broker can handle it.
+// SendRequest sends one request and returns the response. franz-go chooses the broker: it uses the
+// partition leader, coordinator or controller if the request needs one, and otherwise any broker.
 func SendRequest[R kmsg.Response](ctx context.Context, cl *Client, req kmsg.Request) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()

@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DescribeShareGroupMembers describes a share group (KIP-932). Several members may have the same partition.
+// DescribeShareGroupMembers describes a share group (KIP-932) and its members. One partition may be
+// assigned to several members.
 func (cl *Client) DescribeShareGroupMembers(ctx context.Context, name string) (Group, error) {
 	coordinator := cl.FindGroupCoordinators(ctx, name)[name]
 	if coordinator.Err != nil {
@@ -35,8 +36,8 @@ func (cl *Client) DescribeShareGroupMembers(ctx context.Context, name string) (G
 	return group, ErrorFromCode(g.ErrorCode, g.ErrorMessage)
 }
 
-// DescribeStreamsGroupMembers describes a streams group (KIP-1071). The partitions of a member are the inputs
-// of its active tasks.
+// DescribeStreamsGroupMembers describes a streams group (KIP-1071) and its members. It reports the
+// input partitions of a member's active tasks as that member's assigned partitions.
 func (cl *Client) DescribeStreamsGroupMembers(ctx context.Context, name string) (Group, error) {
 	coordinator := cl.FindGroupCoordinators(ctx, name)[name]
 	if coordinator.Err != nil {

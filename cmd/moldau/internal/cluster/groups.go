@@ -51,7 +51,8 @@ func (cl *Client) DescribeGroupOfAnyType(ctx context.Context, name string) (Grou
 	case err != nil && !errors.Is(err, kerr.GroupIDNotFound):
 		return Group{}, err
 	}
-	// Ignore the errors of these requests, because many brokers do not support them.
+	// Try the streams and share group APIs next. Ignore their errors, because many brokers do not
+	// support these APIs.
 	if g, err := cl.DescribeStreamsGroupMembers(ctx, name); err == nil {
 		return g, nil
 	}
@@ -61,9 +62,9 @@ func (cl *Client) DescribeGroupOfAnyType(ctx context.Context, name string) (Grou
 	return Group{}, kerr.GroupIDNotFound
 }
 
-// RetryUntilCoordinatorReady calls f and retries it while the group coordinator is unavailable. This is
-// normal in a new cluster, which creates __consumer_offsets only when a client first looks up
-// a coordinator.
+// RetryUntilCoordinatorReady calls f, and calls it again while it fails because the group coordinator
+// is unavailable. Such failures are normal in a new cluster, because the cluster creates
+// __consumer_offsets only when a client first looks up a coordinator.
 func (cl *Client) RetryUntilCoordinatorReady(ctx context.Context, f func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()

@@ -16,14 +16,14 @@ import (
 // Health is the state of a cluster's nodes and partitions.
 type Health struct {
 	ID              string `json:"cluster"`
-	Brokers         int    `json:"brokers"` // Only those that are up.
+	Brokers         int    `json:"brokers"` // The number of brokers that are up.
 	Topics          int    `json:"topics"`
-	UnderReplicated int    `json:"under_replicated"` // Without the offline partitions.
+	UnderReplicated int    `json:"under_replicated"` // Does not count offline partitions.
 	Offline         int    `json:"offline"`
 	// QuorumError is set if the metadata quorum could not be described. The nodes' quorum
 	// roles are then missing.
 	QuorumError string               `json:"quorum_error,omitempty"`
-	Nodes       []NodeStatus         `json:"nodes"`    // By id.
+	Nodes       []NodeStatus         `json:"nodes"`    // Sorted by node id.
 	Problems    []UnhealthyPartition `json:"problems"` // Offline partitions first.
 
 	Quorum *kmsg.DescribeQuorumResponseTopicPartition `json:"-"` // Nil if QuorumError is set.
@@ -33,7 +33,7 @@ type Health struct {
 // listed if it still has replicas.
 type NodeStatus struct {
 	ID       int32  `json:"node"`
-	Address  string `json:"address"` // For clients. Empty unless the broker is up.
+	Address  string `json:"address"` // The address for clients. Empty if the broker is not up.
 	Rack     string `json:"rack"`
 	Broker   string `json:"broker"` // "up", "down" or empty.
 	Leads    int    `json:"leads"`
@@ -45,14 +45,14 @@ type NodeStatus struct {
 type UnhealthyPartition struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
-	Leader    int32   `json:"leader"` // -1 if it is offline.
+	Leader    int32   `json:"leader"` // -1 if the partition is offline.
 	Replicas  []int32 `json:"replicas"`
 	ISR       []int32 `json:"isr"`
 }
 
-// quorumSilence is how long a controller may go without fetching before it is reported as
-// absent. With Kafka's defaults, voters fetch twice a second and replace a failed leader in
-// about four seconds.
+// quorumSilence is how long a KRaft voter may go without fetching from the quorum leader. After that,
+// the health report lists it as a "silent voter". The value is above the normal delays: with Kafka's
+// defaults, voters fetch twice a second and replace a failed leader in about four seconds.
 const quorumSilence = 5 * time.Second
 
 // Health returns the status of the cluster's nodes and partitions. It succeeds even if the metadata

@@ -33,7 +33,7 @@ const (
 // OffsetLookupResult is the result of an offset lookup in one partition: an offset or an error.
 type OffsetLookupResult struct {
 	At          int64 // -1 if no record is at or after the timestamp.
-	TimestampMs int64 // Of the record at that offset, after a lookup by time.
+	TimestampMs int64 // The timestamp of the record at offset At, if the lookup was by time.
 	Err         error
 }
 

@@ -13,15 +13,19 @@ import (
 // ErrInvalidResetTarget means that PlanOffsetReset cannot parse its target.
 var ErrInvalidResetTarget = errors.New("use beginning, end, an offset, +N, -N, or a time as 2006-01-02T15:04:05Z")
 
-// PartitionOffsetReset is the reset of one partition. From is -1 if the group has no offset there.
+// PartitionOffsetReset is the planned change of a group's offset in one partition. From is the
+// current offset, or -1 if the group has no offset in that partition.
 type PartitionOffsetReset struct {
 	Partition TopicPartition
 	From, To  int64
 }
 
-// PlanOffsetReset computes a group's new offsets for all partitions of the given topics, and changes nothing.
-// The target is "beginning", "end", an offset, +N or -N from the current offset, or a time in RFC 3339. Each
-// new offset lies within its partition. The plan fails if any partition does not answer.
+// PlanOffsetReset computes a group's new offsets for all partitions of the given topics. It does not
+// commit them.
+//
+// target is "beginning", "end", an absolute offset, a shift (+N or -N) from the current offset, or an
+// RFC 3339 time. Each new offset is clamped to the partition's start and end offsets. PlanOffsetReset
+// fails if the offset lookup fails for any partition.
 func (cl *Client) PlanOffsetReset(ctx context.Context, topics []string, current map[TopicPartition]int64, target string) (plan []PartitionOffsetReset, _ error) {
 	starts, err := cl.ListStartOffsets(ctx, topics...)
 	if err = cmp.Or(err, starts.Error()); err != nil {

@@ -25,7 +25,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/oauthlogin"
 )
 
-// SetupTimeout is Kafka's default of socket.connection.setup.timeout.ms.
+// SetupTimeout is the default time limit for opening a connection. It equals Kafka's default for
+// socket.connection.setup.timeout.ms.
 const SetupTimeout = 10 * time.Second
 
 // SecurityOptions converts the TLS and SASL settings of a Kafka client to franz-go options. The
@@ -89,8 +90,9 @@ func (d tlsDialer) dial(ctx context.Context, network, addr string) (net.Conn, er
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	conn, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, network, addr)
-	// Do not report a closed connection as a handshake failure, so that the client retries. A proxy
-	// closes connections while the broker behind it is starting.
+	// A closed connection is returned as an ordinary network error, not as errHandshake, so that the
+	// client retries. A retry can succeed, because a proxy closes connections while the broker behind
+	// it is still starting.
 	if err == nil || ctx.Err() != nil || isNetworkError(err) || errors.Is(err, io.EOF) {
 		return conn, err
 	}
@@ -162,14 +164,16 @@ func IsTLSError(err error) bool {
 	return errors.Is(err, errHandshake) || ok && op.Op == "remote error" // crypto/tls reports the peer's alerts in this way.
 }
 
-// IsLoginError reports whether TLS or SASL has failed, so that another attempt would fail too.
+// IsLoginError reports whether err is a failure of the TLS handshake or of SASL authentication. A
+// retry does not fix such an error.
 func IsLoginError(err error) bool {
 	return IsTLSError(err) || errors.Is(err, oauthlogin.ErrNoToken) || errors.Is(err, kerr.SaslAuthenticationFailed) ||
 		errors.Is(err, kerr.UnsupportedSaslMechanism) || errors.Is(err, kerr.IllegalSaslState)
 }
 
-// CheckLogin connects once, and returns an error only if TLS or SASL fails. Producers and consumers
-// need it, because franz-go repeats a failed login in the background and does not report it.
+// CheckLogin connects to a broker once, and returns an error only if TLS or SASL fails. Producers and
+// consumers need this check, because franz-go retries a failed login in the background and does not
+// report the failure.
 func CheckLogin(ctx context.Context, cl *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, SetupTimeout)
 	defer cancel()

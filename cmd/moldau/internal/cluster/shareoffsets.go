@@ -37,7 +37,8 @@ func (cl *Client) FetchShareOffsets(ctx context.Context, group string) (offsets 
 	return offsets, err
 }
 
-// AlterShareOffsets sets start offsets of a share group without members. It returns the first error.
+// AlterShareOffsets sets the start offsets of a share group in the given partitions. The group must
+// have no members. If there are several errors, the first one is returned.
 func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets map[TopicPartition]int64) error {
 	req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: group}
 	for _, p := range slices.SortedFunc(maps.Keys(offsets), TopicPartition.Compare) {
@@ -62,8 +63,8 @@ func (cl *Client) AlterShareOffsets(ctx context.Context, group string, offsets m
 	})
 }
 
-// DeleteShareOffsets deletes the progress of a share group in topics. It returns the result for each
-// topic, or an error for the whole group.
+// DeleteShareOffsets deletes a share group's offsets for the given topics. The returned map holds the
+// result for each topic. The returned error is set if the request failed for the whole group.
 func (cl *Client) DeleteShareOffsets(ctx context.Context, group string, topics []string) (map[string]error, error) {
 	req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: group}
 	for _, topic := range topics {

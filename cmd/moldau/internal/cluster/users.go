@@ -11,8 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/scram"
 )
 
-// AlterSCRAMCredentials deletes and sets SCRAM credentials, and returns the first error. Brokers accept
-// only one change for each user in a call.
+// AlterSCRAMCredentials deletes and sets SCRAM credentials, and returns the first error. Each user
+// may appear only once in a call, because brokers accept only one change per user in a request.
 func (cl *Client) AlterSCRAMCredentials(ctx context.Context, remove []kadm.DeleteSCRAM, set []kadm.UpsertSCRAM) error {
 	results, err := cl.AlterUserSCRAMs(ctx, remove, set)
 	for _, r := range results.Sorted() {

@@ -119,8 +119,8 @@ func (c securityEnvConverter) convertBitnamiUsers() error {
 	isController := func(l string) bool { return slices.Contains(controllerNames, l) }
 	clientListeners := slices.DeleteFunc(slices.Clone(listeners), isController)
 	interBroker := strings.ToUpper(cmp.Or(c.settings["inter.broker.listener.name"], c.settings["security.inter.broker.protocol"], "INTERNAL"))
-	// A controller-only node has no broker listeners, but it must still create the users who log in
-	// on those listeners.
+	// A controller-only node has no client listeners. It must still create the client users, because
+	// they log in on the brokers' listeners.
 	onlyController := strings.TrimSpace(c.settings["process.roles"]) == "controller"
 
 	clients, clientErr := c.readUsers("KAFKA_CLIENT_USERS", onlyController || len(clientListeners) > 0)
@@ -152,9 +152,9 @@ func (c securityEnvConverter) convertBitnamiUsers() error {
 	return c.setInitialUsersConfig(slices.Concat(clients, brokers, controllers))
 }
 
-// readUsers returns the users that an environment variable lists, with their passwords. If the last
-// argument is false, it reads no variable and returns nil. Unlike in Bitnami's container image,
-// there is no default user or password.
+// readUsers returns the users that an environment variable lists, with their passwords. If needed is
+// false, it reads no variable and returns nil. Bitnami's container image has a default user and
+// password, but this function does not.
 func (c securityEnvConverter) readUsers(variable string, needed bool) ([]userCredentials, error) {
 	if !needed {
 		return nil, nil
@@ -173,9 +173,9 @@ func (c securityEnvConverter) readUsers(variable string, needed bool) ([]userCre
 	return users, nil
 }
 
-// setJAASLoginModules sets the JAAS login modules of a listener, unless a JAAS file is mounted. The
-// PLAIN module accepts the users of both given lists. If the first list is not empty, this node
-// uses its first user to log in to other nodes.
+// setJAASLoginModules sets the JAAS login modules of a listener. It does nothing if a JAAS file is
+// mounted. The listener accepts PLAIN logins from all users in own and in others. If own is not
+// empty, this node logs in to other nodes as the user own[0].
 func (c securityEnvConverter) setJAASLoginModules(listener string, own, others []userCredentials) {
 	if len(own)+len(others) == 0 || c.findBitnamiConfigFile("kafka_jaas.conf") != "" {
 		return

@@ -123,7 +123,8 @@ func controllerListenerNames(settings map[string]string) []string {
 	return config.SplitList(strings.ToUpper(cmp.Or(settings["controller.listener.names"], "CONTROLLER")))
 }
 
-// listenerNames returns the sorted names, in upper case, of the listeners that the node opens or connects to.
+// listenerNames returns the names of all listeners in the settings "listeners" and
+// "controller.listener.names". The names are sorted and in upper case.
 func listenerNames(settings map[string]string) []string {
 	names := controllerListenerNames(settings)
 	for _, l := range config.SplitList(settings["listeners"]) {

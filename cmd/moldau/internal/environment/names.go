@@ -40,9 +40,12 @@ var (
 	mechanismSetting = regexp.MustCompile(`^sasl\.(jaas|login|server\.callback)\.`)
 )
 
-// normalizeListenerSettingNames repairs the keys of per-listener settings in both maps. A key derived
-// from an environment variable may have lost the underscores or dashes in its listener name or SASL
-// mechanism name. Kafka ignores such a key, even if it is a security setting.
+// normalizeListenerSettingNames corrects the names of per-listener settings that came from
+// environment variables. Converting a variable name can turn the underscores or dashes of a listener
+// name or SASL mechanism into dots. Kafka ignores such a setting, even if it is a security setting.
+//
+// named holds the settings from environment variables, and settings holds all settings. The function
+// renames the keys in both maps.
 func normalizeListenerSettingNames(named, settings map[string]string) {
 	listeners := listenerNames(settings)
 	for _, name := range slices.Sorted(maps.Keys(named)) {

@@ -39,7 +39,7 @@ var jaasOption = regexp.MustCompile(`-Djava\.security\.auth\.login\.config==?["'
 type securityEnvConverter struct {
 	src      ConfigSources
 	env      map[string]string
-	named    map[string]string // The settings that have a variable with their own name.
+	named    map[string]string // The settings that an environment variable sets directly.
 	settings map[string]string // All settings. The converter adds to them.
 	used     map[string]bool   // The variables of Bitnami's image that had an effect.
 }
@@ -102,7 +102,9 @@ func (c securityEnvConverter) convertSecretFileVariables() (err error) {
 	return nil
 }
 
-// loadSecretEnvVarsFromFiles replaces each security variable NAME_FILE by NAME, with the file's content as its value.
+// loadSecretEnvVarsFromFiles handles security variables with the suffix _FILE. For example, if env
+// contains MOLDAU_USERS_FILE, it sets MOLDAU_USERS to the content of that file and removes
+// MOLDAU_USERS_FILE.
 func (src ConfigSources) loadSecretEnvVarsFromFiles(env map[string]string) (err error) {
 	// Reject empty values, because they would silently disable security. Docker Compose passes an
 	// empty value if a variable is not set on the host.
@@ -125,8 +127,9 @@ func (src ConfigSources) loadSecretEnvVarsFromFiles(env map[string]string) (err 
 	return nil
 }
 
-// readSecret returns the text of a file without its final line breaks. The error lacks the path,
-// because people sometimes put the password itself into a variable that should name its file.
+// readSecret returns the text of a file without its final line breaks. The returned error omits the
+// path, because the path may be a secret: users sometimes set a variable to the password instead of
+// to the name of the password file.
 func (src ConfigSources) readSecret(path string) (string, error) {
 	text, err := src.ReadFile(path)
 	if withPath, ok := errors.AsType[*fs.PathError](err); ok {

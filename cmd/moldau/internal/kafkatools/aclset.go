@@ -57,7 +57,8 @@ type aclOperation kmsg.ACLOperation
 
 const twoPhaseCommit aclOperation = 15
 
-// parseACLOperation accepts names such as DescribeConfigs and DESCRIBE_CONFIGS. Other names are UNKNOWN.
+// parseACLOperation parses an operation name such as DescribeConfigs or DESCRIBE_CONFIGS. It returns
+// the operation UNKNOWN if it does not recognize the name.
 func parseACLOperation(name string) aclOperation {
 	if strings.EqualFold(strings.ReplaceAll(name, "_", ""), "TwoPhaseCommit") {
 		return twoPhaseCommit

@@ -34,8 +34,9 @@ var aclOptions = []optionSpec{
 	{name: "force", help: "Do not ask before removing."},
 }
 
-// aclResources has, for each resource type, its option, its valid operations, and the operations
-// that --producer and --consumer stand for.
+// aclResources describes each ACL resource type: the kafka-acls option that selects the type, the
+// operations that are valid for it, and the operations that the shorthand options --producer and
+// --consumer expand to.
 var aclResources = map[kmsg.ACLResourceType]struct {
 	option                    string
 	valid, producer, consumer []string

@@ -22,10 +22,12 @@ var clientMetricsOptions = []optionSpec{
 	{name: "metrics", arity: argument, help: "Prefixes of metric names, separated by commas, or * for all metrics."},
 }
 
-// subscriptionSettings maps options to the settings that they change.
+// subscriptionSettings maps each kafka-client-metrics option to the setting that it changes in a
+// client metrics subscription.
 var subscriptionSettings = map[string]string{"interval": "interval.ms", "match": "match", "metrics": "metrics"}
 
-// subscriptionEntity is the entity type of subscriptions in kafka-configs.
+// subscriptionEntity is the --entity-type value that kafka-configs uses for client metrics
+// subscriptions.
 const subscriptionEntity = "client-metrics"
 
 // runKafkaClientMetrics implements kafka-client-metrics.

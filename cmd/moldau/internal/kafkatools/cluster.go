@@ -93,7 +93,8 @@ func dispatchClusterSubcommand(ctx context.Context, e *Env, p *parsedArgs) error
 	return nil
 }
 
-// connectAdminClient connects to --bootstrap-server. call is the name of the first request in error messages.
+// connectAdminClient connects to the cluster given by --bootstrap-server. call is the name of the
+// tool's first request. It appears in the error message if no broker responds.
 func connectAdminClient(ctx context.Context, e *Env, p *parsedArgs, call string) (*cluster.Client, error) {
 	settings, err := loadCommandConfig(e, p)
 	if err != nil {
@@ -122,7 +123,7 @@ func loadCommandConfig(e *Env, p *parsedArgs) (properties, error) {
 	file := p.stringValue("--command-config")
 	if p.has("--config") {
 		if file != "" {
-			return nil, errors.New("--config and --command-config cannot be specified together.") //nolint:staticcheck,revive // Kafka's words.
+			return nil, errors.New("--config and --command-config cannot be specified together.") //nolint:staticcheck,revive // Kafka's exact error message.
 		}
 		fmt.Fprintln(e.Out, "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.")
 		file = p.stringValue("--config")

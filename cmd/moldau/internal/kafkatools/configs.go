@@ -326,8 +326,8 @@ func (t *configTool) parseConfigsToAdd() (properties, error) {
 	return set, nil
 }
 
-// splitOutsideBrackets splits s at each separator that is not inside square brackets. Trailing empty
-// items of a list are dropped.
+// splitOutsideBrackets splits s at each separator that is not inside square brackets. at is the
+// separator. If it is a comma, empty items at the end of the result are dropped.
 func splitOutsideBrackets(s string, at byte) []string {
 	var out []string
 	depth, from := 0, 0

@@ -220,8 +220,10 @@ func newConfigException(message string) error {
 	return &javaException{"org.apache.kafka.common.config.ConfigException", message}
 }
 
-// newClientCreationException returns the error for a client with invalid settings. The message omits the
-// cause, because Kafka's tools show the cause only in the stack trace.
+// newClientCreationException returns the exception that Kafka's tools print if invalid settings
+// prevent them from creating a client. The parameter client is the message text, such as
+// noAdminClient. The message omits the cause, because Kafka's tools show the cause only in the stack
+// trace.
 func newClientCreationException(client string) error {
 	return &javaException{"org.apache.kafka.common.KafkaException", client}
 }

@@ -60,7 +60,8 @@ func runKafkaConsoleConsumer(ctx context.Context, e *Env, args []string) error {
 	return c.reportFailure(err)
 }
 
-// reportFailure prints the error that has ended the consumer, and returns the tool's result.
+// reportFailure prints the error that stopped the consumer, and returns an exitError with exit code
+// 1. If err is nil or already an exitError, it prints nothing and returns err.
 func (c *consoleConsumerTool) reportFailure(err error) error {
 	e := c.e
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
@@ -108,7 +109,9 @@ func parseConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 	return o, e.checkCommonConsumerOptions(o, "consumer.config")
 }
 
-// checkCommonConsumerOptions checks the options that both console consumers have.
+// checkCommonConsumerOptions checks the options that kafka-console-consumer and
+// kafka-console-share-consumer have in common. oldConfigOption is the tool's deprecated name for
+// --command-config.
 func (e *Env) checkCommonConsumerOptions(o *parsedOptions, oldConfigOption string) error {
 	if err := e.checkRequiredOptions(o, "bootstrap-server"); err != nil {
 		return err
@@ -308,7 +311,7 @@ func (c *consoleConsumerTool) run(ctx context.Context, opts []kgo.Opt) error {
 	}
 	err = c.pollAndPrintRecords(ctx, cl)
 	if c.acknowledgement != 0 {
-		cl.MarkAcks(kgo.AckRelease) // The records that were not printed.
+		cl.MarkAcks(kgo.AckRelease) // Release the records that were not printed.
 	} else if c.group != "" && !strings.EqualFold(c.settings["enable.auto.commit"], "false") {
 		_ = cl.CommitMarkedOffsets(context.WithoutCancel(ctx)) // If the group has removed this member, another one commits.
 	}

@@ -104,7 +104,7 @@ func requestedFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 	case err != nil || !p.has("--release-version"):
 		return levels, err
 	case p.has("--feature"):
-		return nil, errors.New("Can not specify `release-version` with other feature flags.") //nolint:staticcheck,revive // Kafka's words.
+		return nil, errors.New("Can not specify `release-version` with other feature flags.") //nolint:staticcheck,revive // Kafka's exact error message.
 	}
 	for name, level := range metadata.VersionLevel(levels[metadata.FeatureMetadataVersion]).DefaultFeatureLevels() {
 		if level > 0 || p.command == "downgrade" {

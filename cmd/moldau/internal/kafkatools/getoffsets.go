@@ -140,7 +140,8 @@ func parseTimeOption(given string) (int64, error) {
 	return at, nil
 }
 
-// rulePattern matches an item of --topic-partitions.
+// rulePattern matches one item of the --topic-partitions list. An item is a topic, optionally
+// followed by a colon and a partition number or range, such as "orders:0-3".
 var rulePattern = regexp.MustCompile(`^([^:,]*)(?::(?:([0-9]*)|(?:([0-9]*)-([0-9]*))))?$`)
 
 // buildPartitionFilter returns a filter for the partitions that the options select.

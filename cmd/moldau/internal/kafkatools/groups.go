@@ -79,7 +79,9 @@ func runKafkaConsumerGroups(ctx context.Context, e *Env, args []string) error {
 	return t.reportFailure("consumer", t.run(ctx))
 }
 
-// reportFailure prints the error of a command for groups of a type, and returns the tool's result.
+// reportFailure prints err as Kafka's group tools do, and returns the error that the tool must
+// return. After a failed request it returns nil, so the tool exits with code 0. groupType, such as
+// "share", appears in the message.
 func (t *groupTool) reportFailure(groupType string, err error) error {
 	e := t.e
 	if _, ok := errors.AsType[*exitError](err); ok || err == nil {
@@ -353,7 +355,8 @@ func (t *groupTool) delete(ctx context.Context) error {
 	return t.deleteGroupsAndPrintResults(ctx, "consumer", names, map[string]error{})
 }
 
-// deleteGroupsAndPrintResults deletes groups and prints the results, together with earlier failures.
+// deleteGroupsAndPrintResults deletes the named groups and prints the results. The failed map holds
+// the groups that the caller has already rejected. Their errors are printed too.
 func (t *groupTool) deleteGroupsAndPrintResults(ctx context.Context, groupType string, names []string, failed map[string]error) error {
 	var resps kadm.DeleteGroupResponses
 	if err := t.cl.RetryUntilCoordinatorReady(ctx, func() (err error) {

@@ -46,8 +46,8 @@ func (t *groupTool) describe(ctx context.Context) error {
 	return nil
 }
 
-// shouldPrintGroupTable reports whether there is a table to print for the group; rows is the number of table
-// rows. It also prints a notice if the group has no members or is rebalancing.
+// shouldPrintGroupTable reports whether the group exists and its table has at least one row. It also
+// prints a notice if the group does not exist, has no members or is rebalancing.
 func (t *groupTool) shouldPrintGroupTable(g cluster.Group, rows int) bool {
 	switch g.State {
 	case "Dead":

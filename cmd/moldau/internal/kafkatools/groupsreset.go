@@ -20,7 +20,8 @@ import (
 )
 
 // resolvePartitionArgs converts arguments of the form TOPIC or TOPIC:PARTITION[,...] to a list of
-// partitions. It invokes the callback for each topic that it looks up and does not find.
+// partitions. For the form TOPIC, it asks the broker for the topic's partitions. If the broker
+// returns an error for a topic, it calls the missing callback.
 func (t *groupTool) resolvePartitionArgs(ctx context.Context, args []string, missing func(topic string, err error) error) ([]cluster.TopicPartition, error) {
 	var out []cluster.TopicPartition
 	var whole []string
@@ -283,7 +284,8 @@ func mapPartitionsToOffset(partitions []cluster.TopicPartition, at int64) map[cl
 	return out
 }
 
-// listOffsetsAtTimestamp returns the offset of each partition at a timestamp, for example cluster.Latest.
+// listOffsetsAtTimestamp returns the offset of each partition at a timestamp. The parameter place is
+// that timestamp: Unix milliseconds, or a special value such as cluster.Latest.
 func (t *groupTool) listOffsetsAtTimestamp(ctx context.Context, partitions []cluster.TopicPartition, place int64) (map[cluster.TopicPartition]int64, error) {
 	out := map[cluster.TopicPartition]int64{}
 	if len(partitions) == 0 {

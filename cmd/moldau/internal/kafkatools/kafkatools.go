@@ -1,14 +1,14 @@
-// Package kafkatools implements Kafka's command-line tools. If the moldau binary is called
-// kafka-topics, it has the flags, the output and the exit codes of Kafka's kafka-topics,
-// but needs no JVM.
+// Package kafkatools implements Kafka's command-line tools without a JVM. For example, if the moldau
+// binary is started under the name kafka-topics, it has the same flags, output and exit codes as
+// Kafka's kafka-topics.
 //
-// There is one file per tool. A tool parses its flags, queries the cluster through package
-// cluster, and prints the result. Flag parsing imitates the Java libraries joptsimple
-// (options.go) and argparse4j (subcommands.go). Where Kafka's tool prints a Java stack trace,
-// only its first line is printed (failure.go). Start reading at topics.go.
+// There is one file per tool. A tool parses its flags, queries the cluster through package cluster,
+// and prints the result. Flag parsing imitates the Java libraries joptsimple (options.go) and
+// argparse4j (subcommands.go). Where Kafka's tool prints a Java stack trace, this package prints only
+// the first line of the trace (failure.go). Start reading at topics.go.
 //
-// The tests in the integration module run both Kafka's tools and these tools against the same
-// brokers and compare the output. docs/kafka-tools.md lists the missing features.
+// The tests in the integration module run both Kafka's tools and these tools against the same brokers
+// and compare the output. docs/kafka-tools.md lists the missing features.
 //
 // Moldau's own commands are in package cli.
 package kafkatools

@@ -8,7 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// textRecordParser turns lines into records, as Kafka's LineMessageReader does.
+// textRecordParser turns lines of text into records. It imitates LineMessageReader, the Java class
+// that parses the input of Kafka's console producer.
 type textRecordParser struct {
 	parseKey, parseHeaders, ignoreError bool
 
@@ -23,7 +24,8 @@ func newKafkaException(format string, args ...any) error {
 	return &javaException{"org.apache.kafka.common.KafkaException", fmt.Sprintf(format, args...)}
 }
 
-// newTextRecordParser returns a textRecordParser configured with the given LineMessageReader properties.
+// newTextRecordParser returns a textRecordParser configured with the console producer's reader
+// properties, such as null.marker.
 func newTextRecordParser(p properties) (*textRecordParser, error) {
 	text := func(name, without string) string {
 		if v, ok := p[name]; ok {

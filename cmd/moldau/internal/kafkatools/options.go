@@ -39,13 +39,15 @@ type optionSpec struct {
 	// commas is true if the argument is a comma-separated list.
 	commas bool
 	help   string
-	// refused is the reason why Moldau does not support the option. Using it is an error.
+	// refused, if not empty, is the reason why Moldau does not support the option. A command line
+	// with such an option is rejected.
 	refused string
 }
 
 // parsedOptions is a parsed command line. Parsing follows joptsimple, the Java option parser that
-// many Kafka tools use. Options may be repeated but not abbreviated. An option's argument is the
-// next word, even if that word begins with a dash. Other words are ignored.
+// many Kafka tools use. Options may be repeated but not abbreviated. If an option requires an
+// argument, it takes the next word, even if that word begins with a dash. Words that are neither
+// options nor their arguments are ignored.
 type parsedOptions struct {
 	known []optionSpec
 	given []string // In the order of the command line.
@@ -196,8 +198,8 @@ func (o *parsedOptions) stringValue(name string) string {
 	return ""
 }
 
-// intValue returns the value of a numeric option, or the default if the option is not given. Call
-// validateValues first to reject values that are not numbers.
+// intValue returns the value of a numeric option. If the option is not given, it returns the default
+// value passed as "without". Call validateValues first to reject values that are not numbers.
 func (o *parsedOptions) intValue(name string, without int64) int64 {
 	n, err := strconv.ParseInt(o.stringValue(name), 10, 64)
 	if err != nil {
@@ -206,9 +208,9 @@ func (o *parsedOptions) intValue(name string, without int64) int64 {
 	return n
 }
 
-// validateValues returns an error if one of the named options is repeated, or if a numeric option has a
-// non-numeric argument. Kafka's tools detect these errors when they read an option, so pass
-// the names in the order in which Kafka's tool reads them.
+// validateValues returns an error if one of the named options is repeated, or if a numeric option has
+// a non-numeric argument. It reports only the first error. To get the same error as Kafka's tool,
+// pass the names in the order in which that tool reads the options.
 func (o *parsedOptions) validateValues(names ...string) error {
 	for _, name := range names {
 		opt, _ := o.findSpec(name)
@@ -311,8 +313,8 @@ func (o *parsedOptions) countGivenOptions(names ...string) int {
 	return n
 }
 
-// checkExclusiveOptions returns an error if the command line combines the named option with any of
-// the other given options.
+// checkExclusiveOptions returns an error if the command line has both the named option and one of the
+// options listed in others.
 func (e *Env) checkExclusiveOptions(o *parsedOptions, name string, others ...string) error {
 	if !o.has(name) {
 		return nil

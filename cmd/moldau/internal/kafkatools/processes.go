@@ -47,7 +47,8 @@ func findBrokerProcesses(proc string) ([]brokerProcess, error) {
 	return found, nil
 }
 
-// brokerConfigPathFromArgs reports whether a command line runs a broker, and returns its settings file.
+// brokerConfigPathFromArgs returns the path of the config file in a broker's command line, or "" if
+// the command line names no file. ok is false if the command line does not run a broker.
 func brokerConfigPathFromArgs(args []string) (file string, ok bool) {
 	program := strings.TrimSuffix(filepath.Base(args[0]), ".sh")
 	switch {

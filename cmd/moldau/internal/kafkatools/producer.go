@@ -45,7 +45,8 @@ var producerOptions = []optionSpec{
 	{name: "command-config", arity: argument, help: "A properties file for the producer."},
 }
 
-// deprecatedOptionAlias is an option with an old and a new name. Using both is an error.
+// deprecatedOptionAlias pairs the deprecated name of an option with its current name. A command line
+// must not use both names.
 type deprecatedOptionAlias struct{ old, now, warning string }
 
 // runKafkaConsoleProducer implements kafka-console-producer. It sends each line of standard input as a
@@ -155,7 +156,8 @@ func (e *Env) validateBootstrapServers(o *parsedOptions) error {
 	return nil
 }
 
-// loadProducerAndReaderConfig returns the settings of the producer and the line reader.
+// loadProducerAndReaderConfig returns the producer's settings and the parser for input lines. It
+// builds both from the command-line options and the properties files that they name.
 func loadProducerAndReaderConfig(o *parsedOptions) (properties, *textRecordParser, error) {
 	if err := o.validateValues("reader-config"); err != nil {
 		return nil, nil, err
@@ -275,11 +277,11 @@ func (p *consoleProducerTool) run(ctx context.Context, reader *textRecordParser)
 	}
 }
 
-// send sends one record. If that fails it prints the error, but the exit code stays 0, as in
-// Kafka's tool.
+// send sends one record. In synchronous mode it returns the delivery error. Otherwise it only prints
+// the error, so the exit code stays 0, as it does in Kafka's tool.
 func (p *consoleProducerTool) send(ctx context.Context, r *kgo.Record) error {
-	// In Kafka's producer, max.block.ms limits the wait for the metadata needed to choose the record's
-	// partition.
+	// Limit the wait to max.block.ms. Kafka's producer waits that long for the topic's metadata,
+	// which it needs to choose a partition.
 	limited, cancel := context.WithTimeout(ctx, p.block)
 	if p.sync {
 		defer cancel()

@@ -80,8 +80,9 @@ func runConfluentCubTool(ctx context.Context, e *Env, args []string) error {
 	return runKafkaReadyCommand(ctx, e, "cub", args[1:])
 }
 
-// runKafkaReadyCommand waits until the requested number of brokers is available or the timeout, given in
-// seconds, expires.
+// runKafkaReadyCommand implements the kafka-ready command of Confluent's container tools. It waits
+// until the requested number of brokers is available, or until the timeout expires. args gives the
+// number of brokers and the timeout in seconds.
 func runKafkaReadyCommand(ctx context.Context, e *Env, tool string, args []string) error {
 	servers, file, protocol := os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), "", ""
 	var rest []string

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// toolClasses maps Java class names to tool names. The package is omitted because Kafka has
-// moved most of these classes between kafka.admin, kafka.tools and org.apache.kafka.tools.
+// toolClasses maps Java class names to tool names. The keys omit the Java package name, because Kafka
+// has moved most of these classes between kafka.admin, kafka.tools and org.apache.kafka.tools.
 var toolClasses = map[string]string{
 	"AclCommand":               "kafka-acls",
 	"BrokerApiVersionsCommand": "kafka-broker-api-versions",

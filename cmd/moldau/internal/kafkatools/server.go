@@ -45,7 +45,7 @@ func runKafkaServerStart(ctx context.Context, e *Env, args []string) error {
 	overrides := properties{}.withOverrides(o.allValues("override"))
 	merged := settings.withOverrides(o.allValues("override"))
 	if merged["log.dirs"] == "" && merged["log.dir"] == "" {
-		overrides["log.dir"] = "/tmp/kafka-logs" // Kafka's default. moldau serve has another.
+		overrides["log.dir"] = "/tmp/kafka-logs" // Use Kafka's default, which differs from the default of "moldau serve".
 	}
 	if err := e.Serve(ctx, args[0], overrides); err != nil {
 		return exitWithMessage(e, "moldau: %v", err)
@@ -81,7 +81,7 @@ func startDaemon(tool, output string, args []string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = out.Close() }() // The daemon has its own descriptor.
+	defer func() { _ = out.Close() }() // The child process has its own copy of the file descriptor.
 	self, err := os.Executable()
 	if err != nil {
 		return err

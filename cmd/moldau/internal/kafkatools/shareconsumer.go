@@ -58,13 +58,13 @@ func parseShareConsumerArgs(e *Env, args []string) (*parsedOptions, error) {
 	return o, e.checkCommonConsumerOptions(o, "consumer-config")
 }
 
-// acknowledgeRecord acknowledges a record once it has been flushed to the output. It rejects a
-// record that could not be formatted.
+// acknowledgeRecord flushes the output and then acknowledges the share group record. If the record
+// could not be formatted, it acknowledges the record with the type Reject instead.
 func (c *consoleConsumerTool) acknowledgeRecord(r *kgo.Record, formatted bool) {
 	switch {
 	case !formatted:
 		r.Ack(kgo.AckReject)
-	case c.out.Flush() == nil: // The caller's Flush returns the error again.
+	case c.out.Flush() == nil: // If Flush fails, the caller gets the same error from its own Flush.
 		r.Ack(c.acknowledgement)
 	}
 }

@@ -17,7 +17,7 @@ import (
 // shareGroupTool holds the state of one run of kafka-share-groups.
 type shareGroupTool struct{ groupTool }
 
-// excludeOptionSpecs returns the options without the named ones.
+// excludeOptionSpecs returns a copy of options that omits the options with the given names.
 func excludeOptionSpecs(options []optionSpec, names ...string) []optionSpec {
 	return slices.DeleteFunc(slices.Clone(options), func(o optionSpec) bool { return slices.Contains(names, o.name) })
 }
@@ -123,7 +123,8 @@ func (t *shareGroupTool) list(ctx context.Context) error {
 	return nil
 }
 
-// shareGroupColumnLayout returns the minimum width of a column, and whether only --verbose shows it.
+// shareGroupColumnLayout returns the minimum width of the table column with the given title. verbose
+// is true if the column is shown only with --verbose.
 func shareGroupColumnLayout(title string) (width int, verbose bool) {
 	switch title {
 	case "PARTITION", "START-OFFSET", "#PARTITIONS":
@@ -136,7 +137,8 @@ func shareGroupColumnLayout(title string) (width int, verbose bool) {
 	return 15, false
 }
 
-// formatTable pads all columns but the last.
+// formatTable formats rows as a text table with the given column titles. It pads every column except
+// the last with spaces.
 func (t *shareGroupTool) formatTable(rows [][]any, titles ...string) string {
 	lines := make([]string, 1+len(rows))
 	for column, title := range titles {
@@ -234,7 +236,8 @@ func (t *shareGroupTool) printOffsets(ctx context.Context, group string) error {
 	return nil
 }
 
-// delete checks the type of each group first, because DeleteGroups deletes groups of any type.
+// delete deletes the selected share groups. It first checks that each group is a share group, because
+// a DeleteGroups request would delete a group of any type.
 func (t *shareGroupTool) delete(ctx context.Context) error {
 	names, all, err := t.selectedGroups(ctx)
 	if err != nil {
@@ -285,14 +288,15 @@ func (t *shareGroupTool) resetOffsets(ctx context.Context, group string) error {
 	switch {
 	case err != nil:
 		return err
-	case t.o.has("export") || len(offsets) == 0: // Without offsets, both forms are an empty line.
+	case t.o.has("export") || len(offsets) == 0: // If there are no offsets, print only an empty line, as the CSV export does.
 		return t.exportOffsetsAsCSV([]groupResetPlan{{group, offsets}})
 	}
 	t.printNewOffsets([]groupResetPlan{{group, offsets}})
 	return nil
 }
 
-// fetchStartOffsets returns a share group's start offsets in the form of committed offsets.
+// fetchStartOffsets returns a share group's start offsets. It uses the result type of committed
+// consumer offsets, so that share groups can reuse the offset reset code of consumer groups.
 func (t *shareGroupTool) fetchStartOffsets(ctx context.Context, group string) (kadm.OffsetResponses, error) {
 	offsets, err := t.cl.FetchShareOffsets(ctx, group)
 	committed := kadm.OffsetResponses{}

@@ -75,8 +75,8 @@ func exitIfUnsupportedOption(e *Env, err error) error {
 	return err
 }
 
-// randomBase64UUID returns a random id in Kafka's format. It does not begin with a dash, because a
-// command line would read that as a flag.
+// randomBase64UUID returns a random UUID in base64, the form in which Kafka prints IDs. The result
+// never begins with a dash, because a command-line parser would mistake it for a flag.
 func randomBase64UUID() string {
 	for {
 		var id [16]byte
@@ -89,8 +89,8 @@ func randomBase64UUID() string {
 	}
 }
 
-// configuredDataDirs returns the data directories in the settings, sorted. It fails as Kafka
-// does if required settings are missing.
+// configuredDataDirs returns the data directories in the settings, sorted. If a required setting is
+// missing, it returns the same error as Kafka.
 func configuredDataDirs(settings properties) ([]string, error) {
 	invalid := func(message string) error {
 		return &javaException{"org.apache.kafka.common.config.ConfigException", message}
@@ -171,8 +171,9 @@ func printStorageInfo(e *Env, dirs []string) error {
 	return nil
 }
 
-// printLinesUnderHeading prints indented lines under a heading. It uses the first heading for a single line
-// and the second heading for several lines. It prints nothing if there are no lines.
+// printLinesUnderHeading prints indented lines under a heading. The parameter "one" is the heading
+// for a single line, and "several" is the heading for more lines. It prints nothing if there are no
+// lines.
 func printLinesUnderHeading(e *Env, one, several string, lines []string) {
 	if len(lines) == 0 {
 		return
@@ -242,7 +243,8 @@ func formatStorageDirs(e *Env, p *parsedArgs, settings properties, dirs []string
 	return formatStorageDir(e, p, broker.Config{Settings: settings, ClusterID: id}, dirs[0], first, users)
 }
 
-// parseFeatureLevels returns the levels that --release-version and --feature ask for.
+// parseFeatureLevels returns the level of each Kafka feature, as selected by the options
+// --release-version and --feature.
 func parseFeatureLevels(p *parsedArgs) (map[string]int16, error) {
 	levels := map[string]int16{}
 	if release := p.stringValue("--release-version"); release != "" {

@@ -13,8 +13,8 @@ import (
 )
 
 // parseSCRAMArgument parses a value of --add-scram, such as
-// SCRAM-SHA-256=[name=alice,password=secret]. Unlike in Kafka, error messages never quote the value,
-// because any part of the value may belong to a password.
+// SCRAM-SHA-256=[name=alice,password=secret]. Its error messages never include the value, because any
+// part of the value could be a password. Kafka's error messages do include it.
 func parseSCRAMArgument(arg string) (*metadata.UserScramCredentialRecord, error) {
 	name, list, hasList := strings.Cut(strings.TrimSpace(arg), "=")
 	mechanism, known := scram.ParseMechanism(name)

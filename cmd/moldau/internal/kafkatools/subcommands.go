@@ -125,7 +125,8 @@ func (c *commandSpec) parseArgument(e *Env, p *parsedArgs, word string, words []
 	return words, nil
 }
 
-// matchingArgSpecs returns the parameters that match name, which may be abbreviated.
+// matchingArgSpecs returns the specs of the arguments that match name. The name may be a prefix of a
+// long option name.
 func (c *commandSpec) matchingArgSpecs(name string) []argumentSpec {
 	var fits []argumentSpec
 	for _, it := range c.params {

@@ -103,7 +103,7 @@ func (t *delegationTokenTool) run(ctx context.Context, action string) error {
 	return nil
 }
 
-// decodeBase64 accepts text with and without padding, as Java does.
+// decodeBase64 decodes base64 text. Like Java's decoder, it accepts text with or without padding.
 func decodeBase64(s string) ([]byte, error) {
 	return base64.RawStdEncoding.DecodeString(strings.TrimRight(s, "="))
 }

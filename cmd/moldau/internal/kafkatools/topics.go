@@ -195,8 +195,9 @@ func (t *topicTool) run(ctx context.Context) error {
 	return nil
 }
 
-// connect connects to the cluster. The string argument names the first operation as Kafka's admin
-// client does. It appears in the error message if no broker responds.
+// connect connects to the cluster. The parameter call names the first operation that the tool will
+// perform, such as "listTopics" (the name in Kafka's Java admin client). If no broker responds, the
+// error message includes this name.
 func (t *topicTool) connect(ctx context.Context, call string) (err error) {
 	t.connection.call = call
 	t.cl, err = t.e.connect(ctx, t.connection)
@@ -237,7 +238,8 @@ func (t *topicTool) topicSpecFromOptions() (*kmsg.CreateTopicsRequestTopic, erro
 
 func hasDotOrUnderscore(topic string) bool { return strings.ContainsAny(topic, "._") }
 
-// parseReplicaAssignment parses the brokers of each partition, for example 1:2,2:3.
+// parseReplicaAssignment parses the value of --replica-assignment, such as "1:2,2:3". Commas separate
+// the partitions, and colons separate the broker IDs of one partition.
 func parseReplicaAssignment(list string) ([]kmsg.CreateTopicsRequestTopicReplicaAssignment, error) {
 	if list == "" {
 		return nil, nil

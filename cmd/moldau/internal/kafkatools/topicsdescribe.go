@@ -86,8 +86,8 @@ func (p partitionDescription) replicationFactor() int {
 	return len(p.replicas)
 }
 
-// sortLikeJavaHashMap returns configs in the order of a Java HashMap keyed by their names, which is
-// the order that Kafka's tool prints.
+// sortLikeJavaHashMap sorts configs in the iteration order of a Java HashMap whose keys are the
+// config names. Kafka's tool prints configs in that order.
 func sortLikeJavaHashMap(configs []kmsg.DescribeConfigsResponseResourceConfig) []kmsg.DescribeConfigsResponseResourceConfig {
 	buckets := uint32(16)
 	for int(buckets)*3/4 < len(configs) {

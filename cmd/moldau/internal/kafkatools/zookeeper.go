@@ -10,8 +10,8 @@ import (
 const noZooKeeper = "moldau works without ZooKeeper, so no ZooKeeper was started or stopped"
 
 // runZooKeeperStartStub is a stub for zookeeper-server-start. Scripts written for Kafka 3 or older
-// start ZooKeeper and may wait until its port is open. The stub therefore listens on that port, but
-// closes each connection.
+// start ZooKeeper and may wait until its port is open. The stub therefore listens on that port. It
+// closes each connection that it accepts.
 func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 	if len(args) > 0 && args[0] == "-daemon" {
 		return startDaemon("zookeeper-server-start", "zookeeper.out", args[1:])
@@ -43,7 +43,8 @@ func runZooKeeperStartStub(ctx context.Context, e *Env, args []string) error {
 	}
 }
 
-// runZooKeeperStopStub is a stub for zookeeper-server-stop. It does nothing.
+// runZooKeeperStopStub is a stub for zookeeper-server-stop. It only prints a notice that Moldau works
+// without ZooKeeper.
 func runZooKeeperStopStub(_ context.Context, e *Env, _ []string) error {
 	_, err := fmt.Fprintln(e.Out, noZooKeeper)
 	return err
