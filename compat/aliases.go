@@ -12,7 +12,7 @@ type (
 	Scenario = scenario.Scenario
 	// T is the handle through which a running scenario talks to the broker.
 	T = scenario.T
-	// Security says how to connect to a listener with TLS or SASL.
+	// Security holds the settings for connecting to a listener that uses TLS or SASL.
 	Security = scenario.SecurityConfig
 	// Version is the test result for one version of an API. It records whether the broker responded in
 	// that version and whether the responses were well-formed.
@@ -32,7 +32,7 @@ const (
 	RestartLimit = scenario.RestartLimit
 )
 
-// ErrClosed says that the broker closed the connection.
+// ErrClosed is the error returned when the broker has closed the connection.
 var ErrClosed = scenario.ErrClosed
 
 // Dial connects to a broker with the given client ID. The deadline of ctx applies to the whole

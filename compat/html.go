@@ -57,8 +57,8 @@ type htmlBrokerReport struct {
 	Took time.Duration
 }
 
-// htmlScenarioCategory is one area (category) of scenarios on the HTML page, with the outcome counts for
-// each broker.
+// htmlScenarioCategory is one category of scenarios on the HTML page, such as "produce". It holds the
+// outcome counts for each broker.
 type htmlScenarioCategory struct {
 	Name      string
 	Counts    []OutcomeCounts
@@ -144,7 +144,7 @@ func newHTMLReportData(r, against *Report) htmlReportData {
 	return v
 }
 
-// countOutcomes counts the outcomes of the scenarios in one area.
+// countOutcomes counts the outcomes of the scenarios in one feature area, such as "produce".
 func (r *Report) countOutcomes(area string) OutcomeCounts {
 	c := OutcomeCounts{Area: area}
 	for _, res := range r.Results {

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// WriteMarkdown writes a table with one column per report and one row per scenario area. Below
-// the table it lists the first report's scenarios whose outcome is not Passed, and the API
-// versions for which no well-formed response was received.
+// WriteMarkdown writes a table of pass rates, with one column per report and one row per feature
+// area, such as "produce". Below the table it writes details of the first report only: the scenarios
+// that did not pass, and the API versions that got no response or a malformed response.
 func WriteMarkdown(w io.Writer, reports ...*Report) error {
 	var b strings.Builder
 	b.WriteString("| area |")
@@ -54,8 +54,9 @@ func scenarioCategories(reports []*Report) []string {
 	return append(slices.Compact(areas), "all")
 }
 
-// formatPassRate formats how many scenarios of one category did not fail, as a percentage and as a
-// count. It ignores scenarios that do not apply to the broker.
+// formatPassRate formats the pass rate of one category of scenarios, for example "90 % (9 of 10)". An
+// intended deviation from Kafka counts as a pass. Scenarios that do not apply to the broker are not
+// counted.
 func (r *Report) formatPassRate(area string) string {
 	areas, all := r.CountsByCategory()
 	for _, c := range append(areas, all) {

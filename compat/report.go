@@ -18,7 +18,7 @@ import (
 
 // Report holds the results of running the compatibility scenarios against one broker.
 type Report struct {
-	Name      string          `json:"name,omitempty"` // Runner.Name.
+	Name      string          `json:"name,omitempty"` // The broker's name, copied from Runner.Name.
 	Bootstrap string          `json:"bootstrap"`
 	APIs      []AdvertisedAPI `json:"apis"` // The APIs that the broker advertises, by key.
 	Results   []Result        `json:"results"`
@@ -33,8 +33,8 @@ type AdvertisedAPI struct {
 	Name string `json:"name"`
 	Min  int16  `json:"min"`
 	Max  int16  `json:"max"`
-	// Versions has one entry for each version from Min to Max, which records whether the
-	// broker's responses in that version were well-formed.
+	// Versions has one entry for each version from Min to Max. An entry records whether the broker's
+	// responses in that version were well-formed.
 	Versions []scenario.APIVersionResult `json:"versions"`
 }
 
@@ -55,8 +55,9 @@ type OutcomeCounts struct {
 	NotApplicable int    `json:"not_applicable"`
 }
 
-// PassPercent returns the percentage of scenarios that did not fail. It ignores scenarios that do
-// not apply to the broker, and returns 100 if none apply.
+// PassPercent returns the percentage of scenarios that passed. An intended deviation from Kafka
+// counts as a pass. Scenarios that do not apply to the broker are not counted. If no scenario
+// applies, it returns 100.
 func (c OutcomeCounts) PassPercent() float64 {
 	if n := c.Passed + c.Deviates + c.Failed; n > 0 {
 		return 100 * float64(n-c.Failed) / float64(n)

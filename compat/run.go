@@ -22,8 +22,8 @@ type Runner struct {
 	Bootstrap string
 	// Dial makes the connections. Default: net.Dialer.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Security is needed if the listener has TLS or SASL. Without it, the scenarios of the area
-	// security are skipped.
+	// Security holds the TLS and SASL settings for the broker's listener. If it is not set, the
+	// security scenarios are skipped.
 	Security scenario.SecurityConfig
 	// Parallel is how many scenarios run at the same time. Default 8.
 	Parallel int
@@ -41,9 +41,9 @@ type Runner struct {
 	// Stop stops the broker until Restart is called. If Stop is nil, scenarios that need a
 	// cluster with a stopped broker are skipped.
 	Stop func(ctx context.Context) error
-	// FailFast starts no further scenario after one has failed.
+	// FailFast stops the run from starting more scenarios after the first failure.
 	FailFast bool
-	// Progress, if not nil, is called with each result, never concurrently.
+	// Progress, if not nil, is called with the result of each scenario. The calls never overlap.
 	Progress func(done, all int, r Result)
 }
 
@@ -53,7 +53,7 @@ type Outcome string
 // The possible outcomes of a scenario.
 const (
 	Passed        Outcome = "passed"
-	Deviates      Outcome = "deviates"       // It differs from Kafka as a row of docs/deviations.md describes.
+	Deviates      Outcome = "deviates"       // The broker differs from Kafka on purpose (see docs/deviations.md).
 	Failed        Outcome = "failed"         //
 	NotApplicable Outcome = "not-applicable" // The broker does not offer what the scenario needs.
 )
@@ -64,11 +64,11 @@ type Result struct {
 	Area    string                `json:"area"`
 	Says    string                `json:"says"`
 	Refs    []string              `json:"refs,omitempty"`
-	Since   string                `json:"since,omitempty"` // The first Kafka release that behaves like this.
+	Since   string                `json:"since,omitempty"` // The first Kafka release with the expected behavior.
 	Outcome Outcome               `json:"outcome"`
 	Why     string                `json:"why,omitempty"`
 	Left    []string              `json:"left,omitempty"` // Cleanups that failed, each with its error.
-	Wire    []RequestResponseText `json:"wire,omitempty"` // The last exchange of each connection.
+	Wire    []RequestResponseText `json:"wire,omitempty"` // The last request and response of each connection.
 	Took    time.Duration         `json:"took_ns"`
 }
 
@@ -78,9 +78,12 @@ type RequestResponseText struct {
 	Response string `json:"response"`
 }
 
-// Run runs the scenarios and returns a report. In a cluster, it first makes the tested broker the
-// coordinator of all groups and transactions, and undoes this at the end. It returns an error only
-// if that fails or the broker is unreachable. Failed scenarios appear only in the report.
+// Run runs the scenarios and returns a report. A failed scenario appears in the report and does not
+// cause an error.
+//
+// In a cluster, Run first moves all group and transaction coordinators to the tested broker, and
+// moves them back at the end. It returns an error if a move fails, the broker is unreachable or ctx
+// is done.
 func (r Runner) Run(ctx context.Context, scenarios []scenario.Scenario) (_ *Report, err error) {
 	target, err := scenario.NewSecuredTargetBroker(ctx, r.Bootstrap, r.Dial, r.Security)
 	if err != nil {

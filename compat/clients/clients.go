@@ -26,7 +26,7 @@ const (
 	kafkaConnect = "Kafka Connect"
 )
 
-// clientUnderTest is a client with the commands to install and run it.
+// clientUnderTest describes a Kafka client library and the commands that install and run it.
 type clientUnderTest struct {
 	name, version, kind string
 	needs               []installStep // Installation steps, in order.
@@ -45,8 +45,8 @@ type installStep struct {
 // has its own timeout.
 const allowance = 6 * time.Minute
 
-// allClients returns all Kafka clients to test, ordered as in the report. Its argument is the
-// directory of this Go module. It reads the client versions from the dependency lock files.
+// allClients returns all Kafka clients to test, in the order of the report. It reads the client
+// versions from the dependency lock files. The parameter "here" is the directory of this Go module.
 func allClients(here string) []clientUnderTest {
 	work := filepath.Join(here, ".work")
 	bin := func(name string) string { return filepath.Join(work, "bin", name) }

@@ -1,11 +1,11 @@
-// Program clients runs the same end-to-end scripts with many Kafka clients against one broker after
-// the other, and prints a table of the results.
+// Program clients runs the same end-to-end test scripts with many Kafka clients, and prints a table
+// of the results. It tests the given brokers one after the other.
 //
-//	clients [flags] moldau apache      bin/moldau of this tree, and Apache Kafka
+//	clients [flags] moldau apache      bin/moldau of this repository, and Apache Kafka
 //	clients [flags] HOST:PORT          a running broker
 //
-// README.md describes the scripts. The exit code is 1 if a script fails against the first broker and
-// passes against the last one.
+// README.md describes the scripts. The exit code is 1 if a script fails against the first broker but
+// passes against the last broker. With a single broker, it is 1 if any script fails.
 package main
 
 import (

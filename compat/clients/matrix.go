@@ -27,7 +27,7 @@ type ClientResults struct {
 	Name    string            `json:"name"`
 	Version string            `json:"version"`
 	Kind    string            `json:"kind"`
-	NotHad  string            `json:"not_had,omitempty"` // Why it could not be installed.
+	NotHad  string            `json:"not_had,omitempty"` // Why the client could not be installed.
 	Results [][]script.Result `json:"results,omitempty"` // One list for each broker.
 }
 
@@ -138,7 +138,8 @@ func (r Report) writeTable(b *strings.Builder, kind string) {
 	}
 }
 
-// writeFailuresAndSkips lists failures, skipped scripts and clients that could not be installed.
+// writeFailuresAndSkips writes three Markdown lists: the failed test scripts, the clients that could
+// not be installed, and the scripts that a client does not fully support.
 func (r Report) writeFailuresAndSkips(b *strings.Builder) {
 	var failed, left, missing []string
 	for _, c := range r.Clients {

@@ -21,7 +21,8 @@ import (
 // Fuzzer sends the same random requests to two brokers and compares the responses. A sequence of
 // such requests is a test case, also called a world.
 type Fuzzer struct {
-	// Here is the address of the broker under test. There is the address of Apache Kafka.
+	// The field Here is the address of the broker under test. The field There is the address of
+	// Apache Kafka.
 	Here, There string
 	// Seed is the random seed from which the test cases are generated. First is the index of
 	// the first test case to run.
@@ -33,8 +34,8 @@ type Fuzzer struct {
 	Duration time.Duration
 	// Steps is the number of requests in each test case. Default 40.
 	Steps int
-	// APIs restricts the generated requests to these APIs, except for the setup requests of a
-	// test case. Empty means all APIs.
+	// APIs lists the APIs for which requests are generated. Empty means all APIs. The requests that
+	// set up a test case may use other APIs.
 	APIs []string
 	// Patience is how long to wait for the two brokers' responses to match, because a change
 	// may become visible with a short delay. Default 3 s.
@@ -70,7 +71,8 @@ func (d *Difference) groupingKey() string {
 	return fmt.Sprintf("%s%s: %s, not %s", d.API.Name(), d.Path, elideLongValue(d.Here), elideLongValue(d.There))
 }
 
-// elideLongValue returns short values such as error codes unchanged, and "…" for others.
+// elideLongValue returns "…" if s is long or contains a structure or list. It returns other values,
+// such as error codes, unchanged.
 func elideLongValue(s string) string {
 	if strings.ContainsAny(s, "{[") || len(s) > 60 {
 		return "…"
@@ -82,9 +84,9 @@ func elideLongValue(s string) string {
 type FuzzStats struct {
 	Worlds, Requests int
 	Known            map[string]int
-	Found            map[string]int // Number of differences, by signature.
+	Found            map[string]int // Number of differences, by groupingKey.
 	APIs             map[string]int // Number of requests, by API.
-	KafkaVaried      int            // Number of differences that ended because Kafka changed its response in a replay.
+	KafkaVaried      int            // Number of differences that disappeared because Kafka changed its response in a replay.
 }
 
 // Run generates and runs test cases until it reaches the maximum number of test cases (f.Worlds) or
@@ -172,7 +174,7 @@ func (r *fuzzRun) runTestCase(ctx context.Context, n int) error {
 	}
 	sig := d.groupingKey()
 	r.tally.Found[sig]++
-	if r.tally.Found[sig] > 1 { // Shrink only the first difference with this signature, although the causes may differ.
+	if r.tally.Found[sig] > 1 { // Shrink only the first test case with this key, although later ones may have another cause.
 		_, err := fmt.Fprintf(r.Out, "\nagain %s (seed %d, world %d)\n  %s\n  here:    %s\n  control: %s\n", sig, d.Seed, d.World,
 			truncateString(d.Lines[d.line].Request, 400), truncateString(d.HereAnswer, 400), truncateString(d.ThereAnswer, 400))
 		return err

@@ -86,9 +86,9 @@ func (g *requestGenerator) generateIdempotentProduce() {
 	g.generateProduce(-1, nil, []topicPartition{place}, []batchSpec{b}, newAdvanceSequenceCallback(b, place))
 }
 
-// newAdvanceSequenceCallback returns a response callback that advances the producer's next sequence number if
-// the batch was appended. It returns nil for a batch with a deliberately wrong sequence or
-// epoch.
+// newAdvanceSequenceCallback returns a callback for a Produce response. If the broker appended the
+// batch, the callback advances the producer's next sequence number. There is no callback (nil) if the
+// batch has a deliberately wrong sequence number or epoch.
 func newAdvanceSequenceCallback(b batchSpec, place topicPartition) func(*brokerState, kmsg.Response) {
 	if b.sequence != 0 || b.epoch != 0 {
 		return nil
@@ -133,9 +133,9 @@ func (g *requestGenerator) generateProduce(acks int16, txn *string, places []top
 	}, learn)
 }
 
-// dedupeUnknownTopics removes topics that would be duplicates in a request. If the request
-// identifies topics by ID, all unknown topics share one placeholder ID, so only the first
-// unknown topic is kept.
+// dedupeUnknownTopics removes all unknown topics except the first, if the request identifies topics
+// by ID (byID). All unknown topics share one placeholder ID, so the request would otherwise contain
+// duplicates.
 func (v *brokerState) dedupeUnknownTopics(topics []string, byID bool) []string {
 	strange := false
 	return slices.DeleteFunc(topics, func(name string) bool {

@@ -41,7 +41,8 @@ func encodeSubscription(v *brokerState, topics []string) []byte {
 	return m.AppendTo(nil)
 }
 
-// staticInstanceID returns the instance id of a static member, else nil.
+// staticInstanceID returns the group instance ID of the member if static is true. Otherwise it
+// returns nil.
 func staticInstanceID(v *brokerState, member string, static bool) *string {
 	if !static {
 		return nil

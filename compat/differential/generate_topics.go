@@ -72,8 +72,9 @@ func (g *requestGenerator) generateRandomCreateTopics() {
 	g.generateCreateTopics(req)
 }
 
-// randomReplicaAssignment generates a random manual replica assignment, which uses either the cluster's
-// only broker or unknown brokers.
+// randomReplicaAssignment returns the partition count, the replication factor and a random manual
+// replica assignment for a CreateTopics request. Usually the assignment names only broker 1, the
+// cluster's only broker. Sometimes the result is deliberately invalid.
 func (g *requestGenerator) randomReplicaAssignment() (int32, int16, []kmsg.CreateTopicsRequestTopicReplicaAssignment) {
 	var all []kmsg.CreateTopicsRequestTopicReplicaAssignment
 	first := int32(0)
@@ -185,8 +186,8 @@ func (g *requestGenerator) generateMetadata() {
 			req.Topics = append(req.Topics, t)
 		}
 		if version < 4 {
-			// Metadata requests before version 4 auto-create missing topics, so request all existing
-			// topics instead.
+			// Before version 4, a Metadata request auto-creates the missing topics that it names. To
+			// avoid that, name no topics, which requests all existing topics.
 			req.Topics = nil
 		}
 		return req

@@ -63,8 +63,9 @@ var known = []KnownDifference{
 				count = countTargetAssignmentPartitions
 			}
 			here, there := count(d.answers[0]), count(d.answers[1])
-			// Both brokers must have assigned partitions. For a heartbeat in a group with several members,
-			// one broker is enough, because there may be fewer partitions than members.
+			// The responses of both brokers must contain assigned partitions. The exception is a
+			// heartbeat in a group with several members. There, one response may have no partitions,
+			// because the group may have fewer partitions than members.
 			given := here > 0 && there > 0 || here+there > 0 && d.API == kmsg.ConsumerGroupHeartbeat && len(d.joinedGroupMembers()) > 1
 			// In a KIP-848 consumer group, a member that uses the classic protocol receives its assignment
 			// in the SyncGroup response.
@@ -75,7 +76,7 @@ var known = []KnownDifference{
 	},
 	{
 		Name:      "Kafka raises the epoch of a group whose members prefer two assignors equally often",
-		Reference: deviations + "assignor-tie", // ConsumerGroup.preferredServerAssignor and computePreferredServerAssignor break the tie differently.
+		Reference: deviations + "assignor-tie", // In Kafka, ConsumerGroup.preferredServerAssignor and computePreferredServerAssignor break the tie differently.
 		is: func(d *Difference) bool {
 			here, _ := strconv.Atoi(d.Here)
 			there, _ := strconv.Atoi(d.There)
@@ -85,7 +86,7 @@ var known = []KnownDifference{
 	},
 	{
 		Name:      "which member leads a classic group after its leader has left",
-		Reference: deviations + "next-group-leader", // ClassicGroup.remove takes the first key of a HashMap.
+		Reference: deviations + "next-group-leader", // Kafka's ClassicGroup.remove picks the first key of a HashMap as the new leader.
 		is: func(d *Difference) bool {
 			return d.API == kmsg.JoinGroup && d.Path == ".LeaderID" && strings.HasPrefix(d.Here, "member-") && strings.HasPrefix(d.There, "member-") &&
 				slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
@@ -96,14 +97,14 @@ var known = []KnownDifference{
 	},
 	{
 		Name:      "Kafka never answers a waiting JoinGroup or SyncGroup after the same member has sent another one",
-		Reference: deviations + "overtaken-join", // ClassicGroupMember has room for one waiting request; a second one replaces it.
+		Reference: deviations + "overtaken-join", // Kafka's ClassicGroupMember has room for one waiting request; a second one replaces it.
 		is: func(d *Difference) bool {
 			return isBlockingAPI(d.API) && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:REBALANCE_IN_PROGRESS")
 		},
 	},
 	{
 		Name:      "Kafka never answers a waiting SyncGroup after its member has left",
-		Reference: deviations + "sync-after-leave", // GroupMetadataManager.removeMemberAndUpdateClassicGroup answers only members that wait for JoinGroup.
+		Reference: deviations + "sync-after-leave", // Kafka's GroupMetadataManager.removeMemberAndUpdateClassicGroup answers only members that wait for JoinGroup.
 		is: func(d *Difference) bool {
 			return d.API == kmsg.SyncGroup && d.There == "no answer yet" && strings.Contains(d.Here, "ErrorCode:UNKNOWN_MEMBER_ID") && memberHasLeftGroup(d)
 		},
@@ -213,7 +214,7 @@ func (d *Difference) transcriptIndexesForGroup() (lines []int) {
 	return lines
 }
 
-// memberOf matches the member id in a response to a heartbeat.
+// memberOf extracts the member ID from a formatted request or response.
 var memberOf = regexp.MustCompile(`\bMemberID:("[^"]*"|\S+)`)
 
 // joinedGroupMembers returns the group members that sent a successful heartbeat. If the group was
@@ -234,8 +235,8 @@ func (d *Difference) joinedGroupMembers() map[string]bool {
 	return members
 }
 
-// usesServerSideAssignment reports whether the coordinator assigns the partitions of the group, because a
-// member has joined with the consumer protocol.
+// usesServerSideAssignment reports whether the group coordinator computes the group's assignment.
+// This is true once a member has joined with the consumer protocol (KIP-848).
 func (d *Difference) usesServerSideAssignment() bool {
 	return slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
@@ -243,7 +244,8 @@ func (d *Difference) usesServerSideAssignment() bool {
 	})
 }
 
-// wasAssignorRequested reports whether an earlier, successful heartbeat to the group has named the assignor.
+// wasAssignorRequested reports whether a member requested the given server-side assignor in a
+// successful heartbeat before the difference occurred.
 func (d *Difference) wasAssignorRequested(assignor string) bool {
 	return slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
 		l := d.Lines[i]
@@ -251,8 +253,8 @@ func (d *Difference) wasAssignorRequested(assignor string) bool {
 	})
 }
 
-// memberHasLeftGroup reports whether a member left its group after it sent the request whose
-// responses differ.
+// memberHasLeftGroup looks at the member that sent the request in which d was found. It reports
+// whether that member left its group later in the test case.
 func memberHasLeftGroup(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
 	return who != nil && slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {
@@ -263,8 +265,8 @@ func memberHasLeftGroup(d *Difference) bool {
 	})
 }
 
-// wasDynamicMember reports whether the member whose heartbeat responses differ had earlier joined
-// the group as a dynamic member (without an instance ID).
+// wasDynamicMember looks at the member that sent the heartbeat in which d was found. It reports
+// whether that member had joined the group earlier as a dynamic member (without an instance ID).
 func wasDynamicMember(d *Difference) bool {
 	who := memberOf.FindStringSubmatch(d.Lines[d.line].Request)
 	return who != nil && slices.ContainsFunc(d.transcriptIndexesForGroup(), func(i int) bool {

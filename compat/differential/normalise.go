@@ -27,9 +27,9 @@ type messageTreeNode struct {
 // of this length.
 const hour = 3_600_000
 
-// unordered identifies the lists whose order Kafka does not define. The key is the element
-// type or the field name, and the value is the reason. All other lists must have the same
-// order on both brokers.
+// unordered identifies the lists whose order Kafka does not define. A key is the type name of the
+// list's elements, or the list's field as "Type.Field". The value explains why the order is
+// undefined. All other lists must have the same order on both brokers.
 var unordered = map[string]string{
 	"MetadataResponseTopic":                                        "Kafka keeps the topics of a request in a set",
 	"MetadataResponseTopicPartition":                               "and a topic's partitions in a map",
@@ -89,8 +89,9 @@ func (v *brokerState) normaliseMessage(m any) *messageTreeNode {
 	return v.normaliseValue(reflect.ValueOf(m), "", "")
 }
 
-// mergeFetchTopicEntries merges the entries of each topic in a Fetch response. Kafka starts a new entry
-// whenever the topic changes from one partition to the next.
+// mergeFetchTopicEntries returns a copy of a Fetch response that has one entry for each topic. Kafka
+// may list a topic several times, because it starts a new entry whenever two consecutive partitions
+// belong to different topics.
 func mergeFetchTopicEntries(f *kmsg.FetchResponse) *kmsg.FetchResponse {
 	out := *f
 	out.Topics = nil
@@ -170,10 +171,11 @@ func (v *brokerState) normaliseListElements(x reflect.Value, owner, field string
 	return n
 }
 
-// listNormalisationOrder returns the order in which to normalise the elements of a list.
-// Broker-generated values, such as IDs, are numbered as they first appear, and both brokers must
-// get the same numbers. So if Kafka does not define the list's order, the elements are sorted by
-// the fields that the broker does not generate.
+// listNormalisationOrder returns the indexes of a list's elements, in the order in which they must be
+// normalised. The order matters because each broker-generated value, such as an ID, gets a number
+// when it is first normalised. Both brokers must get the same numbers. If Kafka does not define the
+// list's order (anyOrder), the elements are therefore sorted by the fields that the broker does not
+// generate.
 func (v *brokerState) listNormalisationOrder(x reflect.Value, field string, anyOrder bool) []int {
 	all := make([]int, x.Len())
 	said := make([]string, x.Len())

@@ -97,7 +97,7 @@ func (w *testCaseRun) runOnBothBrokers(do func(i int, s *brokerClient)) {
 // runSteps sends the requests to both brokers in order, and stops early if their responses differ.
 func (w *testCaseRun) runSteps(ctx context.Context, steps []RequestStep) (*Difference, error) {
 	defer w.close()
-	defer w.cleanUp(ctx) // Also after the time limit, so that later test cases find nothing of this one.
+	defer w.cleanUp(ctx) // Clean up even after a timeout, so that later test cases see no leftover resources.
 	ctx, cancel := context.WithTimeout(ctx, worldLimit)
 	defer cancel()
 	for _, s := range steps {
@@ -146,9 +146,10 @@ func (w *testCaseRun) runStep(ctx context.Context, s RequestStep) (*Difference, 
 	return nil, ctx.Err()
 }
 
-// compareResponses compares the two brokers' responses and returns the first unexpected difference.
-// Expected differences are listed in known.go. If the last argument is true, it reports them to the
-// w.known callback.
+// compareResponses compares the two brokers' responses. It returns the first difference that stops
+// the test case, or nil. An unexpected difference always stops the test case. An expected difference
+// (see known.go) stops it only if the brokers' states have diverged. If tell is true, expected
+// differences are also passed to the w.known callback.
 func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line int, tell bool) *Difference {
 	var nodes [2]*messageTreeNode
 	for i, side := range w.sides {
@@ -177,8 +178,9 @@ func (w *testCaseRun) compareResponses(s RequestStep, got [2]requestResult, line
 	return nil
 }
 
-// compareDelayedResponses checks whether any blocked requests have received a response. If one broker has
-// responded to a request, the other broker must respond too.
+// compareDelayedResponses compares the responses that have arrived for blocked JoinGroup and
+// SyncGroup requests. If one broker has responded to such a request, the other broker must respond
+// too.
 func (w *testCaseRun) compareDelayedResponses(ctx context.Context) (*Difference, error) {
 	if err := sleepContext(ctx, pendingRest); err != nil {
 		return nil, err

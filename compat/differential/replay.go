@@ -1,15 +1,16 @@
 package differential
 
-// maxReplays is how often a test case with an unexpected difference is run again.
+// maxReplays is the maximum number of times that a test case is run again after an unexpected
+// difference.
 const maxReplays = 3
 
-// matchesKafkaOnReplay sends the same requests to Kafka again. It reports whether Kafka now gives
-// the response that the tested broker gave in the first run. If so, both responses are correct:
-// Kafka applies some changes after it has acknowledged them, so its responses can vary on a busy
-// machine.
+// matchesKafkaOnReplay runs the test case again on both brokers. It reports whether Kafka now gives
+// the response that the tested broker gave in the first run. If so, both responses are correct.
+// Kafka's responses can vary on a busy machine, because Kafka applies some changes only after it has
+// acknowledged them.
 //
-// It returns false if the two agree only because the tested broker changed its response, because
-// that may be a race in the tested broker.
+// If the brokers now agree only because the tested broker changed its response, the result is false.
+// Such a change may indicate a race in the tested broker.
 func matchesKafkaOnReplay(d *Difference, replay func() (*Difference, []TranscriptEntry, error)) bool {
 	for range maxReplays {
 		again, lines, err := replay()

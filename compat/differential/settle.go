@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Special values for a topic's expected partition count: the topic must not exist (gone), or it may
-// have any number of partitions (anything).
+// Special values for the expected partition count of a topic. The value "gone" means that the topic
+// must not exist. The value "anything" accepts any number of partitions.
 const (
 	gone     = 0
 	anything = -1
@@ -51,8 +51,8 @@ func (s *brokerClient) pollUntil(ctx context.Context, done func() bool) {
 	}
 }
 
-// partitionCountsAfterRequest returns the new partition count of each topic that a request changed, keyed by
-// the topic's full name, including the prefix of this test run.
+// partitionCountsAfterRequest returns the new partition count of each topic that a request changed.
+// The map keys are the real topic names, which include the test case's prefix.
 func (s *brokerClient) partitionCountsAfterRequest(a requestResult) map[string]int32 {
 	all := map[string]int32{}
 	switch resp := a.response.(type) {
@@ -139,7 +139,7 @@ func (s *brokerClient) isTransactionCompleting(ctx context.Context, id string) b
 // cleanUp deletes the resources that the test case created, on a best-effort basis.
 func (w *testCaseRun) cleanUp(ctx context.Context) {
 	w.runOnBothBrokers(func(_ int, s *brokerClient) {
-		s.conn = nil // The connection ends with the context of the test case.
+		s.conn = nil // Force a new connection, because the old one ended with the test case's context.
 		for _, key := range slices.Sorted(maps.Keys(s.view.members)) {
 			group, name, _ := strings.Cut(key, "/")
 			s.leaveGroup(ctx, group, name)

@@ -1,8 +1,8 @@
 package differential
 
-// shrinkTestCase minimises a failing test case by removing steps, first in large chunks and then in
-// smaller ones. It keeps a removal if the callback returns true for the remaining steps. The
-// callback is called at most budget times.
+// shrinkTestCase makes a failing test case smaller. It removes steps, first in large chunks and then
+// in smaller chunks. After each removal, it calls the function "still" to check that the remaining
+// steps still fail. If they do not, it undoes the removal. It makes at most budget such calls.
 func shrinkTestCase[S any](steps []S, budget int, still func([]S) bool) []S {
 	for size := len(steps) / 2; size >= 1 && budget > 0; {
 		left := false

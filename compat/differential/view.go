@@ -12,7 +12,7 @@ import (
 // broker assigned, such as a producer ID. It is not safe for concurrent use.
 type brokerState struct {
 	prefix    string // Prepended to names to make them unique to this test case.
-	base      int64  // Base of generated timestamps, in ms. Hours in the past, so none equals the current time.
+	base      int64  // Base of generated timestamps, in ms. It is hours in the past, so they never equal the current time.
 	topics    map[string]topicState
 	producers map[string]producerIDAndEpoch
 	members   map[string]groupMemberState  // By group and member, such as "g0/m1".
@@ -37,7 +37,7 @@ type producerIDAndEpoch struct {
 // groupMemberState is the state of a group member, in either the classic or the consumer protocol.
 type groupMemberState struct {
 	id         string
-	generation int32 // The member epoch in the consumer protocol.
+	generation int32 // The generation (classic protocol) or the member epoch (consumer protocol).
 	leader     bool
 	others     []string // The member IDs that the group leader received.
 	owned      []kmsg.ConsumerGroupHeartbeatRequestTopic

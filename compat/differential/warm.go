@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// warmNames is the number of group and transactional IDs used to warm up the coordinators. It
-// is large enough to cover all partitions of the coordinators' internal topics.
+// warmNames is the number of group IDs, and of transactional IDs, that waitForCoordinators queries.
+// It is large enough that the IDs map to all partitions of the coordinators' internal topics.
 const warmNames = 64
 
 // waitForCoordinators waits until the broker's group and transaction coordinators are

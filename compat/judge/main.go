@@ -1,9 +1,10 @@
-// Program judge checks the results of a client's own test suite against a broker.
+// Program judge checks the results of running a Kafka client library's own test suite against a
+// broker.
 //
-// It reads the output of "go test -json" and compares it with two lists in the working
-// directory. Every test in tests.allow must pass. Every skipped test must be in
-// tests.excluded, with a reason. The script "run" of each suite (compat/franz-go,
-// compat/confluent-kafka-go, compat/segmentio) starts this program.
+// It reads the output of "go test -json" and compares it with two lists in the working directory.
+// Every test in tests.allow must pass. Every skipped test must be in tests.excluded, with a reason.
+// The script "run" of each suite (compat/franz-go, compat/confluent-kafka-go, compat/segmentio)
+// starts this program.
 package main
 
 import (
@@ -121,9 +122,9 @@ func readTestResults(stream io.Reader) (map[string]testResult, error) {
 // checkResultsFunc is a function that checks test results and returns a message for each violation.
 type checkResultsFunc func(results map[string]testResult, allow, excluded map[string]string, all bool) []string
 
-// checkExcludedTestsFailOnKafka checks the results of a run against Apache Kafka. Some tests are excluded
-// because they also fail on Kafka (reason "control"). It reports each such test that passed or did
-// not run.
+// checkExcludedTestsFailOnKafka checks the results of a run against Apache Kafka. In tests.excluded,
+// the reason "control" marks the tests that are expected to fail on Kafka too. The function returns a
+// message for each such test that passed or did not run.
 func checkExcludedTestsFailOnKafka(results map[string]testResult, _, excluded map[string]string, _ bool) []string {
 	var wrong []string
 	for name, reason := range excluded {
@@ -140,9 +141,13 @@ func checkExcludedTestsFailOnKafka(results map[string]testResult, _, excluded ma
 	return wrong
 }
 
-// findUnexpectedResults returns a message for each test that failed, was skipped without being in
-// tests.excluded, or is in tests.allow but did not run. The parameter "all" means that the broker
-// has every feature, so skipping an excluded test can be an error too.
+// findUnexpectedResults returns a message for each test that:
+//   - failed or never finished,
+//   - was skipped but is not in tests.excluded, or
+//   - is in tests.allow but was skipped or did not run.
+//
+// Set "all" if the broker has every feature. Then most tests in tests.excluded must run too (see
+// isRequiredWithAllFeatures).
 func findUnexpectedResults(results map[string]testResult, allow, excluded map[string]string, all bool) []string {
 	var wrong []string
 	for name, r := range results {
@@ -181,17 +186,13 @@ func isRequiredWithAllFeatures(name string, excluded map[string]string) bool {
 	return !strings.Contains(name, "/") && !slices.Contains([]string{"sasl", "control"}, excluded[name])
 }
 
-// reasons lists the valid reasons for excluding a test. Most of them name a feature that the tested
-// broker lacks. The others are:
-//
-// "control": Apache Kafka fails the test too.
-//
-// "suite": the test suite itself skips the test.
-//
-// "race": the result depends on timing.
-//
-// "answer": the test runs separately, with the broker configured to answer Metadata requests like
-// Kafka.
+// reasons lists the valid reasons for excluding a test. Most reasons name a feature that the tested
+// broker lacks. Four reasons have a different meaning:
+//   - "control": Apache Kafka fails the test too.
+//   - "suite": the test suite itself skips the test.
+//   - "race": the result depends on timing.
+//   - "answer": the test runs separately, with moldau.auto.create.topics.wait=false. This setting
+//     makes the broker answer Metadata requests as Kafka does.
 var reasons = []string{
 	"share-groups", "sasl", "acls", "scram", "quotas", "several-brokers",
 	"control", "suite", "race", "answer",

@@ -11,8 +11,8 @@ type apiVersionCoverage struct {
 	versions map[[2]int16]APIVersionResult
 }
 
-// APIVersionResult is one version of an API. It records whether the broker responded in that version
-// and whether the responses were well-formed.
+// APIVersionResult is the test result for one version of an API. It records whether the broker
+// responded in that version and whether the responses were well-formed.
 type APIVersionResult struct {
 	Version  int16 `json:"version"`
 	Answered bool  `json:"answered,omitempty"`

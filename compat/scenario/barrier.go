@@ -8,10 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// metadataPropagationWaiter waits until all brokers have applied the controller's metadata changes so far. In
-// each round, it writes a number to a config of a dedicated topic and waits until every broker
-// returns that number. Brokers apply metadata in order, so they have then applied all earlier
-// changes too. It is safe for concurrent use.
+// metadataPropagationWaiter waits until all brokers have applied the metadata changes that the
+// controller has made so far. It is safe for concurrent use.
+//
+// It works in rounds. A round writes the round number to a config of a dedicated topic, and waits
+// until every broker reports that number. Brokers apply metadata changes in order, so a broker that
+// reports the number has also applied all earlier changes.
 type metadataPropagationWaiter struct {
 	topic   string
 	started atomic.Int64  // The number of the last round that has started.
@@ -26,8 +28,8 @@ var changesMetadata = []kmsg.Key{
 	kmsg.IncrementalAlterConfigs, kmsg.AlterPartitionAssignments, kmsg.ElectLeaders,
 }
 
-// awaitPropagation waits until all brokers have applied the metadata change made by req. A nil barrier
-// does not wait.
+// awaitPropagation waits until all brokers have applied the metadata change made by req. It returns
+// immediately if b is nil or if req does not change metadata.
 func (b *metadataPropagationWaiter) awaitPropagation(t *T, req kmsg.Request) {
 	if b == nil || !slices.Contains(changesMetadata, kmsg.Key(req.Key())) {
 		return
@@ -40,12 +42,12 @@ func (b *metadataPropagationWaiter) awaitPropagation(t *T, req kmsg.Request) {
 		t.Fatalf("waited in vain for all brokers to know a change")
 	}
 	if b.done > tooEarly {
-		return // Another scenario's barrier round already covered this request.
+		return // Another scenario started and completed a round after this request, so all brokers have the change.
 	}
 	round := b.started.Add(1)
 	value := strconv.FormatInt(round, 10)
-	// Use separate connections, so that a failure report shows the scenario's last request
-	// instead of a barrier request.
+	// Send the following requests on separate connections. A failure report shows the last request of
+	// each of the scenario's connections, and these helper requests must not replace it.
 	own := &T{target: t.target, ctx: t.ctx, node: t.node, part: "waiting for all brokers to know a change"}
 	defer own.Reconnect()
 	sent := own.SendRequest(own.Conn(), 0, NewIncrementalAlterConfigsRequest(kmsg.ConfigResourceTypeTopic, b.topic, NewSetConfigChange("retention.bytes", value)))

@@ -27,12 +27,12 @@ const (
 	AttrControl       = 1 << 5
 )
 
-// EpochStart is a special value of Record.At that means timestamp 0. It is needed because At
-// == 0 means "now".
+// EpochStart is a special value of Record.At that means timestamp 0, the start of the Unix epoch. It
+// is needed because the value 0 in Record.At means the current time.
 const EpochStart = math.MinInt64
 
-// BatchHead is the size of a batch header in bytes. sizeAt is the size of the base offset and
-// length fields, which the batch length does not include.
+// BatchHead is the size of a batch header in bytes. sizeAt is the combined size of the first two
+// header fields, the base offset and the batch length. The batch length does not count these bytes.
 const (
 	BatchHead = 61
 	sizeAt    = 12
@@ -56,8 +56,8 @@ type Header struct {
 	Value []byte
 }
 
-// Batch is a record batch (magic 2) to send. The last group of fields overrides values that
-// are normally computed, so that tests can build malformed batches.
+// Batch is a record batch (magic 2) to send. The fields from Base to Extra override values that are
+// normally computed, so that tests can build malformed batches.
 type Batch struct {
 	Records  []Record
 	Codec    int16
@@ -65,7 +65,8 @@ type Batch struct {
 	producer int64 // Used only if idempotent.
 	Epoch    int16
 	sequence int32
-	// If idempotent is false, producer, epoch and sequence are sent as -1.
+	// idempotent says whether the fields producer, Epoch and sequence are used. If it is false, the
+	// batch contains -1 for all three.
 	idempotent bool
 
 	Base      int64
@@ -86,7 +87,8 @@ func NewBatchFromValues(values ...string) Batch {
 	return b
 }
 
-// NewIdempotentBatch returns a batch of an idempotent producer with n records.
+// NewIdempotentBatch returns a batch of n records that has the given producer id, producer epoch and
+// base sequence number.
 func NewIdempotentBatch(producer int64, epoch int16, sequence int32, n int) Batch {
 	b := Batch{idempotent: true, producer: producer, Epoch: epoch, sequence: sequence}
 	for i := range n {

@@ -23,8 +23,8 @@ func SortBrokers(brokers []kmsg.MetadataResponseBroker) {
 	slices.SortFunc(brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 }
 
-// nodeIDForAddress returns the ID of the broker that listens at addr. Because a host may have several
-// names, a match on the port alone is accepted if only one broker uses that port.
+// nodeIDForAddress returns the ID of the broker that listens at addr. A host may have several names,
+// so the host name need not match if only one broker uses the port of addr.
 func nodeIDForAddress(addr string, brokers []kmsg.MetadataResponseBroker) (int32, error) {
 	_, port, _ := net.SplitHostPort(addr) // An address without a port matches no broker.
 	var samePort []int32
@@ -47,8 +47,9 @@ func nodeIDForAddress(addr string, brokers []kmsg.MetadataResponseBroker) (int32
 // Brokers returns the brokers that the cluster had at the start of the run, sorted by node id.
 func (t *T) Brokers() []kmsg.MetadataResponseBroker { return slices.Clone(t.target.brokers) }
 
-// DefaultReplicaIDs returns the replicas of the partitions that CreateUniqueTopic creates: the broker under test,
-// which leads them, and up to two followers.
+// DefaultReplicaIDs returns the ids of the brokers on which CreateUniqueTopic places replicas. The
+// first id is the broker under test, which is the leader. The other ids, at most two, are the
+// followers.
 func (t *T) DefaultReplicaIDs() []int32 {
 	nodes := []int32{t.target.node}
 	for _, b := range t.target.brokers {
@@ -63,7 +64,7 @@ func (t *T) DefaultReplicaIDs() []int32 {
 // already returned by Dial, or the scenario's cleanup functions.
 func (t *T) SetCurrentBroker(node int32) { t.node = node }
 
-// RunOnBroker runs f with requests going to another broker.
+// RunOnBroker runs f. While f runs, the scenario's requests go to the given broker.
 func (t *T) RunOnBroker(node int32, f func()) {
 	defer t.SetCurrentBroker(t.node)
 	t.SetCurrentBroker(node)

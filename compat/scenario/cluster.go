@@ -21,10 +21,11 @@ const prepareLimit = 2 * time.Minute
 
 func (t *TargetBroker) hasMultipleBrokers() bool { return len(t.brokers) > 1 }
 
-// TakeOverAllCoordinators makes the broker under test the coordinator of all groups and transactions in its
-// cluster. The returned undo function restores the replica assignments of the internal topics;
-// call it even if TakeOverAllCoordinators fails. In a single-broker cluster, TakeOverAllCoordinators and
-// undo do nothing.
+// TakeOverAllCoordinators makes the broker under test the coordinator of all groups and transactions
+// in its cluster. It does nothing if the cluster has only one broker.
+//
+// The returned function undo restores the replica assignments of the internal topics. The caller must
+// call undo even if err is not nil.
 func (t *TargetBroker) TakeOverAllCoordinators(ctx context.Context) (undo func(context.Context) error, err error) {
 	if !t.hasMultipleBrokers() {
 		return func(context.Context) error { return nil }, nil
@@ -74,8 +75,8 @@ func (t *T) WaitForCoordinator(keyType int8, key string) int32 {
 	return resp.NodeID
 }
 
-// MoveCoordinatorsToCurrentBroker makes the broker under test the coordinator of all groups and
-// transactions, and waits until it has loaded their state.
+// MoveCoordinatorsToCurrentBroker makes the current broker (see SetCurrentBroker) the coordinator of
+// all groups and transactions. It waits until that broker has loaded their state.
 func (t *T) MoveCoordinatorsToCurrentBroker() {
 	t.MovePartitionLeaders(OffsetsTopic, t.node)
 	t.MovePartitionLeaders(TransactionsTopic, t.node)

@@ -40,8 +40,8 @@ func (m *ConsumerGroupMember) heartbeatVersion() int16 {
 	return max(1, m.t.NewestAPIVersion(kmsg.ConsumerGroupHeartbeat, 1))
 }
 
-// TryHeartbeat builds a heartbeat with all fields set, lets the change callback modify it, and
-// sends it. It returns the response without checking the error code.
+// TryHeartbeat sends a heartbeat with all fields set, and returns the response without checking the
+// error code. The optional callback can modify the request before it is sent.
 func (m *ConsumerGroupMember) TryHeartbeat(change func(r *kmsg.ConsumerGroupHeartbeatRequest)) *kmsg.ConsumerGroupHeartbeatResponse {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.MemberID, req.MemberEpoch, req.InstanceID = m.group, m.ID, m.Epoch, m.Instance

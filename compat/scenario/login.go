@@ -54,8 +54,8 @@ func (c *Conn) LogIn(ctx context.Context, l Login, version int16) (last *kmsg.SA
 	return last, err
 }
 
-// LogInWithHandshakeV0 authenticates with version 0 of SaslHandshake, after which the SASL messages
-// have a length but no Kafka header.
+// LogInWithHandshakeV0 authenticates with version 0 of SaslHandshake. After this handshake, each SASL
+// message is sent with a length prefix but without a Kafka request header.
 func (c *Conn) LogInWithHandshakeV0(ctx context.Context, l Login) error {
 	return c.exchangeSASL(ctx, l, 0, func(message []byte) ([]byte, error) {
 		if err := c.SendRaw(append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...)); err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// NewGroupID returns the name of a new group after its coordinator has become available. The group
-// is deleted at the end of the scenario.
+// NewGroupID generates a unique group id, waits until the group's coordinator is available, and
+// returns the id. The group is deleted at the end of the scenario.
 func (t *T) NewGroupID() string {
 	name := t.UniqueName("g")
 	t.WaitUntil("a coordinator for "+name, func() bool {
@@ -58,8 +58,9 @@ func (t *T) NewClassicGroupMember(group string, protocols ...string) *ClassicGro
 	}
 	session := int32(10000)
 	if t.restarts != nil {
-		// Use a long session timeout. While the broker restarts, another broker may become the group's
-		// coordinator and would expire a short session.
+		// Use a long session timeout, so that the member stays in the group during a broker restart.
+		// Another broker may become the coordinator in that time, and it would remove a member whose
+		// session has expired.
 		session = int32(RestartLimit.Milliseconds())
 	}
 	return &ClassicGroupMember{
@@ -101,8 +102,8 @@ func (m *ClassicGroupMember) AcquireMemberID() {
 	m.ID = resp.MemberID
 }
 
-// SendJoin sends a JoinGroup and does not wait for the response, which may depend on other
-// members.
+// SendJoin sends a JoinGroup request. It does not wait for the response, because the coordinator may
+// delay the response until other members have joined.
 func (m *ClassicGroupMember) SendJoin() PendingRequest {
 	m.AcquireMemberID()
 	return m.T.SendRequest(m.Conn, m.NewestJoinGroupVersion(), m.NewJoinGroupRequest())
@@ -120,7 +121,8 @@ func (m *ClassicGroupMember) AwaitJoinResponse(p PendingRequest) *kmsg.JoinGroup
 // Join joins and waits until the rebalance is complete.
 func (m *ClassicGroupMember) Join() *kmsg.JoinGroupResponse { return m.AwaitJoinResponse(m.SendJoin()) }
 
-// NewSyncGroupRequest returns a SyncGroup request. Only the leader passes assignments.
+// NewSyncGroupRequest returns a SyncGroup request for the member. assign maps member ids to their
+// assignments. It should be nil unless the member is the group leader.
 func (m *ClassicGroupMember) NewSyncGroupRequest(assign map[string]string) *kmsg.SyncGroupRequest {
 	req := kmsg.NewPtrSyncGroupRequest()
 	req.Group, req.Generation, req.MemberID, req.InstanceID = m.Group, m.Generation, m.ID, m.Instance
@@ -235,8 +237,8 @@ type OffsetToCommit struct {
 	Metadata  *string
 }
 
-// NewOffsetCommitRequest returns an OffsetCommit request from a client that is not a member of the
-// group.
+// NewOffsetCommitRequest returns an OffsetCommit request without a member id or generation, as sent
+// by a client that is not a member of the group.
 func (t *T) NewOffsetCommitRequest(version int16, group, topic string, commits ...OffsetToCommit) *kmsg.OffsetCommitRequest {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation, req.RetentionTimeMillis = group, -1, -1
@@ -308,8 +310,9 @@ func (t *T) NewOffsetFetchRequest(version int16, group, topic string, partitions
 	return req
 }
 
-// SendOffsetFetch sends an OffsetFetch request for one group. The request must succeed. The
-// partitions are always returned in the response format of version 7 and older.
+// SendOffsetFetch sends an OffsetFetch request for one group and returns the partitions of the
+// response. A top-level or group-level error fails the scenario. Version 8 and later use a different
+// struct for partitions, so SendOffsetFetch converts them to the older struct.
 func (t *T) SendOffsetFetch(version int16, req *kmsg.OffsetFetchRequest) []kmsg.OffsetFetchResponseTopicPartition {
 	resp := RoundTrip[*kmsg.OffsetFetchResponse](t, version, req)
 	t.RequireNoErrorCode("OffsetFetch", resp.ErrorCode)

@@ -13,8 +13,8 @@ func (t *T) TopicMetadata(version int16, name string) kmsg.MetadataResponseTopic
 	return RequireOneElement(t, "topics", RoundTrip[*kmsg.MetadataResponse](t, version, NewMetadataRequest(name)).Topics)
 }
 
-// NewMetadataRequest returns a Metadata request for these topics. Without names it asks for no
-// topic, only for the brokers.
+// NewMetadataRequest returns a Metadata request for the named topics. If no names are given, the
+// request asks only for the brokers.
 func NewMetadataRequest(names ...string) *kmsg.MetadataRequest {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
@@ -47,10 +47,11 @@ func (t *T) RequireValidClusterMetadata(v int16, resp *kmsg.MetadataResponse) {
 	}
 }
 
-// These bit masks are the authorized operations reported to a client that has every
-// permission. On topics: read, write, create, delete, alter, describe, describe configs, alter
-// configs. On clusters: create, alter, describe, cluster action, describe configs, alter
-// configs, idempotent write.
+// TopicOperations and ClusterOperations are the AuthorizedOperations bit masks that a broker returns
+// to a client with all permissions:
+//   - For a topic: read, write, create, delete, alter, describe, describe configs, alter configs.
+//   - For the cluster: create, alter, describe, cluster action, describe configs, alter configs,
+//     idempotent write.
 const (
 	TopicOperations   = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
 	ClusterOperations = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12

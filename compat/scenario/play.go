@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Result is the result of a scenario. It passed if no field except Took is set.
+// Result is the result of a scenario. The scenario passed if Failed, NotApplicable and Deviates are
+// all false.
 type Result struct {
 	Failed        bool
 	NotApplicable bool   // The broker does not offer what the scenario needs.
@@ -74,7 +75,8 @@ type earlyExitPanic struct {
 	exchanges     []RequestResponsePair
 }
 
-// runAndRecover runs f and returns the failure that ended it early, or nil.
+// runAndRecover runs f and recovers from any panic. It returns the reason why f ended early, or nil
+// if f returned normally.
 func (t *T) runAndRecover(f func(*T)) (end *earlyExitPanic) {
 	defer func() {
 		switch p := recover().(type) {

@@ -10,9 +10,9 @@ import (
 // NoTopic is a topic id that belongs to no topic.
 var NoTopic = [16]byte{5, 5, 5}
 
-// ExpectedProduceResponse builds an expected Produce response from the partition results of each
-// topic. If one topic does not exist, pass its name as the last argument; it then gets the
-// placeholder topic id NoTopic.
+// ExpectedProduceResponse builds an expected Produce response. topics maps each topic name to the
+// expected results of its partitions. missing may name a topic that does not exist on the broker.
+// That topic gets the placeholder id NoTopic.
 func (t *T) ExpectedProduceResponse(topics map[string][]kmsg.ProduceResponseTopicPartition, missing string) *kmsg.ProduceResponse {
 	resp := kmsg.NewPtrProduceResponse()
 	for name, partitions := range topics {

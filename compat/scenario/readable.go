@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxReadable is the greatest length of a formatted request or response.
+// maxReadable is the length at which FormatMessage truncates a formatted request or response.
 const maxReadable = 2000
 
 // FormatMessage formats a request or response as human-readable text: its name, its version and its
@@ -48,7 +48,8 @@ func truncateText(s string, n int) string {
 	return s[:n] + "…"
 }
 
-// FormatValue formats a value without zero fields, type names and pointers.
+// FormatValue formats a value as text. It omits fields that have the zero value and omits type names.
+// For a pointer, it prints the value that the pointer refers to.
 func FormatValue(v any) string {
 	var b strings.Builder
 	writeValue(&b, reflect.ValueOf(v))

@@ -57,8 +57,8 @@ type PartitionToFetch struct {
 	Partition    int32
 	Offset       int64
 	MaxBytes     int32 // Default 1 MiB.
-	currentEpoch int32 // 0 means unset; to send epoch 0, build the request manually.
-	LastEpoch    int32 // 0 means unset.
+	currentEpoch int32 // CurrentLeaderEpoch. 0 means unset; to send epoch 0, build the request manually.
+	LastEpoch    int32 // LastFetchedEpoch. 0 means unset.
 }
 
 // NewFetchRequest returns a Fetch request that uses no fetch session and does not wait for data.
@@ -102,12 +102,12 @@ func (t *T) Fetch(version int16, topic string, offset int64) kmsg.FetchResponseT
 	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
-// ReadRecords returns the records of partition 0 from an offset.
+// ReadRecords fetches and decodes the records of partition 0, starting at the given offset.
 func (t *T) ReadRecords(topic string, offset int64) []DecodedRecord {
 	return t.ReadPartitionRecords(topic, 0, offset)
 }
 
-// ReadPartitionRecords returns the records of a partition from an offset.
+// ReadPartitionRecords fetches and decodes the records of a partition, starting at the given offset.
 func (t *T) ReadPartitionRecords(topic string, partition int32, offset int64) []DecodedRecord {
 	version := t.NewestAPIVersion(kmsg.Fetch, 11)
 	req := t.NewFetchRequest(version, topic, PartitionToFetch{Partition: partition, Offset: offset})
@@ -149,7 +149,8 @@ func (t *T) DeletePartitionRecords(version int16, topic string, partition int32,
 	return RequireOneElement(t, "partitions", RequireOneElement(t, "topics", resp.Topics).Partitions)
 }
 
-// ProduceIdempotent produces n records of an idempotent producer to partition 0.
+// ProduceIdempotent sends a batch of n records to partition 0. The batch has the given producer id,
+// producer epoch and base sequence number.
 func (t *T) ProduceIdempotent(topic string, id int64, epoch int16, sequence int32, n int) kmsg.ProduceResponseTopicPartition {
 	return t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, NewIdempotentBatch(id, epoch, sequence, n).Bytes())
 }

@@ -45,9 +45,9 @@ func (t *T) ForEachAPIVersion(key kmsg.Key, lo, hi int16, f func(version int16))
 	}
 }
 
-// RoundTrip sends a request on the scenario's first connection and returns the response. It skips
-// the scenario if the broker does not advertise the API version. If the request changes the cluster
-// metadata, RoundTrip waits until all brokers have applied the change.
+// RoundTrip sends a request on the scenario's default connection (T.Conn) and returns the response.
+// It skips the scenario if the broker does not advertise the API version. If the request changes the
+// cluster metadata, RoundTrip waits until all brokers have applied the change.
 func RoundTrip[R kmsg.Response](t *T, version int16, req kmsg.Request) R {
 	return RoundTripOnConn[R](t, t.Conn(), version, req)
 }

@@ -29,9 +29,11 @@ func newBrokerRestartBarrier(do func(ctx context.Context) error) *brokerRestartB
 	return r
 }
 
-// withLock runs f while holding the lock r.free, or returns ctx.Err() if ctx is done first.
-// The lock is a channel instead of a mutex so that waiting can be cancelled, because f may
-// perform a slow broker restart.
+// withLock runs f while holding the lock r.free. If ctx ends before the lock is acquired, withLock
+// returns the context's error.
+//
+// The holder of the lock may be restarting the broker, which is slow. The lock is therefore a channel
+// and not a mutex, so that other callers can cancel their wait.
 func (r *brokerRestartBarrier) withLock(ctx context.Context, f func()) error {
 	select {
 	case <-r.free:

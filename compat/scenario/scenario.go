@@ -17,19 +17,19 @@ type Scenario struct {
 	ID string
 	// Says describes the expected Kafka behavior in one sentence.
 	Says string
-	// Refs lists references for the expected behavior: KIPs, JIRA issues, issues of other
-	// brokers, and cases in docs/reports/0004-cases.md.
+	// Refs lists references for the expected behavior: KIPs, JIRA issues, bug reports of other
+	// Kafka-compatible brokers, and cases in docs/reports/0004-cases.md.
 	Refs []string
-	// Since is the first Kafka release that has the expected behavior. Empty means 2.1, the oldest
-	// release whose clients Kafka 4 supports.
+	// Since is the first Kafka release that has the expected behavior. If it is empty, the release is
+	// 2.1, because Kafka 4 supports clients from release 2.1 on.
 	Since string
 	// Limit is the timeout of the scenario. The default is DefaultLimit.
 	Limit time.Duration
-	// Slow marks scenarios that take seconds because they wait for Kafka's timers.
-	// Runner.Quick leaves them out.
+	// Slow marks scenarios that take seconds because they wait for Kafka's timers. They do not run if
+	// compat.Runner.Quick is set.
 	Slow bool
-	// Alone marks scenarios that would disturb others, for example because they change a
-	// setting of the broker. They run last, one at a time.
+	// Alone marks scenarios that would disturb other scenarios, for example because they change a
+	// broker config. They run one at a time, after the ordinary scenarios.
 	Alone bool
 	// Restarts marks scenarios that call T.RestartBroker. They run in parallel after all other
 	// scenarios, and share each broker restart. Their default timeout is RestartLimit.

@@ -14,7 +14,8 @@ import (
 type SecurityConfig struct {
 	// TLS is nil if the listener has no TLS.
 	TLS *tls.Config
-	// Admin is a super user. Its User is empty if the listener has no SASL.
+	// Admin holds the SASL credentials of a super user. Admin.User is empty if the listener does not
+	// use SASL.
 	Admin Login
 }
 
@@ -38,14 +39,15 @@ func (t *TargetBroker) dial(ctx context.Context, network, addr string) (net.Conn
 	return c.net, nil
 }
 
-// newDialFunc returns a dialer that does the TLS handshake, unless config is nil.
+// newDialFunc returns a function that opens a TCP connection. If config is not nil, the function also
+// does the TLS handshake.
 func (t *TargetBroker) newDialFunc(config *tls.Config) DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := t.dialTCP(ctx, network, addr)
 		if err != nil || config == nil {
 			return c, err
 		}
-		host, _, _ := net.SplitHostPort(addr) // The dialer has accepted the address.
+		host, _, _ := net.SplitHostPort(addr) // This cannot fail, because dialing addr has succeeded.
 		named := config.Clone()
 		named.ServerName = cmp.Or(named.ServerName, host)
 		secured := tls.Client(c, named)
@@ -77,7 +79,7 @@ func (t *T) DialWithoutLogin(clientID string) *Conn {
 	return t.openConn(t.target.newDialFunc(t.target.security.TLS), clientID)
 }
 
-// TryDialTLS connects with another TLS configuration, or without TLS if config is nil. It does not
+// TryDialTLS connects with the given TLS configuration, or without TLS if config is nil. It does not
 // log in. The connection is closed at the end of the scenario.
 func (t *T) TryDialTLS(config *tls.Config) (*Conn, error) {
 	c, err := dial(t.ctx, t.target.newDialFunc(config), t.Addr(), "moldau-compat")

@@ -125,8 +125,9 @@ func (t *T) WaitForTopicConfig(topic, key, want string) {
 	})
 }
 
-// SetConfigsAndWait sets configs of the form NAME=VALUE, and waits until the broker reports them.
-// The last value for a name counts. The configs are reset at the end of the scenario.
+// SetConfigsAndWait sets configs of the form NAME=VALUE, and waits until the broker reports them. If
+// a name appears more than once, its last value is used. The configs are reset at the end of the
+// scenario.
 func (t *T) SetConfigsAndWait(kind kmsg.ConfigResourceType, name string, settings ...string) {
 	values := map[string]string{}
 	for _, setting := range settings {

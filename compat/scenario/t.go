@@ -18,7 +18,7 @@ type T struct {
 	serial int
 
 	node     int32           // The broker that requests go to.
-	main     map[int32]*Conn // The first connection to each broker.
+	main     map[int32]*Conn // The default connection to each broker.
 	conns    []*Conn
 	cleanups []func()
 	topicIDs map[string][16]byte
@@ -67,7 +67,8 @@ func (t *T) DialContext(ctx context.Context, network, addr string) (net.Conn, er
 // Context returns a context that ends with the scenario's time limit.
 func (t *T) Context() context.Context { return t.ctx }
 
-// Conn returns the scenario's first connection to the broker.
+// Conn returns the scenario's default connection to the current broker. It opens the connection on
+// first use.
 func (t *T) Conn() *Conn {
 	if t.main == nil {
 		t.main = map[int32]*Conn{}
@@ -78,7 +79,8 @@ func (t *T) Conn() *Conn {
 	return t.main[t.node]
 }
 
-// RunOnConn runs f with c in place of the scenario's first connection.
+// RunOnConn runs f. While f runs, c replaces the scenario's default connection, so RoundTrip sends
+// requests on c.
 func (t *T) RunOnConn(c *Conn, f func()) {
 	before := t.main
 	defer func() { t.main = before }()
@@ -113,8 +115,9 @@ func (t *T) UniqueName(kind string) string {
 	return fmt.Sprintf("%s.%s%d", t.prefix, kind, t.serial)
 }
 
-// WaitUntil calls done() every few milliseconds until it returns true. If the scenario times out
-// first, it fails. The first argument describes the condition in the failure message.
+// WaitUntil calls done repeatedly until done returns true. If the scenario's time limit expires
+// first, the scenario fails. The argument what describes the awaited condition in the failure
+// message.
 func (t *T) WaitUntil(what string, done func() bool) {
 	wait := 2 * time.Millisecond
 	for !done() {

@@ -39,7 +39,8 @@ func NewTargetBroker(ctx context.Context, addr string, dialer DialFunc) (*Target
 	return NewSecuredTargetBroker(ctx, addr, dialer, SecurityConfig{})
 }
 
-// NewSecuredTargetBroker is like NewTargetBroker for a listener with TLS or SASL.
+// NewSecuredTargetBroker is like NewTargetBroker, but it can connect to a listener that uses TLS or
+// SASL.
 func NewSecuredTargetBroker(ctx context.Context, addr string, dialer DialFunc, security SecurityConfig) (*TargetBroker, error) {
 	t := &TargetBroker{
 		addr: addr, dialTCP: dialer, security: security, versions: make(map[int16]kmsg.ApiVersionsResponseApiKey),

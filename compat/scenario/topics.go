@@ -67,9 +67,9 @@ func (t *T) DeleteTopic(name string) int16 {
 	return RequireOneElement(t, "topics", resp.Topics).ErrorCode
 }
 
-// WaitForPartitions waits until all partitions of a topic are available, which may be later
-// than the CreateTopics response. In a cluster it also makes the scenario's current broker the
-// leader of all these partitions.
+// WaitForPartitions waits until all partitions of a topic are available. This can take some time
+// after the CreateTopics response. If the cluster has several brokers, WaitForPartitions also makes
+// the scenario's current broker the leader of these partitions.
 func (t *T) WaitForPartitions(name string, partitions int32) {
 	if t.target.hasMultipleBrokers() {
 		t.RunOnEachBroker(func() {

@@ -62,7 +62,8 @@ func (t *T) NewTransactionalID() string {
 	return id
 }
 
-// InitTransactions sends InitProducerId for a transactional id until the coordinator is ready.
+// InitTransactions sends InitProducerId for a transactional id and returns the response. It repeats
+// the request while the coordinator is busy (see IsCoordinatorBusy).
 func (t *T) InitTransactions(version int16, txnID string, timeoutMs int32) *kmsg.InitProducerIDResponse {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &txnID, timeoutMs
@@ -117,7 +118,8 @@ func (p *TxnProducer) NewAddPartitionsRequest(topic string, partitions ...int32)
 	return req
 }
 
-// NextBatch returns the next batch for a partition.
+// NextBatch returns a transactional batch of n records that starts at the partition's next sequence
+// number. It does not advance the sequence number.
 func (p *TxnProducer) NextBatch(partition int32, n int) Batch {
 	b := NewIdempotentBatch(p.ID, p.Epoch, p.Next[partition], n)
 	b.Attrs |= AttrTransactional
@@ -143,7 +145,7 @@ func (p *TxnProducer) Produce(topic string, n int, partitions ...int32) {
 	p.T.WaitUntil("producing to "+topic, func() bool {
 		resp := RoundTrip[*kmsg.ProduceResponse](p.T, p.produceVersion(), req)
 		for _, rp := range RequireOneElement(p.T, "topics", resp.Topics).Partitions {
-			if IsCoordinatorBusy(rp.ErrorCode) { // The last transaction is not complete yet.
+			if IsCoordinatorBusy(rp.ErrorCode) { // The previous transaction is not complete yet.
 				return false
 			}
 			p.T.RequireNoErrorCode("produce to "+topic, rp.ErrorCode)
@@ -155,8 +157,8 @@ func (p *TxnProducer) Produce(topic string, n int, partitions ...int32) {
 	}
 }
 
-// EndTransaction commits or aborts the transaction and waits until the transaction marker is written to the
-// partitions.
+// EndTransaction commits or aborts the transaction. It then waits until partition 0 of each given
+// topic has no open transaction.
 func (p *TxnProducer) EndTransaction(commit bool, topics ...string) {
 	req := kmsg.NewPtrEndTxnRequest()
 	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Commit = p.TxnID, p.ID, p.Epoch, commit
@@ -192,7 +194,8 @@ func (t *T) FetchReadCommitted(topic string, offset int64) kmsg.FetchResponseTop
 	return got
 }
 
-// NewTxnV1Producer returns a producer that adds partitions with AddPartitionsToTxn.
+// NewTxnV1Producer returns a producer that uses transaction protocol version 1. In that version, the
+// producer itself adds partitions to a transaction with AddPartitionsToTxn.
 func (t *T) NewTxnV1Producer() *TxnProducer {
 	p := &TxnProducer{T: t, TxnID: t.NewTransactionalID()}
 	p.InitProducerID()

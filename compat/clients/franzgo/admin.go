@@ -19,8 +19,9 @@ func newCommitCallback(failed *error) func(*kgo.Client, *kmsg.OffsetCommitReques
 	}
 }
 
-// addOffsetToTransaction commits a consumer group's offset as part of the open transaction.
-// kgo.GroupTransactSession offers this only for a client that both consumes and produces.
+// addOffsetToTransaction commits a consumer group's offset as part of the open transaction. It sends
+// the requests itself, because franz-go's helper (kgo.GroupTransactSession) works only if the same
+// client both consumes and produces.
 func (p *producer) addOffsetToTransaction(ctx context.Context, group, member string, generation int32, topic string, partition int, offset int64) error {
 	id, epoch, err := p.cl.ProducerID(ctx)
 	if err != nil {

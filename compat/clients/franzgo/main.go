@@ -1,4 +1,4 @@
-// Program franzgo runs the scripts with franz-go.
+// Program franzgo runs the end-to-end test scripts with the franz-go client.
 package main
 
 import (
@@ -69,8 +69,8 @@ func (c *client) NewProducer(o script.ProducerOptions) (script.Producer, error) 
 	}
 	p := &producer{cl}
 	if o.TransactionalID != "" {
-		// Request the producer ID immediately, because creating a second producer with the
-		// same transactional ID must fence the first.
+		// Request the producer ID now, not at the first send. A new producer must immediately fence
+		// any older producer that has the same transactional ID.
 		ctx, cancel := newTimeoutContext()
 		defer cancel()
 		if _, _, err := cl.ProducerID(ctx); err != nil {

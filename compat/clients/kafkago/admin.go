@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/clients/script"
 )
 
-// sendRequest sends a request with a timeout. The last argument is a function that extracts
+// sendRequest sends a request by calling the function "do" with a timeout. The function "of" extracts
 // the error from the response.
 func sendRequest[Q, A any](do func(context.Context, Q) (A, error), request Q, of func(A) error) (A, error) {
 	ctx, cancel := newTimeoutContext()

@@ -1,4 +1,4 @@
-// Program kafkago runs the scripts with segmentio/kafka-go.
+// Program kafkago runs the end-to-end test scripts with the segmentio/kafka-go client.
 package main
 
 import (

@@ -131,8 +131,8 @@ func (c *client) NewStandaloneConsumer(topic string, partitions int, committed b
 	return c.startConsumer(args...)
 }
 
-// NewGroupConsumer returns a member that commits every second and when it leaves, because kcat has no
-// other way to commit.
+// NewGroupConsumer starts kcat as a group member. The member commits its offsets automatically, once
+// a second and when it leaves the group, because kcat cannot commit on request.
 func (c *client) NewGroupConsumer(group string, topics []string, _ string) (script.Consumer, error) {
 	return c.startConsumer(append([]string{
 		"-X", "auto.offset.reset=earliest", "-X", "session.timeout.ms=10000", "-X", "heartbeat.interval.ms=500",
@@ -146,7 +146,7 @@ func (c *consumer) CommitOffset(string, int, int64) error {
 	return script.NewNotApplicableError("kcat commits what it has read, not an offset that is named")
 }
 
-// Close interrupts kcat as a user does, so that it commits and leaves the group.
+// Close sends SIGINT to kcat, like Ctrl-C, so that kcat commits its offsets and leaves the group.
 func (c *consumer) Close() error {
 	var err error
 	c.once.Do(func() {

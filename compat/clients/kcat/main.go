@@ -1,5 +1,5 @@
-// Program kcat runs the scripts with kcat, a command-line program on top of librdkafka. kcat
-// cannot create topics, so franz-go does that.
+// Program kcat runs the end-to-end test scripts with kcat, a command-line client based on librdkafka.
+// The program creates topics with franz-go, because kcat cannot create topics.
 package main
 
 import (
@@ -123,7 +123,7 @@ func canSendRecordAsTextLine(r script.Record) bool {
 
 // canBatchTogether reports whether one kcat invocation can send both records. kcat reads records
 // either from text lines or from files, so both records must use the same input form. Records read
-// from files must also have the same key and headers.
+// from files must also have no key, a non-null value and the same headers.
 func canBatchTogether(a, b script.Record) bool {
 	if a.Partition != b.Partition || (a.Key == nil) != (b.Key == nil) {
 		return false

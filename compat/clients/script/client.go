@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Header is a header of a record. Nil stands for a null value.
+// Header is a record header. A nil Value represents Kafka's null.
 type Header struct {
 	Key   string
 	Value []byte
@@ -84,7 +84,8 @@ type Consumer interface {
 // Client is the interface through which the test scripts use a Kafka client library. A method
 // returns ErrNotApplicable if the library does not support the operation.
 type Client interface {
-	// CheckFeatureSupport returns an error if the client does not support a codec or another named feature.
+	// CheckFeatureSupport returns an error if the client does not support the named feature, such as
+	// "transactions" or a compression codec.
 	CheckFeatureSupport(feature string) error
 	NewProducer(ProducerOptions) (Producer, error)
 	NewStandaloneConsumer(topic string, partitions int, committed bool, start int64) (Consumer, error)
@@ -105,7 +106,8 @@ type Client interface {
 	DeleteGroup(group string) error
 	DeleteTopic(topic string) error
 
-	// ErrorName returns Kafka's name of an error, or else the error's text.
+	// ErrorName returns the name of the error in the Kafka protocol. If there is no such name, it
+	// returns the error's text.
 	ErrorName(error) string
 	IsFencedError(error) bool
 }
@@ -115,7 +117,7 @@ func NewNotApplicableError(reason string) error {
 	return fmt.Errorf("%s: %w", reason, ErrNotApplicable)
 }
 
-// groupMember is a member of a group that polls and commits in a goroutine.
+// groupMember is a consumer group member. It polls records and commits offsets in its own goroutine.
 type groupMember struct {
 	consumer Consumer
 	stop     chan struct{}

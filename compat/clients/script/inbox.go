@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// RecordQueue adapts a client that delivers records through callbacks to the polling Consumer
-// interface.
+// RecordQueue lets a client that delivers records through callbacks implement the Consumer interface.
+// The callbacks pass records to Put, and Poll returns them.
 type RecordQueue struct {
 	records chan queuedRecord
 	failed  chan struct{} // Closed after the first failure.

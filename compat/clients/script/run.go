@@ -78,8 +78,9 @@ func (r *TestRun) RequireNoError(err error) {
 	}
 }
 
-// CheckOptionalStep reports whether the client supports an optional part of the script. If err is
-// ErrNotApplicable, the part is listed as unsupported in the result.
+// CheckOptionalStep checks the error of an optional step of the test script. It returns true if err
+// is nil. If err is ErrNotApplicable, it records that the client does not support the step and
+// returns false. Any other error fails the script.
 func (r *TestRun) CheckOptionalStep(what string, err error) bool {
 	if errors.Is(err, ErrNotApplicable) {
 		r.mu.Lock()
@@ -153,7 +154,7 @@ func generatePayload(seed, size int) []byte {
 		return []byte(strings.Repeat(unit, size/len(unit)+1))[:size]
 	}
 	random, value := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)}), make([]byte, size)
-	_, _ = random.Read(value) // It never returns an error.
+	_, _ = random.Read(value) // Read never returns an error.
 	return value
 }
 

@@ -55,13 +55,14 @@ func testTransactions(c Client, r *TestRun) {
 	send(second, makeNumberedRecords(1, "second", 1))
 	r.RequireNoError(second.Commit())
 	r.RequireNoError(second.Close())
-	_ = p.Close() // It may return the fencing error again.
+	_ = p.Close() // Close may return the fencing error again.
 	committed = append(committed, "second-0")
 	r.RequireEqual("read committed at last", recordValues(readTopic(r, c, topic, len(committed), 1, true)), committed)
 }
 
-// checkTransactionalOffsets sends a group's offsets in two transactions, one committed and one
-// aborted. It returns the record values of the committed transaction.
+// checkTransactionalOffsets checks that a transaction can commit a consumer group's offsets. It
+// commits one transaction and aborts a second one. It returns the values of the records that the
+// committed transaction produced.
 func checkTransactionalOffsets(c Client, r *TestRun, p Producer, send func(Producer, []Record), source, name string) []string {
 	at := func() int64 {
 		offset, err := c.CommittedOffset(name, source, 0)

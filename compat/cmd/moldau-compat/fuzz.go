@@ -11,7 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/differential"
 )
 
-// runFuzzCommand sends the same random requests to two brokers.
+// runFuzzCommand returns the "fuzz" subcommand, which sends the same random requests to two brokers
+// and prints the differences between their responses.
 func runFuzzCommand(out io.Writer) *cobra.Command {
 	f := differential.Fuzzer{Out: out}
 	cmd := &cobra.Command{

@@ -9,10 +9,12 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// passwordVariable is used instead of a flag, because other users of a machine can read command lines.
+// passwordVariable names the environment variable that holds the SASL password. The password is not a
+// flag, because other users of the machine can read command lines.
 const passwordVariable = "MOLDAU_PASSWORD"
 
-// loadPasswordAndCACerts adds the password from the environment and the certificates from caFile.
+// loadPasswordAndCACerts reads the SASL password from the environment and the CA certificates from
+// caFile, and stores them in s.
 func loadPasswordAndCACerts(s *compat.Security, caFile string) error {
 	s.Admin.Password = os.Getenv(passwordVariable)
 	if s.Admin.User != "" && s.Admin.Password == "" {

@@ -11,7 +11,8 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// runSummaryCommand prints one Markdown table of several reports.
+// runSummaryCommand returns the "summary" subcommand, which combines several JSON reports into one
+// Markdown table.
 func runSummaryCommand(out io.Writer) *cobra.Command {
 	return &cobra.Command{
 		Use:   "summary REPORT.json...",

@@ -45,8 +45,9 @@ func (c *DisconnectingDialer) Dial(network, addr string) (net.Conn, error) {
 	return c.DialContext(ctx, network, addr)
 }
 
-// disconnectingConn is a connection that fails instead of returning the response to a Produce request,
-// as long as DisconnectingDialer.Left is positive.
+// disconnectingConn is a connection that simulates a lost Produce response. While
+// DisconnectingDialer.Left is positive, it closes itself when the response to a Produce request
+// arrives.
 type disconnectingConn struct {
 	net.Conn
 	cutter *DisconnectingDialer
@@ -57,8 +58,8 @@ type disconnectingConn struct {
 	rest    int    // The number of bytes of the current request that are not written yet.
 }
 
-// Write forwards b and parses the API key of each request, even if the request is split across
-// several writes.
+// Write forwards b to the connection. If b belongs to a Produce request, Write marks the connection
+// so that Read can break it. Write recognizes the request even if it is split across several writes.
 func (c *disconnectingConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	for in := b; len(in) > 0; {
@@ -83,9 +84,9 @@ func (c *disconnectingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// Read reads from the connection. If the connection is marked to be broken, Read discards the
-// response and closes the connection. It waits for the response first, so that the broker has
-// certainly appended the records.
+// Read reads from the connection. If a Produce request was sent and DisconnectingDialer.Left is
+// positive, Read discards the response and closes the connection. It closes the connection only after
+// the response arrives, to be sure that the broker has appended the records.
 func (c *disconnectingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.mu.Lock()

@@ -83,7 +83,8 @@ func (h *AssignmentTracker) onPartitionsRevoked(_ context.Context, _ *kgo.Client
 	slices.Sort(h.revoked)
 }
 
-// OwnedAndRevokedPartitions returns copies of the lists of currently owned partitions and of revoked partitions.
+// OwnedAndRevokedPartitions returns the partitions that the member owns now, and the partitions that
+// were revoked from it. Both slices are copies.
 func (h *AssignmentTracker) OwnedAndRevokedPartitions() (held, revoked []int32) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -207,8 +207,9 @@ func testFranzExactlyOnce(t *scenario.T) {
 	checkSameElements(t, "copied", client.FranzRecordValues(client.PollFranzRecords(t, reader, n)), client.ConsecutiveNumberStrings(0, n))
 }
 
-// copyRecordsInTransaction polls up to 20 records and produces their values to another topic in one
-// transaction. It returns the number of committed records.
+// copyRecordsInTransaction polls up to 20 records and produces their values to the topic "to" in one
+// transaction. If leave is true, the transaction stays open. Otherwise it is committed, or aborted if
+// abort is true. The function returns the number of committed records.
 func copyRecordsInTransaction(t *scenario.T, s *kgo.GroupTransactSession, to string, leave, abort bool) int {
 	polled := s.PollRecords(t.Context(), 20)
 	if err := polled.Err(); err != nil {

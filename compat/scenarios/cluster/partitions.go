@@ -112,7 +112,7 @@ func testCursorTopicMustBeInRequest(t *scenario.T) {
 			scenario.RequireEqual(t, "partitions", len(rt.Partitions), 0)
 		}
 	}
-	cursor.Topic = a + "." // Sorted between a and b, and no requested topic.
+	cursor.Topic = a + "." // This name sorts between a and b, and the request does not list it.
 	found := false
 	for _, rt := range describeTopicPartitions(t, 2000, &cursor).Topics {
 		t.RequireNoErrorCode("one topic, with a cursor", rt.ErrorCode)

@@ -91,7 +91,8 @@ func testDescribeQuorumResponse(t *scenario.T) {
 				t.RequireRecentTimestamp("last fetch", voter.LastFetchTimestamp)
 				t.RequireRecentTimestamp("last caught up", voter.LastCaughtUpTimestamp)
 			}
-			// The directory id is zero if the voters come from controller.quorum.voters.
+			// Copy the directory id from the response, because it depends on the cluster's setup. It
+			// is zero if the voters are configured with controller.quorum.voters.
 			rp.CurrentVoters = append(rp.CurrentVoters, scenario.BuildKafkaStruct(func(s *replicaState) {
 				s.ReplicaID, s.ReplicaDirectoryID, s.LogEndOffset = b.NodeID, voter.ReplicaDirectoryID, voter.LogEndOffset
 				s.LastFetchTimestamp, s.LastCaughtUpTimestamp = voter.LastFetchTimestamp, voter.LastCaughtUpTimestamp

@@ -114,8 +114,9 @@ func testFetchOmitsBatchThatDoesNotFit(t *scenario.T) {
 	t.ForEachAPIVersion(kmsg.Fetch, 4, 18, func(v int16) {
 		for room, want := range map[int]int{0: 0, 1: 0, size - 1: 0, size: size, size + 1: size} {
 			for isolation := range int8(2) {
-				// The first partition always returns a whole batch, regardless of the limits.
-				// The second partition gets only the remainder of MaxBytes.
+				// The broker always returns a whole batch for the first partition of the request,
+				// regardless of the limits. The second partition can use only the bytes of MaxBytes
+				// that remain.
 				req := t.NewFetchRequest(v, topic, scenario.PartitionToFetch{Partition: 1}, scenario.PartitionToFetch{Partition: 0})
 				req.MaxBytes, req.IsolationLevel = int32(size+room), isolation
 				parts := scenario.RequireOneElement(t, "topics", scenario.RoundTrip[*kmsg.FetchResponse](t, v, req).Topics).Partitions

@@ -135,8 +135,9 @@ func testSessionRotatesPartitionOrder(t *scenario.T) {
 		one := func(r *kmsg.FetchRequest) { r.MaxBytes = size }
 		s := &scenario.FetchSession{T: t, Topic: topic, Version: v}
 		served := map[int32]bool{}
-		// Each fetch has room for one partition's batch. Three partitions take four fetches, because the
-		// first two fetches of a session both start with the same partition.
+		// MaxBytes allows only one batch per fetch. It takes four fetches to get data from all three
+		// partitions, because the broker serves the same partition first in the first two fetches of
+		// a session.
 		for i := range 4 {
 			var resp *kmsg.FetchResponse
 			if i == 0 {

@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// unusualScenarios test fetches that consumers seldom send, and every field of the response.
+// unusualScenarios test Fetch requests that consumers rarely send. They also check every field of the
+// Fetch response.
 var unusualScenarios = []scenario.Scenario{
 	{ID: "fetch.zstd-before-v10", Says: "Fetch returns zstd batches in every version, because Kafka 4 does not convert batches for old clients.", Refs: []string{"KIP-110", "KIP-896"}, Since: "4.0", Run: testFetchZstdWithOldVersions},
 	{ID: "fetch.duplicate-partition", Says: "A fetch may name a topic twice.", Run: testFetchDuplicatePartition},

@@ -155,9 +155,9 @@ func testCommitWhilePreparingRebalance(t *scenario.T) {
 	scenario.RequireEqual(t, "offset", t.CommittedOffset(t.NewestAPIVersion(kmsg.OffsetFetch, 7), leader.Group, topic, 0).Offset, 9)
 }
 
-// testCommitWithEmptyGroupID checks that offsets can be committed with an empty group id. Kafka allows
-// this because it validates the id (GroupCoordinatorService.isGroupIdNotEmpty) only for joins,
-// heartbeats and syncs.
+// testCommitWithEmptyGroupID checks that offsets can be committed with an empty group id. Kafka
+// rejects an empty id in JoinGroup, Heartbeat and SyncGroup, but not in OffsetCommit (see Kafka's
+// GroupCoordinatorService.isGroupIdNotEmpty).
 func testCommitWithEmptyGroupID(t *scenario.T) {
 	t.NewGroupID()
 	topic := t.CreateUniqueTopic(1)

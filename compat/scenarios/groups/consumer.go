@@ -135,7 +135,8 @@ func testMemberEpochFencing(t *scenario.T) {
 	missing.RequireHeartbeatError("an unknown group", kerr.GroupIDNotFound, at(1))
 	a.RequireHeartbeatError("no epoch", kerr.InvalidRequest, at(-3))
 	scenario.HeartbeatUntilStable(t, []*scenario.ConsumerGroupMember{a, b}, 1, 1)
-	// A member that lost its state joins again with epoch 0 and gets a full assignment.
+	// A member that lost its state can join again with epoch 0 and get a full assignment. The request
+	// is invalid if it still lists owned partitions.
 	again := a.TryHeartbeat(at(0))
 	t.RequireErrorCode("joining again without a list of partitions", again.ErrorCode, kerr.InvalidRequest)
 	a.Epoch, a.Has = 0, nil

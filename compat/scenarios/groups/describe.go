@@ -153,8 +153,8 @@ func testListGroupsTypeFilter(t *scenario.T) {
 	})
 }
 
-// groupOperations are the authorized operations on groups as bits: read, delete, describe,
-// describe configs and alter configs.
+// groupOperations is the AuthorizedOperations bit mask for a group. It contains read, delete,
+// describe, describe configs and alter configs.
 const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
 func testDescribeGroupsResponse(t *scenario.T) {

@@ -130,7 +130,8 @@ func testMetadataMarksInternalTopics(t *scenario.T) {
 	})
 }
 
-// expectedTopicMetadata returns the expected metadata of a topic on this broker.
+// expectedTopicMetadata returns the expected metadata of a new topic whose partitions are all led by
+// the current broker.
 func expectedTopicMetadata(t *scenario.T, name string, partitions int32) kmsg.MetadataResponseTopic {
 	return scenario.BuildKafkaStruct(func(rt *kmsg.MetadataResponseTopic) {
 		rt.Topic, rt.TopicID, rt.AuthorizedOperations = &name, t.TopicID(name), scenario.NotAsked

@@ -56,9 +56,9 @@ func checkProduceResponsesEqual(t *scenario.T, what string, got, want *kmsg.Prod
 	scenario.RequireEqualFields(t, what, got, want)
 }
 
-// expectedErrorMessage returns the error message to put in an expected response, so that the
-// wording is not compared. If a message is expected and a non-empty one was received, it returns
-// the received message. Otherwise it returns the expected one.
+// expectedErrorMessage makes a comparison ignore the wording of an error message. If a message is
+// expected and got is not empty, it returns got, so that the two messages are equal. Otherwise it
+// returns want.
 func expectedErrorMessage(got, want *string) *string {
 	if got != nil && *got != "" && want != nil {
 		return got

@@ -60,8 +60,8 @@ func testRejectsTruncatedBatch(t *scenario.T) {
 func testTrailingBytesAfterBatch(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	t.MustProduce(topic, scenario.NewBatchFromValues("before"))
-	// Kafka drops trailing bytes that are too short to be a batch
-	// (UnifiedLog.trimInvalidBytes).
+	// Kafka ignores bytes after a batch if they are too few to form another batch (see Kafka's
+	// UnifiedLog.trimInvalidBytes).
 	at := t.MustProduce(topic, scenario.NewBatchFromValues("a"))
 	t.RequireNoErrorCode("11 bytes more", t.Produce(t.NewestAPIVersion(kmsg.Produce, 9), topic, append(scenario.NewBatchFromValues("b").Bytes(), make([]byte, 11)...)).ErrorCode)
 	t.MustProduce(topic, scenario.NewBatchFromValues("c"))
@@ -197,8 +197,8 @@ func testProduceNegativeTimestamp(t *scenario.T) {
 	t.RequireNoErrorCode("produce", p.ErrorCode)
 }
 
-// testTruncatedProduceRequests truncates a Produce request at every possible length and sends each truncated
-// request in a frame of matching size.
+// testTruncatedProduceRequests truncates a Produce request at every possible length and sends each
+// result. The frame's length prefix always matches the truncated request.
 func testTruncatedProduceRequests(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	for _, v := range []int16{3, 8, 9, 13} {

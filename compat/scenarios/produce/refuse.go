@@ -85,9 +85,10 @@ func newWrongCRCBatch() []byte {
 	return b.Bytes()
 }
 
-// testProduceWrongOffsetDeltas tests batches with wrong offset deltas. Kafka does not check the deltas of
-// uncompressed records (LogValidator.assignOffsetsNonCompressed). For compressed records it
-// fails with UNKNOWN_SERVER_ERROR while rewriting the batch.
+// testProduceWrongOffsetDeltas tests batches with wrong offset deltas. Kafka accepts such a batch if
+// it is uncompressed, because Kafka's LogValidator.assignOffsetsNonCompressed does not check the
+// deltas. If the batch is compressed, Kafka fails while it rewrites the batch, and returns
+// UNKNOWN_SERVER_ERROR.
 func testProduceWrongOffsetDeltas(t *scenario.T) {
 	topic := t.CreateUniqueTopic(1)
 	b := scenario.NewBatchFromValues("a", "b", "c")
@@ -114,8 +115,8 @@ func newControlBatch() []byte {
 }
 
 // testRejectsLogAppendTimeFlag tests batches in which the producer has set the LogAppendTime flag.
-// Kafka checks the flag only if the topic uses LogAppendTime or the record has no timestamp
-// (LogValidator.validateTimestamp).
+// Kafka rejects such a batch only if the topic uses LogAppendTime or the record has no timestamp (see
+// Kafka's LogValidator.validateTimestamp).
 func testRejectsLogAppendTimeFlag(t *scenario.T) {
 	b := scenario.NewBatchFromValues("a")
 	b.Attrs = scenario.AttrLogAppendTime

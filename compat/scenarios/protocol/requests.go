@@ -50,8 +50,9 @@ func testUnsupportedAPIKey(t *scenario.T) {
 	}
 }
 
-// minimalRequestFrame returns a frame that contains a request header followed by eight zero bytes. The
-// header can be parsed as both header version 1 and 2.
+// minimalRequestFrame returns a frame that contains a request header followed by eight zero bytes.
+// The frame is valid for request header version 1 and also for version 2, where the first zero byte
+// means "no tagged fields".
 func minimalRequestFrame(key, version int16) []byte {
 	be := binary.BigEndian
 	b := be.AppendUint32(nil, 4+4+3+8)

@@ -149,7 +149,7 @@ func testTransactionSurvivesCoordinatorMove(t *scenario.T) {
 	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: group}
 	t.RequireNoErrorCode("AddOffsetsToTxn", scenario.RoundTrip[*kmsg.AddOffsetsToTxnResponse](t, 1, add).ErrorCode)
 
-	// The coordinators of the group and of the transaction are on different brokers from here on.
+	// From here on, the group coordinator is broker b and the transaction coordinator is broker c.
 	moveCoordinatorsToBroker(t, b)
 	t.MovePartitionLeaders(scenario.TransactionsTopic, c)
 	commit := &kmsg.TxnOffsetCommitRequest{TransactionalID: p.TxnID, ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: group}

@@ -19,9 +19,9 @@ var followerScenarios = []scenario.Scenario{
 	{ID: "replication.hint.fetch", Says: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testFetchReturnsLeaderHint},
 }
 
-// createTopicLedBySecondBroker creates a topic with one record on a cluster of three brokers: the first broker
-// is a follower, the second is the leader, and the third has no replica. Subsequent requests
-// go to the leader.
+// createTopicLedBySecondBroker creates a topic with one record. Of the three brokers that
+// threeBrokerIDsOrSkip returns, the first becomes a follower, the second becomes the leader, and the
+// third has no replica. The scenario's later requests go to the leader.
 func createTopicLedBySecondBroker(t *scenario.T) string {
 	a, b, c := threeBrokerIDsOrSkip(t)
 	topic := t.CreateUniqueTopic(1)

@@ -45,7 +45,8 @@ func checkSameNodeIDs(t *scenario.T, what string, got []int32, want ...int32) {
 	scenario.RequireEqualLists(t, what, slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want)))
 }
 
-// waitForHighWatermark waits until the broker's replica has this high watermark.
+// waitForHighWatermark waits until the current broker reports the high watermark hw for partition 0
+// of the topic.
 func waitForHighWatermark(t *scenario.T, topic string, hw int64) {
 	t.WaitUntil(fmt.Sprintf("high watermark %d on broker %d", hw, t.NodeID()), func() bool {
 		got := t.Fetch(11, topic, hw)

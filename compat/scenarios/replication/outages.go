@@ -22,8 +22,8 @@ func newBrokerOutageScenario(id, says string, run func(*scenario.T)) scenario.Sc
 	return scenario.Scenario{ID: id, Says: says, Since: "4.0", Alone: true, Slow: true, Limit: scenario.RestartLimit, Run: run}
 }
 
-// runWithFirstBrokerStopped stops the first broker, waits until it is fenced, and runs f with requests directed
-// to the second broker.
+// runWithFirstBrokerStopped stops the broker under test, waits until the controller has fenced it,
+// and runs f. The scenario's requests go to the second broker that threeBrokerIDsOrSkip returns.
 func runWithFirstBrokerStopped(t *scenario.T, f func()) {
 	_, b, _ := threeBrokerIDsOrSkip(t)
 	t.SetCurrentBroker(b)

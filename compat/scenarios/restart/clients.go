@@ -27,7 +27,7 @@ type backgroundProducer struct {
 	halt  func()
 	done  chan struct{}
 	n     int   // Number of records. Valid after done is closed.
-	err   error // The error that stopped the writer, or nil after halt. Valid after done is closed.
+	err   error // The error that stopped the producer, or nil after halt. Valid after done is closed.
 }
 
 func startBackgroundProducer(t *scenario.T, topic string, write func(value string) error) *backgroundProducer {
@@ -81,7 +81,7 @@ func testFranzGoSurvivesBrokerRestart(t *scenario.T) {
 	topic, group := t.CreateUniqueTopic(1), t.NewGroupID()
 	producer := client.NewFranzClient(t)
 	reader := client.NewFranzClient(t, new(client.AssignmentTracker).ClientOptions(group, topic)...)
-	ctx := t.Context() // Capture it now: cleanup replaces t's context while the writer may still run.
+	ctx := t.Context() // Capture it now: cleanup replaces t's context while the producer may still run.
 	w := startBackgroundProducer(t, topic, func(value string) error {
 		return producer.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr()
 	})

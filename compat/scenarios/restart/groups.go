@@ -44,7 +44,7 @@ func testClassicGroupSurvivesRestart(t *scenario.T) {
 	t.RestartBroker()
 	for _, m := range []*scenario.ClassicGroupMember{leader, follower, alone} {
 		m.Conn = t.Dial()
-		t.WaitUntil("the coordinator", func() bool { // While the coordinator loads, heartbeats return NONE.
+		t.WaitUntil("the coordinator", func() bool { // Use DescribeGroups, because Heartbeat returns no error while the coordinator loads.
 			return !scenario.IsCoordinatorBusy(t.DescribeGroup(t.NewestAPIVersion(kmsg.DescribeGroups, 5), m.Group).ErrorCode)
 		})
 		t.RequireNoErrorCode("heartbeat", m.HeartbeatAtNewestVersion())

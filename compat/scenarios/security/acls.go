@@ -41,8 +41,9 @@ func toPrefixedACL(a acl) acl {
 	return a
 }
 
-// newUserWithoutACLs creates a user. It skips the scenario if the broker has no authorizer.
-// The broker's allow.everyone.if.no.acl.found must be false, which is the default.
+// newUserWithoutACLs creates a user that has no permissions. It skips the scenario if the broker has
+// no authorizer. It assumes that the broker config allow.everyone.if.no.acl.found is false, which is
+// the default.
 func newUserWithoutACLs(t *scenario.T) user {
 	u := newUser(t)
 	findACLResourceNames(t, u.newAllowTopicACL(kmsg.ACLOperationAny, "*"))

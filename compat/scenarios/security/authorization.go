@@ -17,8 +17,8 @@ var authorizationScenarios = []scenario.Scenario{
 	{ID: "security.authorization.cluster", Says: "A user without rights on the cluster cannot read ACLs, or change ACLs, users or quotas.", Run: testClusterAuthorization},
 }
 
-// requireDeniedThenCreateACL checks that a user's request fails with the given error, and then creates the
-// ACL that the request lacks.
+// requireDeniedThenCreateACL checks that the broker denies a user's request with the given error. It
+// then creates the ACL that the user needs for this request.
 func requireDeniedThenCreateACL(t *scenario.T, u user, a acl, want *kerr.Error, request func() int16) {
 	t.RunOnConn(u.conn, func() {
 		t.RequireErrorCode(fmt.Sprintf("without %v on the %v", a.Operation, a.ResourceType), request(), want)

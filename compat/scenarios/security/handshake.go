@@ -80,7 +80,7 @@ func testSASLAuthenticateAfterLogin(t *scenario.T) {
 }
 
 func testSASLWithoutKafkaHeaders(t *scenario.T) {
-	t.NewestAPIVersion(kmsg.SASLHandshake, 0) // Skips the scenario without version 0.
+	t.NewestAPIVersion(kmsg.SASLHandshake, 0) // Skips the scenario if the broker does not support version 0.
 	for _, l := range []scenario.Login{t.AdminLogin(), newUser(t).Login} {
 		t.SetFailurePrefix(l.Mechanism)
 		c := t.DialWithoutLogin(clientID)

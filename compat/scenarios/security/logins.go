@@ -16,8 +16,8 @@ func sendSASLHandshake(t *scenario.T, c *scenario.Conn, mechanism string) *kmsg.
 	return scenario.RoundTripOnConn[*kmsg.SASLHandshakeResponse](t, c, 1, &kmsg.SASLHandshakeRequest{Mechanism: mechanism})
 }
 
-// dialAndHandshake returns a connection on which the broker expects the first SASL message. It
-// skips the scenario if the mechanism is not enabled.
+// dialAndHandshake opens a connection and sends SaslHandshake, so that the caller can send the first
+// SASL message. It skips the scenario if the mechanism is not enabled.
 func dialAndHandshake(t *scenario.T, mechanism string) *scenario.Conn {
 	c := t.DialWithoutLogin(clientID)
 	code := sendSASLHandshake(t, c, mechanism).ErrorCode
@@ -50,8 +50,8 @@ func isLoginAccepted(t *scenario.T, c *scenario.Conn, l scenario.Login) bool {
 	return err == nil
 }
 
-// dialUntilLoginSucceeds returns an authenticated connection. It retries, because a broker learns new
-// credentials after the controller has confirmed them.
+// dialUntilLoginSucceeds returns an authenticated connection. It retries the login, because new
+// credentials may reach the broker some time after the request that created them has succeeded.
 func dialUntilLoginSucceeds(t *scenario.T, l scenario.Login) (c *scenario.Conn) {
 	t.WaitUntil("a login of "+l.User, func() bool {
 		c = t.DialWithoutLogin(clientID)

@@ -52,7 +52,8 @@ func testSASLPlainLogin(t *scenario.T) {
 	})
 }
 
-// requireSASLMessageRejected sends a SASL message that must end the login, and returns the error message.
+// requireSASLMessageRejected sends a SASL message and checks that the broker fails the login and
+// closes the connection. It returns the broker's error message.
 func requireSASLMessageRejected(t *scenario.T, c *scenario.Conn, message []byte) string {
 	resp := sendSASLAuthenticate(t, c, message)
 	t.RequireErrorCode("SaslAuthenticate", resp.ErrorCode, kerr.SaslAuthenticationFailed)

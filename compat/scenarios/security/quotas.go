@@ -20,13 +20,15 @@ var quotaScenarios = []scenario.Scenario{
 
 const (
 	produceRate = "producer_byte_rate"
-	// At a quota of lowByteRate bytes per second, one batch of this size keeps the client over its
-	// quota for longer than a scenario may run.
+	// batchBytes is the size of the batches in the quota scenarios. With a quota of lowByteRate bytes
+	// per second, one such batch keeps the client over its quota for longer than the scenario's time
+	// limit.
 	batchBytes  = 100_000
 	lowByteRate = 1000
 )
 
-// quotaEntity maps the types of a quota entity to their names.
+// quotaEntity identifies the clients that a quota applies to. It maps an entity type, such as "user",
+// to an entity name.
 type quotaEntity map[string]string
 
 type quotaChange = kmsg.AlterClientQuotasRequestEntryOp
@@ -58,7 +60,8 @@ func setQuota(t *scenario.T, e quotaEntity, key string, value float64) {
 	t.WaitUntil("the quota "+key, func() bool { return len(describeQuotas(t, e)) > 0 })
 }
 
-// newUserAndTopic creates a topic, and a user with all rights on the names that begin with the topic's name.
+// newUserAndTopic creates a user and a topic. If the broker has an authorizer, the user gets all
+// permissions on every topic whose name starts with the new topic's name.
 func newUserAndTopic(t *scenario.T) (u user, topic string) {
 	u, topic = newUser(t), t.CreateUniqueTopic(1)
 	if a := toPrefixedACL(u.newAllowTopicACL(kmsg.ACLOperationAll, topic)); describeACLs(t, a).ErrorCode != kerr.SecurityDisabled.Code {
@@ -133,7 +136,8 @@ func testControllerMutationQuota(t *scenario.T) {
 	t.WaitUntil("THROTTLING_QUOTA_EXCEEDED", func() bool {
 		name := prefix + t.UniqueName("t")
 		t.DeleteTopicOnCleanup(name)
-		// Each attempt has its own connection, because a broker stops reading from a throttled one.
+		// Use a new connection for each attempt, because the broker stops reading from a throttled
+		// connection.
 		resp = scenario.RoundTripOnConn[*kmsg.CreateTopicsResponse](t, dialUntilLoginSucceeds(t, u.Login), 6, scenario.NewCreateTopicsRequest(name, 1))
 		return scenario.RequireOneElement(t, "topics", resp.Topics).ErrorCode == kerr.ThrottlingQuotaExceeded.Code
 	})

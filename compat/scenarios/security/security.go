@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/compat/scenario"
 )
 
-// All lists the scenarios of the area.
+// All lists all scenarios of this package.
 var All = raiseScenarioTimeLimits(slices.Concat(tlsScenarios, skipUnlessSASLConfigured(slices.Concat(
 	handshakeScenarios, mechanismScenarios, sessionScenarios, userScenarios,
 	aclScenarios, authorizationScenarios, tokenScenarios, quotaScenarios,
@@ -24,7 +24,8 @@ func raiseScenarioTimeLimits(scenarios []scenario.Scenario) []scenario.Scenario 
 	return scenarios
 }
 
-// skipUnlessSASLConfigured makes the scenarios end before their first request if no user was given.
+// skipUnlessSASLConfigured wraps the scenarios so that they are skipped if the test run has no SASL
+// credentials for a super user.
 func skipUnlessSASLConfigured(scenarios []scenario.Scenario) []scenario.Scenario {
 	for i, s := range scenarios {
 		scenarios[i].Run = func(t *scenario.T) {
@@ -35,7 +36,8 @@ func skipUnlessSASLConfigured(scenarios []scenario.Scenario) []scenario.Scenario
 	return scenarios
 }
 
-// roundTrip sends a request in the newest version that the broker and kmsg both have.
+// roundTrip sends a request and returns the response. It uses the newest API version that both the
+// broker and franz-go's kmsg package support.
 func roundTrip[R kmsg.Response](t *scenario.T, c *scenario.Conn, req kmsg.Request) R {
 	return scenario.RoundTripOnConn[R](t, c, t.NewestAPIVersion(kmsg.Key(req.Key()), req.MaxVersion()), req)
 }

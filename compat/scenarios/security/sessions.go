@@ -18,7 +18,8 @@ var sessionScenarios = []scenario.Scenario{
 	{ID: "security.reauth.expired-session", Says: "The session of a delegation token ends with the token, and the next request closes the connection.", Slow: true, Run: testExpiredSessionClosesConnection},
 }
 
-// openExpiringSASLSession logs in. It skips the scenario if the session has no lifetime.
+// openExpiringSASLSession logs in and returns the connection. It skips the scenario if the session
+// never expires, which means that connections.max.reauth.ms is not set.
 func openExpiringSASLSession(t *scenario.T, l scenario.Login) *scenario.Conn {
 	c := t.DialWithoutLogin(clientID)
 	resp, err := c.LogIn(t.Context(), l, t.NewestAPIVersion(kmsg.SASLAuthenticate, 2))
@@ -67,10 +68,11 @@ func testReauthenticateWithOldPassword(t *scenario.T) {
 func testExpiredSessionClosesConnection(t *scenario.T) {
 	owner := newUser(t)
 	openExpiringSASLSession(t, owner.Login)
-	// On a busy machine a token can expire before its first use. The next token then lives longer.
+	// On a busy machine, a token can expire before its first use. In that case, try again with a
+	// token that has twice the lifetime.
 	for lifetime := time.Second; ; lifetime *= 2 {
 		token := createToken(t, owner, &kmsg.CreateDelegationTokenRequest{MaxLifetimeMillis: lifetime.Milliseconds()})
-		t.Sleep(lifetime / 4) // The broker learns the token after the controller has confirmed it.
+		t.Sleep(lifetime / 4) // The new token may reach the broker some time after the response.
 		if c := t.DialWithoutLogin(clientID); isLoginAccepted(t, c, newLoginFromToken(token)) && canRequestMetadata(t, c) {
 			t.WaitUntil("the end of the session", func() bool { return !canRequestMetadata(t, c) })
 			return

@@ -36,7 +36,7 @@ func testRejectsOldTLSVersions(t *scenario.T) {
 }
 
 func testTLSRejectsPlaintextClient(t *scenario.T) {
-	t.TLSConfig() // Skips the scenario without TLS.
+	t.TLSConfig() // Skips the scenario if the listener does not use TLS.
 	c, err := t.TryDialTLS(nil)
 	requireErrorIs(t, "connect", err, nil)
 	t.SendRequest(c, 0, kmsg.NewPtrApiVersionsRequest())
@@ -48,7 +48,7 @@ func testTLSRejectsPlaintextClient(t *scenario.T) {
 }
 
 func testLargeBatchOverTLS(t *scenario.T) {
-	t.TLSConfig() // Skips the scenario without TLS.
+	t.TLSConfig() // Skips the scenario if the listener does not use TLS.
 	topic, value := t.CreateUniqueTopic(1), strings.Repeat(rand.Text(), 20_000)
 	t.MustProduce(topic, scenario.NewBatchFromValues(value))
 	scenario.RequireEqualLists(t, "values", scenario.RecordValues(t.ReadRecords(topic, 0)), []string{value})

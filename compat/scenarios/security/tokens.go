@@ -33,7 +33,8 @@ func createToken(t *scenario.T, owner user, req *kmsg.CreateDelegationTokenReque
 	return token
 }
 
-// createTokenAndLogIn creates a token for an hour and logs in with it.
+// createTokenAndLogIn creates a delegation token with a maximum lifetime of one hour, and logs in
+// with the token.
 func createTokenAndLogIn(t *scenario.T, owner user, renewers ...user) (token *delegationToken, holder user) {
 	req := &kmsg.CreateDelegationTokenRequest{MaxLifetimeMillis: hourMs}
 	for _, u := range renewers {

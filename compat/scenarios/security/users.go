@@ -20,7 +20,7 @@ var userScenarios = []scenario.Scenario{
 	{ID: "security.users.invalid", Says: "AlterUserScramCredentials rejects an empty name, an unknown mechanism, too few or too many iterations and a repeated user.", Run: testRejectsInvalidSCRAMCredentials},
 }
 
-// iterations is the lowest number that Kafka accepts for SCRAM.
+// iterations is the lowest SCRAM iteration count that Kafka accepts.
 const iterations = 4096
 
 var scramMechanisms = map[string]struct {

@@ -117,7 +117,7 @@ func requireMinElapsedTime(t *scenario.T, since time.Time, want time.Duration) {
 func (m *member) requireEventWakesFetch(want string, event func()) {
 	pending := m.t.SendRequest(m.conn, m.version, m.newFetchRequest(func(r *kmsg.ShareFetchRequest) { r.MaxWaitMillis = 600_000 }))
 	m.sessionEpoch++
-	m.t.Sleep(30 * time.Millisecond) // The result is the same if the event overtakes the fetch.
+	m.t.Sleep(30 * time.Millisecond) // The result is the same if the event happens before the fetch arrives.
 	event()
 	p := scenario.RequireOneElement(m.t, "partitions", m.partitionsFromResponse(scenario.ReceiveResponse[*kmsg.ShareFetchResponse](m.t, m.conn, pending)))
 	scenario.RequireEqual(m.t, "acquired records", formatAcquiredRanges(p.AcquiredRecords), want)

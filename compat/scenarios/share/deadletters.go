@@ -39,7 +39,8 @@ func waitForDeadLetters(t *scenario.T, topic string, partition int32, count int)
 	return letters
 }
 
-// requireDeadLetterHeaders checks all headers of a dead letter from partition 0.
+// requireDeadLetterHeaders checks all headers of a record in the dead-letter topic. The original
+// record must come from partition 0 of the fixture's topic.
 func (q *groupFixture) requireDeadLetterHeaders(letter scenario.DecodedRecord, offset, deliveryCount int, message string) {
 	var got []string
 	for _, header := range letter.Headers {

@@ -1,8 +1,8 @@
-// Package share contains the scenarios for share groups (KIP-932), which use topics as queues.
-// Begin with the helper types queue and member.
+// Package share contains the scenarios for share groups (KIP-932), which use topics as queues. Start
+// reading at the helper types groupFixture and member.
 //
-// The scenarios write acquired records as text. "0-2#1 5#2" means that the offsets 0 to 2 are
-// delivered for the first time, and offset 5 for the second time.
+// The scenarios describe acquired records in a short text form. "0-2#1 5#2" means that the offsets 0
+// to 2 are delivered for the first time, and offset 5 for the second time.
 package share
 
 import "slices"

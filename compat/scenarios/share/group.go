@@ -34,8 +34,8 @@ var groupScenarios = []scenario.Scenario{
 
 type heartbeatRequest = kmsg.ShareGroupHeartbeatRequest
 
-// tryHeartbeat builds a heartbeat, lets the callback modify it, and sends it. It does not apply the
-// response to the member.
+// tryHeartbeat sends a heartbeat and returns the response. The callback can modify the request before
+// it is sent. The member's state is not updated from the response.
 func (m *member) tryHeartbeat(change func(*heartbeatRequest)) *kmsg.ShareGroupHeartbeatResponse {
 	req := &heartbeatRequest{GroupID: m.group, MemberID: m.id, MemberEpoch: m.epoch, SubscribedTopicNames: []string{m.topic}}
 	change(req)

@@ -21,8 +21,9 @@ var lockScenarios = []scenario.Scenario{
 	{ID: "share.renew.disabled", Says: "A group can forbid renewals.", Since: "4.3", Refs: []string{"KIP-1240"}, Run: testLockRenewalDisabled},
 }
 
-// shortLockDurationAndConfig returns a short lock duration that the broker allows, and the group setting for it.
-// The lock is long enough that a slow machine can answer a request before it expires.
+// shortLockDurationAndConfig returns a short record lock duration that the broker allows. It also
+// returns the group config, as NAME=VALUE, that sets this duration. The duration is at least 4 s, so
+// that a slow machine can answer a request before the lock expires.
 func shortLockDurationAndConfig(t *scenario.T) (time.Duration, string) {
 	millis, err := strconv.Atoi(t.ConfigValue(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), "group.share.min.record.lock.duration.ms"))
 	if err != nil {

@@ -28,7 +28,8 @@ const readCommitted = "share.isolation.level=read_committed"
 func testAutoOffsetResetLatest(t *scenario.T) {
 	m := newGroupFixture(t, 1, "share.auto.offset.reset=latest").produce(2).joinNewMember()
 	m.produce(1)
-	// The client cannot see when the leader chooses the start offset, so produce until a record arrives.
+	// The client cannot know when the partition leader sets the group's start offset to the log end.
+	// So keep producing until the member acquires a record.
 	t.WaitUntil("a new record", func() bool {
 		for _, p := range m.fetch() {
 			if len(p.AcquiredRecords) > 0 {
@@ -82,9 +83,9 @@ func testTopicDeletedDuringSession(t *scenario.T) {
 	t.RequireErrorCode("ShareFetch", m.fetchOnePartition(withoutTopics).ErrorCode, kerr.UnknownTopicOrPartition)
 }
 
-// requireDeliveredOffsets fetches up to the last wanted offset, and checks the offsets of the data
-// records that it acquires. Like a real client, it then accepts those records and acknowledges all
-// other acquired offsets as gaps.
+// requireDeliveredOffsets fetches until the member has acquired the highest offset in want. It checks
+// that the acquired data records have exactly the offsets in want. Like a real client, it then
+// accepts those records and acknowledges all other acquired offsets as gaps.
 func (m *member) requireDeliveredOffsets(want ...int64) {
 	p := m.acquireUpToOffset(slices.Max(want))
 	var stored, delivered []int64
@@ -107,7 +108,8 @@ func (m *member) requireDeliveredOffsets(want ...int64) {
 	m.acknowledge(batches...)
 }
 
-// newCompactedTopicFixture returns a queue whose topic has one batch for each of the keys, and is not yet compacted.
+// newCompactedTopicFixture returns a fixture whose topic has cleanup.policy=compact and contains one
+// batch for each key. The log cleaner has not yet compacted these batches.
 func newCompactedTopicFixture(t *scenario.T, keys ...string) *groupFixture {
 	q := newGroupFixtureForTopic(t, t.CreateUniqueTopic(1, "cleanup.policy=compact", "min.cleanable.dirty.ratio=0", "segment.ms=600000"))
 	anHourAgo := time.Now().Add(-time.Hour).UnixMilli()
@@ -117,7 +119,8 @@ func newCompactedTopicFixture(t *scenario.T, keys ...string) *groupFixture {
 	return q
 }
 
-// compactUntilOffsetRemoved appends one record, which starts a new segment, and waits until the cleaner has removed an offset.
+// compactUntilOffsetRemoved appends one record to start a new segment, so that the log cleaner can
+// compact the old segment. It then waits until the record at the given offset is removed.
 func (q *groupFixture) compactUntilOffsetRemoved(offset int64) {
 	q.produce(1)
 	q.t.WaitUntil("compaction", func() bool { return !slices.Contains(scenario.RecordOffsets(q.t.ReadRecords(q.topic, 0)), offset) })

@@ -32,19 +32,21 @@ type (
 	fetchOption      = func(*kmsg.ShareFetchRequest)
 )
 
-// newAcknowledgement acknowledges a range of offsets with one type, or with one type for each offset.
+// newAcknowledgement returns an acknowledgement for the offsets first to last. Pass either one
+// acknowledge type for the whole range, or one type for each offset.
 func newAcknowledgement(first, last int64, types ...int8) acknowledgement {
 	return acknowledgement{FirstOffset: first, LastOffset: last, AcknowledgeTypes: types}
 }
 
-// member is a share consumer. Its share session has a connection of its own.
+// member is a consumer in a share group. Each member uses a separate connection for its share
+// session.
 type member struct {
 	*groupFixture
 	id           string
 	epoch        int32
 	conn         *scenario.Conn
-	version      int16 // Of ShareFetch and ShareAcknowledge.
-	sessionEpoch int32 // For the next request.
+	version      int16 // The API version of ShareFetch and ShareAcknowledge.
+	sessionEpoch int32 // The share session epoch for the next request.
 }
 
 // newMember returns a consumer that has not joined the group. It can still fetch, because
@@ -86,7 +88,8 @@ func (m *member) leave() {
 	m.heartbeat()
 }
 
-// newFetchRequest returns a request for all partitions, which waits only briefly.
+// newFetchRequest returns a ShareFetch request for all partitions of the topic. The request has a
+// short maximum wait.
 func (m *member) newFetchRequest(options ...fetchOption) *kmsg.ShareFetchRequest {
 	topic := kmsg.ShareFetchRequestTopic{TopicID: m.t.TopicID(m.topic)}
 	for p := range m.partitions {
@@ -147,13 +150,15 @@ func (m *member) partitionsFromResponse(resp *kmsg.ShareFetchResponse) (all []fe
 	return all
 }
 
-// fetchOnePartition is like fetch for a response that must have exactly one partition.
+// fetchOnePartition sends one ShareFetch request and returns the only partition of the response. Any
+// other number of partitions fails the scenario.
 func (m *member) fetchOnePartition(options ...fetchOption) fetchedPartition {
 	return scenario.RequireOneElement(m.t, "partitions", m.fetch(options...))
 }
 
-// fetchUntilAcquired returns the first partition with acquired records. A leader may answer without
-// records, or with a retriable error, while it loads the state of a partition.
+// fetchUntilAcquired repeats ShareFetch until the member acquires records, and returns the first
+// partition that has some. It must retry because a leader that is still loading a partition's share
+// state may return no records or a retriable error.
 func (m *member) fetchUntilAcquired(options ...fetchOption) (found fetchedPartition) {
 	m.t.WaitUntil("acquired records", func() bool {
 		for _, found = range m.fetch(options...) {
@@ -169,7 +174,8 @@ func (m *member) fetchUntilAcquired(options ...fetchOption) (found fetchedPartit
 	return found
 }
 
-// requireAcquiredRanges requires that the next records that the member acquires are exactly the wanted ones.
+// requireAcquiredRanges fetches until the member acquires records, and checks that their offsets and
+// delivery counts match want. See formatAcquiredRanges for the format of want.
 func (m *member) requireAcquiredRanges(want string, options ...fetchOption) fetchedPartition {
 	p := m.fetchUntilAcquired(options...)
 	scenario.RequireEqual(m.t, "acquired records", formatAcquiredRanges(p.AcquiredRecords), want)
@@ -197,8 +203,9 @@ func containsOffset(ranges []acquiredRange, offset int64) bool {
 	return slices.ContainsFunc(ranges, func(r acquiredRange) bool { return r.FirstOffset <= offset && offset <= r.LastOffset })
 }
 
-// formatAcquiredRanges returns text such as "0-2#1 5#2". It joins adjacent ranges with the same delivery
-// count, because their boundaries depend on the broker's data structures.
+// formatAcquiredRanges formats each range as FIRST-LAST#DELIVERY_COUNT, for example "0-2#1 5#2". It
+// merges adjacent ranges that have the same delivery count, because brokers may split the same
+// offsets into ranges in different ways.
 func formatAcquiredRanges(ranges []acquiredRange) string {
 	var words []string
 	for i := 0; i < len(ranges); i++ {

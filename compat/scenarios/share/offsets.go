@@ -23,7 +23,8 @@ var offsetScenarios = []scenario.Scenario{
 	{ID: "share.offsets.topic-recreated", Says: "A group has no offsets for a topic that was deleted and created again.", Since: "4.2", Refs: []string{"KIP-932"}, Run: testRecreatedTopicHasNoOffsets},
 }
 
-// describeOffsets returns text such as "0: start 1 lag 2". Without topics it describes all of the group's.
+// describeOffsets returns the group's start offset and lag for each partition, as text such as "0:
+// start 1 lag 2". If no topics are given, it describes all topics of the group.
 func (q *groupFixture) describeOffsets(topics ...kmsg.DescribeShareGroupOffsetsRequestGroupTopic) string {
 	req := &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: q.group, Topics: topics}}}
 	g := scenario.RequireOneElement(q.t, "groups", scenario.RoundTrip[*kmsg.DescribeShareGroupOffsetsResponse](q.t, 1, req).Groups)
@@ -112,7 +113,7 @@ func testRewindOffsetRedeliversRecords(t *scenario.T) {
 	_ = m.conn.Close() // The leader keeps the old state in memory until the last member has disconnected.
 	m.conn = t.Dial()
 	t.WaitUntil("the end of the session", func() bool {
-		wrongEpoch := withSessionEpoch(m.sessionEpoch + 1) // With it, the request cannot change the session.
+		wrongEpoch := withSessionEpoch(m.sessionEpoch + 1) // A request with a wrong epoch cannot change the session.
 		return m.tryFetch(wrongEpoch).ErrorCode == kerr.ShareSessionNotFound.Code
 	})
 	m.leave()

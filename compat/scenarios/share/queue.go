@@ -26,7 +26,7 @@ func newGroupFixture(t *scenario.T, partitions int32, groupSettings ...string) *
 	return newGroupFixtureForTopic(t, t.CreateUniqueTopic(partitions), groupSettings...)
 }
 
-// newGroupFixtureForTopic is like newGroupFixture for a topic that exists.
+// newGroupFixtureForTopic is like newGroupFixture, but it uses an existing topic.
 func newGroupFixtureForTopic(t *scenario.T, topic string, groupSettings ...string) *groupFixture {
 	for _, key := range []kmsg.Key{kmsg.ShareGroupHeartbeat, kmsg.ShareFetch} {
 		t.NewestAPIVersion(key, 2) // It skips the scenario if the broker has no share groups.
@@ -44,12 +44,14 @@ func (q *groupFixture) readGroupConfig(name string) string {
 	return q.t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, q.group, name)
 }
 
-// setGroupConfigs changes settings of the group until the scenario ends. The last value for a name counts.
+// setGroupConfigs sets group configs of the form NAME=VALUE until the scenario ends. If a name
+// appears more than once, its last value is used.
 func (q *groupFixture) setGroupConfigs(settings ...string) {
 	q.t.SetConfigsAndWait(kmsg.ConfigResourceTypeGroupConfig, q.group, settings...)
 }
 
-// produce appends one batch to partition 0 for each of the record counts.
+// produce appends one batch to partition 0 for each argument. The argument is the number of records
+// in that batch.
 func (q *groupFixture) produce(recordCounts ...int) *groupFixture {
 	for _, count := range recordCounts {
 		q.produceToPartition(0, count)
@@ -64,13 +66,15 @@ func (q *groupFixture) produceToPartition(partition int32, recordCount int) {
 	q.t.RequireNoErrorCode("produce", scenario.RequireOneElement(q.t, "partitions", topic.Partitions).ErrorCode)
 }
 
-// waitForStartOffset waits until the stored start offset of partition 0 has the given value.
-// Kafka stores a new start offset only with the next acknowledgement after the one that moved it.
+// waitForStartOffset waits until the group's stored start offset for partition 0 equals want. When an
+// acknowledgement moves the start offset, Kafka does not store the new value at once. It stores the
+// value when it handles the next acknowledgement.
 func (q *groupFixture) waitForStartOffset(want int64) {
 	q.waitForStartOffsetAndLag(fmt.Sprintf("the start offset %d", want), func(startOffset, _ int64) bool { return startOffset == want })
 }
 
-// waitForLag waits until partition 0 has the given number of unfinished records.
+// waitForLag waits until the group's lag in partition 0 equals want. The lag is the number of records
+// that the group still has to process.
 func (q *groupFixture) waitForLag(want int64) {
 	q.waitForStartOffsetAndLag(fmt.Sprintf("a lag of %d", want), func(_, lag int64) bool { return lag == want })
 }

@@ -21,8 +21,9 @@ func (m *member) restartBroker() {
 	m.conn = m.t.Dial()
 }
 
-// setUpMixedRecordStates returns a member whose partition has accepted, released, rejected and
-// new records, but no acquired ones. mixedStates lists the records that will be delivered next.
+// setUpMixedRecordStates returns a share group member whose partition has records in several states:
+// accepted, released, rejected and never delivered. No record is acquired. The constant mixedStates
+// lists the records that the broker will deliver next.
 func setUpMixedRecordStates(t *scenario.T) *member {
 	m := newMemberWithAcquiredRecords(t, 5)
 	m.acknowledge(newAcknowledgement(0, 4, accept, release, reject, release, accept))

@@ -105,7 +105,9 @@ func testCloseSessionByFetch(t *scenario.T) {
 
 func testDisconnectReleasesRecords(t *scenario.T) {
 	m := newMemberWithAcquiredRecords(t, 3)
-	// Without a second session, Kafka unloads the partition and may load it again before the release is stored.
+	// A second member keeps a share session open. Without it, Kafka unloads the partition when m
+	// disconnects. Kafka may then reload the partition before it has stored the release of m's
+	// records.
 	other := m.newMember()
 	other.requireNothingToAcquire()
 	_ = m.conn.Close()

@@ -41,7 +41,8 @@ func newDeliveryStateRange(first, last int64, deliveries int16, state int8) stat
 	return stateRange{FirstOffset: first, LastOffset: last, DeliveryCount: deliveries, DeliveryState: state}
 }
 
-// shareCoordinatorClient acts as a broker that calls the share coordinator of partition 0 of a topic.
+// shareCoordinatorClient sends requests to the share coordinator, as a broker would. The requests are
+// about one share group and partition 0 of one topic.
 type shareCoordinatorClient struct {
 	t       *scenario.T
 	group   string
@@ -50,7 +51,7 @@ type shareCoordinatorClient struct {
 }
 
 func newShareCoordinatorClient(t *scenario.T, topicID [16]byte) *shareCoordinatorClient {
-	t.NewestAPIVersion(kmsg.ReadShareGroupState, 0) // It skips the scenario if the broker has no share coordinator.
+	t.NewestAPIVersion(kmsg.ReadShareGroupState, 0) // This call skips the scenario if the broker has no share coordinator.
 	s := &shareCoordinatorClient{t: t, group: t.UniqueName("group") + ":with:colons", topicID: topicID}
 	found := findShareCoordinator(t, 6, s.coordinatorKey())
 	t.RequireNoErrorCode("FindCoordinator", found.ErrorCode)
@@ -59,8 +60,8 @@ func newShareCoordinatorClient(t *scenario.T, topicID [16]byte) *shareCoordinato
 	return s
 }
 
-// setUpInitializedShareState initializes the share group state of a new partition, with epochs and start
-// offset 0. It returns a client for that state.
+// setUpInitializedShareState creates a topic and initializes the share group state of its partition.
+// The epochs and the start offset are 0. It returns a client that reads and writes this state.
 func setUpInitializedShareState(t *scenario.T) *shareCoordinatorClient {
 	s := newShareCoordinatorClient(t, t.TopicID(t.CreateUniqueTopic(1)))
 	t.WaitUntil("the topic at the share coordinator", func() bool { return s.readStateSummary().ErrorCode == 0 })
@@ -123,7 +124,9 @@ func (s *shareCoordinatorClient) writeState(start int64, completed int32, ranges
 	s.t.RequireNoErrorCode("write", s.tryWriteState(stateWrite{StartOffset: start, DeliveryCompleteCount: completed, StateBatches: ranges}))
 }
 
-// requireState compares the state with text such as "start 0, 3-4#1 state 2".
+// requireState reads the share group state and fails the scenario if it differs from want. For
+// example, "start 0, 3-4#1 state 2" means that the start offset is 0, and that offsets 3 to 4 have
+// delivery count 1 and delivery state 2.
 func (s *shareCoordinatorClient) requireState(want string) {
 	state := s.readState(0)
 	s.t.RequireNoErrorCode("read", state.ErrorCode)

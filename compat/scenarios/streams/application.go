@@ -37,10 +37,11 @@ type applicationFixture struct {
 	subtopologies []subtopology
 }
 
-// newApplicationFixture returns an application with the subtopology "0", which reads a new topic. Its group
-// assigns tasks without delay, unless the settings say otherwise.
+// newApplicationFixture returns a Kafka Streams application with one subtopology, "0", which reads a
+// new topic. By default, the application's group assigns tasks without delay. settings holds group
+// configs that override the defaults.
 func newApplicationFixture(t *scenario.T, partitions int32, settings ...string) *applicationFixture {
-	t.NewestAPIVersion(kmsg.StreamsGroupHeartbeat, 1) // It skips the scenario if the broker has no streams groups.
+	t.NewestAPIVersion(kmsg.StreamsGroupHeartbeat, 1) // This call skips the scenario if the broker has no streams groups.
 	a := &applicationFixture{t: t, group: t.NewGroupID()}
 	defaults := []string{"streams.initial.rebalance.delay.ms=0"}
 	if t.ConfigValue(kmsg.ConfigResourceTypeGroupConfig, a.group, "streams.assignment.interval.ms") != "" {
@@ -62,14 +63,15 @@ func (a *applicationFixture) newInternalTopicList(partitions int32) []kmsg.Topic
 	return []kmsg.TopicInfo{{Topic: name, NumPartitions: partitions}}
 }
 
-// addChangelog makes the last subtopology stateful.
+// addChangelog adds a changelog topic to the last subtopology, which makes that subtopology stateful.
 func (a *applicationFixture) addChangelog() *kmsg.TopicInfo {
 	topics := a.newInternalTopicList(0)
 	a.subtopologies[len(a.subtopologies)-1].StateChangelogTopics = topics
 	return &topics[0]
 }
 
-// addRepartitionSubtopology adds a subtopology that reads the output of the last one. It returns the topic between them.
+// addRepartitionSubtopology appends a subtopology that reads the output of the previous subtopology
+// through a repartition topic. It returns the name of that topic.
 func (a *applicationFixture) addRepartitionSubtopology(partitions int32) string {
 	topics, n := a.newInternalTopicList(partitions), len(a.subtopologies)
 	a.subtopologies[n-1].RepartitionSinkTopics = []string{topics[0].Topic}
@@ -102,14 +104,15 @@ func (a *applicationFixture) heartbeatUntilStable(members ...*member) {
 	})
 }
 
-// member is a thread of an application. Its fields are those of its next heartbeat.
+// member simulates one stream thread of a Kafka Streams application. It embeds the heartbeat request
+// that it will send next.
 type member struct {
 	heartbeatRequest
 
 	t *scenario.T
 }
 
-// newMember returns a member in a process of its own. It has not joined yet.
+// newMember returns a member with its own process id. The member has not joined the group yet.
 func (a *applicationFixture) newMember(id string) *member {
 	m := &member{t: a.t, heartbeatRequest: heartbeatRequest{
 		Version: a.t.NewestAPIVersion(kmsg.StreamsGroupHeartbeat, 1),
@@ -121,14 +124,16 @@ func (a *applicationFixture) newMember(id string) *member {
 	return m
 }
 
-// startMember adds a member to a group that has the given members, and waits until the group is stable.
+// startMember adds a new member to the group and sends heartbeats until the group is stable. others
+// must list the group's existing members, because they need to send heartbeats too.
 func (a *applicationFixture) startMember(id string, others ...*member) *member {
 	m := a.newMember(id)
 	a.heartbeatUntilStable(append(others, m)...)
 	return m
 }
 
-// resetEpochAndTasks drops the member's tasks, so that its next heartbeat joins the group.
+// resetEpochAndTasks sets the member epoch to 0 and drops the member's tasks. The member's next
+// heartbeat is then a request to join the group.
 func (m *member) resetEpochAndTasks() {
 	m.MemberEpoch, m.ActiveTasks, m.StandbyTasks, m.WarmupTasks = 0, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
 }
@@ -170,7 +175,8 @@ func (m *member) requireHeartbeatError(want *kerr.Error, message string, changes
 	m.t.RequireStringContains("error message", resp.ErrorMessage, message)
 }
 
-// waitForHeartbeatStatus sends heartbeats until a response has a status that contains the text.
+// waitForHeartbeatStatus sends heartbeats until a response has a status with the given code. The
+// status detail must also contain the given text.
 func (m *member) waitForHeartbeatStatus(code int8, text string) {
 	m.t.WaitUntil(fmt.Sprintf("status %d with %q", code, text), func() bool {
 		return slices.ContainsFunc(m.heartbeat().Status, func(s kmsg.StreamsGroupHeartbeatResponseStatus) bool {

@@ -39,7 +39,7 @@ func testHeartbeatResponses(t *scenario.T) {
 			HeartbeatIntervalMillis: 7000, TaskOffsetIntervalMillis: 20_000, AcceptableRecoveryLag: 5,
 		}
 		check := func(what string, got *heartbeatResponse) {
-			got.TopologyDescriptionRequired = false // It depends on the broker's settings.
+			got.TopologyDescriptionRequired = false // Ignore this field, because it depends on the broker's settings.
 			scenario.RequireEqualFields(t, what, got, want)
 		}
 		m.Version = v
@@ -176,7 +176,8 @@ func testLeavingMemberRequestsShutdown(t *scenario.T) {
 	a.waitForHeartbeatStatus(shutdownApplication, "member b ")
 }
 
-// startStaticMember returns a running static member, and a successor with the same instance id and process.
+// startStaticMember adds a static member to the group and returns it as running. successor is a
+// second member with the same instance id and process id. It has not joined yet.
 func startStaticMember(app *applicationFixture) (running, successor *member) {
 	running, successor = app.newMember("old"), app.newMember("new")
 	running.InstanceID, successor.InstanceID, successor.ProcessID = new("instance"), new("instance"), running.ProcessID

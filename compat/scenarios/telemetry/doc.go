@@ -1,6 +1,8 @@
 // Package telemetry contains the scenarios for the metrics that clients push (KIP-714). Apache Kafka
-// serves these APIs only with a reporter plugin, and Moldau only with an admin listener.
+// serves these APIs only if a reporter plugin is configured. Moldau serves them only if its admin
+// listener is enabled.
 //
-// A change of any subscription resets the state of all clients. The scenarios that depend on this
-// state therefore run alone, and before those that change subscriptions.
+// When any subscription changes, the broker resets the telemetry state of all clients. Scenarios that
+// depend on this state therefore do not run in parallel with other scenarios. They also run before
+// the scenarios that change subscriptions.
 package telemetry

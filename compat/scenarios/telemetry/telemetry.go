@@ -35,7 +35,8 @@ var All = []scenario.Scenario{
 // emptyMetrics is a valid OpenTelemetry MetricsData message with one empty resource.
 var emptyMetrics = []byte{0x0a, 0}
 
-// clientInstance is a client that has asked for its subscription.
+// clientInstance is a simulated client that has fetched its metrics subscription with
+// GetTelemetrySubscriptions.
 type clientInstance struct {
 	t            *scenario.T
 	conn         *scenario.Conn
@@ -67,7 +68,7 @@ func (in *clientInstance) pushMetrics(changes ...func(*kmsg.PushTelemetryRequest
 
 // addSubscription creates a subscription for the client ids that match a pattern.
 func addSubscription(t *scenario.T, clientIDPattern string, settings ...string) {
-	t.NewestAPIVersion(kmsg.PushTelemetry, 0) // It skips the scenario if the broker has no telemetry.
+	t.NewestAPIVersion(kmsg.PushTelemetry, 0) // This call skips the scenario if the broker has no telemetry.
 	t.SetConfigsAndWait(kmsg.ConfigResourceTypeClientMetrics, t.UniqueName("subscription"), append(settings, "match=client_id="+clientIDPattern)...)
 }
 

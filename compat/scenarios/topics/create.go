@@ -94,8 +94,8 @@ func testCreateUsesBrokerDefaults(t *scenario.T) {
 	})
 }
 
-// newManualAssignmentRequest returns a request for a topic with a manual assignment. replicas maps partitions to
-// brokers.
+// newManualAssignmentRequest returns a CreateTopics request with a manual replica assignment.
+// replicas maps each partition number to the broker ids of its replicas.
 func newManualAssignmentRequest(name string, replicas map[int32][]int32) *kmsg.CreateTopicsRequest {
 	req := scenario.NewCreateTopicsRequest(name, -1)
 	req.Topics[0].ReplicationFactor = -1

@@ -42,8 +42,8 @@ func parseTopicConfigs(settings ...string) []kmsg.CreateTopicsRequestTopicConfig
 }
 
 // expectCreateRejected returns a scenario function that tries to create n invalid topics with every
-// CreateTopics version. The broker must return the expected error code and a message for each
-// topic, and must not create it.
+// CreateTopics version. spoil makes the request for topic number i invalid. The broker must reject
+// each topic with the error want and with an error message.
 func expectCreateRejected(spoil func(r *kmsg.CreateTopicsRequestTopic, i int), n int, want *kerr.Error) func(*scenario.T) {
 	return func(t *scenario.T) {
 		t.ForEachAPIVersion(kmsg.CreateTopics, 0, 7, func(v int16) {

@@ -140,7 +140,7 @@ func checkDescribeProducers(p *scenario.TxnProducer, topic string) {
 	scenario.RequireEqualFields(t, "DescribeProducers", found, told)
 }
 
-// checkListTransactions checks ListTransactions for the open transaction.
+// checkListTransactions checks how ListTransactions reports the open transaction of the producer p.
 func checkListTransactions(p *scenario.TxnProducer) {
 	t := p.T
 	t.ForEachAPIVersion(kmsg.ListTransactions, 0, 2, func(v int16) {

@@ -89,7 +89,7 @@ func testEndTxnResponseFields(t *scenario.T) {
 		end("an abort after the commit", false, p.Epoch, refused(kerr.InvalidTxnState.Code))
 		if p.Modern {
 			p.Epoch++
-			clear(p.Next) // The epoch has changed.
+			clear(p.Next) // Sequence numbers restart at 0 in a new epoch.
 		}
 		p.Produce(topic, 1, 0)
 		end("an abort", false, p.Epoch, ended(p.Epoch+1))

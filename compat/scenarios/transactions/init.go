@@ -50,9 +50,8 @@ func testUnknownTransactionalID(t *scenario.T) {
 	})
 }
 
-// producerFencedErrorCode returns the error code that a fenced producer gets. The second argument
-// is the first API version that returns PRODUCER_FENCED. Older versions return
-// INVALID_PRODUCER_EPOCH.
+// producerFencedErrorCode returns the error code that a fenced producer gets in the given API
+// version. The code is PRODUCER_FENCED if version >= since, and INVALID_PRODUCER_EPOCH otherwise.
 func producerFencedErrorCode(version, since int16) int16 {
 	if version < since {
 		return kerr.InvalidProducerEpoch.Code

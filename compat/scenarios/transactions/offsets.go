@@ -212,9 +212,9 @@ func testTxnOffsetCommitErrors(t *scenario.T) {
 			t.RequireNoErrorCode("AddOffsetsToTxn", sendAddOffsetsToTxn(p, t.NewestAPIVersion(kmsg.AddOffsetsToTxn, 3), group).ErrorCode)
 		}
 		commit("a group without a name", "", kerr.InvalidGroupID.Code, nil)
-		// Use a wrong producer id that is far from the real one. A nearby id may belong to another
-		// scenario with an open transaction in the same partition of __consumer_offsets. Kafka would then
-		// skip the verification that this step tests.
+		// Test a wrong producer id. The id must be far from the real one, because a nearby id may
+		// belong to another scenario. If that scenario has an open transaction in the same partition
+		// of __consumer_offsets, Kafka does not verify the producer id.
 		commit("another producer", group, kerr.InvalidProducerIDMapping.Code, func(req *kmsg.TxnOffsetCommitRequest) { req.ProducerID += 1 << 40 })
 		commit("a future epoch", group, kerr.InvalidProducerEpoch.Code, func(req *kmsg.TxnOffsetCommitRequest) { req.ProducerEpoch++ })
 		if v >= 3 {
