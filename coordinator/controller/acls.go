@@ -17,7 +17,8 @@ import (
 // lastACLOperation is TWO_PHASE_COMMIT (KIP-939), for which kmsg has no name.
 const lastACLOperation kmsg.ACLOperation = 15
 
-// errTooManyRecords rejects a request that would write more than maxRecords.
+// errTooManyRecords is the error for a request that would write more than maxRecords metadata
+// records.
 var errTooManyRecords = newAPIError(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 
 // createACLs handles CreateAcls. Creating an ACL that exists succeeds and changes nothing.
@@ -68,8 +69,8 @@ func checkNewACL(c kmsg.CreateACLsRequestCreation) *APIError {
 	return checkRecordStringLengths(c.ResourceName, c.Principal, c.Host)
 }
 
-// checkACLHost validates the host of a new ACL. An address range needs a metadata.version that only
-// nodes with support for ranges have, because other nodes would ignore the ACL.
+// checkACLHost validates the host of a new ACL. A CIDR address range requires metadata.version
+// 4.4-IV1 or later, because older nodes do not support ranges and would ignore the ACL.
 func (s *Shard) checkACLHost(host string) *APIError {
 	switch {
 	case host == "":
@@ -96,7 +97,8 @@ func checkRecordStringLengths(texts ...string) *APIError {
 	return nil
 }
 
-// deleteACLs handles DeleteAcls. An ACL that matches several filters is in the result of each.
+// deleteACLs handles DeleteAcls. If an ACL matches several filters, the response lists it under each
+// of these filters.
 func (s *Shard) deleteACLs(req *kmsg.DeleteACLsRequest) ([]metadata.Record, *kmsg.DeleteACLsResponse) {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))

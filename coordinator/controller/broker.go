@@ -16,8 +16,8 @@ type brokerSession struct {
 	epoch   int64     // The epoch of the broker's registration.
 	contact time.Time // The time of the last heartbeat; zero if there was none.
 	offset  int64     // The last offset of the metadata log that the broker applied.
-	// shutdown is the offset of the last record that moved leadership away from the
-	// broker; -1 if it is not shutting down.
+	// shutdown is the offset of the last metadata record that moved a partition's leadership away
+	// from the broker during controlled shutdown. It is -1 if the broker is not shutting down.
 	shutdown int64
 	fencing  bool // The session expired, and fencing is in progress over several batches.
 }
@@ -25,7 +25,8 @@ type brokerSession struct {
 // sessionTimerKey is the key of the timer that expires a broker's session.
 type sessionTimerKey struct{ id int32 }
 
-// sessionForBroker returns the session of a broker. A new registration epoch gets a new session.
+// sessionForBroker returns the session of a broker. It creates a new session if there is none, or if
+// the broker epoch has changed.
 func (s *Shard) sessionForBroker(b *Broker) *brokerSession {
 	ses := s.sessions[b.ID]
 	if ses == nil || ses.epoch != b.Epoch {
@@ -40,8 +41,8 @@ func (ses *brokerSession) isValid(now time.Time, timeout time.Duration) bool {
 	return !ses.contact.IsZero() && now.Before(ses.contact.Add(timeout))
 }
 
-// checkBrokerEpoch returns the broker that sent a request, if the request carries its current
-// epoch.
+// checkBrokerEpoch returns the registered broker with the given id. It returns STALE_BROKER_EPOCH if
+// the broker is not registered or has a different epoch.
 func (s *Shard) checkBrokerEpoch(id int32, epoch int64) (*Broker, *APIError) {
 	b, ok := s.brokers.Get(id)
 	if !ok {
@@ -53,8 +54,9 @@ func (s *Shard) checkBrokerEpoch(id int32, epoch int64) (*Broker, *APIError) {
 	return b, nil
 }
 
-// pendingRegistration is a BrokerRegistration request that is not finished yet. Removing the
-// broker's previous incarnation from many ISRs can take several batches of records.
+// pendingRegistration is a BrokerRegistration request that is not finished yet. Before a restarted
+// broker is registered, the controller removes it from all ISRs. This can take several batches of
+// records.
 type pendingRegistration struct {
 	ticket coordinator.RequestID
 	req    *kmsg.BrokerRegistrationRequest
@@ -202,8 +204,8 @@ func (s *Shard) checkBrokerFeatures(req *kmsg.BrokerRegistrationRequest) *APIErr
 	return check(metadata.FeatureKRaftVersion, s.cfg.KRaftVersion())
 }
 
-// brokerLifecycleState is the state of a broker in the controller, as in Kafka's
-// BrokerControlState.
+// brokerLifecycleState is the controller's view of a broker: fenced, unfenced, in controlled
+// shutdown, or allowed to stop. Kafka's equivalent is the enum BrokerControlState.
 type brokerLifecycleState int8
 
 const (
@@ -298,9 +300,9 @@ func (s *Shard) nextBrokerState(current brokerLifecycleState, b *Broker, ses *br
 	return controlStop
 }
 
-// changeBrokerState returns the records for a broker's state transition, and the broker's resulting
-// state. If the records do not all fit in one batch, it returns only the first batch and the
-// unchanged state.
+// changeBrokerState returns at most one batch of records that move a broker from the state "current"
+// to the state "next". It also returns the broker's resulting state. If fencing the broker needs more
+// batches, the resulting state is still "current".
 func (s *Shard) changeBrokerState(st *handlerContext, current, next brokerLifecycleState, b *Broker) ([]metadata.Record, brokerLifecycleState) {
 	switch {
 	case next == controlShutdown:
@@ -342,18 +344,19 @@ func (s *Shard) shrinkISRsForOfflineDirs(b *Broker, offline [][16]byte) []metada
 		return assigned && slices.Contains(offline, dir) && slices.Contains(b.Dirs, dir)
 	})
 	if len(online) == 0 || !done {
-		// Do not remove the offline directories from the broker's registration in two cases. If all
-		// directories are offline, the record cannot store an empty list, and the broker shuts down
-		// anyway. If some partitions still need a leader or ISR change, the next heartbeat needs the old
-		// list to find them.
+		// Keep the offline directories in the broker's registration, for one of two reasons:
+		//   - All directories are offline. The record cannot store an empty list, and the broker
+		//     shuts down anyway.
+		//   - Some partitions still need a leader or ISR change. The next heartbeat needs the old
+		//     list of directories to find these partitions.
 		return recs
 	}
 	return append(recs, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
 }
 
-// lateTimer is the threshold for detecting a stalled controller. If a broker's session timer fires
-// later than this, heartbeats may still be in the controller's queue. The controller then waits
-// this long again before it fences the broker.
+// lateTimer is the threshold for detecting a stalled controller. If a broker's session timer is late
+// by more than lateTimer, the broker's heartbeats may still be in the controller's queue. The
+// controller then extends the session by lateTimer instead of fencing the broker.
 const lateTimer = time.Second
 
 // fenceIfSessionExpired fences a broker whose session has expired. Each call fences only one broker, so

@@ -11,7 +11,7 @@ type electionType int8
 
 const (
 	electOnline    electionType = iota // An in-sync replica, preferably the current leader.
-	electPreferred                     // An in-sync replica, preferably the preferred one.
+	electPreferred                     // An in-sync replica, the preferred leader if possible.
 	electUnclean                       // Any replica, if no in-sync replica can lead. Records may be lost.
 )
 
@@ -102,10 +102,11 @@ func (c *partitionChange) completeReassignment() {
 	c.isr, c.replicas, c.adding, c.removing = isr, replicas, nil, nil
 }
 
-// updateEligibleLeaders keeps replicas that left the ISR as eligible leaders while the ISR is
-// smaller than minISR. Such a replica has every acknowledged record, unless its broker
-// shut down uncleanly. A replica that a reassignment removes is not eligible, because its
-// broker deletes the log.
+// updateEligibleLeaders updates the eligible leader replicas (ELR). While the ISR is smaller than
+// minISR, a replica that leaves the ISR joins the ELR, because it still has every acknowledged
+// record. There are two exceptions:
+//   - The replica's broker shut down uncleanly, so it may have lost records.
+//   - A reassignment removes the replica, so its broker deletes the log.
 func (c *partitionChange) updateEligibleLeaders() {
 	if !c.elr {
 		return
@@ -147,8 +148,8 @@ func (c *partitionChange) electLeader(r *metadata.PartitionChangeRecord) {
 	}
 }
 
-// chooseLeader returns the broker that should lead. unclean reports that it may lack
-// acknowledged records.
+// chooseLeader returns the broker that should lead the partition. unclean is true if that broker may
+// lack acknowledged records.
 func (c *partitionChange) chooseLeader() (broker int32, unclean bool) {
 	if c.election == electPreferred && len(c.replicas) > 0 && c.canLead(c.replicas[0]) {
 		return c.replicas[0], false
@@ -170,8 +171,9 @@ func (c *partitionChange) chooseLeader() (broker int32, unclean bool) {
 	return metadata.NoLeader, false
 }
 
-// canLead reports whether a replica has every acknowledged record and its broker can
-// lead.
+// canLead reports whether the replica on the given broker can become leader without data loss. The
+// replica must be in the ISR, or be an eligible leader replica (ELR) while the ISR is empty.
+// c.canHostLeader must also accept the broker.
 func (c *partitionChange) canLead(broker int32) bool {
 	has := slices.Contains(c.isr, broker) || len(c.isr) == 0 && slices.Contains(c.eligible, broker)
 	return has && c.canHostLeader(broker)

@@ -23,7 +23,8 @@ type Config struct {
 	// Bootstrap holds the records that the controller writes first if the metadata log is
 	// empty. Default BootstrapRecords(Level42IV1).
 	Bootstrap []metadata.Record
-	// FirstUsers are created whenever this controller becomes active in a cluster without users.
+	// FirstUsers holds initial SCRAM credentials. The controller creates them when it becomes active,
+	// if the cluster has no SCRAM credentials at that time.
 	FirstUsers []*metadata.UserScramCredentialRecord
 	// Tokens configures delegation tokens. Default: disabled.
 	Tokens DelegationTokenConfig
@@ -31,19 +32,21 @@ type Config struct {
 	// SupportedFeatures().
 	Supported map[string]FeatureLevelRange
 	// NumPartitions and ReplicationFactor are used when a CreateTopics request passes -1 for these
-	// values. Both default to 1. Kafka's num.partitions and default.replication.factor.
+	// values. Both default to 1. They correspond to Kafka's num.partitions and
+	// default.replication.factor.
 	NumPartitions     int32
 	ReplicationFactor int16
 	// MinInsyncReplicas is the cluster-wide min.insync.replicas that is set when a new cluster
 	// is created. Default 1.
 	MinInsyncReplicas int
-	// NoTopicDeletion rejects DeleteTopics. Kafka's delete.topic.enable=false.
+	// NoTopicDeletion makes the controller reject DeleteTopics requests, like
+	// delete.topic.enable=false in Kafka.
 	NoTopicDeletion bool
 	// SessionTimeout is the time without a heartbeat after which a broker is fenced.
 	// Default 9s. Kafka's broker.session.timeout.ms.
 	SessionTimeout time.Duration
-	// BalanceInterval is how often the controller moves leadership back to preferred
-	// replicas. Default 5m; a negative value turns this off. Kafka's
+	// BalanceInterval is how often the controller moves leadership back to preferred replicas. The
+	// default is 5 minutes, and a negative value turns this off. It corresponds to Kafka's
 	// leader.imbalance.check.interval.seconds and auto.leader.rebalance.enable.
 	BalanceInterval time.Duration
 	// UncleanInterval is how often the controller runs unclean leader elections for leaderless
@@ -55,8 +58,8 @@ type Config struct {
 	KRaftVersion func() int16
 	// Voters returns the node ids of the quorum's voters. Default: only NodeID.
 	Voters func() []int32
-	// Leader returns the quorum's leader id and epoch, which are stored in each metadata
-	// image. Default NodeID and 0.
+	// Leader returns the node id and the epoch of the quorum's leader. The controller stores them in
+	// each metadata image. The default function returns NodeID and epoch 0.
 	Leader func() (id, epoch int32)
 	// Publish is called with each new metadata image, in offset order. It must return immediately,
 	// because the controller handles no input during the call. It is nil if an ImageBuilder builds the
@@ -93,8 +96,8 @@ func (c Config) withDefaults() Config {
 // Kafka's requests and records use the same numeric values.
 type ConfigResourceType int8
 
-// Resource types. Settings of broker loggers are not in the metadata: each broker keeps
-// its own.
+// Resource types. BROKER_LOGGER is not listed, because each broker keeps its logger settings locally,
+// outside the cluster metadata.
 const (
 	KindTopic         ConfigResourceType = 2
 	KindBroker        ConfigResourceType = 4 // The resource name is the broker id, or "" for all brokers.
@@ -125,7 +128,8 @@ type ConfigSchema interface {
 	// EffectiveTopicConfigValue returns the effective value of a topic setting, given the topic's own
 	// settings, the per-broker settings and the cluster-wide settings.
 	EffectiveTopicConfigValue(key string, topic, broker, cluster map[string]string) string
-	// TopicConfigs lists the settings of a topic by name, for a CreateTopics response.
+	// TopicConfigs returns the effective settings of a topic for a CreateTopics response, sorted by
+	// name.
 	TopicConfigs(topic, broker, cluster map[string]string) []kmsg.CreateTopicsResponseTopicConfig
 }
 

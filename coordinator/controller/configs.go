@@ -128,7 +128,7 @@ func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlterat
 	}
 	items := slices.DeleteFunc(splitCommaList(old), func(v string) bool { return v == "" })
 	if op.Op == kmsg.IncrementalAlterConfigOpSubtract {
-		toRemove := countOccurrences(splitCommaList(*op.Value)) // As in Kafka, each item removes one occurrence.
+		toRemove := countOccurrences(splitCommaList(*op.Value)) // As in Kafka, subtracting an item removes only one occurrence of it.
 		items = slices.DeleteFunc(items, func(v string) bool {
 			toRemove[v]--
 			return toRemove[v] >= 0
@@ -152,8 +152,8 @@ func countOccurrences(items []string) map[string]int {
 	return counts
 }
 
-// splitCommaList splits a string as Java's String.split(",") does: it drops empty parts at
-// the end, unless the string is empty.
+// splitCommaList splits s at commas. Like Java's String.split(","), it drops empty parts at the end.
+// It always returns at least one part, which may be empty.
 func splitCommaList(s string) []string {
 	parts := strings.Split(s, ",")
 	for len(parts) > 1 && parts[len(parts)-1] == "" {
@@ -162,8 +162,8 @@ func splitCommaList(s string) []string {
 	return parts
 }
 
-// validateAlteredConfigs validates the settings that a resource would have with the config records
-// applied. It applies the records to the "after" map in place.
+// validateAlteredConfigs applies the config records in recs to the map "after", which it modifies in
+// place. It then validates the resulting settings of the resource.
 func (s *Shard) validateAlteredConfigs(r ConfigResource, recs []metadata.Record, before, after map[string]string) *APIError {
 	for _, rec := range recs {
 		c := rec.(*metadata.ConfigRecord)

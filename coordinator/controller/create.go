@@ -93,8 +93,8 @@ func newCreateTopicErrorResult(name string, refusal *APIError) kmsg.CreateTopics
 	return rt
 }
 
-// createTopic validates one topic and returns its records. The checks are in Kafka's
-// order.
+// createTopic validates one new topic and returns the records that create it. The checks run in the
+// same order as in Kafka.
 func (s *Shard) createTopic(st *handlerContext, t *kmsg.CreateTopicsRequestTopic) ([]metadata.Record, kmsg.CreateTopicsResponseTopic, *APIError) {
 	rt := kmsg.NewCreateTopicsResponseTopic()
 	if refusal := s.checkNewTopic(t.Topic); refusal != nil {
@@ -347,9 +347,9 @@ func (s *Shard) findTopicsToDelete(topics []kmsg.DeleteTopicsRequestTopic) []top
 	return out
 }
 
-// isTopicAlsoRequestedByName reports whether a DeleteTopics request that lists a topic by id also
-// lists it exactly once by name. Such a topic is not deleted. The response has one error entry for
-// it, under its name.
+// isTopicAlsoRequestedByName reports whether a DeleteTopics request lists the name of the topic with
+// the given id exactly once. A topic that is listed both by id and by name is not deleted. The
+// response then has a single error entry, under the topic's name.
 func (s *Shard) isTopicAlsoRequestedByName(id [16]byte, topics []kmsg.DeleteTopicsRequestTopic) bool {
 	t, ok := s.topicByID(id)
 	n := 0

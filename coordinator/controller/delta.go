@@ -30,7 +30,8 @@ type MetadataDelta struct {
 }
 
 // deltaBuilder collects metadata changes for a MetadataDelta. A nil *deltaBuilder ignores all
-// changes. It is used when there is no earlier version of the metadata to compare with.
+// changes. The builder is nil before the first image, because there is no earlier image to compare
+// with.
 type deltaBuilder struct {
 	topics   map[[16]byte]topicChangeKind
 	gone     map[[16]byte]*Topic
@@ -131,8 +132,8 @@ func (c *deltaBuilder) merge(later *deltaBuilder) {
 	c.quota = c.quota || later.quota
 }
 
-// build converts the collected changes to a MetadataDelta. It takes the metadata log offset of the
-// previously published state, and the new cluster state.
+// build converts the collected changes to a MetadataDelta. since is the offset of the previously
+// published image, and s is the new cluster state.
 func (c *deltaBuilder) build(since int64, s *clusterState) *MetadataDelta {
 	if c == nil {
 		return &MetadataDelta{Since: since, Full: true}

@@ -20,7 +20,8 @@ type featureDefinition struct {
 	needs metadata.VersionLevel
 }
 
-// knownFeatures holds Kafka 4.4's features, with the levels that it supports.
+// knownFeatures lists the features of Kafka 4.4, except metadata.version and kraft.version. Each
+// entry holds the highest level that Kafka 4.4 supports.
 var knownFeatures = map[string]featureDefinition{
 	metadata.FeatureTransaction: {2, 0},
 	metadata.FeatureGroup:       {1, 0},
@@ -47,8 +48,8 @@ func BootstrapRecords(level metadata.VersionLevel) []metadata.Record {
 	return buildFeatureRecords(level, nil)
 }
 
-// BootstrapRecordsForFeatures is like BootstrapRecords, but the given levels override the defaults. The
-// default metadata.version is the newest.
+// BootstrapRecordsForFeatures is like BootstrapRecords, but the given feature levels override the
+// defaults. If levels does not contain metadata.version, the newest metadata.version is used.
 func BootstrapRecordsForFeatures(levels map[string]int16) ([]metadata.Record, error) {
 	level := cmp.Or(metadata.VersionLevel(levels[metadata.FeatureMetadataVersion]), metadata.NewestLevel)
 	for _, name := range slices.Sorted(maps.Keys(levels)) {
@@ -113,8 +114,8 @@ func (s *Shard) controllerActivationRecords() []metadata.Record {
 		out = s.appendBootstrapUserRecords(out)
 	}
 	if elr {
-		// With ELR, leader elections depend on min.insync.replicas, so all brokers must
-		// have the same value.
+		// With eligible leader replicas (ELR), leader elections depend on min.insync.replicas. Set it
+		// cluster-wide, because all brokers must use the same value.
 		out = append(out, minISRConfigRecord(new(strconv.Itoa(s.cfg.MinInsyncReplicas)), ""))
 	}
 	if level.SupportsMetadataTransactions() {
@@ -228,8 +229,8 @@ func (s *Shard) updateFeature(u kmsg.UpdateFeaturesRequestFeatureUpdate, version
 	return &metadata.FeatureLevelRecord{Name: u.Feature, FeatureLevel: u.MaxVersionLevel}, nil
 }
 
-// updateMetadataVersion validates an update of metadata.version. A downgrade must not lose
-// metadata.
+// updateMetadataVersion validates an update of metadata.version and returns the record for the
+// update. It rejects a downgrade that could lose metadata.
 func (s *Shard) updateMetadataVersion(to metadata.VersionLevel, kind int8) (metadata.Record, *APIError) {
 	if to < s.level && s.level.HasFormatChangedSince(to) {
 		why := "Refusing to perform the requested downgrade because it might delete metadata information."

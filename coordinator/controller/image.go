@@ -109,7 +109,8 @@ func (im *Image) FeatureLevels() map[string]int16 {
 	return out
 }
 
-// MetadataVersion returns the finalized level of metadata.version; 0 before the first record.
+// MetadataVersion returns the finalized level of metadata.version. It returns 0 if no record has set
+// the level yet.
 func (im *Image) MetadataVersion() metadata.VersionLevel { return im.state.level }
 
 // IsELREnabled reports whether eligible leader replicas are enabled (KIP-966).

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// minISR returns min.insync.replicas of a topic, but at most its replication factor.
+// minISR returns the topic's min.insync.replicas or its replication factor, whichever is smaller.
 func (s *Shard) minISR(t *Topic) int {
 	n, err := strconv.Atoi(s.topicConfigValue(t.Name, minInsyncReplicas))
 	if err != nil || len(t.Partitions) == 0 {
@@ -38,12 +38,13 @@ func emptyBrokerStateChange() brokerStateChange { return brokerStateChange{-1, -
 // partitions are changed in later batches.
 const maxPartitionChanges = maxRecords - 10
 
-// updateLeadersAndISRs returns the change records for the partitions that pick selects, ordered by
-// topic and partition. done is false if the changes do not all fit into one batch.
+// updateLeadersAndISRs returns the records that adapt leaders and ISRs to the broker state change u.
+// It considers only the partitions for which pick returns true. The records are ordered by topic and
+// partition. done is false if they do not all fit into one batch.
 //
-// updateLeadersAndISRs scans all partitions. The scan takes a few milliseconds for 100,000
-// partitions, and only runs when a broker joins or leaves, so an index of partitions by broker
-// is not worth maintaining.
+// updateLeadersAndISRs scans all partitions. An index of partitions by broker is not worth
+// maintaining: the scan takes a few milliseconds for 100,000 partitions, and only runs when a broker
+// joins or leaves.
 func (s *Shard) updateLeadersAndISRs(u brokerStateChange, pick func(*Partition) bool) (recs []metadata.Record, done bool) {
 	active := func(id int32) bool {
 		return id != u.remove && id != u.unclean && (id == u.add || s.isBrokerActive(id))
@@ -151,9 +152,10 @@ func (s *Shard) moveLeadersOffBroker(b *Broker) []metadata.Record {
 	return recs
 }
 
-// removeRestartedBrokerFromISRs removes a broker's previous incarnation from the ISRs when a new one
-// registers. If the previous one did not shut down cleanly, it may have lost unflushed
-// records.
+// removeRestartedBrokerFromISRs returns the records that remove a broker from all ISRs when it
+// registers after a restart. clean is true if the broker had shut down cleanly. Otherwise it may have
+// lost unflushed records, so it is also removed from the eligible leader replicas (ELR). done is
+// false if the records do not all fit into one batch.
 func (s *Shard) removeRestartedBrokerFromISRs(id int32, clean bool) (recs []metadata.Record, done bool) {
 	u := emptyBrokerStateChange()
 	if s.isELREnabled() && !clean {
@@ -178,8 +180,8 @@ func (s *Shard) electUncleanLeaders() []metadata.Record {
 	return s.electLeadersByFilter(electUnclean, isLeaderless, s.isUncleanElectionAllowed)
 }
 
-// electLeadersByFilter elects leaders for the partitions that match both the partition filter
-// and the topic filter. A nil topic filter matches all topics.
+// electLeadersByFilter elects leaders for the partitions that match the filter pick. If allow is not
+// nil, the partition's topic must also match allow.
 func (s *Shard) electLeadersByFilter(how electionType, pick func(*Partition) bool, allow func(*Topic) bool) []metadata.Record {
 	var recs []metadata.Record
 	for t := range btreeValues(s.topics) {

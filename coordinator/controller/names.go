@@ -8,7 +8,8 @@ import (
 // maxNameLength is the maximum length of a topic name in Kafka.
 const maxNameLength = 249
 
-// clusterMetadataTopic is the name of the metadata log. No topic may have it.
+// clusterMetadataTopic is the topic name of the metadata log. Clients cannot create a topic with this
+// name.
 const clusterMetadataTopic = "__cluster_metadata"
 
 // CheckTopicName returns Kafka's message about an invalid topic name, or "" if the name
@@ -32,8 +33,9 @@ func isValidTopicNameChar(c rune) bool {
 	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-'
 }
 
-// topicNameCollisionKey returns the same key for names that only differ in '.' and '_'. Kafka's
-// metrics cannot tell such topics apart. A name without these characters has no key.
+// topicNameCollisionKey returns a key that is equal for names such as "a.b" and "a_b". These names
+// collide, because Kafka's metric names replace '.' with '_'. It returns false if the name contains
+// neither character.
 func topicNameCollisionKey(name string) (string, bool) {
 	if !strings.ContainsAny(name, "._") {
 		return "", false

@@ -44,9 +44,8 @@ func (r *brokerRing) nextBroker() (int32, bool) {
 	return id, true
 }
 
-// advanceToNextPartition prepares this circular list of brokers for placing the next partition's
-// replicas. If the previous partition got a broker from the list, the next partition starts one
-// broker later.
+// advanceToNextPartition prepares the ring for placing the replicas of the next partition. If the
+// previous partition used a broker from this ring, the start position moves forward by one broker.
 func (r *brokerRing) advanceToNextPartition() {
 	if r.taken > 0 {
 		r.start = (r.start + 1) % len(r.ids)
@@ -146,8 +145,8 @@ func (p *replicaPlacer) shuffleRacksAndBrokers() {
 	p.dealt = 0
 }
 
-// placeReplicas assigns replicas to new partitions, or returns Kafka's message about why that is
-// impossible.
+// placeReplicas assigns replicas to new partitions. If that is impossible, it returns the same error
+// message as Kafka.
 func (s *Shard) placeReplicas(rnd *rand.Rand, partitions, factor int) ([][]int32, string) {
 	var usable []*Broker
 	for b := range btreeValues(s.brokers) {

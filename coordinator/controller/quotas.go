@@ -64,7 +64,8 @@ func NewAlterQuotaResponseEntry(e kmsg.AlterClientQuotasRequestEntry, code int16
 	return result
 }
 
-// quotaChangeRecords returns the records for those operations that change a quota of the entity.
+// quotaChangeRecords validates the operations on one entity's quotas and returns their records. An
+// operation that changes nothing gets no record.
 func (s *Shard) quotaChangeRecords(entity []metadata.QuotaEntity, ops []kmsg.AlterClientQuotasRequestEntryOp) ([]metadata.Record, *APIError) {
 	if refusal := checkQuotaEntity(entity); refusal != nil {
 		return nil, refusal

@@ -63,8 +63,8 @@ func (s *Shard) reassignPartition(topic string, partition int32, target []int32,
 	return nil, nil
 }
 
-// cancelReassignment cancels a reassignment: added replicas are removed, and replicas to be removed
-// stay.
+// cancelReassignment cancels a reassignment and restores the original replicas. It drops the replicas
+// that the reassignment was adding, and keeps those that it was removing.
 func (s *Shard) cancelReassignment(c *partitionChange, t *Topic, p *Partition) *APIError {
 	if !p.isReassigning() {
 		return apiErrorWithoutMessage(kerr.NoReassignmentInProgress)

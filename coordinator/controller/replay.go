@@ -195,8 +195,8 @@ func (j *metadataReplayer) applyPartitionRecord(r *metadata.PartitionRecord) err
 	return nil
 }
 
-// replicaDirsOrDefault returns one directory for each replica. Records from before KIP-858 have
-// none.
+// replicaDirsOrDefault returns one log directory id for each replica. Records from before KIP-858
+// list no directories, so each of their replicas gets the zero id (dirMigrating).
 func replicaDirsOrDefault(dirs [][16]byte, replicas int) ([][16]byte, error) {
 	if !slices.ContainsFunc(dirs, func(d [16]byte) bool { return d != dirMigrating }) {
 		return make([][16]byte, replicas), nil
@@ -329,7 +329,7 @@ func (j *metadataReplayer) applyConfigRecord(r *metadata.ConfigRecord) {
 
 func (j *metadataReplayer) applyFeatureLevelRecord(r *metadata.FeatureLevelRecord) error {
 	if r.Name == metadata.FeatureKRaftVersion {
-		return nil // Kafka wrote it by mistake (KAFKA-18979); control records hold this level.
+		return nil // Kafka wrote this record by mistake (KAFKA-18979). kraft.version is stored in control records.
 	}
 	if rng := j.supported[r.Name]; !rng.contains(r.FeatureLevel) {
 		return fmt.Errorf("%s is at level %d, this release supports %d to %d: start a release that supports it",

@@ -32,8 +32,8 @@ func (r *ImageBuilder) ReplayTxnMarker(int64, int16, bool) {}
 // set metadata.version.
 func (r *ImageBuilder) IsEmpty() bool { return r.journal.level == 0 }
 
-// Image returns a read-only view of the cluster metadata, with the changes since the last view that
-// it returned. The offset must be the end of the records replayed so far. Image returns false while
+// Image returns the current cluster metadata as an Image, whose delta lists the changes since the
+// previous image. offset must be the offset after the last replayed record. Image returns false while
 // a metadata transaction is open, so that readers never see part of a transaction.
 func (r *ImageBuilder) Image(offset int64, controllerID, epoch int32) (*Image, bool) {
 	j := r.journal

@@ -13,8 +13,9 @@ type Request struct {
 	// Body is the Kafka request. Its type must be one that Shard.handleRequest or
 	// Shard.handleNodeRequest accepts.
 	Body kmsg.Request
-	// Describable reports whether the client may describe a topic, and so see its
-	// settings in a CreateTopics response. Nil allows all topics.
+	// Describable reports whether the client is authorized to describe a topic. Only then does a
+	// CreateTopics response include the topic's settings. If Describable is nil, all topics are
+	// allowed.
 	Describable func(topic string) bool
 	// AllowMutations checks the client's quota. The controller calls it once per topic, with the
 	// number of partitions to create or delete. If it returns false, that topic fails with

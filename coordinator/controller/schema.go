@@ -37,9 +37,12 @@ func (s KafkaConfigSchema) ValidateChange(r ConfigResource, before, after map[st
 	return checkBrokerConfigs(r.Name != "", before, after)
 }
 
-// checkBrokerConfigs validates only those dynamic broker settings that have changed. The unchanged
-// settings were validated when they were set, possibly by another release with different
-// rules.
+// checkBrokerConfigs validates the dynamic broker settings that differ between before and after. The
+// argument "one" is true for the settings of a single broker, and false for the cluster-wide
+// defaults.
+//
+// Unchanged settings are skipped. They were validated when they were set, possibly by another release
+// with different rules.
 func checkBrokerConfigs(one bool, before, after map[string]string) error {
 	var fixed, perBroker []string
 	for _, name := range slices.Sorted(maps.Keys(after)) {
@@ -93,7 +96,7 @@ func checkClientMetricsConfigs(name string, after map[string]string) error {
 	if v, ok := after[metricsInterval]; ok {
 		n, err := strconv.ParseInt(v, 10, 32)
 		if err != nil {
-			return fmt.Errorf("Invalid value %s for configuration %s: Not a number of type INT", v, metricsInterval) //nolint:staticcheck // Kafka's words.
+			return fmt.Errorf("Invalid value %s for configuration %s: Not a number of type INT", v, metricsInterval) //nolint:staticcheck // The text matches Kafka's error message.
 		}
 		if n < 100 || n > 3600000 {
 			return newAPIError(kerr.InvalidRequest, "Invalid value %s for %s, interval must be between 100 and 3600000 (1 hour)", v, metricsInterval)
@@ -103,7 +106,7 @@ func checkClientMetricsConfigs(name string, after map[string]string) error {
 		part, expr, ok := strings.Cut(item, "=")
 		_, err := pattern.CompileFullMatchRegexp(strings.TrimSpace(expr))
 		if !ok || strings.Contains(expr, "=") || !slices.Contains(matchable, strings.TrimSpace(part)) || err != nil {
-			return fmt.Errorf("Illegal client matching pattern: %s", item) //nolint:staticcheck // Kafka's words.
+			return fmt.Errorf("Illegal client matching pattern: %s", item) //nolint:staticcheck // The text matches Kafka's error message.
 		}
 	}
 	return nil
@@ -173,8 +176,8 @@ func (s KafkaConfigSchema) TopicConfigs(topic, broker, cluster map[string]string
 	return out
 }
 
-// GroupSettings returns the effective settings of a group on the broker that has the given id and
-// static settings.
+// GroupSettings returns the effective settings of a group on the broker nodeID. static holds the
+// settings from that broker's configuration file.
 func (im *Image) GroupSettings(groupID string, nodeID int32, static map[string]string) config.ValueLookup {
 	return config.LayeredSettings{
 		Group:          im.ResourceConfig(KindGroup, groupID),

@@ -140,8 +140,8 @@ func (s *Shard) handleRequest(st *handlerContext, body kmsg.Request) ([]metadata
 	return s.handleNodeRequest(st, body)
 }
 
-// handleNodeRequest handles the requests that brokers and controllers send, and admin requests about
-// these nodes.
+// handleNodeRequest handles the requests that brokers and controllers send to the active controller.
+// It also handles admin requests about these nodes, such as UnregisterBroker.
 func (s *Shard) handleNodeRequest(st *handlerContext, body kmsg.Request) ([]metadata.Record, kmsg.Response) {
 	switch req := body.(type) {
 	case *kmsg.BrokerHeartbeatRequest:

@@ -87,14 +87,14 @@ type clusterState struct {
 	topicIDs    *btree.Map[string, *Topic] // Keyed by the raw 16-byte topic id.
 	configs     *btree.Map[string, map[string]string]
 	producerID  int64 // The next producer id to allocate; -1 before the first allocation.
-	// collisions indexes the topics with '.' or '_' in their names, to detect names that
-	// differ only in these characters. The key is the name with '.' replaced by '_', as in
-	// Kafka's metrics, followed by the real name.
+	// collisions finds topics whose names collide in Kafka's metrics, such as "a.b" and "a_b". It
+	// holds the topics with '.' or '_' in their names. Each key is the result of
+	// topicNameCollisionKey, followed by the real topic name.
 	collisions *btree.Map[string, string]
 
 	quotas      *btree.Map[string, *metadata.ClientQuotaRecord]
 	acls        *btree.Map[string, *metadata.AccessControlEntryRecord]
-	aclIndex    acl.Index // The same ACLs, ordered for decisions.
+	aclIndex    acl.Index // The same ACLs as in acls, indexed for authorization.
 	credentials *btree.Map[string, *metadata.UserScramCredentialRecord]
 	tokens      *btree.Map[string, *metadata.DelegationTokenRecord]
 
@@ -122,7 +122,8 @@ func newClusterState() clusterState {
 	}
 }
 
-// readOnlyCopy returns a read-only copy of the state. The original may change afterwards.
+// readOnlyCopy returns a read-only copy of the state. Later changes to the original do not affect the
+// copy.
 func (s *clusterState) readOnlyCopy() clusterState {
 	c := *s
 	c.features = s.features.Copy()

@@ -127,7 +127,8 @@ func canRenewToken(t *metadata.DelegationTokenRecord, principal string) bool {
 	return t.Owner == principal || slices.Contains(t.Renewers, principal)
 }
 
-// checkDelegationTokensEnabled returns the error code for all token requests, or 0 if tokens are enabled.
+// checkDelegationTokensEnabled returns 0 if delegation tokens are enabled. Otherwise it returns the
+// error code with which every token request must fail.
 func (s *Shard) checkDelegationTokensEnabled() int16 {
 	switch {
 	case s.cfg.Tokens.Secret == "":
@@ -150,8 +151,8 @@ func (s *Shard) findDelegationToken(mac []byte) (metadata.DelegationTokenRecord,
 }
 
 // tokenIDsByHMAC returns a map from the SHA-256 hash of a token's HMAC to the token id. The map may
-// include removed tokens. The keys are hashed so that the duration of a lookup reveals nothing about
-// an HMAC.
+// include removed tokens. The keys are hashed to prevent timing attacks: the duration of a lookup
+// reveals nothing about an HMAC.
 func (s *Shard) tokenIDsByHMAC() map[[sha256.Size]byte]string {
 	if s.tokenIDs == nil {
 		s.tokenIDs = map[[sha256.Size]byte]string{}

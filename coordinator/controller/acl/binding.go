@@ -12,7 +12,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/metadata"
 )
 
-// Binding is one ACL: it allows or denies an operation on resources to a principal at a host.
+// Binding is one ACL. It allows or denies one operation on the matching resources, for a principal
+// that connects from a given host.
 type Binding = metadata.AccessControlEntryRecord
 
 // ClusterName is the name of the only resource of the type CLUSTER.

@@ -25,8 +25,8 @@ type parsedBinding struct {
 	addresses netip.Prefix
 }
 
-// parseHost returns the addresses that the host of an ACL stands for: one IP address or a CIDR
-// range. As in Kafka, a host name stands for no address.
+// parseHost converts the host field of an ACL to a range of IP addresses. The field may be one IP
+// address or a CIDR range. As in Kafka, a host name such as "localhost" matches no address.
 func parseHost(host string) netip.Prefix {
 	addresses, err := netip.ParsePrefix(host)
 	if err != nil {
@@ -40,7 +40,7 @@ func parseHost(host string) netip.Prefix {
 	return addresses
 }
 
-// Add adds an ACL, which must not change afterwards.
+// Add adds an ACL to the index. The caller must not modify b afterwards.
 func (x *Index) Add(b *Binding) {
 	x.setBindings(b, append(slices.Clip(x.bindingsForPatternAndPrincipal(b)), parsedBinding{b, parseHost(b.Host)}))
 }
@@ -70,13 +70,13 @@ func (x *Index) treeForBinding(b *Binding) **radixTree[bindingsByPrincipal] {
 	return &x.literal[kind]
 }
 
-// bindingsForPatternAndPrincipal returns the ACL rules that have the same resource pattern and principal as the given
-// ACL.
+// bindingsForPatternAndPrincipal returns the ACLs that have the same resource pattern and principal
+// as b.
 func (x *Index) bindingsForPatternAndPrincipal(b *Binding) []parsedBinding {
 	return (*x.treeForBinding(b)).get(b.ResourceName).get(b.Principal)
 }
 
-// setBindings replaces the rules that have the same resource pattern and principal as b.
+// setBindings replaces the ACLs that have the same resource pattern and principal as b.
 func (x *Index) setBindings(b *Binding, rules []parsedBinding) {
 	resources := x.treeForBinding(b)
 	principals := (*resources).get(b.ResourceName).copyAndUpdateKey(b.Principal, rules, len(rules) > 0)
@@ -91,20 +91,20 @@ type AccessRequest struct {
 	ResourceType kmsg.ACLResourceType
 }
 
-// Decision is the result of checking an action against ACLs. If several ACLs apply, the highest
-// value wins, so Denied overrides Allowed.
+// Decision is the result of checking an AccessRequest against ACLs. If several ACLs apply, the
+// highest value wins, so Denied overrides Allowed.
 type Decision int8
 
 // The decisions.
 const (
 	NoACLs     Decision = iota // The resource has no ACL, so allow.everyone.if.no.acl.found decides.
-	NotAllowed                 // The resource has ACLs, but none for this action.
+	NotAllowed                 // The resource has ACLs, but none applies to this request.
 	Allowed
 	Denied
 )
 
-// Authorize applies the ACLs to an action on the named resource. It does not allocate, and its
-// time depends on the lengths of the names, not on the number of resources or principals.
+// Authorize checks a request to access the named resource against the ACLs. It does not allocate. Its
+// running time depends on the lengths of the names, not on the number of resources or principals.
 func (x *Index) Authorize(a *AccessRequest, name string) Decision {
 	literal := x.literal[a.ResourceType]
 	d := max(a.evaluateACLs(literal.get(name)), a.evaluateACLs(literal.get(wildcard)))
@@ -133,11 +133,12 @@ func (a *AccessRequest) evaluateACLs(rules bindingsByPrincipal) Decision {
 	return d
 }
 
-// UnusedName is a name that no topic can have.
+// UnusedName is a resource name that no topic can have. Authorization checks use it to represent a
+// topic that no ACL names explicitly.
 const UnusedName = "\x00"
 
-// AllowsAnyResource reports whether an ACL allows the action on at least one resource (KIP-679).
-// It may visit every resource pattern of the action's type.
+// AllowsAnyResource reports whether the ACLs allow the requested operation on at least one resource
+// (KIP-679). It may visit every resource pattern of the requested resource type.
 func (x *Index) AllowsAnyResource(a *AccessRequest) bool {
 	allows := func(resources *radixTree[bindingsByPrincipal], suffix string) bool {
 		for rules := range resources.values {
