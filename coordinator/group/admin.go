@@ -9,7 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// Group types in ListGroups. Each Type adds its name.
+// Names of the built-in group types, as ListGroups reports them. Other types, such as share groups,
+// get their name from ProtocolPlugin.Name.
 const (
 	classicType  = "classic"
 	consumerType = "consumer"
@@ -29,7 +30,8 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 			continue
 		}
 		state, typ, protocol := g.listGroupsFields()
-		// Accept both spellings of this streams group state. Kafka's broker expects not_ready, and its clients send NotReady.
+		// Accept both spellings of the streams group state NotReady in the filter. Kafka's broker
+		// expects "not_ready", but Kafka's clients send "NotReady".
 		if (wantsState(state) || state == "NotReady" && wantsState("not_ready")) && wantsType(typ) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: id, ProtocolType: protocol, GroupState: state, GroupType: typ,
@@ -39,7 +41,7 @@ func (s *Shard) listGroups(t coordinator.RequestID, req *kmsg.ListGroupsRequest)
 	s.queueReply(t, resp)
 }
 
-// listGroupsFields describes the group as ListGroups does.
+// listGroupsFields returns the group's state, group type and protocol type for a ListGroups response.
 func (g *group) listGroupsFields() (state, typ, protocol string) {
 	switch {
 	case g.consumers != nil:

@@ -24,7 +24,7 @@ type consumerGroupTransientState struct {
 }
 
 // consumerGroupUpdate is a pending update of a consumer group. It collects the group's next state and
-// the records that persist it. The update takes effect when apply is called.
+// the records that persist that state. The update has no effect until queueEffects is called.
 type consumerGroupUpdate struct {
 	s       *Shard
 	g       *group
@@ -34,13 +34,14 @@ type consumerGroupUpdate struct {
 	replies []coordinator.Reply
 	timers  []coordinator.TimerRequest
 	sends   []any
-	// hashedAt is the version of the cluster metadata at which the subscribed topics were last checked
-	// for changes. It is copied to the group when the update is applied.
+	// hashedAt is the version of the cluster metadata at which the subscribed topics were last
+	// checked for changes. queueEffects copies this value to the group.
 	hashedAt int64
 	// newSubscription means that the member has changed its subscription.
 	newSubscription bool
-	// oldPattern is set when a static member takes over another member's id. It holds the subscription
-	// regex of the replaced member. The regex is deleted if no other member uses it.
+	// oldPattern is set if a static member rejoins with a member id that another member already has.
+	// That other member is removed, and oldPattern holds its subscription regex. The regex is deleted
+	// if no remaining member uses it.
 	oldPattern string
 	// noAssign skips computing a new target assignment. It is set when the group is being
 	// downgraded to a classic group.
@@ -174,8 +175,9 @@ func (ch *consumerGroupUpdate) maybeBumpGroupEpoch(must bool) {
 	}
 }
 
-// computeTargetAssignment computes a new target assignment if the group's epoch has increased
-// and the assignment interval has passed (KIP-1263). Until then, the members keep their old targets.
+// computeTargetAssignment computes a new target assignment if the group epoch has increased. It does
+// nothing if the previous assignment is newer than the minimum assignment interval (KIP-1263), unless
+// the group has only classic members.
 func (ch *consumerGroupUpdate) computeTargetAssignment() {
 	if ch.now.assignmentEpoch >= ch.now.epoch || ch.noAssign {
 		return
@@ -189,7 +191,7 @@ func (ch *consumerGroupUpdate) computeTargetAssignment() {
 	d := ch.mutableState()
 	name := d.preferredAssignor(ch.defaultAssignor())
 	assignor, ok := assign.AssignorByName(name)
-	if !ok { // A newer release stored an assignor that this one lacks.
+	if !ok { // A newer release stored the name of an assignor that this release does not have.
 		assignor = assign.UniformAssignor
 	}
 	target := assignor(ch.assignorInput())
@@ -226,7 +228,9 @@ func (ch *consumerGroupUpdate) assignorInput() assign.Group {
 	return g
 }
 
-// reconcileMember moves a member one step towards its target assignment.
+// reconcileMember advances a member towards its target assignment, by revoking or assigning
+// partitions, and returns the updated member. owned holds the partitions that the member reports as
+// owned.
 func (ch *consumerGroupUpdate) reconcileMember(m *consumerMember, owned assign.PartitionSet) (*consumerMember, *APIError) {
 	reads := make(map[assign.TopicID]bool)
 	c := assignmentReconciler{
@@ -314,8 +318,8 @@ func (ch *consumerGroupUpdate) cancelMemberTimers(id string) {
 	}
 }
 
-// removeMembers removes members from the group. The next heartbeat of another member computes a
-// new assignment.
+// removeMembers removes members from the group and increments the group epoch. The new target
+// assignment is computed later, when a remaining member sends a heartbeat.
 func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 	d := ch.mutableState()
 	for _, m := range members {
@@ -342,7 +346,8 @@ func (ch *consumerGroupUpdate) removeMembers(members ...*consumerMember) {
 	}
 }
 
-// tombstones returns the tombstones of all records of a group.
+// tombstones returns the tombstones that delete the consumer group's records, except its committed
+// offsets.
 func (c *consumerGroup) tombstones(group string) (out []coordinator.Record) {
 	for _, typ := range []int16{keyCurrent, keyTarget, keyMember} {
 		for _, id := range sortedKeys(c.members) {

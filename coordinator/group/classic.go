@@ -32,15 +32,17 @@ func (st classicGroupState) String() string {
 	return [...]string{"Empty", "PreparingRebalance", "CompletingRebalance", "Stable"}[st]
 }
 
-// group is the state of one group. It is a consumer group (KIP-848) if consumers is not nil,
-// and a classic group otherwise. Only Replay changes the fields that are persisted in the log.
+// group is the state of one group. It is a consumer group (KIP-848) if the field consumers is set, a
+// share or streams group if the field typed is set, and a classic group otherwise. Only Replay
+// changes the fields that are persisted in the log.
 type group struct {
 	id string
 
 	// consumers is the state of a KIP-848 consumer group, or nil for a classic group. It is
 	// persisted in the log.
 	consumers *consumerGroup
-	// typed is nil unless the group belongs to a Type. typeName is the name of that Type.
+	// typed is the group's state if a ProtocolPlugin implements the group (a share or streams group),
+	// and nil otherwise. typeName is the name of that plugin.
 	typed    PluginGroup
 	typeName string
 	memory   consumerGroupTransientState
@@ -50,12 +52,12 @@ type group struct {
 	// offsets holds the committed offsets by topic and partition. They are persisted in the
 	// log.
 	offsets map[string]map[int32]committedOffset
-	// open holds, by topic and partition, the ids of producers that have an offset commit
-	// pending in an open transaction. It is derived from the log.
+	// open lists the producers that have committed an offset in a transaction that is still open. Its
+	// keys are topic, partition and producer id. It is derived from the log.
 	open map[string]map[int32]map[int64]struct{}
 
-	// shownFrom hides a new group from read-only requests until the counter of applied records
-	// (Shard.replayed) reaches this value. See keepNewGroupInMemory.
+	// shownFrom delays the visibility of a new group. Read-only requests do not see the group until
+	// the number of applied records (Shard.replayed) reaches shownFrom. See keepNewGroupInMemory.
 	shownFrom int64
 
 	classicGroup
@@ -176,9 +178,9 @@ func (g *classicGroup) addMember(m *classicGroupMember, protocolType string) {
 	delete(g.pendingJoin, m.id)
 }
 
-// removeMember removes a member, or a pending member id that has not joined yet. The caller must
-// first answer the member's waiting requests. pendingSync is not updated here, because the
-// following rebalance clears it.
+// removeMember removes a member. It also accepts a pending member id, which the coordinator gave to a
+// client that has not yet joined with it. The caller must first answer the member's waiting requests.
+// removeMember does not update pendingSync, because the next rebalance clears that set.
 func (g *classicGroup) removeMember(id string) {
 	if m := g.byID[id]; m != nil {
 		if m.join.isWaiting() || m.sync.isWaiting() {
@@ -200,7 +202,8 @@ func (g *classicGroup) removeMember(id string) {
 	delete(g.pendingJoin, id)
 }
 
-// changeMemberID changes the id of a static member. Its waiting requests must have been answered.
+// changeMemberID changes the id of a static member. The caller must first answer the member's waiting
+// JoinGroup and SyncGroup requests.
 func (g *classicGroup) changeMemberID(m *classicGroupMember, id string) {
 	delete(g.byID, m.id)
 	if g.leader == m.id {
@@ -349,9 +352,9 @@ func (g *classicGroup) memberProtocolMetadata(m *classicGroupMember) []byte {
 	panic(fmt.Sprintf("BUG: member %q does not know the group's protocol", m.id))
 }
 
-// isAwaitingJoinOrSync reports whether m is waiting for a JoinGroup or SyncGroup response. Such a member
-// cannot send heartbeats, so its session must not expire. isAwaitingJoinOrSync always returns false for a
-// new member, whose session may expire while it waits.
+// isAwaitingJoinOrSync reports whether m is waiting for a JoinGroup or SyncGroup response. Such a
+// member cannot send heartbeats, so its session must not expire. The result is always false for a
+// member that waits for its first rebalance, because that member is allowed to time out.
 func (m *classicGroupMember) isAwaitingJoinOrSync() bool {
 	return !m.isNew && (m.join.isWaiting() || m.sync.isWaiting())
 }
@@ -374,8 +377,8 @@ func (g *classicGroup) isAnyMemberSubscribed(topic string) bool {
 
 func (g *classicGroup) usesConsumerProtocol() bool { return g.protocolType == consumerProtocol }
 
-// consumerProtocol is the protocol type of consumers. The broker cannot read the metadata
-// of other types, such as Kafka Connect's.
+// consumerProtocol is the protocol type that Kafka consumers send in JoinGroup. The broker cannot
+// decode the member metadata of other protocol types, such as the type that Kafka Connect uses.
 const consumerProtocol = "consumer"
 
 // subscribedTopics returns the topics that the members subscribe to; nil if they are

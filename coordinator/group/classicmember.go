@@ -10,11 +10,13 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// A KIP-848 consumer group can have members that use the classic protocol, so that its clients
-// can be upgraded one by one. These members are reconciled like all others. JoinGroup reports
-// the member's partitions and advances its reconciliation, SyncGroup returns its assignment,
-// and Heartbeat tells it to rejoin when the reconciliation can continue. The generation of
-// such a member is its member epoch, and it is never the group leader.
+// A KIP-848 consumer group can have members that use the classic protocol, so that its clients can be
+// upgraded one by one. Such a member reaches its target assignment through the classic requests:
+//   - In JoinGroup, the member reports its partitions, and the coordinator updates its assignment.
+//   - The SyncGroup response gives the member that assignment.
+//   - The Heartbeat response tells the member to rejoin when its assignment can change again.
+//
+// The member sees its member epoch as the generation. It is never the group leader.
 
 // classicSubscription is the metadata of a consumer that joins with the classic protocol.
 type classicSubscription struct {
@@ -95,9 +97,9 @@ func (ch *consumerGroupUpdate) joinClassicMember(rq ClientRequest, req *kmsg.Joi
 	return resp, 0
 }
 
-// updateAssignmentAfterJoin computes a new target assignment that includes the joining member, and
-// advances that member towards its target. If the member replaces the last member that used
-// the consumer protocol, the group is downgraded to a classic group.
+// updateAssignmentAfterJoin handles a classic member m that joins a consumer group. It computes a new
+// target assignment if needed, and advances m towards its target. If m replaces the last member that
+// used the KIP-848 protocol, the group may be downgraded to a classic group.
 func (ch *consumerGroupUpdate) updateAssignmentAfterJoin(was, m *consumerMember, rq ClientRequest, owned assign.PartitionSet, replaced *consumerMember) (next *consumerMember, downgraded bool, code int16) {
 	downgraded = replaced != nil && replaced.classic == nil && ch.shouldDowngradeToClassic(1, m)
 	ch.noAssign = downgraded
@@ -222,7 +224,8 @@ func (s *Shard) handleClassicSyncInConsumerGroup(t coordinator.RequestID, req *k
 	s.queueReply(t, resp)
 }
 
-// handleClassicHeartbeatInConsumerGroup handles a Heartbeat request to a consumer group.
+// handleClassicHeartbeatInConsumerGroup handles a classic Heartbeat request for a KIP-848 consumer
+// group.
 func (s *Shard) handleClassicHeartbeatInConsumerGroup(g *group, req *kmsg.HeartbeatRequest) int16 {
 	c := g.consumers
 	m, code := c.findClassicMember(req.MemberID, req.InstanceID, req.Generation)
@@ -238,8 +241,9 @@ func (s *Shard) handleClassicHeartbeatInConsumerGroup(g *group, req *kmsg.Heartb
 	return 0
 }
 
-// hasOnlyClassicMembers reports whether no member sends ConsumerGroupHeartbeat. That happens if the group
-// may not be downgraded. Then only a JoinGroup request can compute a new target assignment.
+// hasOnlyClassicMembers reports whether all members of the consumer group use the classic protocol.
+// This can happen if a downgrade to a classic group is not allowed. No member then sends
+// ConsumerGroupHeartbeat, so only JoinGroup requests trigger a new target assignment.
 func (c *consumerGroup) hasOnlyClassicMembers() bool {
 	for _, m := range c.members {
 		if m.classic == nil {

@@ -17,8 +17,9 @@ type ClusterMetadata interface {
 	TopicByID(id assign.TopicID) (Topic, bool)
 	// TopicNames lists all topics in any order.
 	TopicNames() iter.Seq[string]
-	// GroupConfig returns the group settings that were set at run time, for the group or as a
-	// default of the broker, by name. The values are within the broker's bounds.
+	// GroupConfig returns the dynamic configs that apply to a group, by config name. They include the
+	// group's own overrides and the broker's dynamic defaults. Each value is within the minimum and
+	// maximum that the broker allows.
 	GroupConfig(group string) map[string]string
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// OffsetCommitInfo versions in which the coordinator's behavior changes.
+// OffsetCommit versions in which the coordinator's behavior changes.
 const (
 	commitFirstRetention = 2 // The first version in which the client sets the retention time.
 	commitLastRetention  = 4 // The last version in which the client sets the retention time.
@@ -18,8 +18,8 @@ const (
 	commitNotFound       = 9 // From this version, a missing group gives GROUP_ID_NOT_FOUND.
 )
 
-// handleOffsetCommit handles OffsetCommitInfo (8), versions 0 to 10. The caller has already validated the
-// topics, and has set both the name and the id of each.
+// handleOffsetCommit handles OffsetCommit (8), versions 0 to 10. The caller has already validated the
+// topics, and has set both the name and the id of each topic.
 func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetCommitRequest) {
 	g := s.groups[req.Group]
 	if g == nil && req.Generation >= 0 {
@@ -71,10 +71,12 @@ func (s *Shard) handleOffsetCommit(t coordinator.RequestID, req *kmsg.OffsetComm
 	s.queueReply(t, resp)
 }
 
-// keepNewGroupInMemory keeps a new group in memory after an offset commit that wrote no records, as
-// Kafka does. Requests that modify groups see the group immediately. Read-only requests see it only
-// after the next record is written to this __consumer_offsets partition. The group stays until the
-// next cleanup or failover.
+// keepNewGroupInMemory creates a group only in memory, if an offset commit for an unknown group wrote
+// no records. Kafka does the same.
+//
+// Requests that modify groups see the group immediately. Read-only requests see it only after the
+// next record is written to this __consumer_offsets partition. The group exists until the next
+// cleanup of expired offsets, or until a failover.
 func (s *Shard) keepNewGroupInMemory(id string) {
 	if len(s.eff.Records) > 0 {
 		return // Replaying the records creates the group.
@@ -93,8 +95,8 @@ func (s *Shard) findGroupForReadOnlyRequest(id string) *group {
 	return nil
 }
 
-// validateOffsetCommit returns an error code unless this member may commit offsets in this
-// generation.
+// validateOffsetCommit checks whether the member may commit offsets in the given generation. It
+// returns 0 if so, and an error code otherwise.
 func (g *classicGroup) validateOffsetCommit(id string, instance *string, generation int32) int16 {
 	switch {
 	case generation < 0 && g.state == empty:

@@ -26,8 +26,9 @@ type Config struct {
 	// MaxSize is how many members a group may have. Default 2^31-1. Kafka's
 	// group.max.size.
 	MaxSize int
-	// OffsetMetadataMaxBytes bounds the metadata of a committed offset. Like Kafka it
-	// counts UTF-16 units, not bytes. Default 4096. Kafka's offset.metadata.max.bytes.
+	// OffsetMetadataMaxBytes limits the length of the metadata string of a committed offset. As in
+	// Kafka, the length is measured in UTF-16 code units, not in bytes. Default 4096. Kafka's
+	// offset.metadata.max.bytes.
 	OffsetMetadataMaxBytes int
 	// OffsetsRetention is how long offsets are kept after their group became empty. If clients commit
 	// offsets without ever joining the group, the time counts from the commit. Default 7 days. Kafka's
@@ -38,7 +39,8 @@ type Config struct {
 	RetentionCheckInterval time.Duration
 	// Consumer configures groups of the consumer protocol (KIP-848).
 	Consumer ConsumerConfig
-	// NewTypes returns the further group types of one shard. Default: none.
+	// NewTypes creates the plugins that implement additional group types, such as share groups and
+	// streams groups. Each shard gets its own plugins. Default: no plugins.
 	NewTypes func() []ProtocolPlugin
 	// Logger logs what happens to groups. Default: nothing is logged.
 	Logger *slog.Logger

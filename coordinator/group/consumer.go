@@ -81,8 +81,9 @@ type consumerMember struct {
 	state                memberReconciliationState
 	assigned             assign.PartitionSet
 	revoking             assign.PartitionSet // Partitions pending revocation; the member may still read them.
-	// assignmentEpochs holds the member epoch in which the member got each assigned or revoking
-	// partition (KIP-1251). It is nil if the member's record is in the format of Kafka 4.2.
+	// assignmentEpochs maps each partition that the member owns or is revoking to the member epoch in
+	// which the member received it (KIP-1251). It is nil if the member's record has the format of
+	// Kafka 4.2, which does not store these epochs.
 	assignmentEpochs map[topicPartition]int32
 }
 
@@ -108,8 +109,8 @@ const (
 	noRebalanceLimit = -1
 )
 
-// newConsumerGroup returns an empty group. It starts in epoch 1, because the member epoch 0 means
-// that a member joins.
+// newConsumerGroup returns an empty group. The group epoch starts at 1, because epoch 0 is reserved:
+// a member sends epoch 0 to join the group.
 func newConsumerGroup() *consumerGroup {
 	return &consumerGroup{
 		epoch: 1, assignmentEpoch: 1,
@@ -172,9 +173,10 @@ func (m *consumerMember) partitionAssignmentEpoch(p topicPartition) int32 {
 	return max(m.epoch, 0)
 }
 
-// updateAssignmentEpochs sets the assignment epochs after a change of the member's partitions. A
-// partition keeps its epoch if the member has owned it without interruption since the state
-// "before". If before is nil, all partitions get the member's current epoch.
+// updateAssignmentEpochs records the member epoch in which m received each of its partitions. The
+// argument "before" is the same member before its partitions changed, or nil. A partition that the
+// member has owned without interruption keeps its old epoch. All other partitions get the member's
+// current epoch.
 func (m *consumerMember) updateAssignmentEpochs(before *consumerMember) {
 	m.assignmentEpochs = make(map[topicPartition]int32)
 	for topic, list := range m.assignedOrRevokingPartitions() {
@@ -306,10 +308,12 @@ func (c *consumerGroup) allSubscribedTopics() []string {
 	return sortedKeys(set)
 }
 
-// preferredAssignor returns the assignor that most members prefer, or the given default if no
-// member has a preference. In a tie, "uniform" wins over "range", regardless of the order in
-// group.consumer.assignors. Kafka gives the same result because of its hash table order
-// (ConsumerGroup.preferredServerAssignor), but not in every case (deviation assignor-tie).
+// preferredAssignor returns the assignor that most members prefer, or the given default if no member
+// has a preference. In a tie, "uniform" wins over "range", regardless of the order in
+// group.consumer.assignors.
+//
+// Kafka usually breaks the tie in the same way, but its result depends on the iteration order of a
+// hash map (in ConsumerGroup.preferredServerAssignor). See "assignor-tie" in docs/deviations.md.
 func (c *consumerGroup) preferredAssignor(unset string) string {
 	best, most := unset, 0
 	for name, n := range c.votes {

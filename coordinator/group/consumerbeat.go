@@ -198,9 +198,9 @@ func (ch *consumerGroupUpdate) getOrCreateStaticMember(req *kmsg.ConsumerGroupHe
 	return old, old.validateEpoch(req.MemberEpoch, owned)
 }
 
-// validateEpoch returns an error if the member epoch in a heartbeat is invalid. The member may
-// have missed the response with its new epoch, so the previous epoch is also accepted if all
-// partitions that the member owns are assigned to it.
+// validateEpoch returns an error if the member epoch in a heartbeat is invalid. The member's previous
+// epoch is also accepted, because the member may have missed the response with its new epoch. In that
+// case, every partition that the member reports as owned must still be assigned to it.
 func (m *consumerMember) validateEpoch(epoch int32, owned assign.PartitionSet) *APIError {
 	const told = "The consumer group member has a %s member epoch (%d) than the one known by the group coordinator (%d). " +
 		"The member must abandon all its partitions and rejoin."
@@ -284,8 +284,8 @@ func (s *Shard) handleConsumerTimer(g *group, k timerKey) {
 	}
 }
 
-// fenceRetry is the delay before fencing a member is retried, if the records could not be
-// appended to the log.
+// fenceRetry is how long the coordinator waits before it tries again to remove (fence) a member that
+// timed out. It retries if the records of the removal could not be appended to the log.
 const fenceRetry = 500 * time.Millisecond
 
 // onConsumerSessionTimeout runs when a member has sent nothing for its session timeout.

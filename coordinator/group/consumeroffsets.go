@@ -7,12 +7,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// commitKnowsEpochs is the first OffsetCommitInfo version with the error STALE_MEMBER_EPOCH.
+// commitKnowsEpochs is the first OffsetCommit version that supports the error STALE_MEMBER_EPOCH.
 const commitKnowsEpochs = 9
 
-// validateOffsetCommit returns an error code unless the member may commit these offsets. A commit
-// can overlap with a heartbeat that raises the member's epoch, so an older epoch is valid for
-// partitions that the member has owned since that epoch (KIP-1251).
+// validateOffsetCommit returns 0 if the member may commit these offsets, and an error code otherwise.
+// A heartbeat can raise the member's epoch while a commit is in flight. Therefore an older epoch is
+// accepted if the member has owned all the committed partitions since that epoch (KIP-1251).
 func (c *consumerGroup) validateOffsetCommit(commit OffsetCommitInfo) int16 {
 	m := c.members[commit.MemberID]
 	switch {

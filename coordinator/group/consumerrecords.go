@@ -81,7 +81,8 @@ func resolvedRegexRecord(group, regex string, r resolvedRegex) coordinator.Recor
 	return coordinator.Record{Key: flex.EncodeRecordKey(keyRegex, group, regex), Value: v}
 }
 
-// appendPartitionsAndEpochs appends a set of partitions, with their assignment epochs unless epochs is nil.
+// appendPartitionsAndEpochs encodes the partitions p and appends them to b. If epochs is not nil, it
+// also encodes the member epoch in which each partition was assigned.
 func appendPartitionsAndEpochs(b []byte, p assign.PartitionSet, epochs map[topicPartition]int32) []byte {
 	if epochs == nil {
 		return flex.AppendPartitions(b, p)
@@ -98,7 +99,8 @@ func appendPartitionsAndEpochs(b []byte, p assign.PartitionSet, epochs map[topic
 	return b
 }
 
-// readPartitionsAndEpochs reads a set of partitions. It adds their assignment epochs to epochs.
+// readPartitionsAndEpochs decodes a set of partitions. If the record also holds the member epoch in
+// which each partition was assigned, it stores those values in the map epochs.
 func readPartitionsAndEpochs(r *flex.Reader, epochs map[topicPartition]int32) assign.PartitionSet {
 	p := make(assign.PartitionSet)
 	r.ReadArray(func() {

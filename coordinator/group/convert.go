@@ -125,7 +125,8 @@ func (m *classicGroupMember) metadataForProtocol(protocol string) []byte {
 	return nil
 }
 
-// writeAllGroupRecords writes all records of a group.
+// writeAllGroupRecords adds to the update the records that store the consumer group's members, epochs
+// and assignments.
 func (ch *consumerGroupUpdate) writeAllGroupRecords() {
 	id, c := ch.g.id, ch.now
 	ids := sortedKeys(c.members)
@@ -152,10 +153,12 @@ func (ch *consumerGroupUpdate) cancelClassicTimers() {
 	}
 }
 
-// shouldDowngradeToClassic reports whether the group should become a classic group after a
-// membership change. This requires that the group is not empty and that all its members use the
-// classic protocol. The arguments are the number of joining classic members and the members that
-// leave.
+// shouldDowngradeToClassic reports whether the group should become a classic group after a membership
+// change. The argument "come" is the number of classic members that join, and "gone" lists the
+// members that leave. All of these conditions must hold:
+//   - The configuration allows downgrades.
+//   - The group then has between 1 and Config.MaxSize members.
+//   - All of those members use the classic protocol.
 func (ch *consumerGroupUpdate) shouldDowngradeToClassic(come int, gone ...*consumerMember) bool {
 	left := come
 	for _, m := range ch.now.members {
@@ -179,9 +182,12 @@ func isMemberInList(m *consumerMember, list []*consumerMember) bool {
 	return false
 }
 
-// downgradeToClassic converts the group to a classic group without the given leaving members, and
-// applies the change. If a rebalance reason is given, a rebalance starts and each member keeps its
-// current partitions until it rejoins. Otherwise each member gets its target assignment.
+// downgradeToClassic converts the consumer group to a classic group, and queues the update. The
+// members in "gone" are removed.
+//
+// If the argument "rebalance" is empty, each member gets its target assignment. Otherwise a rebalance
+// starts, with that text as its reason, and each member keeps its current partitions until it
+// rejoins.
 //
 // Kafka stores the target assignment in both cases. If the group is upgraded again before a member
 // rejoins, Kafka can wrongly assume that the member has revoked its old partitions.

@@ -79,9 +79,9 @@ func (s *Shard) cleanUpExpiredOffsets() {
 	s.undo = func(int16, error) { pause(s.cfg.RetentionCheckInterval) }
 }
 
-// forEachGroupAfterID visits the groups in id order, starting after the id in the cursor *after,
-// and advances the cursor. If the callback returns false, the iteration stops, and the next call
-// resumes at the same group. The result is true if all groups are done.
+// forEachGroupAfterID calls visit for each group whose id sorts after *after, in id order. It stores
+// the id of each finished group in *after. If visit returns false, the iteration stops, and the next
+// call resumes at the same group. The result is true if all groups are finished.
 func (s *Shard) forEachGroupAfterID(after *string, visit func(*group) (done bool)) (done bool) {
 	ids := sortedKeys(s.groups)
 	first, found := slices.BinarySearch(ids, *after)

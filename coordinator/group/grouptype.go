@@ -10,13 +10,15 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// ProtocolPlugin implements a further type of groups, such as share groups, in a package of its own. Each
-// shard has its own instance, which stores the groups of that type. The shard stores committed
-// offsets, lists and deletes groups, and knows the type of each group id.
+// ProtocolPlugin lets another package implement an additional group type, such as share groups. Each
+// shard has its own instance of the plugin, and that instance stores the groups of its type. The
+// shard itself still stores committed offsets, lists and deletes groups, and knows the type of each
+// group id.
 //
-// The rules of coordinator.Shard apply. In particular, only Replay changes persistent state.
+// A plugin must follow the rules that coordinator.Shard documents. In particular, only Replay may
+// change persistent state.
 type ProtocolPlugin interface {
-	// Name returns the name of the type and of its protocol, as ListGroups reports them.
+	// Name returns the name that ListGroups reports as both the group type and the protocol type.
 	Name() string
 	// Handle handles a request or another event of the coordinator, and replies to it. It returns
 	// false if the input is not meant for this group type.
@@ -29,7 +31,7 @@ type ProtocolPlugin interface {
 	OwnsRecordType(recordType int16) bool
 	// Replay applies a record. It returns the id of the record's group.
 	Replay(at coordinator.RecordMetadata, recordType int16, r coordinator.Record) (groupID string, err error)
-	// Group returns the group with an id, or nil.
+	// Group returns the group with the given id, or nil if the plugin has no such group.
 	Group(id string) PluginGroup
 }
 
@@ -43,28 +45,33 @@ type PluginGroup interface {
 	Tombstones() []coordinator.Record
 }
 
-// OffsetCommittingGroup is a PluginGroup whose members commit offsets. If such a group is empty, it expires
-// with its last offset, and a classic group can replace it. Other groups reject commits and stay
-// until a client deletes them.
+// OffsetCommittingGroup is a PluginGroup whose members commit offsets. If such a group has no
+// members, it is deleted when its last offset expires, and a classic group may take over its id.
+//
+// A PluginGroup that does not implement this interface rejects offset commits, and exists until a
+// client deletes it.
 type OffsetCommittingGroup interface {
 	PluginGroup
-	// ValidateOffsetCommit returns an error code unless the member may commit these offsets.
+	// ValidateOffsetCommit returns 0 if the member may commit these offsets, and an error code
+	// otherwise.
 	ValidateOffsetCommit(commit OffsetCommitInfo) int16
-	// ValidateOffsetFetch returns an error code unless the member may fetch offsets. It is not called
-	// for requests without a member id and epoch.
+	// ValidateOffsetFetch returns 0 if the member may fetch offsets, and an error code otherwise. It
+	// is not called for requests without a member id and epoch.
 	ValidateOffsetFetch(memberID *string, epoch int32) int16
-	// SubscribesToTopic reports whether the group's offsets for a topic must be kept.
+	// SubscribesToTopic reports whether the group subscribes to the topic. If it does, the
+	// coordinator must keep the group's offsets for that topic.
 	SubscribesToTopic(topic string) bool
 }
 
-// TopicDeletionHandler is a group that stores data about topics even while it has no members. That data
-// must be removed when a topic is deleted.
+// TopicDeletionHandler is an optional interface of a PluginGroup. A group implements it if the group
+// stores data about topics even while it has no members. The coordinator uses the interface to remove
+// that data when a topic is deleted.
 type TopicDeletionHandler interface {
 	// TopicRemovalRecords returns the records that remove deleted topics from the group.
 	TopicRemovalRecords(ids [][16]byte) []coordinator.Record
 }
 
-// OffsetCommitInfo describes an OffsetCommitInfo or TxnOffsetCommit request.
+// OffsetCommitInfo describes an OffsetCommit or TxnOffsetCommit request.
 type OffsetCommitInfo struct {
 	MemberID      string
 	InstanceID    *string
@@ -76,8 +83,8 @@ type OffsetCommitInfo struct {
 	partitionsByID []topicPartition
 }
 
-// PluginContext gives a group type access to the coordinator while it handles one request or event. It must
-// not be used afterwards.
+// PluginContext gives a ProtocolPlugin access to the coordinator while the plugin handles one request
+// or event. The plugin must not use the context afterwards.
 type PluginContext struct {
 	s   *Shard
 	typ ProtocolPlugin
@@ -89,7 +96,7 @@ type pluginTimerKey struct {
 	key any
 }
 
-// String returns the timer's name in test scripts.
+// String returns the name under which the timer appears in the output of test scripts.
 func (k pluginTimerKey) String() string { return fmt.Sprint(k.typ.Name(), "/", k.key) }
 
 // Now returns the current time.
@@ -98,10 +105,12 @@ func (c PluginContext) Now() time.Time { return c.s.now }
 // Logger returns the shard's logger.
 func (c PluginContext) Logger() *slog.Logger { return c.s.cfg.Logger }
 
-// ClusterMetadata returns the newest cluster metadata. Its version is negative until the shard has received any.
+// ClusterMetadata returns the newest cluster metadata that the shard has received. If the shard has
+// received none, the result is empty and has a negative version.
 func (c PluginContext) ClusterMetadata() ClusterMetadata { return c.s.cluster }
 
-// TopicMetadataHash returns Kafka's hash of the metadata of topics (KIP-1101). The names must be sorted.
+// TopicMetadataHash returns a hash of the named topics' metadata, computed as in Kafka (KIP-1101).
+// The names must be sorted.
 func (c PluginContext) TopicMetadataHash(names []string) int64 {
 	return combinedTopicMetadataHash(names, c.s.cluster)
 }
@@ -116,7 +125,8 @@ func (c PluginContext) GroupConfigDuration(groupID, name string, unset time.Dura
 // they are appended as one batch and applied to the state in memory.
 func (c PluginContext) QueueRecords(records ...coordinator.Record) { c.s.queueRecords(records...) }
 
-// QueueReply queues a reply, which is sent when the records are committed.
+// QueueReply queues the reply to request t. The reply is sent after the queued records are committed
+// to the log.
 func (c PluginContext) QueueReply(t coordinator.RequestID, body any) { c.s.queueReply(t, body) }
 
 // QueueMessage queues a message for the broker that runs this coordinator. The broker receives it after the
@@ -133,12 +143,12 @@ func (c PluginContext) CancelTimer(key any) {
 	c.s.eff.Timers = append(c.s.eff.Timers, coordinator.TimerRequest{Key: pluginTimerKey{c.typ, key}})
 }
 
-// OnAppendRejected registers a function that runs if the log rejects the queued records. In that case,
-// everything queued with the records, such as replies, is dropped.
+// OnAppendRejected registers the function undo, which runs if the log rejects the queued records. In
+// that case, the coordinator also drops everything else that was queued, such as replies.
 //
-// The function may revert changes in memory, set timers, and reply with the given error code. If it
-// does not reply, the request fails with the log's error. If a timer caused the records, that timer
-// fires again after a pause.
+// undo may revert changes in memory, set timers, and reply with the error code that it receives. If
+// undo does not reply, the request fails with the log's error. If the records were queued in OnTimer,
+// that timer fires again after a delay.
 func (c PluginContext) OnAppendRejected(undo func(code int16)) {
 	earlier := c.s.undo
 	c.s.undo = func(code int16, err error) {
@@ -223,9 +233,11 @@ func (s *Shard) replayPluginRecord(typ ProtocolPlugin, at coordinator.RecordMeta
 	return nil
 }
 
-// removeGroupAfterTombstone removes a group after its last tombstone is replayed, unless it has
-// offsets or a group of another type has replaced it. Members count as a sign of replacement,
-// because JoinGroup adds its member before the old group's tombstones are replayed.
+// removeGroupAfterTombstone removes a group from memory after its last tombstone is replayed. It
+// keeps the group if the group has offsets, or if a group of another type now uses the same id.
+//
+// Classic members are enough to show that a new classic group uses the id. JoinGroup adds its member
+// before the old group's tombstones are replayed.
 func (s *Shard) removeGroupAfterTombstone(g *group) {
 	if g.isClassic() && g.stored == nil && len(g.offsets)+len(g.open)+len(g.members)+len(g.pendingJoin) == 0 {
 		delete(s.groups, g.id)

@@ -93,8 +93,8 @@ func (s *Shard) hasCapacityForMember(g *group, id string) bool {
 }
 
 // removeMemberFromFullGroup removes a member that was rejected because the group is full, so that the
-// rebalance does not wait for it. In Kafka, the other members wait until the rebalance timeout
-// expires.
+// rebalance does not wait for that member. Kafka behaves differently: it makes the other members wait
+// until the rebalance timeout expires.
 func (s *Shard) removeMemberFromFullGroup(g *group, id string) {
 	if g.hasMember(id) || g.isPendingMember(id) {
 		g.removeMember(id)
@@ -205,17 +205,17 @@ func (s *Shard) updateMemberAndRebalance(t coordinator.RequestID, req *kmsg.Join
 	s.startRebalanceOrCompleteJoin(g, reason+formatJoinOrLeaveReason(req.Version, joinLeaveCauseVersion, req.Reason))
 }
 
-// storeWaitingJoin stores w as the member's waiting JoinGroup request. If an earlier JoinGroup of the
-// member is still waiting, the client has abandoned it, and it is answered with
-// REBALANCE_IN_PROGRESS. Kafka never answers the earlier request.
+// storeWaitingJoin stores w as the member's waiting JoinGroup request. If an earlier JoinGroup
+// request of the member is still waiting, the client has abandoned that request. storeWaitingJoin
+// answers it with REBALANCE_IN_PROGRESS, whereas Kafka never answers it.
 func (s *Shard) storeWaitingJoin(g *group, m *classicGroupMember, w waitingJoinOrSync) {
 	if before := g.storeWaitingJoin(m, w); before.isWaiting() {
 		s.queueReply(before.ticket, joinErrorResponseForVersion(before.version, m.id, kerr.RebalanceInProgress.Code))
 	}
 }
 
-// replaceStaticMember gives a static member a new id, because it has lost the old one, for
-// example in a restart. The old id is fenced.
+// replaceStaticMember gives a new member id to a static member that rejoins without its old id, for
+// example after a restart. Requests with the old id then fail with FENCED_INSTANCE_ID.
 func (s *Shard) replaceStaticMember(t coordinator.RequestID, req *kmsg.JoinGroupRequest, g *group, m *classicGroupMember, id string) {
 	oldID, oldLeader := m.id, g.leader
 	old := *m
@@ -254,8 +254,9 @@ func (s *Shard) persistNewStaticMemberID(t coordinator.RequestID, req *kmsg.Join
 	if leads := g.leader == m.id; req.Version >= joinSkipsAssignment {
 		resp.SkipAssignment = leads
 	} else {
-		// Report the leader's id from before the member id changed. If the member saw its own new id as
-		// the leader, it would compute and send a new assignment.
+		// This JoinGroup version has no SkipAssignment field, so report the leader id from before the
+		// replacement. If the member saw its own new id as the leader id, it would compute and send a
+		// new assignment.
 		resp.LeaderID, resp.Members = oldLeader, nil
 	}
 	s.queueRecords(g.metadataRecord())

@@ -4,8 +4,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// assignmentReconciler holds everything that determines a member's next step towards its target
-// assignment.
+// assignmentReconciler holds the inputs that decide which partitions a member must revoke or receive
+// next to reach its target assignment.
 type assignmentReconciler struct {
 	epoch  int32 // The epoch of the target assignment.
 	target assign.PartitionSet
@@ -20,9 +20,9 @@ type assignmentReconciler struct {
 	owned assign.PartitionSet
 }
 
-// nextMemberState returns the member after one step towards its target assignment. It returns m
-// unchanged if the member has to wait or has reached its target. ok is false if m's state is
-// unknown.
+// nextMemberState advances a member towards its target assignment, and returns the updated member. It
+// returns m unchanged if the member has to wait or has reached its target. ok is false if m is in a
+// state that this release does not know and may still own partitions.
 func (c assignmentReconciler) nextMemberState(m *consumerMember) (next *consumerMember, ok bool) {
 	if !c.newSubscription && m.hasReachedTargetAssignment(c.epoch) {
 		return m, true
@@ -85,8 +85,9 @@ func (c assignmentReconciler) moveTowardsTargetAssignment(m *consumerMember) *co
 			if keep.Has(topic, n) {
 				continue
 			}
-			// The member must wait while another member still owns the partition. If the member is itself
-			// still revoking the partition, it gets the partition back immediately.
+			// The member must wait while another member still owns the partition. There is one
+			// exception: if this member was told to revoke the partition and still holds it, the
+			// member gets it back immediately.
 			if owner := c.owner(topic, n); owner != "" && !m.revoking.Has(topic, n) {
 				waits = true
 			} else {

@@ -9,8 +9,9 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// Record types of __consumer_offsets for offsets and classic groups. Keys start with the
-// type. Kafka writes offsets with type 1; type 0 has the same format.
+// Types of the __consumer_offsets records that store committed offsets and classic groups. Each
+// record key starts with its type. Kafka writes committed offsets with type 1. Type 0 has the same
+// format as type 1.
 const (
 	keyOffsetV0      = 0
 	keyOffset        = 1

@@ -95,9 +95,9 @@ type regexResolutionState struct {
 	atMs    int64
 }
 
-// changeSubscribedRegex prepares the group for a change of a member's subscription regex. It
-// returns true if the change takes effect immediately. It returns false if the regex is unchanged,
-// or if the topics that match the new regex are not known yet.
+// changeSubscribedRegex prepares the group for a member that changes its subscription regex from
+// "was" to "is". It returns true if the change takes effect immediately. It returns false if the
+// regex is unchanged, or if the topics that match the new regex are not known yet.
 func (ch *consumerGroupUpdate) changeSubscribedRegex(was, is string) (matched bool, err *APIError) {
 	if was == is {
 		return false, nil

@@ -15,27 +15,28 @@ import (
 	"github.com/moldau-broker/moldau/coordinator"
 )
 
-// ClientRequest is a client's request to the groups of a shard. The reply is the response to
-// Body, in the same version.
+// ClientRequest wraps a Kafka request for the groups of one shard. The shard replies with the Kafka
+// response to Body, in the same API version as Body.
 type ClientRequest struct {
 	// ClientID is the client id from the request header. Generated member ids start with
 	// it.
 	ClientID string
-	// ClientHost is the client's address for DescribeGroups. Kafka writes it as
-	// /10.0.0.1.
+	// ClientHost is the client's address, as DescribeGroups reports it. Kafka's format has a leading
+	// slash, for example "/10.0.0.1".
 	ClientHost string
-	// Guard is set for a TxnOffsetCommit request. It is a token that proves that the partition was
-	// added to the transaction (KIP-890).
+	// Guard is the verification guard of a TxnOffsetCommit request (KIP-890). This token proves that
+	// the shard's __consumer_offsets partition was added to the producer's transaction.
 	Guard uint64
 	// Cluster is the cluster metadata for this request. If it is nil, the shard uses the
 	// metadata that it received last.
 	Cluster ClusterMetadata
 	// Visible reports whether the client may see a topic. Nil allows all topics.
 	Visible func(topic string) bool
-	// Body is one of ConsumerGroupHeartbeat, ConsumerGroupDescribe, JoinGroup, SyncGroup,
-	// Heartbeat, LeaveGroup, OffsetCommitInfo, TxnOffsetCommit, OffsetFetch (for one group),
-	// OffsetDelete, DescribeGroups, ListGroups and DeleteGroups, or a request of a Type. All of its
-	// groups must belong to this shard. The shard owns it from now on.
+	// Body is the Kafka request: ConsumerGroupHeartbeat, ConsumerGroupDescribe, JoinGroup, SyncGroup,
+	// Heartbeat, LeaveGroup, OffsetCommit, TxnOffsetCommit, OffsetFetch (for one group),
+	// OffsetDelete, DescribeGroups, ListGroups, DeleteGroups, or a request that a ProtocolPlugin
+	// handles. All groups in the request must belong to this shard. The shard takes ownership of
+	// Body, so the caller must not use it afterwards.
 	Body kmsg.Request
 }
 
@@ -43,19 +44,18 @@ type ClientRequest struct {
 // The coordinator acknowledges the event with a nil reply.
 type TopicsDeletedEvent struct {
 	Names []string
-	// IDs, if not nil, holds the id of each topic in Names. Offsets that were committed
-	// for another id are kept.
+	// IDs, if not nil, holds the id of each topic in Names. An offset that was committed with a
+	// different topic id is kept, because it belongs to another topic with the same name.
 	IDs [][16]byte
 }
 
-// Shard is the state machine of the groups in one partition of __consumer_offsets. It
-// implements coordinator.Shard and must be called as that interface says.
+// Shard is the state machine of the groups in one partition of __consumer_offsets. It implements
+// coordinator.Shard, and callers must follow the rules of that interface.
 //
-// Tests check these invariants after every step (check):
-//
-//	a group that has a record, an offset or an open transaction is in groups
-//	a stable group with a record has the state in the record
-//	pending and the groups' open partitions name the same transactions
+// Tests check these invariants after every input (see check_test.go):
+//   - The map groups holds every group that has a record, an offset or an open transaction.
+//   - If a stable group has a GroupMetadata record, the group's state matches that record.
+//   - Shard.pending and group.open list the same open transactions.
 type Shard struct {
 	cfg    Config
 	loaded bool
@@ -106,8 +106,8 @@ func New(cfg Config) *Shard {
 	}
 }
 
-// Step implements coordinator.Shard. It handles one input: a Request, TopicsDeletedEvent,
-// ResolveRegexResult, or an input of a Type.
+// Step implements coordinator.Shard. It handles one input: a ClientRequest, a TopicsDeletedEvent, a
+// ResolveRegexResult, a MetricsSnapshotRequest, or an input for a ProtocolPlugin.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	s.resetCallState(m)
 	switch in := in.(type) {
@@ -208,7 +208,7 @@ type timerKey struct {
 	group, member string
 }
 
-// String returns the timer's name in test scripts.
+// String returns the name under which the timer appears in the output of test scripts.
 func (k timerKey) String() string {
 	switch k.kind {
 	case sessionTimer:
@@ -252,8 +252,8 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	return s.collectEffects()
 }
 
-// OnLoaded implements coordinator.Shard. Every member gets a new session, because it could
-// not send heartbeats while there was no coordinator.
+// OnLoaded implements coordinator.Shard. It restarts the session timeout of every member, because
+// members could not send heartbeats while there was no coordinator.
 func (s *Shard) OnLoaded(m coordinator.ShardCallContext) coordinator.Effects {
 	s.resetCallState(m)
 	s.loaded = true

@@ -2,11 +2,12 @@ package group
 
 import "github.com/moldau-broker/moldau/coordinator"
 
-// MetricsSnapshotRequest asks one partition of the group coordinator to describe its groups for metrics.
-// The reply is a []Summary in any order.
+// MetricsSnapshotRequest asks one shard of the group coordinator to describe its groups for metrics.
+// The reply is a []MetricsSnapshot in no particular order.
 type MetricsSnapshotRequest struct{}
 
-// MetricsSnapshot describes a group. It shares no mutable memory with the shard.
+// MetricsSnapshot holds the values that metrics report about one group. It shares no mutable memory
+// with the shard.
 type MetricsSnapshot struct {
 	ID          string
 	Type, State string // As in ListGroups.

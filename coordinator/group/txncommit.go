@@ -55,10 +55,12 @@ func (s *Shard) handleTxnOffsetCommit(t coordinator.RequestID, guard uint64, req
 	s.queueReply(t, resp)
 }
 
-// validateTxnOffsetCommit returns an error code unless the member may commit transactional offsets
-// in this generation. A request without a member id (versions 0 to 2 never have one) is
-// accepted, because the producer epoch fences stale clients. Unlike a regular commit, a
-// transactional commit is also accepted while the group waits for its assignment.
+// validateTxnOffsetCommit returns 0 if the member may commit transactional offsets in the given
+// generation, and an error code otherwise.
+//
+// A request without a member id is accepted, because the producer epoch already fences stale clients.
+// Versions 0 to 2 never have a member id. Unlike a regular commit, a transactional commit is also
+// accepted while the group waits for its assignment.
 func (g *classicGroup) validateTxnOffsetCommit(id string, instance *string, generation int32) int16 {
 	switch {
 	case generation < 0 && g.state == empty:

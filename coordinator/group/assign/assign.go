@@ -1,13 +1,13 @@
-// Package assign contains the assignors of consumer groups (KIP-848), which decide which
-// member of a group reads which partition.
+// Package assign contains the assignors of consumer groups (KIP-848), which decide which member of a
+// group reads which partition.
 //
-// An assignor is a pure function of a Group. The order of the members does not matter,
-// and every partition of a subscribed topic goes to exactly one subscriber. Begin with
-// Uniform, Kafka's default.
+// An assignor is a pure function of a Group. The order of the members does not matter, and every
+// partition of a subscribed topic goes to exactly one subscriber. Start reading at UniformAssignor,
+// which is Kafka's default.
 //
 // Package group decides when a group gets a new assignment, and how the members move to that
-// assignment. No assignor of Kafka 4.4 uses racks; a change of racks only makes the group
-// compute a new assignment.
+// assignment. No assignor of Kafka 4.4 uses racks; a change of racks only makes the group compute a
+// new assignment.
 package assign
 
 import (

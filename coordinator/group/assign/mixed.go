@@ -97,8 +97,8 @@ func (b *mixedSubscriptionAssignor) topicsMostConstrainedFirst() []TopicID {
 	return topics
 }
 
-// leastLoadedSubscriber returns the subscriber with the fewest partitions; the first one if there are
-// several.
+// leastLoadedSubscriber returns the index of the topic's subscriber that has the fewest partitions.
+// In a tie, the first such subscriber wins.
 func (b *mixedSubscriptionAssignor) leastLoadedSubscriber(topic TopicID) int {
 	return slices.MinFunc(b.readers[topic], func(i, j int) int {
 		return cmp.Or(cmp.Compare(b.load[i], b.load[j]), cmp.Compare(i, j))
@@ -119,8 +119,9 @@ func (b *mixedSubscriptionAssignor) assignUnownedPartitions(topic TopicID) {
 	}
 }
 
-// memberLoadHeap is a min-heap of members, ordered by their number of partitions. As in Kafka,
-// ties go to the member that began with fewer partitions, and then to the lower member index.
+// memberLoadHeap is a min-heap of members, ordered by their current number of partitions. Ties are
+// broken as in Kafka: first by the number of partitions that each member had when the heap was built,
+// and then by member index.
 type memberLoadHeap struct {
 	members     []int
 	load        []int
@@ -139,9 +140,9 @@ func (q *memberLoadHeap) Less(i, j int) bool {
 	return cmp.Or(cmp.Compare(q.load[m], q.load[n]), cmp.Compare(q.initialLoad[m], q.initialLoad[n]), cmp.Compare(m, n)) < 0
 }
 
-// balanceTopic moves partitions of one topic from the subscriber with the most partitions to
-// the one with the fewest, as long as that makes them more equal. It reports whether any
-// partition moved.
+// balanceTopic moves partitions of one topic from the subscriber with the most partitions to the
+// subscriber with the fewest. It stops when a move would no longer improve the balance. It reports
+// whether any partition moved.
 func (b *mixedSubscriptionAssignor) balanceTopic(topic TopicID) (moved bool) {
 	has := make(map[int][]int) // The topic's partitions by owner, sorted.
 	for n, owner := range b.owners[topic] {

@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// RangeAssignor gives each member consecutive partitions of each topic. If topics have the same
-// number of partitions and the same subscribers, a member gets the same partition numbers
-// of all of them. Static members come first, sorted by instance id, so that they keep
-// their partitions when they come back with another member id.
+// RangeAssignor gives each member consecutive partitions of each topic. If several topics have the
+// same number of partitions and the same subscribers, a member gets the same partition numbers in
+// each of those topics. Static members come first, sorted by instance id, so that they keep their
+// partitions when they rejoin with a new member id.
 func RangeAssignor(g Group) map[string]PartitionSet {
 	members := slices.Clone(g.Members)
 	slices.SortFunc(members, func(a, b Member) int {

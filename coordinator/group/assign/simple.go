@@ -5,12 +5,15 @@ import "slices"
 // SimpleName is the name of the assignor of share groups.
 const SimpleName = "simple"
 
-// SimpleAssignor assigns partitions to the members of a share group (KIP-932), in which several members may
-// read the same partition. It assigns only the given partitions, and does not use Group.Counts.
+// SimpleAssignor assigns partitions to the members of a share group (KIP-932), in which several
+// members may read the same partition. It assigns only the partitions in assignable, and does not use
+// Group.Counts. It follows these rules:
+//   - Every partition gets the same number of members. That number is the smallest that leaves no
+//     member idle.
+//   - The partition counts of any two members differ by at most one.
+//   - Members keep their previous partitions where the first two rules allow it.
 //
-// All partitions get the same number of members: the smallest number that leaves no member idle. The
-// members' numbers of partitions differ by at most one, and members keep their partitions as far as
-// these rules allow. If the subscriptions differ, the rules hold for each topic by itself.
+// If the members subscribe to different topics, the rules apply to each topic separately.
 func SimpleAssignor(g Group, assignable PartitionSet) map[string]PartitionSet {
 	members, target := g.membersSortedByID(), map[string]PartitionSet{}
 	subscribers, subscribed := map[TopicID][]Member{}, PartitionSet{}
@@ -37,9 +40,9 @@ func SimpleAssignor(g Group, assignable PartitionSet) map[string]PartitionSet {
 type shareAssignmentBuilder struct {
 	members             []Member
 	partitions          PartitionSet
-	topics              []TopicID // The topics of partitions, sorted.
+	topics              []TopicID // The sorted topic ids of the field partitions.
 	membersPerPartition int
-	readers             map[topicPartition][]int // Indexes into members.
+	readers             map[topicPartition][]int // The members that read each partition, as indexes into members.
 	loads               []int                    // The number of partitions of each member.
 }
 

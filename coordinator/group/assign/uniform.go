@@ -83,9 +83,9 @@ func (a *sameSubscriptionAssignor) keepOwnedPartitions(m Member, counts map[Topi
 		}
 	}
 	if room > 0 && one && left > a.larger {
-		// The partitions do not divide evenly, so some members get one extra partition. This member does
-		// not own an extra one now. Prefer a later member that may own one, so that fewer partitions
-		// move.
+		// Some members must get one extra partition, because the partitions do not divide evenly.
+		// This member does not currently own enough partitions to keep an extra one. Leave the extra
+		// partition for a later member that may already own it, so that fewer partitions move.
 		room--
 		one = false
 	}

@@ -44,8 +44,9 @@ func (g *shareGroup) describeMembers(c group.PluginContext) (members []kmsg.Shar
 	return members
 }
 
-// InitializedPartitionsRequest asks for which partitions a group has a state. The reply is an
-// assign.PartitionSet, which is empty if there is no such share group.
+// InitializedPartitionsRequest asks for the partitions whose state a share group has initialized at
+// the share coordinator. The reply is an assign.PartitionSet. It is empty if the share group does not
+// exist.
 type InitializedPartitionsRequest struct{ Group string }
 
 func (gs *Manager) listInitializedPartitions(id string) assign.PartitionSet {
@@ -76,7 +77,8 @@ type AlterOffsetsPlan struct {
 	Response *kmsg.AlterShareGroupOffsetsResponse
 }
 
-// beginAlterOffsets handles AlterShareGroupOffsets (91), version 0. It creates a missing group.
+// beginAlterOffsets handles AlterShareGroupOffsets (91), version 0. If the group does not exist,
+// beginAlterOffsets creates it.
 func (gs *Manager) beginAlterOffsets(c group.PluginContext, req *kmsg.AlterShareGroupOffsetsRequest) AlterOffsetsPlan {
 	resp := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
 	if c.HasGroup(req.GroupID) {
@@ -119,8 +121,8 @@ type DeleteOffsetsPlan struct {
 	Response *kmsg.DeleteShareGroupOffsetsResponse
 }
 
-// beginDeleteOffsets handles DeleteShareGroupOffsets (92), version 0. As in Kafka, topics with
-// errors come last.
+// beginDeleteOffsets handles DeleteShareGroupOffsets (92), version 0. As in Kafka, the response lists
+// the topics with errors last.
 func (gs *Manager) beginDeleteOffsets(c group.PluginContext, req *kmsg.DeleteShareGroupOffsetsRequest) DeleteOffsetsPlan {
 	resp := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse)
 	if resp.ErrorCode, resp.ErrorMessage = gs.requireEmptyGroup(c, req.GroupID); resp.ErrorCode != 0 {
@@ -150,8 +152,8 @@ func (gs *Manager) beginDeleteOffsets(c group.PluginContext, req *kmsg.DeleteSha
 }
 
 // StatesToDeleteRequest asks which partition states must be deleted before DeleteGroups removes a
-// group. The reply is a Deletion. It lists all topics of an empty share group, and no topics for
-// any other group.
+// group. The reply is a DeleteStateRequest. If the group is a share group without members, the reply
+// lists all its topics. Otherwise the reply lists no topics.
 type StatesToDeleteRequest struct{ Group string }
 
 func (gs *Manager) beginGroupDeletion(c group.PluginContext, id string) DeleteStateRequest {
@@ -160,9 +162,10 @@ func (gs *Manager) beginGroupDeletion(c group.PluginContext, id string) DeleteSt
 	case g == nil:
 		return DeleteStateRequest{}
 	case !g.IsEmpty():
-		// Reject the deletion now. Otherwise the last member could leave before the next step, and the
-		// group would be deleted while its state remains at the share coordinator. The epochs in that
-		// state would fence a new group with the same id.
+		// The group has members, so reject the deletion now. Otherwise the last member could leave
+		// before DeleteGroups checks the group again. The group would then be deleted, but its state
+		// would remain at the share coordinator. The epochs in that state would fence a new group
+		// with the same id.
 		return DeleteStateRequest{ErrorCode: kerr.NonEmptyGroup.Code}
 	}
 	return gs.beginDeleteState(c, g, g.partitions.sortedTopicIDs(func(topicInitializationStatus) bool { return true }))

@@ -2,22 +2,23 @@
 // of a share group and from which partitions each member fetches. Members never wait for each other,
 // because several members may fetch from one partition.
 //
-// The share coordinator (package share) stores how far a group has come in a partition. This package
-// only records for which partitions that state exists (partitions.go):
+// The share coordinator (package share) stores a group's progress in each partition. This package
+// only records which partitions have such a state (partitions.go). A state is created in three steps:
 //
-//	a heartbeat finds a subscribed partition without a state and marks it as initializing
-//	the broker creates the state and reports it; the partition becomes initialized
-//	the next heartbeat assigns the partition
+//  1. A heartbeat finds a subscribed partition without a state, and marks it as "initializing".
+//  2. The broker creates the state and reports the result. The partition becomes "initialized".
+//  3. The next heartbeat assigns the partition.
 //
-// Deleting works alike, through the mark deleting. Each mark is committed before the broker acts, so
-// a new coordinator knows which states may exist.
+// To delete states, the package first marks their topic as "deleting". Each mark is committed to the
+// log before the broker acts, so a new coordinator knows which states may exist.
 //
 // These invariants hold, and a property test checks them:
 //
-//	only initialized partitions are assigned, and each of them has a state
-//	a heartbeat never initializes an initialized partition, because that would reset its progress
-//	a repeated initialization has a higher epoch, so a delayed earlier attempt is fenced
-//	the assignment epoch is at most the group epoch, a member's epoch at most the assignment epoch
+//   - Only initialized partitions are assigned, and each of them has a state.
+//   - A heartbeat never initializes a partition again after it is initialized, because that would
+//     reset the group's progress.
+//   - A retry of an initialization has a higher epoch, so a delayed earlier attempt is fenced.
+//   - A member's epoch <= the assignment epoch <= the group epoch.
 //
 // Start reading at groups.go, then heartbeat.go. Admin requests are in admin.go.
 package sharegroup

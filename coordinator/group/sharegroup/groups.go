@@ -20,31 +20,33 @@ type Config struct {
 	// RetryInterval is how long the coordinator waits for the result of a call to the share
 	// coordinator. Kafka's group.share.initialize.retry.interval.ms.
 	RetryInterval time.Duration
-	// GroupSetting returns the current value of a group's setting, or else the broker's default.
+	// GroupSetting returns the current value of a group config. If the group does not set that
+	// config, it returns the broker's default.
 	GroupSetting func(groupID, name string) time.Duration
 }
 
-// The names that Config.GroupSetting is called with.
+// The names of the group configs that this package reads through Config.GroupSetting.
 const (
 	settingSessionTimeout     = "share.session.timeout.ms"
 	settingHeartbeatInterval  = "share.heartbeat.interval.ms"
 	settingAssignmentInterval = "share.assignment.interval.ms"
 )
 
-// Manager holds the share groups of one shard. It implements group.ProtocolPlugin, and only that shard calls it.
+// Manager holds the share groups of one group coordinator shard (one partition of
+// __consumer_offsets). It implements group.ProtocolPlugin. Only that shard may call it.
 type Manager struct {
 	cfg    Config
 	groups map[string]*shareGroup
 }
 
-// New returns an empty set of share groups.
+// New returns a Manager without groups.
 func New(cfg Config) *Manager { return &Manager{cfg: cfg, groups: map[string]*shareGroup{}} }
 
 // shareGroup is one share group. It implements group.PluginGroup.
 type shareGroup struct {
 	id string
-	// epoch increases when the group needs a new assignment. assignmentEpoch is the epoch for which
-	// target was computed.
+	// epoch is the group epoch. It increases when the group needs a new assignment. assignmentEpoch
+	// is the group epoch for which the target assignment was computed.
 	epoch, assignmentEpoch int32
 	assignedAtMs           int64 // When target was computed; 0 if the next assignment need not wait.
 	topicsHash             int64
@@ -52,13 +54,13 @@ type shareGroup struct {
 	target                 map[string]assign.PartitionSet // By member id.
 	partitions             statePartitionMetadata
 
-	// The remaining fields are not in the log.
+	// The following fields exist only in memory. They are not stored in the coordinator's log.
 
 	// calls holds the last call to the share coordinator for each topic.
 	calls map[assign.TopicID]shareCoordinatorCall
-	// settledMetadataVersion is the cluster metadata version at which the group was last found up to
-	// date. Heartbeats skip the group-wide checks while this version is current. Every log record of
-	// the group resets it to 0.
+	// settledMetadataVersion is the cluster metadata version at which a heartbeat last found that the
+	// group needs no new assignment and no initialization. Until the metadata changes, heartbeats
+	// skip these checks. Every log record of the group resets the field to 0.
 	settledMetadataVersion int64
 }
 
@@ -72,8 +74,8 @@ type member struct {
 	assigned             assign.PartitionSet
 }
 
-// newShareGroup returns a group without members. Its empty assignment has the epoch 1, because the
-// member epoch 0 means that a member joins (KIP-1263).
+// newShareGroup returns a group without members. The group and its empty assignment start at epoch 1,
+// because epoch 0 is reserved for joining members (KIP-1263).
 func newShareGroup(id string) *shareGroup {
 	return &shareGroup{
 		id: id, epoch: 1, assignmentEpoch: 1, members: map[string]member{}, target: map[string]assign.PartitionSet{},
@@ -108,7 +110,8 @@ func (g *shareGroup) subscribedTopicNames() []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// cloneForUpdate returns a copy in which a request can compute the group's next state.
+// cloneForUpdate returns a working copy of the group. A request handler uses the copy to compute the
+// group's next state.
 func (g *shareGroup) cloneForUpdate() *shareGroup {
 	draft := *g
 	draft.members = maps.Clone(g.members)
@@ -126,8 +129,9 @@ func (gs *Manager) Group(id string) group.PluginGroup {
 	return nil
 }
 
-// createGroup adds a group to memory before its first records are applied, so that the caller can
-// set fields that no record stores. The caller must write at least one record.
+// createGroup adds a new group to memory immediately, before any of its records are in the log. This
+// lets the caller set the fields that exist only in memory. The caller must write at least one record
+// for the group.
 func (gs *Manager) createGroup(c group.PluginContext, id string) *shareGroup {
 	gs.groups[id] = newShareGroup(id)
 	c.OnAppendRejected(func(int16) { delete(gs.groups, id) })
@@ -174,14 +178,15 @@ func (gs *Manager) Handle(c group.PluginContext, t coordinator.RequestID, in any
 	return true
 }
 
-// sessionTimerKey is the key of the timer that removes a silent member.
+// sessionTimerKey identifies the timer that removes a member when its session times out.
 type sessionTimerKey struct{ group, member string }
 
 func (gs *Manager) resetSessionTimer(c group.PluginContext, groupID, memberID string) {
 	c.SetTimer(sessionTimerKey{groupID, memberID}, gs.cfg.GroupSetting(groupID, settingSessionTimeout))
 }
 
-// OnTimer implements group.ProtocolPlugin. Only members have timers.
+// OnTimer implements group.ProtocolPlugin. It removes a member whose session has timed out. Share
+// groups have no other timers.
 func (gs *Manager) OnTimer(c group.PluginContext, key any) {
 	k := key.(sessionTimerKey)
 	c.Logger().Info("member's session expired", slog.String("group", k.group), slog.String("member", k.member))
@@ -196,7 +201,7 @@ func (gs *Manager) OnLoaded(c group.PluginContext) {
 			gs.resetSessionTimer(c, id, memberID)
 		}
 		for topicID, topic := range g.partitions {
-			if topic.deleting { // The previous coordinator may still be deleting, and no epoch fences that.
+			if topic.deleting { // The previous coordinator's delete request may still be in flight, and no epoch fences it.
 				gs.markCoordinatorCallInFlight(c, g, topicID)
 			}
 		}

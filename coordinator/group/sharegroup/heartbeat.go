@@ -59,7 +59,8 @@ func (gs *Manager) handleHeartbeat(c group.PluginContext, rq group.ClientRequest
 	return resp
 }
 
-// rejectHeartbeat returns an error response. The messages are Kafka's, because clients show them.
+// rejectHeartbeat returns an error response. Callers use the same message texts as Apache Kafka,
+// because clients show these texts to users.
 func rejectHeartbeat(err *kerr.Error, format string, args ...any) *kmsg.ShareGroupHeartbeatResponse {
 	return &kmsg.ShareGroupHeartbeatResponse{ErrorCode: err.Code, ErrorMessage: new(fmt.Sprintf(format, args...))}
 }
@@ -179,8 +180,9 @@ func (gs *Manager) updateEpochAndAssignment(c group.PluginContext, draft *shareG
 	})
 }
 
-// hasUnassignedPartitions reports whether the target assignment has the group's epoch, but lacks
-// partitions that were initialized after it was computed.
+// hasUnassignedPartitions reports whether the target assignment lacks partitions that were
+// initialized after it was computed. It returns false if a new assignment is already due because the
+// group epoch has increased.
 func (g *shareGroup) hasUnassignedPartitions(subscribed []group.Topic) bool {
 	return g.assignmentEpoch >= g.epoch && slices.ContainsFunc(subscribed, func(topic group.Topic) bool {
 		var assigned []int32

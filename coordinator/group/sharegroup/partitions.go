@@ -82,9 +82,9 @@ type InitializeStateRequest struct {
 	StartOffsets StartOffsets
 }
 
-// InitializeStateResult tells the group coordinator that the initialization of share partitions has
-// ended. The coordinator replies false if a later initialization or deletion may have overwritten
-// their state, and true otherwise.
+// InitializeStateResult tells the group coordinator the outcome of an InitializeStateRequest. The
+// coordinator replies with a bool. The reply is false if a later initialization or deletion may have
+// overwritten the state of these partitions.
 type InitializeStateResult struct {
 	InitializeStateRequest
 
@@ -131,8 +131,9 @@ func (gs *Manager) beginInitializeState(c group.PluginContext, g *shareGroup, of
 	return InitializeStateRequest{Group: g.id, StateEpoch: g.epoch, StartOffsets: offsets}
 }
 
-// finishInitializeState marks partitions as initialized. The partitions of a failed topic remain
-// initializing, because some of their states may exist, and the next heartbeat tries again.
+// finishInitializeState marks partitions as initialized. If the initialization of a topic failed, its
+// partitions stay marked as initializing, because some of their states may exist. The next heartbeat
+// then tries again.
 func (gs *Manager) finishInitializeState(c group.PluginContext, result InitializeStateResult) (current bool) {
 	g := gs.groups[result.Group]
 	if g == nil {
@@ -169,7 +170,7 @@ func (gs *Manager) finishInitializeState(c group.PluginContext, result Initializ
 type DeleteStateRequest struct {
 	Group  string
 	Topics []assign.TopicID
-	// ErrorCode is set if the deletion cannot begin now. There are no topics then.
+	// ErrorCode is set if the deletion cannot begin now. In that case Topics is empty.
 	ErrorCode int16
 }
 

@@ -113,7 +113,8 @@ func (*Manager) OwnsRecordType(recordType int16) bool {
 	return recordType >= keyMember && recordType <= keyStatePartitions
 }
 
-// Replay implements group.ProtocolPlugin. After compaction, any record can be the first of its group or member.
+// Replay implements group.ProtocolPlugin. Any record may create its group or member, because log
+// compaction may have removed the earlier records.
 func (gs *Manager) Replay(_ coordinator.RecordMetadata, recordType int16, r coordinator.Record) (string, error) {
 	key := flex.NewReader(r.Key[2:])
 	groupID, memberID := key.String(), ""
@@ -160,8 +161,8 @@ func (g *shareGroup) replayRecordValue(recordType int16, memberID string, v *fle
 	v.ReadTaggedFields(nil)
 }
 
-// replayTombstone applies a tombstone. A member or group that was deleted and created again may lack
-// some of its tombstones, because compaction has removed them.
+// replayTombstone applies a tombstone. It must not rely on other tombstones being in the log: if a
+// member or group was deleted and created again, log compaction may have removed some of them.
 func (gs *Manager) replayTombstone(recordType int16, groupID, memberID string) {
 	g := gs.groups[groupID]
 	if g == nil {
@@ -177,7 +178,7 @@ func (gs *Manager) replayTombstone(recordType int16, groupID, memberID string) {
 		g.assignmentEpoch, g.assignedAtMs = 1, 0
 	case keyTargetAssignment:
 		delete(g.target, memberID)
-	case keyCurrentAssignment: // The member's tombstone follows, or a new assignment.
+	case keyCurrentAssignment: // Nothing to do: the member's tombstone or a new assignment follows.
 	case keyStatePartitions:
 		g.partitions = statePartitionMetadata{}
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// groupSettings holds the values that apply to one group. Each is a group config streams.NAME, whose
-// default is the broker's group.streams.NAME.
+// groupSettings looks up the settings of one group. For a setting NAME, it uses the group config
+// streams.NAME. If the group does not set that config, it uses the broker config group.streams.NAME.
 type groupSettings struct {
 	group  map[string]string
 	broker func(name string) string

@@ -11,14 +11,15 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group"
 )
 
-// Coordinator holds the streams groups of one shard. It implements group.ProtocolPlugin, and only its shard may call it.
+// Coordinator holds the streams groups of one group coordinator shard (one partition of
+// __consumer_offsets). It implements group.ProtocolPlugin. Only that shard may call it.
 type Coordinator struct {
 	brokerSetting func(name string) string
 	groups        map[string]*streamsGroup
 }
 
-// New returns a coordinator without groups. brokerSetting returns the value of a setting whose name
-// begins with group.streams.
+// New returns a Coordinator without groups. The Coordinator calls brokerSetting to read the broker
+// configs "group.streams.*" by their full names.
 func New(brokerSetting func(name string) string) *Coordinator {
 	return &Coordinator{brokerSetting, make(map[string]*streamsGroup)}
 }
@@ -86,7 +87,7 @@ func (c *Coordinator) OnTimer(call group.PluginContext, key any) {
 	u.applyToGroup()
 }
 
-// OnLoaded implements group.ProtocolPlugin. Every member gets a new session.
+// OnLoaded implements group.ProtocolPlugin. It starts the session timer of every member.
 func (c *Coordinator) OnLoaded(call group.PluginContext) {
 	for _, id := range sortedKeys(c.groups) {
 		g := c.groups[id]

@@ -59,7 +59,8 @@ func (g *streamsGroup) fillDescribeResponse(out *kmsg.StreamsGroupDescribeRespon
 	}
 }
 
-// describeInternalTopics sorts topics by name. It adds their numbers of partitions if the group is ready.
+// describeInternalTopics returns a copy of topics, sorted by name. If all topics that the topology
+// needs are ready, it also fills in the partition counts.
 func (g *streamsGroup) describeInternalTopics(topics []kmsg.TopicInfo) []kmsg.TopicInfo {
 	topics = slices.SortedFunc(slices.Values(topics), func(a, b kmsg.TopicInfo) int { return cmp.Compare(a.Topic, b.Topic) })
 	if g.plan != nil && g.plan.Problem == nil {

@@ -25,8 +25,9 @@ const (
 	sinkNode      = 3
 )
 
-// topologyDescriptionState holds the graph of an application's processors, which tools show (KIP-1331).
-// Kafka has no record for it, so a new coordinator asks a member to upload it again.
+// topologyDescriptionState holds a topology description (KIP-1331): the graph of an application's
+// processors, for display in admin tools. Kafka defines no log record for the description, so a new
+// coordinator asks a member to upload it again.
 type topologyDescriptionState struct {
 	// upload is the request in which a member sent the topology description, or nil. It is stored in
 	// encoded form, because the decoded form can use much more memory.

@@ -37,7 +37,8 @@ func (g *streamsGroup) listInputPartitions(tasks []kmsg.TaskIDs) (list []activeP
 		topics := topology.InputTopics(g.topology.byID[ids.SubtopologyID])
 		slices.Sort(topics)
 		for _, topic := range slices.Compact(topics) {
-			// A topic may have fewer partitions than its subtopology has tasks.
+			// Leave out the partition numbers that this topic does not have. A subtopology has more
+			// tasks than this topic has partitions if another input topic is larger.
 			if end, _ := slices.BinarySearch(ids.Partitions, g.plan.Partitions[topic]); end > 0 {
 				list = append(list, activePartitions{Topic: topic, Partitions: ids.Partitions[:end]})
 			}

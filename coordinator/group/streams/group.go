@@ -21,10 +21,10 @@ const (
 )
 
 const (
-	// firstGroupEpoch is the epoch of the empty assignment that the members of a new group have until
-	// the initial rebalance delay ends.
+	// firstGroupEpoch is the epoch at which a new group starts. The assignment of this epoch is
+	// empty. Members stay at this epoch until the initial rebalance delay ends.
 	firstGroupEpoch = 1
-	// unset stands for a missing topology epoch or timeout.
+	// unset is the value of a topology epoch or a rebalance timeout that is not set.
 	unset = -1
 )
 
@@ -42,8 +42,8 @@ var _ group.OffsetCommittingGroup = (*streamsGroup)(nil)
 type persistentGroupState struct {
 	epoch      int32
 	topicsHash int64
-	// validatedTopologyEpoch is the topology's epoch if the topics that it needs are ready. Otherwise
-	// it has the value of the constant unset.
+	// validatedTopologyEpoch equals the topology epoch if all topics that the topology needs are
+	// ready. Otherwise it is -1 (unset).
 	validatedTopologyEpoch int32
 	assignmentConfigs      map[string]string
 	// Apache Kafka uses these two epochs for its topology description plugin. Moldau does not use
@@ -58,7 +58,8 @@ type persistentGroupState struct {
 	targets      map[string]taskSet // By member id.
 }
 
-// transientGroupState is the state that a group loses when its coordinator moves.
+// transientGroupState is the part of a group's state that exists only in memory. It is lost when
+// another broker becomes the group's coordinator.
 type transientGroupState struct {
 	plan        *topology.ExecutionPlan // Nil until the first heartbeat.
 	planVersion int64                   // The version of the cluster metadata for which plan is known to be right.
@@ -70,10 +71,12 @@ type transientGroupState struct {
 	description       topologyDescriptionState
 }
 
-// taskOffsets holds a member's positions in its changelogs, and the ends of these changelogs.
+// taskOffsets holds the changelog offsets that a member reports for each task: the offset that the
+// member has reached, and the end offset.
 type taskOffsets struct{ current, end map[topology.Task]int64 }
 
-// member is one thread of an application. Its maps are never modified, so a copy is independent.
+// member is a member of a streams group: one thread of a Kafka Streams application. Its maps are
+// never modified in place, so a copy of the struct can safely share them.
 type member struct {
 	memberMetadata
 	currentAssignment
@@ -125,7 +128,8 @@ func newStreamsGroup(id string) *streamsGroup {
 	}
 }
 
-// getMemberOrDefault returns the member with an id, or a new member that is not yet in the group.
+// getMemberOrDefault returns the member with the given id. If there is none, it returns a new member,
+// without adding it to the group.
 func (g *streamsGroup) getMemberOrDefault(id string) member {
 	if m, ok := g.members[id]; ok {
 		return m
@@ -133,7 +137,8 @@ func (g *streamsGroup) getMemberOrDefault(id string) member {
 	return member{memberMetadata{rebalanceTimeoutMs: unset, topologyEpoch: unset}, currentAssignment{state: stable}, id}
 }
 
-// findStaticMember returns the member with an instance id. It tries the member likelyID first.
+// findStaticMember returns the member that has the given instance id. To avoid a search through all
+// members, it first checks the member whose id is likelyID.
 func (g *streamsGroup) findStaticMember(instanceID *string, likelyID string) (member, bool) {
 	if instanceID == nil {
 		return member{}, false
@@ -195,7 +200,7 @@ const firstCommitVersionWithEpochs = 9
 func (g *streamsGroup) ValidateOffsetCommit(c group.OffsetCommitInfo) int16 {
 	m, isMember := g.members[c.MemberID]
 	switch {
-	case c.Epoch < 0 && g.IsEmpty(): // The client is a tool.
+	case c.Epoch < 0 && g.IsEmpty(): // The client is not a member, for example an admin tool.
 		return 0
 	case c.Transactional && c.Epoch == -1 && c.MemberID == "" && c.InstanceID == nil: // The producer epoch fences this client.
 		return 0

@@ -15,7 +15,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
 )
 
-// Status codes of a heartbeat response. Package topology defines the others.
+// Status codes of a heartbeat response. The codes 1 to 3 concern topics and are defined in package
+// topology.
 const (
 	statusStaleTopology       = 0
 	statusShutdownApplication = 4
@@ -107,8 +108,8 @@ func (g *streamsGroup) findMember(id string, instanceID *string) (member, *group
 	return m, nil
 }
 
-// findOrCreateGroup returns the group for a heartbeat. A joining member may create the group, also in
-// place of a classic group without members.
+// findOrCreateGroup returns the group for a heartbeat. It creates a new group if the member is
+// joining and the group id is unused or belongs to an empty classic group.
 func (c *Coordinator) findOrCreateGroup(call group.PluginContext, req *kmsg.StreamsGroupHeartbeatRequest) (*streamsGroup, *group.APIError) {
 	switch exists := call.HasGroup(req.Group); {
 	case req.MemberEpoch == epochJoin && (!exists || call.IsEmptyClassicGroup(req.Group)):
@@ -212,15 +213,17 @@ func (u *groupUpdate) updateMemberMetadata(before member, rq group.ClientRequest
 	}
 	if !reflect.DeepEqual(m.memberMetadata, before.memberMetadata) {
 		u.writeMemberMetadata(m)
-		// A static member may come back from another host without causing a rebalance.
+		// Changed metadata causes a rebalance. For a static member, only the fields compared here
+		// count, so it can restart on another host without a rebalance.
 		u.needsNewEpoch = u.needsNewEpoch || req.InstanceID == nil || m.topologyEpoch != before.topologyEpoch ||
 			m.processID != before.processID || !reflect.DeepEqual(m.rackID, before.rackID) || !maps.Equal(m.tags, before.tags)
 	}
 	return m
 }
 
-// validateOrStoreTopology stores the topology of a group's first member. Later members must send the same
-// topology, or one with an older epoch. t is nil unless the member joins.
+// validateOrStoreTopology stores t if the group has no topology yet. Otherwise it returns an error
+// unless t equals the group's topology or has an older topology epoch. t is nil if the member is not
+// joining.
 func (u *groupUpdate) validateOrStoreTopology(t *topology.Topology) *group.APIError {
 	isSame := func(a, b topology.Subtopology) bool {
 		return bytes.Equal(appendSubtopology(nil, a), appendSubtopology(nil, b))

@@ -12,7 +12,8 @@ const (
 	awaitingRelease    memberState = 3 // Other members still own tasks of this member's target.
 )
 
-// currentAssignment is a member's progress towards its target assignment.
+// currentAssignment holds a member's epoch, the tasks that the member has now, and the tasks that it
+// must give up.
 type currentAssignment struct {
 	epoch, previousEpoch int32
 	state                memberState
@@ -28,9 +29,10 @@ func (a currentAssignment) equals(b currentAssignment) bool {
 		maps.Equal(a.assigned, b.assigned) && maps.Equal(a.revoking, b.revoking)
 }
 
-// computeNextAssignment moves a member one step towards its target. The member first gives up
-// tasks. Only then does it get the target's epoch, and the tasks that other members have released.
-// owned is the member's report of its tasks, or nil.
+// computeNextAssignment moves a member one step towards its target assignment. First the member must
+// give up the tasks that it loses. After that, it gets the epoch of the target assignment, and those
+// new tasks that no other member still holds. owned holds the tasks that the member reported in its
+// heartbeat, or nil if it reported nothing.
 func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAssignment {
 	mayStillOwn := func(tasks taskSet) bool { return len(tasks) > 0 && (owned == nil || tasks.countCommonTasks(owned) > 0) }
 	if m.isStableAtEpoch(g.targetEpoch) || mayStillOwn(m.revoking) {
@@ -62,15 +64,15 @@ func (g *streamsGroup) computeNextAssignment(m member, owned taskSet) currentAss
 	return next
 }
 
-// splitKeptAndRevokedTasks decides which of its tasks a member keeps. A task that only changes its
-// role (active, standby or warm-up) is not taken away in between, because the client would then
-// close the task's state stores.
+// splitKeptAndRevokedTasks decides which tasks a member keeps and which it must give up. If only the
+// role of a task changes (active, standby or warm-up), the member keeps the task during the change.
+// Otherwise the client would close the task's state stores.
 func splitKeptAndRevokedTasks(assigned, target, blocked taskSet) (kept, revoked taskSet) {
 	kept, revoked = make(taskSet), make(taskSet)
 	for held, since := range assigned {
 		wanted, stays := target.findTaskInAnyRole(held.Task)
 		switch {
-		case stays && (wanted == held || wanted.role == active): // A copy stays as it is until it becomes active.
+		case stays && (wanted == held || wanted.role == active): // A standby or warm-up task keeps its role until it becomes active.
 			kept[held] = since
 		case !stays || blocked.contains(wanted):
 			revoked[held] = since

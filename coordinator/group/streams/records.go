@@ -19,9 +19,9 @@ const (
 	keyTopology          = 23 // StreamsGroupTopology.
 )
 
-// The tagged fields of these records.
+// The tag numbers of the tagged fields in streams group records.
 const (
-	tagValidatedTopologyEpoch = 0 // In keyGroup, like the next three.
+	tagValidatedTopologyEpoch = 0 // This tag and the next three are in keyGroup.
 	tagAssignmentConfigs      = 1
 	tagStoredDescriptionEpoch = 2
 	tagFailedDescriptionEpoch = 3

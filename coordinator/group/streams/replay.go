@@ -13,7 +13,8 @@ func (*Coordinator) OwnsRecordType(recordType int16) bool {
 	return recordType == keyGroup || keyMember <= recordType && recordType <= keyTopology
 }
 
-// Replay implements group.ProtocolPlugin. After compaction, any record can be the first of its group or member.
+// Replay implements group.ProtocolPlugin. Any record may create its group or member, because log
+// compaction may have removed the earlier records.
 func (c *Coordinator) Replay(_ coordinator.RecordMetadata, recordType int16, r coordinator.Record) (string, error) {
 	key := flex.NewReader(r.Key[2:])
 	id, memberID := key.String(), ""

@@ -8,7 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/streams/topology"
 )
 
-// taskRoleKind says what a member does with a task. Messages and records list the roles in this order.
+// taskRoleKind is the role in which a member holds a task. The constants have the same order as the
+// task lists in Kafka's messages and records.
 type taskRoleKind int
 
 const (
@@ -30,7 +31,8 @@ type taskWithRole struct {
 // values are 0.
 type taskSet map[taskWithRole]int32
 
-// parseOwnedTasks returns the tasks that a member reports, or nil if the heartbeat has no report.
+// parseOwnedTasks returns the tasks that a member reports as owned in a heartbeat. It returns nil if
+// the heartbeat omits the task lists.
 func parseOwnedTasks(req *kmsg.StreamsGroupHeartbeatRequest) taskSet {
 	if req.ActiveTasks == nil {
 		return nil

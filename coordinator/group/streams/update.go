@@ -26,7 +26,8 @@ type groupUpdate struct {
 	settings      groupSettings
 	records       []coordinator.Record
 	hasCopiedMaps bool // The maps members and targets are copies, which the update may modify.
-	// needsNewEpoch is set if anything has changed on which the assignment depends.
+	// needsNewEpoch is true if the update has changed something that affects the assignment, so the
+	// group epoch must increase.
 	needsNewEpoch bool
 }
 
@@ -34,8 +35,8 @@ func (c *Coordinator) beginUpdate(call group.PluginContext, g *streamsGroup) *gr
 	return &groupUpdate{streamsGroup: *g, coordinator: c, call: call, settings: c.getGroupSettings(call, g.id)}
 }
 
-// applyToGroup queues the update's records for writing, and copies the state that exists only in memory to
-// the group.
+// applyToGroup finishes the update. It queues the update's records for writing to the log. It also
+// copies transientGroupState, which has no records, from the working copy to the real group.
 func (u *groupUpdate) applyToGroup() {
 	groups := u.coordinator.groups
 	g := groups[u.id]
@@ -93,7 +94,8 @@ func (u *groupUpdate) writeMemberTombstones(id string) {
 	delete(u.targets, id)
 }
 
-// removeMember releases a member's tasks. The next heartbeat of another member assigns them.
+// removeMember removes a member from the group. The next heartbeat of another member reassigns the
+// removed member's tasks.
 func (u *groupUpdate) removeMember(m member, reason string) {
 	u.call.Logger().Info("member was removed", slog.String("group", u.id), slog.String("member", m.id), slog.String("reason", reason))
 	u.writeMemberTombstones(m.id)
@@ -109,8 +111,9 @@ func (u *groupUpdate) removeMember(m member, reason string) {
 	u.call.CancelTimer(timerKey{revocationTimer, u.id, m.id})
 }
 
-// suspendStaticMember keeps a member's tasks for the next member with its instance id. That member
-// begins with epoch 0, so the epochs of the tasks are reset.
+// suspendStaticMember handles a static member that leaves temporarily. Its tasks stay reserved for
+// the next member that joins with the same instance id. The new member starts at epoch 0, so the
+// assignment epoch of each task is reset to 0.
 func (u *groupUpdate) suspendStaticMember(m member) {
 	m.epoch, m.revoking, m.assigned = epochTemporaryLeave, nil, maps.Clone(m.assigned)
 	for task := range m.assigned {
@@ -135,8 +138,8 @@ func (u *groupUpdate) replaceStaticMember(m member, newID string) member {
 	return m
 }
 
-// refreshTopologyPlan recomputes the task counts and the missing internal topics if the topics that the
-// topology uses have changed.
+// refreshTopologyPlan recomputes the task counts and the list of missing internal topics. It does
+// this only if the group has no plan yet, or if a topic of the topology has changed.
 func (u *groupUpdate) refreshTopologyPlan() *group.APIError {
 	cluster := u.call.ClusterMetadata()
 	if u.plan != nil && u.planVersion == cluster.Version() {

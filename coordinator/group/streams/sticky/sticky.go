@@ -1,11 +1,13 @@
-// Package sticky assigns the tasks of a streams group to its members. It is pure, and equal inputs
-// give equal results. These rules hold, and an earlier rule wins over a later one:
+// Package sticky assigns the tasks of a streams group to its members. It has no side effects, and
+// equal inputs give equal results. The assignment follows these rules. If two rules conflict, the
+// earlier rule wins.
 //
 //  1. Each task is active on exactly one member.
 //  2. A process has at most one copy of a task, because its members share a state directory.
-//  3. A stateful task has the wanted number of standby copies.
-//  4. The members' numbers of active tasks differ by at most one.
-//  5. A task goes to the member that runs it, or else to the member with its most recent state.
+//  3. A stateful task has the configured number of standby copies.
+//  4. The numbers of active tasks of any two members differ by at most one.
+//  5. A task stays on the member that runs it. Otherwise it goes to the member that has the most
+//     recent copy of the task's state.
 package sticky
 
 import (
@@ -25,7 +27,8 @@ type Assignment struct{ Active, Standby []topology.Task }
 type Member struct {
 	ProcessID string
 	Current   Assignment
-	// Offsets holds the sum of the changelog offsets of each task whose state the member has on disk.
+	// Offsets has an entry for each task whose state the member has on disk. The value is the sum of
+	// the task's changelog offsets.
 	Offsets map[topology.Task]int64
 }
 
@@ -67,7 +70,7 @@ const (
 	stateOnDisk
 )
 
-// memberWithLocalState is a member that has state of a task.
+// memberWithLocalState is a member that has a local copy of a task's state.
 type memberWithLocalState struct {
 	*member
 
@@ -140,8 +143,8 @@ func (a *assignor) assignTasksToMembers(tasks []topology.Task, add func(*member,
 		add(m, t)
 	}
 	q := a.computeQuota(len(tasks))
-	// Sort by partition first, so that a member with too many tasks keeps some tasks of each
-	// subtopology.
+	// Sort by partition first, so that the subtopologies alternate. A member that cannot keep all its
+	// tasks then keeps some tasks of each subtopology.
 	slices.SortFunc(tasks, func(a, b topology.Task) int { return cmp.Or(cmp.Compare(a.Partition, b.Partition), a.Compare(b)) })
 	for kind := stateOfActiveTask; kind <= stateOnDisk; kind++ {
 		tasks = slices.DeleteFunc(tasks, func(t topology.Task) bool {
@@ -169,8 +172,8 @@ func (a *assignor) assignTasksToMembers(tasks []topology.Task, add func(*member,
 	}
 }
 
-// stickyTaskQuota limits how many tasks a member gets when the assignor prefers members that already have a
-// task's local state.
+// stickyTaskQuota limits the number of tasks per member in the sticky phase of the assignment. In
+// that phase, tasks go to the members that already have their state.
 type stickyTaskQuota struct {
 	perMember int
 	remainder int // How many members may still get one task more than perMember.

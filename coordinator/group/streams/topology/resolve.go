@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// HeartbeatStatus tells a member why it has no tasks, or what else it must know about its group.
+// HeartbeatStatus is a status in a heartbeat response. It tells a member about a condition of its
+// group, for example why no tasks are assigned.
 type HeartbeatStatus = kmsg.StreamsGroupHeartbeatResponseStatus
 
 // The status codes that concern topics.
@@ -29,7 +30,8 @@ func NewHeartbeatStatus(code int8, format string, args ...any) *HeartbeatStatus 
 	return &HeartbeatStatus{StatusCode: code, StatusDetail: fmt.Sprintf("%.*s", MaxQuotedRunes, fmt.Sprintf(format, args...))}
 }
 
-// ExecutionPlan describes how a topology runs on the existing topics. It is immutable.
+// ExecutionPlan is the result of checking a topology against the existing topics: either the task
+// counts, or the reason why the topology cannot run. It is immutable.
 type ExecutionPlan struct {
 	// Problem is the reason why no task can run, or nil.
 	Problem *HeartbeatStatus
@@ -59,8 +61,9 @@ type planBuilder struct {
 	wanted   map[string]int32 // All internal topics.
 }
 
-// BuildExecutionPlan makes the plan for a topology. countPartitions returns 0 for a topic that does not exist.
-// The error is an ValidationError.
+// BuildExecutionPlan checks a topology against the existing topics and computes its task counts. The
+// callback countPartitions must return 0 for a topic that does not exist. Any returned error is a
+// ValidationError.
 func BuildExecutionPlan(t *Topology, countPartitions func(topic string) int32) (*ExecutionPlan, error) {
 	if err := Validate(t); err != nil {
 		return nil, err
@@ -117,8 +120,9 @@ func (r *planBuilder) checkSourceTopics() *HeartbeatStatus {
 	return NewHeartbeatStatus(StatusMissingSourceTopics, "Source topics %s are missing.", AbbreviateList(sortUniqueNames(missing), "additional topics"))
 }
 
-// setRepartitionPartitionCounts gives each repartition topic as many partitions as the largest input of
-// the subtopology that writes it, unless the application has set a number.
+// setRepartitionPartitionCounts chooses the partition count of each repartition topic. It uses the
+// count that the application has set. If there is none, it looks at the subtopology that writes the
+// topic, and uses the partition count of that subtopology's largest input topic.
 func (r *planBuilder) setRepartitionPartitionCounts() error {
 	for _, s := range r.subtopologies {
 		for _, t := range s.RepartitionSourceTopics {
@@ -166,9 +170,14 @@ func (r *planBuilder) trySetSinkPartitionCounts(s Subtopology) bool {
 	return true
 }
 
-// enforceCopartitioning gives the repartition topics of a copartition group the same partition
-// count as its source topics. Without source topics, it uses the count of the topics whose count is
-// fixed. Without those, it uses the largest count in the group.
+// enforceCopartitioning gives all repartition topics of a copartition group the same partition count.
+// It uses the first of these counts that exists:
+//
+//  1. The count of the group's source topics.
+//  2. The count of the repartition topics for which the application has set a count.
+//  3. The largest count in the group.
+//
+// It returns an error status if counts that it cannot change differ from each other.
 func (r *planBuilder) enforceCopartitioning(s Subtopology, g CopartitionGroup) *HeartbeatStatus {
 	var deciding, repartitioned []string
 	for _, i := range g.SourceTopics {
@@ -206,7 +215,8 @@ func (r *planBuilder) formatPartitionCounts(topics []string) string {
 	return strings.Join(sizes, ", ")
 }
 
-// computeTaskAndChangelogCounts gives each changelog topic one partition for each task of its subtopology.
+// computeTaskAndChangelogCounts returns the number of tasks of each subtopology, and their total. It
+// also sets the partition count of each changelog topic to the task count of its subtopology.
 func (r *planBuilder) computeTaskAndChangelogCounts() (counts map[string]int32, total int64) {
 	counts = make(map[string]int32)
 	for _, s := range r.subtopologies {

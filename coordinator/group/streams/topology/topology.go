@@ -1,11 +1,12 @@
 // Package topology checks the topology of a Kafka Streams application and derives its tasks and
-// internal topics (KIP-1071). It is pure.
+// internal topics (KIP-1071). Its functions have no side effects.
 //
-// A topology consists of subtopologies. Each of them reads source topics, which users create, and
-// repartition topics, which other subtopologies write. It saves its state in changelog topics. A
-// subtopology has one task for each partition of its largest input topic.
+// A topology consists of subtopologies. A subtopology reads source topics, which users create, and
+// repartition topics, which other subtopologies write. A subtopology saves its state in changelog
+// topics. It has one task for each partition of its largest input topic.
 //
-// Validate checks a topology by itself. Resolve (resolve.go) compares it with the existing topics.
+// Validate checks that a topology is well formed. BuildExecutionPlan (resolve.go) compares the
+// topology with the existing topics.
 package topology
 
 import (
@@ -16,7 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// These limits bound the time for which one heartbeat can occupy the coordinator. Kafka has none.
+// These limits on the size of a topology keep one heartbeat from blocking the coordinator for a long
+// time. Apache Kafka has no such limits.
 const (
 	maxSubtopologies   = 1000
 	maxTopicReferences = 20_000
@@ -27,7 +29,7 @@ const (
 type (
 	// Topology is a topology as a client sends it.
 	Topology = kmsg.StreamsGroupHeartbeatRequestTopology
-	// Subtopology is a part of a topology that only topics connect to the other parts.
+	// Subtopology is a part of a topology. Subtopologies exchange data only through topics.
 	Subtopology = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
 	// CopartitionGroup lists the indexes of input topics that need the same number of partitions.
 	CopartitionGroup = kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup
@@ -44,7 +46,8 @@ func (t Task) Compare(other Task) int {
 	return cmp.Or(cmp.Compare(t.Subtopology, other.Subtopology), cmp.Compare(t.Partition, other.Partition))
 }
 
-// ValidationError is the message for a client whose topology can never run.
+// ValidationError reports that a topology is invalid and can never run. Its text is sent to the
+// client.
 type ValidationError string
 
 // Error returns the message.
@@ -80,7 +83,7 @@ func sortUniqueNames(names []string) []string {
 	return slices.Compact(names)
 }
 
-// Validate returns an ValidationError if a topology is malformed or too large.
+// Validate returns a ValidationError if a topology is malformed or too large.
 func Validate(t *Topology) error {
 	if t.Epoch < 0 {
 		return newValidationError("Topology epoch must be non-negative.")
