@@ -25,12 +25,11 @@ const (
 	stopped                   // The leadership has ended, or the runtime was closed.
 )
 
-// shardActor runs one shard (the state machine of a coordinator partition) for one term of
-// leadership.
+// shardActor runs one shard (the state machine of a coordinator partition) during one leader epoch.
 //
-// The goroutine that sets mu.running is called the owner. It has exclusive access to the shard
-// and to all fields declared after mu, until it runs out of work and clears mu.running. Any
-// goroutine that holds the lock may use the fields inside mu.
+// The goroutine that sets mu.running is called the owner. Only the owner may use the shard and the
+// fields declared after mu. The owner clears mu.running when it has no more work. Any goroutine that
+// holds the lock may use the fields inside mu.
 type shardActor struct {
 	rt        *Runtime
 	partition int32
@@ -44,12 +43,12 @@ type shardActor struct {
 	mu struct {
 		sync.Mutex
 		phase    actorState
-		err      error // Returned by post while the phase is not active.
+		err      error // Returned by submitInput while the phase is not active.
 		running  bool
 		queue    []queuedShardInput
 		waiters  map[RequestID]chan<- replyOrError
 		last     RequestID
-		commit   bool          // The result of log.Committed or log.Err has changed.
+		commit   bool          // The result of log.CommittedOffset or log.Err has changed.
 		due      bool          // A timer is due.
 		settled  chan struct{} // Closed when the phase is no longer loading.
 		failedAt time.Time     // The time of the last failure; zero if there was none.
@@ -93,7 +92,7 @@ func newShardActor(rt *Runtime, partition, epoch int32, log Log) *shardActor {
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.mu.phase, a.mu.err = loading, ErrLoading
-	a.mu.running = true // The goroutine that calls begin owns the shard first.
+	a.mu.running = true // The goroutine that calls waitForPreviousActorAndLoad owns the shard first.
 	a.mu.waiters = make(map[RequestID]chan<- replyOrError)
 	a.mu.settled = make(chan struct{})
 	return a
@@ -168,8 +167,8 @@ func (a *shardActor) tryMarkRunningLocked() bool {
 	return true
 }
 
-// stop stops the actor. Waiting callers get err immediately. If the shard is handling an
-// input, it finishes that input.
+// stop stops the actor. Callers that wait for a reply get err immediately. If the shard is handling
+// an input, stop does not interrupt it.
 func (a *shardActor) stop(err error) {
 	a.cancel()
 	a.mu.Lock()
@@ -203,9 +202,10 @@ func (a *shardActor) releaseResources() {
 }
 
 // discardShardAfterError drops the coordinator partition's in-memory state and fails all waiting
-// requests. The state is then reloaded from the log, unless leadership was lost or the previous
-// failure was less than reloadPause ago. The caller must have exclusive access to the state, and
-// loses that access.
+// requests. It then starts to reload the state from the log. There is no reload if this broker has
+// lost the leadership, or if the previous failure was less than reloadPause ago.
+//
+// The caller must have exclusive access to the state (mu.running). The call ends that access.
 func (a *shardActor) discardShardAfterError(err error) {
 	if a.alarm != nil {
 		a.alarm.Stop()
@@ -261,8 +261,8 @@ func (a *shardActor) failWaitersLocked(err error) {
 	}
 }
 
-// loadDoneChan returns a channel that is closed when the loading of the coordinator's state from
-// the log has ended.
+// loadDoneChan returns a channel that is closed when the actor is no longer loading its log, whether
+// or not the load succeeded.
 func (a *shardActor) loadDoneChan() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// maxRecordBytes limits the size of a single record when the log is loaded. Kafka's records
-// are at most message.max.bytes before compression.
+// maxRecordBytes limits the size of a single record when the log is loaded. For comparison, Kafka
+// limits these records to message.max.bytes before compression.
 const maxRecordBytes = 128 << 20
 
 // loadShard rebuilds the coordinator's state from the log and then handles the queued inputs. The
@@ -67,8 +67,8 @@ func (a *shardActor) replayLog() error {
 	return nil
 }
 
-// logLevelForLoadTime returns the log level for the message that a shard was loaded. Only slow loads are
-// logged at info level, because a broker may load dozens of shards.
+// logLevelForLoadTime returns the level of the "shard loaded" log message. Only slow loads are logged
+// at info level, because a broker may load dozens of coordinator partitions.
 func logLevelForLoadTime(took time.Duration) slog.Level {
 	if took >= time.Second {
 		return slog.LevelInfo
@@ -83,8 +83,8 @@ func (a *shardActor) notifyShardLoaded() error {
 	return a.runStateTransition(0, nil, a.shard.OnLoaded)
 }
 
-// LogReplayer applies the records of a coordinator's log to in-memory state. Both coordinators
-// (Shard) and code that only reads their logs implement it.
+// LogReplayer applies the records of a coordinator's log to in-memory state. Every Shard is a
+// LogReplayer. Code that only reads a coordinator's log implements this interface too.
 type LogReplayer interface {
 	Replay(RecordMetadata, Record) error
 	ReplayTxnMarker(producerID int64, epoch int16, commit bool)

@@ -15,8 +15,9 @@ type Metrics struct {
 	Panics      prometheus.Counter   // moldau_coordinator_shard_panics_total
 	LoadSeconds prometheus.Histogram // moldau_coordinator_load_duration_seconds
 
-	// Each of these observers may be nil. They get the time to load a shard, the time that an input
-	// waited in the queue, and the time to handle an input.
+	// LoadTime records how long a shard takes to load. QueueTime records how long an input waits in
+	// the shard's queue. ProcessingTime records how long the shard takes to handle an input. Each of
+	// them may be nil.
 	LoadTime, QueueTime, ProcessingTime DurationObserver
 }
 
@@ -25,7 +26,8 @@ type DurationObserver interface {
 	Observe(now time.Time, took time.Duration)
 }
 
-// startTiming returns the current time. Without an observer, it does not read the clock.
+// startTiming returns the current time as the start of a measurement. If o is nil, it returns the
+// zero time and does not read the clock.
 func startTiming(o DurationObserver) (began time.Time) {
 	if o != nil {
 		began = time.Now()

@@ -5,10 +5,12 @@ import (
 	"unicode/utf16"
 )
 
-// PartitionForKey maps a group id or transactional id to one of n coordinator partitions. Like
-// Kafka, it computes abs(hash) % n with Java's String.hashCode, and uses 0 for math.MinInt32,
-// which has no absolute value. Clearing the sign bit instead would map half of all keys to a
-// different partition than Kafka does.
+// PartitionForKey maps a group id or transactional id to one of n coordinator partitions. Like Kafka,
+// it computes abs(hash) % n, where hash is Java's String.hashCode. The hash math.MinInt32 counts as
+// 0, because its absolute value does not fit into an int32.
+//
+// Do not replace abs by clearing the sign bit. Half of all keys would then get a different partition
+// than in Kafka.
 func PartitionForKey(key string, n int32) int32 {
 	var h int32
 	for _, u := range utf16.Encode([]rune(key)) {

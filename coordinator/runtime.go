@@ -39,18 +39,19 @@ type Options struct {
 	CommitTimeout time.Duration
 	// Now is the clock of the shards. Default time.Now. If it jumps forward, call FireDueTimers.
 	Now func() time.Time
-	// Seed, if not 0, makes the random numbers of the shards predictable. Clients can then guess member ids.
+	// Seed is the seed of the shards' random number generators; 0 selects a secure random seed. Any
+	// other value is insecure, because clients can then guess the member ids of groups.
 	Seed uint64
 	// Metrics of this runtime. Default: unregistered metrics.
 	Metrics *Metrics
 }
 
-// Runtime runs one shard (state machine) for each coordinator partition that this process leads.
-// Its methods may be called concurrently, but not from a shard or its log.
+// Runtime runs one shard (state machine) for each coordinator partition that this process leads. Its
+// methods may be called concurrently, but a Shard or a Log must not call them.
 //
-// Each shard has at most one owner, the goroutine that handles its queue. A caller that submits an
-// input to an idle shard handles that input itself. If more inputs arrive meanwhile, another
-// goroutine handles them and ends when the queue is empty. An idle shard has no goroutine.
+// At most one goroutine at a time handles the inputs of a shard. An idle shard has no goroutine, so a
+// caller that submits an input to it handles that input itself. If more inputs arrive meanwhile, a
+// new goroutine handles them and ends when the queue is empty.
 type Runtime struct {
 	opts  Options
 	loads chan struct{} // Holds one token per shard being loaded.
@@ -58,8 +59,8 @@ type Runtime struct {
 	mu struct {
 		sync.Mutex
 		closed bool
-		// epochs holds the newest known leader epoch of each partition, so that outdated
-		// elections are ignored.
+		// epochs holds the newest known leader epoch of each partition. BecomeLeader and
+		// ResignLeadership use it to ignore calls with an outdated epoch.
 		epochs map[int32]int32
 		actors map[int32]*shardActor
 	}
@@ -150,8 +151,9 @@ func (rt *Runtime) SubmitAndWait(ctx context.Context, partition int32, in any) (
 }
 
 // SubmitToAllShards passes an input to every shard of this process and returns the replies, ordered
-// by partition. It calls newInput once per shard. Shards that lose their leadership
-// meanwhile are left out; any other error ends the call, ErrLoading included.
+// by partition. It calls newInput once per shard. It skips the shards whose partition this process no
+// longer leads. If a shard fails with any other error, including ErrLoading, SubmitToAllShards
+// returns that error.
 func (rt *Runtime) SubmitToAllShards(ctx context.Context, newInput func() any) ([]any, error) {
 	var waits []<-chan replyOrError
 	for _, a := range rt.sortedActors() {
@@ -179,7 +181,8 @@ func (rt *Runtime) SubmitToAllShards(ctx context.Context, newInput func() any) (
 }
 
 // QueryAvailableShards passes the same read-only input to every shard of this process. It returns the
-// replies that arrive until ctx ends, and the number of shards that are loading, offline or too slow.
+// replies that arrive before ctx ends. unavailable counts the shards that did not reply because they
+// are loading, offline or too slow.
 func (rt *Runtime) QueryAvailableShards(ctx context.Context, in any) (replies []any, unavailable int) {
 	var waits []<-chan replyOrError
 	for _, a := range rt.sortedActors() {
@@ -192,7 +195,7 @@ func (rt *Runtime) QueryAvailableShards(ctx context.Context, in any) (replies []
 	for _, w := range waits {
 		limit := ctx
 		if len(w) > 0 {
-			limit = context.WithoutCancel(ctx) // A slow shard must not hide the replies of the others.
+			limit = context.WithoutCancel(ctx) // This reply has arrived, so take it even if ctx has ended.
 		}
 		if body, err := waitForReply(limit, w); err == nil {
 			replies = append(replies, body)
@@ -203,7 +206,8 @@ func (rt *Runtime) QueryAvailableShards(ctx context.Context, in any) (replies []
 	return replies, unavailable
 }
 
-// fireTimersRequest is the input with which FireDueTimers wakes a shard's owner. The shard does not see it.
+// fireTimersRequest is the input that FireDueTimers submits to make a shardActor fire its due timers.
+// The actor does not pass this input to Shard.Step.
 type fireTimersRequest struct{}
 
 // FireDueTimers fires the due timers of all shards, and returns when the shards have handled them.

@@ -12,12 +12,12 @@ import (
 // input, or flags saying that records were committed or timers are due.
 type workItem struct {
 	commit, due bool
-	job         queuedShardInput // job.ticket is 0 if this round has no input.
+	job         queuedShardInput // job.ticket is 0 if the work item has no input.
 }
 
-// run handles at most the given number of work items (-1 means no limit). A new goroutine handles
-// the rest. The caller must have exclusive access to the coordinator's state (mu.running), and
-// loses it when run returns.
+// run handles up to rounds work items on the calling goroutine; -1 means no limit. If more work
+// remains, run starts a new goroutine for it. The caller must have exclusive access to the
+// coordinator's state (mu.running). The call ends that access.
 func (a *shardActor) run(rounds int) {
 	for ; rounds != 0; rounds-- {
 		w, ok := a.takeNextWorkItem()
@@ -47,8 +47,10 @@ func (a *shardActor) hasMoreWork() bool {
 }
 
 // takeNextWorkItem returns the next commit notification, due timer or queued request. Commit
-// notifications come first, because they unblock the oldest requests. If there is no work, it
-// returns false. The caller must then return, because new work starts another goroutine for this shard.
+// notifications come first, because they unblock the oldest requests.
+//
+// If there is no work, takeNextWorkItem ends the caller's exclusive access to the shard and returns
+// false. The caller must not use the shard after that.
 func (a *shardActor) takeNextWorkItem() (workItem, bool) {
 	a.mu.Lock()
 	if a.mu.phase == stopped {
@@ -105,8 +107,9 @@ func (a *shardActor) runWorkItem(w workItem) error {
 	return nil
 }
 
-// fireDueTimers fires the timers that are due. If the shard meanwhile sets a timer that is already
-// due, that timer waits for the next round, so that this loop cannot run forever.
+// fireDueTimers fires the timers that are due. A timer's handler may set a new timer that is already
+// due. To avoid an endless loop, one call fires at most as many timers as the queue held at its
+// start.
 func (a *shardActor) fireDueTimers() error {
 	a.alarmAt = time.Time{}
 	now := a.newCallContext().Now
@@ -128,9 +131,9 @@ func (a *shardActor) fireDueTimers() error {
 	return nil
 }
 
-// runStateTransition runs one transition of the coordinator's state machine. It calls the given function and
-// carries out the result: it appends records, sets timers, and handles replies and outgoing
-// messages.
+// runStateTransition runs one transition of the coordinator's state machine. It calls decide and
+// executes the returned Effects: it appends the records, sets the timers, and queues the replies and
+// outgoing messages.
 func (a *shardActor) runStateTransition(t RequestID, in any, decide func(ShardCallContext) Effects) error {
 	m := a.newCallContext()
 	eff := decide(m)
@@ -151,8 +154,8 @@ func (a *shardActor) runStateTransition(t RequestID, in any, decide func(ShardCa
 }
 
 // appendAndReplay appends eff.Records to the log and applies them to the shard. If the log rejects
-// the records without writing any, the first result holds that error, and the shard can keep
-// running. The second result holds any other error.
+// the records and writes nothing, the error is returned as refused, and the shard can keep running.
+// Any other error is returned as err.
 func (a *shardActor) appendAndReplay(m ShardCallContext, eff Effects) (refused, err error) {
 	recs := eff.Records
 	base, err := a.appendRecords(m.Now, eff)
@@ -210,8 +213,9 @@ func (a *shardActor) applyEffects(now time.Time, eff Effects) {
 // within CommitTimeout.
 type commitTimeoutTimerKey struct{}
 
-// failTimedOutReplies sends ErrNotCommitted for each reply that has reached Options.CommitTimeout.
-// It then sets the timeout timer for the oldest remaining reply.
+// failTimedOutReplies fails requests with ErrNotCommitted if their reply has waited at least
+// Options.CommitTimeout for the log to commit. It then sets the timeout timer for the oldest reply
+// that still waits.
 func (a *shardActor) failTimedOutReplies(now time.Time) {
 	limit := a.rt.opts.CommitTimeout
 	for i := range a.parked {

@@ -27,10 +27,11 @@ type ShardCallContext struct {
 	NextOffset int64
 }
 
-// Effects lists the actions that a coordinator state machine (Shard) asks the runtime to perform.
-// The runtime appends Records to the log as one batch. It delivers Replies and then Sends once
-// these and all earlier records are committed. A reply whose To field is 0 is dropped, because no
-// caller waits for it. Timers are set last.
+// Effects lists the actions that a coordinator state machine (Shard) asks the runtime to perform:
+//   - The runtime first appends Records to the log as one batch.
+//   - It then sets the Timers.
+//   - When Records and all earlier records are committed, it delivers Replies and then Sends. It
+//     drops a reply whose To field is 0, because no caller waits for that reply.
 type Effects struct {
 	Records []Record
 	// Within is the transaction to which the records belong. It is nil if the records are not
@@ -63,19 +64,18 @@ type TimerRequest struct {
 type RecordMetadata struct {
 	Offset      int64
 	TimestampMs int64
-	// ProducerID and ProducerEpoch are set for transactional records, and are -1 for other
-	// records. Transactional records take effect only when ReplayMarker commits them.
+	// ProducerID and ProducerEpoch are set for transactional records, and are -1 for other records.
+	// Transactional records take effect only when Shard.ReplayTxnMarker commits them.
 	ProducerID    int64
 	ProducerEpoch int16
 }
 
-// Shard is the state machine of one coordinator partition. One goroutine at a time calls its
-// methods.
+// Shard is the state machine of one coordinator partition. One goroutine at a time calls its methods.
 //
-// A shard has two kinds of state. Only Replay and ReplayMarker change the persistent (hard) state,
+// A shard has two kinds of state. Only Replay and ReplayTxnMarker change the persistent (hard) state,
 // so replaying the log into a new shard restores it. The other methods may change the in-memory
-// (soft) state, such as waiting callers and session timeouts. Soft state is lost when the shard
-// moves to another broker.
+// (soft) state, such as waiting callers and session timeouts. Soft state is lost when the shard moves
+// to another broker.
 //
 // No method blocks, does I/O, starts a goroutine or reads a clock.
 type Shard interface {
@@ -84,12 +84,14 @@ type Shard interface {
 	Step(m ShardCallContext, t RequestID, in any) Effects
 
 	// OnAppendRejected is called if the log rejected the records returned by Step, OnTimer or
-	// OnLoaded. Nothing was written, so the runtime does not call Replay, and it drops the replies and
-	// timers that came with the records. The runtime executes the result of OnAppendRejected instead.
-	// That result must not contain records.
+	// OnLoaded. Nothing was written, so the runtime does not call Replay. The runtime discards the
+	// Effects that held the records, and executes the Effects from OnAppendRejected instead. These
+	// new Effects must not contain records.
 	//
-	// If the records came from Step, the arguments "t" and "in" are the same as in that call.
-	// Otherwise "t" is 0, and "in" is the timer's key (OnTimer) or nil (OnLoaded).
+	// The arguments depend on the method that returned the rejected records:
+	//   - Step: "t" and "in" are the same as in that call.
+	//   - OnTimer: "t" is 0, and "in" is the timer's key.
+	//   - OnLoaded: "t" is 0, and "in" is nil.
 	OnAppendRejected(m ShardCallContext, t RequestID, in any, err error) Effects
 
 	// OnTimer is called when a timer that the shard set through Effects.Timers is due. The runtime

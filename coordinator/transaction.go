@@ -16,9 +16,10 @@ type TxnIdentity struct {
 	Guard uint64
 }
 
-// TxnMarker is an input that ends a producer's transaction in a shard's log. The runtime appends
-// the marker to the log and calls Shard.ReplayTxnMarker instead of Shard.Step. The caller gets a nil
-// reply, or the log's error if the log rejected the marker.
+// TxnMarker asks the runtime to commit or abort a producer's transaction in a coordinator's log.
+// Callers submit it like any other input, but Shard.Step does not receive it. The runtime appends the
+// marker to the log and calls Shard.ReplayTxnMarker. The caller gets a nil reply on success, or the
+// log's error if the log rejected the marker.
 type TxnMarker struct {
 	ProducerID int64
 	Epoch      int16

@@ -163,8 +163,8 @@ func (l *Log) Replay(ctx context.Context, f func(batch.Batch) error) error {
 	return nil
 }
 
-// PauseCommits pauses automatic commits: records appended afterwards stay uncommitted until Commit or
-// ResumeCommits is called.
+// PauseCommits pauses automatic commits. Records that are appended afterwards stay uncommitted until
+// CommitAll, CommitUpTo or ResumeCommits is called.
 func (l *Log) PauseCommits() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

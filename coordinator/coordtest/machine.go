@@ -12,8 +12,8 @@ import (
 )
 
 // ShardSimulator is a test driver that runs one shard in the same way as coordinator.Runtime, but
-// with a simulated clock. It panics on errors for which the runtime would stop the shard. Only
-// one goroutine may use it.
+// with a simulated clock. If an error would make the real runtime stop the shard, the simulator
+// panics. Only one goroutine may use a simulator.
 type ShardSimulator struct {
 	// Log holds the shard's records.
 	Log *Log
@@ -99,7 +99,8 @@ func (m *ShardSimulator) SubmitAndGetReply(in any) (coordinator.Reply, bool) {
 	return r, ok
 }
 
-// AdvanceClock advances the clock by d, and fires each timer that becomes due at its scheduled time.
+// AdvanceClock advances the simulated clock by d. Each timer that becomes due fires when the clock
+// reaches the timer's scheduled time.
 func (m *ShardSimulator) AdvanceClock(d time.Duration) {
 	until := m.now.Add(d)
 	for {
@@ -228,7 +229,8 @@ func (m *ShardSimulator) appendMarker(t coordinator.RequestID, marker coordinato
 	m.deliverRepliesAndMessages()
 }
 
-// deliverRepliesAndMessages sends the replies and messages whose records are committed.
+// deliverRepliesAndMessages delivers the shard's pending replies and messages. Each is delivered only
+// if the log records that it waits for are committed.
 func (m *ShardSimulator) deliverRepliesAndMessages() {
 	committed := m.Log.CommittedOffset()
 	if p, ok := m.shard.(coordinator.CommitListener); ok && committed > m.published {

@@ -21,9 +21,9 @@ const (
 	coldSnapshotTimer timerKey = "cold snapshots"
 )
 
-// cleanupBatchBytes limits the size of a batch when the cleanup writes new snapshots of idle share
-// partitions. It is far below any sensible max.message.bytes, and lets requests run between
-// batches.
+// cleanupBatchBytes limits the size of the record batches in which the periodic cleanup rewrites
+// snapshots. The limit is far below any realistic max.message.bytes. Small batches also let the
+// coordinator handle requests during the cleanup.
 const cleanupBatchBytes = 128 << 10
 
 // OnLoaded implements coordinator.Shard. It starts the cleanup timers, unless the log is empty.
@@ -58,12 +58,13 @@ func (s *Shard) OnTimer(m coordinator.ShardCallContext, key any) coordinator.Eff
 	return coordinator.Effects{Sends: []any{PruneLogRequest{end}}, Timers: []coordinator.TimerRequest{s.nextPruneTimer(m.Now)}}
 }
 
-// snapshotOrDeleteIdleStates visits the share partitions whose last snapshot is old. If the topic no longer
-// exists, it deletes the state. Otherwise it writes a new snapshot, if that allows old log records
-// to be pruned.
+// snapshotOrDeleteIdleStates cleans up each share partition whose last snapshot is older than
+// ColdSnapshotInterval. If the topic no longer exists, it deletes the state. Otherwise it writes a
+// new snapshot, if that allows old log records to be pruned.
 //
-// This also covers topics that were deleted while this coordinator partition had no leader. Recent
-// snapshots are skipped, because this broker's metadata may not contain their topic yet.
+// The topic check also finds topics that were deleted while this partition of __share_group_state had
+// no leader. States with a recent snapshot are skipped, because this broker's metadata may not
+// contain their topic yet.
 func (s *Shard) snapshotOrDeleteIdleStates(m coordinator.ShardCallContext) coordinator.Effects {
 	eff := coordinator.Effects{Timers: []coordinator.TimerRequest{s.nextColdSnapshotTimer(m.Now)}}
 	oldestFirst := slices.SortedFunc(maps.Keys(s.states), func(a, b PartitionKey) int {

@@ -80,7 +80,8 @@ func (stored *storedPartitionState) readSnapshot(v *flex.Reader) {
 	stored.readDeliveryProgress(v)
 }
 
-// readUpdate applies an update. The value -1 means that a field does not change.
+// readUpdate decodes an update record and applies it to the state. If the record's leader epoch or
+// start offset is -1, that field keeps its value.
 func (stored *storedPartitionState) readUpdate(v *flex.Reader) {
 	stored.snapshotEpoch = v.Int32()
 	stored.updates++

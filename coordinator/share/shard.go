@@ -13,21 +13,24 @@ type Config struct {
 	// UpdatesPerSnapshot is how many update records may follow a snapshot. Kafka's
 	// share.coordinator.snapshot.update.records.per.snapshot.
 	UpdatesPerSnapshot int
-	// PruneInterval is how often the unneeded beginning of the log is deleted. Kafka's
-	// share.coordinator.state.topic.prune.interval.ms.
+	// PruneInterval is how often the coordinator deletes obsolete records from the start of its log.
+	// Kafka's share.coordinator.state.topic.prune.interval.ms.
 	PruneInterval time.Duration
 	// ColdSnapshotInterval is the age at which a snapshot is written again, if that lets the
 	// coordinator delete older log records. Kafka's
 	// share.coordinator.cold.partition.snapshot.interval.ms.
 	ColdSnapshotInterval time.Duration
-	// CountPartitions returns the number of a topic's partitions in the newest metadata, or 0.
+	// CountPartitions returns a topic's partition count from the newest cluster metadata. It returns
+	// 0 if the topic does not exist.
 	CountPartitions func(topicID [16]byte) int32
 }
 
-// PartitionStateOperation is what a Request does. Each operation is one API of Kafka.
+// PartitionStateOperation selects what a PartitionStateRequest does. Each operation corresponds to
+// one Kafka API, such as ReadShareGroupState.
 type PartitionStateOperation int8
 
-// The operations, with the fields of PartitionStateRequest.State that they use.
+// The operations of the share coordinator. The comment on each operation lists the fields of the
+// request's PartitionState that the operation uses.
 const (
 	Initialize  PartitionStateOperation = iota // Creates or replaces a state: StateEpoch, StartOffset.
 	Read                                       // Returns a state and fences earlier leaders: LeaderEpoch.
@@ -36,7 +39,8 @@ const (
 	ReadSummary                                // Returns a state without its batches.
 )
 
-// PartitionStateRequest is an operation for the share coordinator. The coordinator replies with a Result.
+// PartitionStateRequest asks the share coordinator to perform an operation on the state of one share
+// partition. The reply is a PartitionStateResult.
 type PartitionStateRequest struct {
 	PartitionKey
 	PartitionState
@@ -44,7 +48,8 @@ type PartitionStateRequest struct {
 	Operation PartitionStateOperation
 }
 
-// PartitionStateResult is the reply to a Request. Only Read and ReadSummary return a state.
+// PartitionStateResult is the reply to a PartitionStateRequest. Only the operations Read and
+// ReadSummary return a state.
 type PartitionStateResult struct {
 	PartitionState
 
@@ -63,8 +68,8 @@ type storedPartitionState struct {
 	PartitionState
 
 	snapshotEpoch int32
-	// createdMs is when a request last caused a snapshot. writtenMs is when any snapshot was last
-	// written, including the periodic rewrites of an unchanged state.
+	// createdMs is the time of the last snapshot that a request caused. writtenMs is the time of the
+	// last snapshot of any kind, including the periodic rewrites of an unchanged state.
 	createdMs, writtenMs int64
 
 	snapshotOffset int64 // The log is needed from this offset on.
@@ -74,8 +79,8 @@ type storedPartitionState struct {
 	highestLeaderEpoch int32
 }
 
-// Shard is the state machine of one partition of __share_group_state. It implements
-// coordinator.Shard and must be called as that interface says.
+// Shard is the share coordinator for one partition of __share_group_state. It implements
+// coordinator.Shard, and callers must follow the rules of that interface.
 type Shard struct {
 	cfg    Config
 	states map[PartitionKey]*storedPartitionState
@@ -126,7 +131,8 @@ func (s *Shard) validateRequest(req PartitionStateRequest) PartitionStateResult 
 	return PartitionStateResult{}
 }
 
-// executeRequest returns the state for the reply to a valid request, and the records to write.
+// executeRequest executes a request that has passed validation. It returns the state to put into the
+// reply, and the records to append to the log.
 func (s *Shard) executeRequest(req PartitionStateRequest, nowMs int64) (reply PartitionState, records []coordinator.Record) {
 	stored := s.states[req.PartitionKey]
 	switch req.Operation {
@@ -166,9 +172,10 @@ func encodeInitialSnapshotRecord(req PartitionStateRequest, replaced *storedPart
 	return encodeSnapshotRecord(req.PartitionKey, initial)
 }
 
-// computeStateUpdate returns the new start offset and DeliveryCompleteCount after a write, together
-// with the batches of this write only. It ignores an outdated offset or count, because a leader's
-// writes can arrive out of order.
+// computeStateUpdate returns the change that a Write request makes to the stored state. The result
+// has the new start offset and DeliveryCompleteCount, but only the batches from the request. An
+// outdated offset or count in the request is ignored, because a leader's writes can arrive out of
+// order.
 func computeStateUpdate(stored, written PartitionState) PartitionState {
 	switch {
 	case written.StartOffset > stored.StartOffset:
@@ -199,5 +206,6 @@ func (s *Shard) OnAppendRejected(m coordinator.ShardCallContext, t coordinator.R
 	return coordinator.Effects{Replies: []coordinator.Reply{{To: t, Err: err}}}
 }
 
-// ReplayTxnMarker implements coordinator.Shard. The log has no transactions.
+// ReplayTxnMarker implements coordinator.Shard. It does nothing, because __share_group_state contains
+// no transactional records.
 func (*Shard) ReplayTxnMarker(int64, int16, bool) {}

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// PartitionKey identifies a share partition: one partition as one share group consumes it.
+// PartitionKey identifies a share partition: the combination of a share group and a topic partition.
 type PartitionKey struct {
 	Group     string
 	TopicID   [16]byte
@@ -46,7 +46,8 @@ type PartitionState struct {
 	// StartOffset is the first offset that may still be delivered. If it is Unknown, the partition's
 	// leader applies share.auto.offset.reset.
 	StartOffset int64
-	// DeliveryCompleteCount counts the records after StartOffset that are done (KIP-1226).
+	// DeliveryCompleteCount is the number of records after StartOffset that need no further delivery
+	// (KIP-1226).
 	DeliveryCompleteCount int32
 	// Batches is never modified in place, so the coordinator can put it into replies without copying
 	// it.
@@ -62,12 +63,14 @@ type StateBatch struct {
 	DeliveryCount int16
 }
 
-// compareDeliveryProgress orders two batches by how far the delivery of their records has come.
+// compareDeliveryProgress compares two batches by delivery count, and then by delivery state. The
+// greater batch is the one whose delivery is further advanced.
 func compareDeliveryProgress(a, b StateBatch) int {
 	return cmp.Or(cmp.Compare(a.DeliveryCount, b.DeliveryCount), cmp.Compare(a.DeliveryState, b.DeliveryState))
 }
 
-// sortAndMergeBatches turns any batches into a sorted list without overlaps and without offsets before start.
+// sortAndMergeBatches sorts the batches, merges overlapping batches, and drops the offsets below
+// start. The input may be in any order.
 func sortAndMergeBatches(batches []StateBatch, start int64) []StateBatch {
 	for i := 1; i < len(batches); i++ {
 		if before := batches[i-1]; batches[i].First <= before.Last || before.First > before.Last {

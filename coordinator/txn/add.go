@@ -35,9 +35,10 @@ func (s *Shard) addPartitions(t coordinator.RequestID, in AddPartitionsRequest) 
 	s.reply(t, newAddPartitionsResponse(in, func(string, int32) int16 { return 0 }))
 }
 
-// validateAddPartitions returns an error code unless the producer may add partitions now. It checks
-// for the states PrepareCommit and PrepareAbort before it compares producer ids. In these states, a
-// client whose producer id ran out of epochs may already use its new producer id.
+// validateAddPartitions returns 0 if the producer may add partitions now, and an error code
+// otherwise. It must check for the states PrepareCommit and PrepareAbort before it compares producer
+// ids. The reason is that a client whose producer id ran out of epochs may already use its new id in
+// these states.
 func (e *transactionalIDState) validateAddPartitions(in AddPartitionsRequest) int16 {
 	switch {
 	case in.TransactionalID == "":

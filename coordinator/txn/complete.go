@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// completeRetry is the delay before retrying a failed write of the record that completes a
-// transaction. The producer has to wait for the retry.
+// completeRetry is the delay before the coordinator retries a failed write of a CompleteCommit or
+// CompleteAbort record. The producer cannot start its next transaction until that write succeeds.
 const completeRetry = 100 * time.Millisecond
 
 // newWriteMarkersRequest returns the request to write commit or abort markers to the transaction's

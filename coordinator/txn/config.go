@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Config configures a shard. Start from DefaultConfig, because a zero field means zero,
-// not a default.
+// Config configures a Shard. Start from DefaultConfig, because New does not replace zero durations
+// with their defaults.
 type Config struct {
 	// MaxTimeout is the longest transaction timeout that a producer may request. Default
 	// 15 min. Kafka's transaction.max.timeout.ms.
@@ -20,9 +20,9 @@ type Config struct {
 	// IDExpirationInterval is how often the shard deletes expired ids. Default 1 h.
 	// Kafka's transaction.remove.expired.transaction.cleanup.interval.ms.
 	IDExpirationInterval time.Duration
-	// Version returns the finalized transaction.version (KIP-890), which determines the record
-	// format and how the coordinator itself ends a transaction. The shard calls it whenever it
-	// writes records. Default: always 2.
+	// Version returns the finalized level of the feature transaction.version (KIP-890). The level
+	// selects the record format, and the protocol version for aborts that the coordinator starts
+	// itself. The shard calls Version whenever it writes records. Default: always 2.
 	Version func() int16
 	// Logger logs what happens to transactions. Default: nothing is logged.
 	Logger *slog.Logger

@@ -23,8 +23,8 @@ type endTxnDecision struct {
 	code int16
 }
 
-// endTxn handles EndTxn (26), versions 0 to 5. The response means that the outcome is
-// decided; the markers are written later.
+// endTxn handles EndTxn (26), versions 0 to 5. It responds when the transaction's outcome is decided,
+// and does not wait until the markers are written.
 func (s *Shard) endTxn(q pendingRequest, req *kmsg.EndTxnRequest) {
 	e, ask := s.lookupTxnState(req.TransactionalID), endTxnRequest{producerIDAndEpoch{req.ProducerID, req.ProducerEpoch}, req.Commit}
 	var v endTxnDecision
@@ -54,8 +54,9 @@ func (s *Shard) endTxn(q pendingRequest, req *kmsg.EndTxnRequest) {
 	}
 }
 
-// decideEndTxnV1 decides how to handle EndTxn from a client that keeps its epoch across
-// transactions. It cannot tell whether a delayed EndTxn belongs to the previous transaction.
+// decideEndTxnV1 decides how to handle EndTxn from a client that keeps its epoch across transactions.
+// With such a client, a delayed EndTxn of the previous transaction looks the same as an EndTxn of the
+// current transaction.
 func (e *transactionalIDState) decideEndTxnV1(ask endTxnRequest) endTxnDecision {
 	switch {
 	case ask.id != e.producerID:
@@ -73,8 +74,9 @@ func (e *transactionalIDState) decideEndTxnV1(ask endTxnRequest) endTxnDecision 
 }
 
 // decideEndTxnV2 decides how to handle EndTxn from a client whose epoch increases with every
-// transaction (KIP-890). A request with the previous epoch is a retry after a lost response. A
-// client that does not know whether a transaction is open may always abort.
+// transaction (KIP-890). It treats a request with the previous epoch as a retry after a lost
+// response. It accepts an abort even if no transaction is open, because the client may not know
+// whether one is open.
 func (e *transactionalIDState) decideEndTxnV2(ask endTxnRequest) endTxnDecision {
 	bumped := int(ask.epoch)+1 == int(e.epoch) && e.epoch != maxEpoch // maxEpoch comes from fencing, not from EndTxn.
 	rotated := ask.id == e.prevProducerID && ask.epoch == lastEpoch && e.epoch == 0
@@ -99,9 +101,9 @@ func (e *transactionalIDState) decideEndTxnV2(ask endTxnRequest) endTxnDecision 
 	return endTxnDecision{end: true}
 }
 
-// prepareCommitOrAbort writes the PrepareCommit or PrepareAbort record of e's transaction and sends the
-// markers. It returns the state that e will have when all markers are written. ok is false if
-// a new producer id is needed and none is available.
+// prepareCommitOrAbort writes the PrepareCommit or PrepareAbort record for a transaction, and asks
+// the broker to write the markers. done is the state that the transactional id will have after all
+// markers are written. ok is false if a new producer id is needed and none is available.
 func (s *Shard) prepareCommitOrAbort(e *transactionalIDState, commit bool, version int16) (done *transactionalIDState, ok bool) {
 	next := *e
 	next.status = prepareAbort

@@ -9,8 +9,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// The first request versions that support the error PRODUCER_FENCED. Older clients get
-// INVALID_PRODUCER_EPOCH, which they handle in the same way.
+// The first versions of InitProducerId and EndTxn that support the error PRODUCER_FENCED. Older
+// clients get INVALID_PRODUCER_EPOCH instead, which they treat as being fenced.
 const (
 	initFenced = 4
 	endFenced  = 2
@@ -25,8 +25,9 @@ func fencedErrorCodeForVersion(code, version, since int16) int16 {
 	return code
 }
 
-// errorCodeForFailedAppend returns the error code for a record that the log refused. If the record is
-// too large, a retry cannot help. Kafka answers UNKNOWN_SERVER_ERROR in that case.
+// errorCodeForFailedAppend returns the error code for a client whose record could not be appended to
+// the log. The code is normally COORDINATOR_NOT_AVAILABLE, which clients retry. If the record is too
+// large, a retry cannot help, so the code is UNKNOWN_SERVER_ERROR, as in Kafka.
 func errorCodeForFailedAppend(err error) int16 {
 	if _, ok := errors.AsType[*batch.TooLargeError](err); ok {
 		return kerr.UnknownServerError.Code

@@ -8,8 +8,8 @@ import "github.com/twmb/franz-go/pkg/kerr"
 // about every 32,000 transactions.
 const idBatch = 10
 
-// allocateProducerID allocates an unused producer id. The id is never reused, even if the log refuses the
-// record that contains it.
+// allocateProducerID returns an unused producer id, or false if the shard has none left. An id is
+// never reused, even if the record that contains it cannot be appended to the log.
 func (s *Shard) allocateProducerID() (int64, bool) {
 	if s.nextID == s.endID {
 		return noID, false

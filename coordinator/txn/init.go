@@ -60,9 +60,9 @@ func (s *Shard) stateAfterInitProducerID(e *transactionalIDState, id string, was
 			last:        noEpoch,
 		}, 0, ok
 	case e.isPreparingCommitOrAbort():
-		// This case must come before the isValidProducerID check. If the producer epoch overflowed when the
-		// transaction ended, the client already uses a new producer id. isValidProducerID would wrongly
-		// reject that id until the transaction is complete.
+		// Check this case before isValidProducerID. If the producer id ran out of epochs when the
+		// transaction ended, the client already uses a new producer id. isValidProducerID would
+		// wrongly reject the new id until the transaction is complete.
 		return nil, kerr.ConcurrentTransactions.Code, true
 	case !e.isValidProducerID(was):
 		return nil, kerr.ProducerFenced.Code, true

@@ -23,14 +23,16 @@ func txnStateRecordKey(id string) []byte {
 	return key.AppendTo(nil)
 }
 
-// toRecord returns the transaction as a record. level is the finalized transaction.version.
+// toRecord encodes the transaction as a record of __transaction_state. level is the finalized level
+// of the feature transaction.version.
 func (t *transaction) toRecord(level int16) coordinator.Record {
 	v := kmsg.NewTxnMetadataValue()
 	v.ProducerID, v.ProducerEpoch = t.producerID, t.epoch
 	v.TimeoutMillis, v.State = t.timeoutMs, t.status
 	v.LastUpdateTimestamp, v.StartTimestamp = t.updateMs, t.startMs
-	// If any tagged field is set, use record version 1, whatever transaction.version is. The values
-	// must not be lost, because a producer may already have received them.
+	// Only record version 1 can store the tagged fields. Use it if one of them is set, even at
+	// transaction.version 0. Their values must not be lost, because a producer may already have
+	// received them.
 	if level >= flexibleRecords || t.prevProducerID != noID || t.nextProducerID != noID || t.clientVersion != 0 {
 		v.Version = 1
 		v.PreviousProducerID, v.NextProducerID = t.prevProducerID, t.nextProducerID
@@ -139,6 +141,6 @@ func (s *Shard) setOrDeleteTxnState(id string, t *transaction) {
 	}
 }
 
-// ReplayTxnMarker implements coordinator.Shard. The records of this log are never part of a
-// transaction.
+// ReplayTxnMarker implements coordinator.Shard. It does nothing, because __transaction_state contains
+// no transactional records.
 func (s *Shard) ReplayTxnMarker(int64, int16, bool) {}

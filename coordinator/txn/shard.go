@@ -21,9 +21,10 @@ type ClientRequest struct {
 	Body kmsg.Request
 }
 
-// AddPartitionsRequest adds partitions to a transaction. With VerifyOnly it only checks that they are in
-// the transaction. The reply is a *kmsg.AddPartitionsToTxnResponseTransaction with the
-// error codes of AddPartitionsToTxn version 2 and later.
+// AddPartitionsRequest asks the coordinator to add partitions to a transaction. If VerifyOnly is set,
+// the coordinator only checks that they are in the transaction. The reply is a
+// *kmsg.AddPartitionsToTxnResponseTransaction. It uses the error codes of AddPartitionsToTxn version
+// 2 and later.
 type AddPartitionsRequest struct {
 	kmsg.AddPartitionsToTxnRequestTransaction
 	// ClientVersion is the transaction protocol version (KIP-890) that the producer uses. It
@@ -70,16 +71,15 @@ type ProducerIDBlockRequest struct {
 	Count int32
 }
 
-// Shard is the state machine of the transactional ids in one partition of
-// __transaction_state. It implements coordinator.Shard and must be called as that
-// interface says.
+// Shard is the transaction coordinator for one partition of __transaction_state. It implements
+// coordinator.Shard, and callers must follow the rules of that interface.
 //
-// Tests check these invariants after every step (check):
+// Tests check these invariants after every input (check_test.go):
 //
-//	ongoing names the ids whose status is Ongoing
-//	only a preparing or ongoing transaction has partitions
-//	only a preparing transaction has a next producer id
-//	if requests wait for producer ids, the shard has asked for ids
+//   - The map "ongoing" holds exactly the transactional ids in the state Ongoing.
+//   - A transaction has partitions only in the states Ongoing, PrepareCommit and PrepareAbort.
+//   - nextProducerID is set only in the states PrepareCommit and PrepareAbort.
+//   - If requests wait for producer ids, a ProducerIDBlockRequest is in flight.
 type Shard struct {
 	cfg     Config
 	ids     map[string]*transactionalIDState
@@ -130,7 +130,7 @@ func New(cfg Config) *Shard {
 	}
 }
 
-// Step implements coordinator.Shard. It handles one input: a Request, AddPartitionsRequest,
+// Step implements coordinator.Shard. It handles one input: a ClientRequest, AddPartitionsRequest,
 // ListTransactionsRequest, ShardStatsRequest, MarkersWrittenEvent or ProducerIDBlock.
 func (s *Shard) Step(m coordinator.ShardCallContext, t coordinator.RequestID, in any) coordinator.Effects {
 	s.resetStepState(m)
@@ -226,7 +226,7 @@ type timerKey struct {
 	id   string
 }
 
-// String returns the timer's name in test scripts.
+// String returns the name by which test scripts refer to the timer.
 func (k timerKey) String() string {
 	switch k.kind {
 	case scanTimer:

@@ -49,8 +49,8 @@ type transaction struct {
 	timeoutMs      int32
 	status         kmsg.TransactionState
 	topics         []TopicPartitions // Sorted, without duplicates.
-	// startMs is the time when the newest transaction began; -1 if there was none since
-	// InitProducerId.
+	// startMs is the start time of the newest transaction, in Unix milliseconds. It is -1 if no
+	// transaction has started since the last InitProducerId.
 	startMs  int64
 	updateMs int64
 	// clientVersion is the transaction protocol version (KIP-890) that the newest transaction
@@ -63,9 +63,9 @@ type transaction struct {
 type transactionalIDState struct {
 	transaction
 
-	// last is the previous epoch if the producer itself requested the latest epoch bump, and noEpoch
-	// otherwise. The coordinator uses it to recognize a retry of that request. A failover loses the
-	// value; the retrying producer is then fenced, which is safe.
+	// last lets the coordinator recognize a retry of a request that bumped the epoch. If the producer
+	// itself requested the latest bump, last is the epoch before that bump. Otherwise it is noEpoch.
+	// A coordinator failover loses the value. A retrying producer is then fenced, which is safe.
 	last int16
 	// written is true if all transaction markers are written, but appending the CompleteCommit or
 	// CompleteAbort record failed and must be retried.
@@ -93,8 +93,8 @@ func (t *transaction) isCommittingOrCommitted() bool {
 // get.
 func (t *transaction) isEpochExhausted() bool { return t.epoch >= lastEpoch }
 
-// nextEpoch returns the epoch plus one, capped at maxEpoch, because an overflow would let
-// every fenced producer write again.
+// nextEpoch returns the epoch plus one, but at most maxEpoch. The limit prevents an overflow, which
+// would let every fenced producer write again.
 func (t *transaction) nextEpoch() int16 { return min(t.epoch, lastEpoch) + 1 }
 
 // containsPartition reports whether a partition is in the transaction.

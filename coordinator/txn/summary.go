@@ -2,10 +2,11 @@ package txn
 
 import "time"
 
-// ShardStatsRequest asks a shard to describe its transactions for metrics. The reply is a Summary.
+// ShardStatsRequest asks a shard for statistics about its transactions, for use in metrics. The reply
+// is a ShardStats.
 type ShardStatsRequest struct{}
 
-// ShardStats describes the transactions of a shard.
+// ShardStats holds statistics about the transactions of one __transaction_state partition.
 type ShardStats struct {
 	TransactionalIDs, Open int
 	OldestOpenAge          time.Duration // 0 if no transaction is open.

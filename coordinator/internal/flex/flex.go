@@ -13,7 +13,8 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/group/assign"
 )
 
-// valueVersion is the only version of these record values. Kafka extends them with tagged fields.
+// valueVersion is the version of every record value that this package handles. No other version
+// exists, because Kafka extends these records with tagged fields instead.
 const valueVersion = 0
 
 // EncodeRecordKey encodes a record key: the record type, the group id and further strings, such as a member id.
@@ -30,7 +31,8 @@ func NewTombstone(recordType int16, parts ...string) coordinator.Record {
 	return coordinator.Record{Key: EncodeRecordKey(recordType, parts...)}
 }
 
-// NewRecordValue returns a record value that holds only the version.
+// NewRecordValue returns the beginning of a record value: the encoded version. The caller appends the
+// fields.
 func NewRecordValue() []byte { return kbin.AppendInt16(nil, valueVersion) }
 
 // TaggedField is an encoded tagged field.
@@ -39,7 +41,8 @@ type TaggedField struct {
 	Value []byte // Nil omits the field.
 }
 
-// NewTaggedInt64 returns a tagged field with the default 0, which is omitted if it has that value.
+// NewTaggedInt64 returns a tagged field that holds v. If v is 0, the default value,
+// AppendTaggedFields omits the field.
 func NewTaggedInt64(tag uint32, v int64) TaggedField {
 	if v == 0 {
 		return TaggedField{}
@@ -94,7 +97,8 @@ type Reader struct{ kbin.Reader }
 // NewReader returns a reader of b.
 func NewReader(b []byte) *Reader { return &Reader{kbin.Reader{Src: b}} }
 
-// ReadRecordValue checks the version of a record value and calls read, which must decode all the rest.
+// ReadRecordValue checks the version of a record value, and then calls read to decode the fields. It
+// returns an error unless read consumes exactly the remaining bytes.
 func ReadRecordValue(value []byte, read func(*Reader)) error {
 	r := NewReader(value)
 	if version := r.Int16(); version != valueVersion {

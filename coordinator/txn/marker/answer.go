@@ -17,8 +17,8 @@ const (
 	markerRejected                        // Give up: fenced by a newer coordinator or producer.
 )
 
-// classifyErrorCode classifies error codes as Kafka does. Unknown codes are retried, because no
-// marker may get lost.
+// classifyErrorCode returns the action for an error code in a WriteTxnMarkers response. The actions
+// match Kafka's. An unknown code causes a retry, because a marker must never be lost.
 func classifyErrorCode(code int16) errorCodeAction {
 	switch code {
 	case 0,

@@ -21,15 +21,16 @@ type SendMarkersEvent struct {
 	Markers   txn.WriteMarkersRequest
 }
 
-// CoordinatorResignedEvent tells the sender that this broker no longer leads the partition of
-// __transaction_state as of Epoch. The new coordinator sends the outstanding markers.
+// CoordinatorResignedEvent tells the sender that this broker no longer leads a partition of
+// __transaction_state. The sender drops that partition's pending markers whose coordinator epoch is
+// at most Epoch. The new coordinator sends these markers again.
 type CoordinatorResignedEvent struct {
 	Partition int32
 	Epoch     int32
 }
 
-// ResponseEvent reports the response to a Request. Response is nil if no response arrived; the
-// markers may or may not be written in that case.
+// ResponseEvent reports the response to an OutboundRequest. Response is nil if no response arrived.
+// In that case it is unknown whether the markers were written.
 type ResponseEvent struct {
 	Request  uint64
 	Response *kmsg.WriteTxnMarkersResponse
@@ -78,22 +79,23 @@ type Config struct {
 	// RequestPartitions is the maximum number of partitions in one request. Default 5000,
 	// which keeps requests far below the size limit.
 	RequestPartitions int
-	// InFlight is the maximum number of in-flight requests to one broker. Default 5. With a
-	// limit of 1, new markers would wait for replication twice: for the previous request and
-	// then for their own.
+	// InFlight is the maximum number of in-flight requests to one broker. Default 5. A limit of 1
+	// would add latency: new markers would wait for the replication of the previous request, and then
+	// for their own replication.
 	InFlight int
 	// Logger logs what happens to markers. Default: nothing is logged.
 	Logger *slog.Logger
 }
 
-// Sender sends the markers of the coordinators on one broker. Only one goroutine may use
-// it at a time.
+// Sender sends the transaction markers for all transaction coordinators of this broker. Only one
+// goroutine may use it at a time.
 //
-// Tests check these invariants after every step (check):
+// Tests check these invariants after every event (check_test.go):
 //
-//	each partition that a transaction waits for is in one queue, in one request,
-//	or waits for its retry
-//	a broker with a queue has as many open requests as it may have
+//   - Each outstanding marker is in exactly one place: in a broker's queue, in an in-flight request,
+//     or in the retry list.
+//   - Markers stay in a broker's queue only if that broker already has Config.InFlight requests in
+//     flight.
 type Sender struct {
 	cfg      Config
 	jobs     map[pendingTxnKey]*pendingTxn
@@ -296,8 +298,8 @@ func (s *Sender) resendToNewLeaders(now time.Time) {
 	}
 }
 
-// retryDelayedMarkers queues markers that wait for a retry to be sent to their partition leaders
-// again. It goes through them in order and stops when the callback returns false.
+// retryDelayedMarkers moves markers from the retry list to the queues of their partition leaders. It
+// takes them in order, and stops at the first entry for which ready returns false.
 func (s *Sender) retryDelayedMarkers(now time.Time, ready func(delayedMarkers) bool) {
 	n := 0
 	for n < len(s.retries) && ready(s.retries[n]) {
