@@ -53,7 +53,8 @@ type ApacheBroker struct {
 // NewApacheBroker returns a stopped Apache Kafka with an empty data directory.
 func NewApacheBroker(t testing.TB) *ApacheBroker {
 	t.Helper()
-	// Pick the two ports independently, because port+1 may be in use even if port is free.
+	// The controller gets its own free port. It cannot simply use the broker's port plus one, because
+	// that port may be in use.
 	port, controller := findTwoFreePorts(t)
 	a := &ApacheBroker{dir: filepath.Join(t.TempDir(), "data"), port: port, controller: controller}
 	t.Cleanup(func() {

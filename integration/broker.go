@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Broker is a broker in its own process. A restart changes neither its address nor its data
-// directory. Each method fails the test if it does not succeed, and must be called from the
-// test's goroutine.
+// Broker is a Moldau or Apache Kafka broker that runs as a separate process. It keeps its address and
+// its data directory across restarts. A method fails the test if its operation fails. Call the
+// methods only from the test's goroutine.
 type Broker interface {
 	// Addr returns the HOST:PORT for clients.
 	Addr() string
@@ -47,8 +47,8 @@ func waitUntil(ctx context.Context, what string, ok func() bool) error {
 
 var portsTried atomic.Int32
 
-// findFreeAddr returns a free loopback address, a different one in each call. The port is below those that
-// the system gives to outgoing connections, so it stays free while a broker restarts.
+// findFreeAddr returns a free loopback address. Each call returns a different port. The port is below
+// the ephemeral port range, so no outgoing connection can take it while a broker restarts.
 func findFreeAddr(t testing.TB) string {
 	t.Helper()
 	const firstPort, ports = 25_000, 4000

@@ -19,7 +19,8 @@ import (
 type consumerClient struct {
 	name  string
 	group bool // The client uses a consumer group and survives a broker restart.
-	// start returns the function that consumes the topic. start may skip the test.
+	// start returns the function that consumes the topic. start skips the test if the client is not
+	// installed.
 	start func(t *testing.T, addr, topic string) func(ctx context.Context, into *recordDeliveryChecker) error
 }
 
@@ -63,8 +64,8 @@ type redeliveryFilter struct {
 	}
 }
 
-// forwardIfNew passes a record to the recordDeliveryChecker unless its offset was added before. It returns an
-// error if records of a partition arrive out of order.
+// forwardIfNew passes a record to the recordDeliveryChecker, unless the record is a redelivery. It
+// returns an error if the consumer skipped an offset or if the checker rejects the record.
 func (s *redeliveryFilter) forwardIfNew(into *recordDeliveryChecker, partition int32, offset int64, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,7 +146,8 @@ func newSaramaGroupConsumer(_ *testing.T, addr, topic string) func(context.Conte
 			all.Go(func() {
 				defer func() { _ = group.Close() }() // The result does not matter any more.
 				for ctx.Err() == nil {
-					// An error means a rebalance or a restart. The next call joins again.
+					// Ignore the error: it comes from a rebalance or a broker restart. The next call
+					// to Consume joins the group again.
 					_ = group.Consume(ctx, []string{topic}, h)
 				}
 			})

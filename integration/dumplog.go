@@ -32,7 +32,7 @@ func runDumpLogTool(t *testing.T, dir string) []string {
 	}
 	var found []string
 	for decoder, files := range byDecoder {
-		// The length of a command line is limited. 500 paths are far below the limit.
+		// Pass at most 500 paths per call, to stay far below the maximum length of a command line.
 		for chunk := range slices.Chunk(files, 500) {
 			args := []string{"--files", strings.Join(chunk, ",")}
 			if decoder != "" {
@@ -83,8 +83,8 @@ func groupFilesByDumpLogDecoder(dir string) (map[string][]string, error) {
 	return found, err
 }
 
-// parseDumpLogProblems returns the problems in the output of kafka-dump-log for these files. The
-// tool always exits with 0.
+// parseDumpLogProblems returns the problems that kafka-dump-log printed for the given files. The
+// output must be parsed, because the tool exits with 0 even if it finds problems.
 func parseDumpLogProblems(stdout, stderr string, files []string) []string {
 	var found []string
 	file := ""

@@ -15,7 +15,7 @@ import (
 )
 
 // javaClasses compiles the programs in the directory "java", once per test process, and returns the
-// class path. It returns an javaUnavailableError if a required tool is missing.
+// class path. It returns a javaUnavailableError if a required tool is missing.
 var javaClasses = sync.OnceValues(func() (string, error) {
 	for _, tool := range []string{"java", "javac", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -156,8 +156,8 @@ func (p *javaProcess) closeStdin(t testing.TB) {
 	}
 }
 
-// wait waits until the program has exited successfully and all its output lines were passed to
-// the callback.
+// wait waits until the program has exited and all its output lines were processed. It fails the test
+// if the program exits with an error or does not exit in time.
 func (p *javaProcess) wait(t testing.TB, within time.Duration) {
 	t.Helper()
 	select {

@@ -76,8 +76,9 @@ func newRecordDeliveryChecker(want int, ordered bool) *recordDeliveryChecker {
 	return c
 }
 
-// checkRecord adds a line that was read, without its newline. It returns an error if the line was
-// never written, was read before, or is out of order.
+// checkRecord checks a line that a consumer has read, and marks it as received. The line must not
+// include its newline. checkRecord returns an error if the line was never written, was read before,
+// or is out of order.
 func (c *recordDeliveryChecker) checkRecord(line []byte) error {
 	head, _, _ := bytes.Cut(line, []byte(" "))
 	n, err := strconv.Atoi(string(head))

@@ -157,7 +157,8 @@ func (m *MoldauBroker) startProcess(t testing.TB, args []string) {
 // hasCrashed reports whether the process has ended without Stop or Kill.
 func (m *MoldauBroker) hasCrashed() bool { return m.cmd != nil && len(m.exited) > 0 }
 
-// Stop implements Broker. It fails the test if the shutdown takes long or ends with an error.
+// Stop implements Broker. It fails the test if the shutdown takes more than a minute or ends with an
+// error.
 func (m *MoldauBroker) Stop(t testing.TB) {
 	t.Helper()
 	if err := m.signalAndWait(t, syscall.SIGTERM); err != nil {

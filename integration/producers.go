@@ -19,7 +19,8 @@ import (
 // producerClient is a client that writes each line of a text into a topic as one record.
 type producerClient struct {
 	name string
-	// start returns the function that produces the lines. start may skip the test.
+	// start returns the function that produces the lines. start skips the test if the client is not
+	// installed.
 	start func(t *testing.T, addr, topic string) func(ctx context.Context, lines io.Reader) error
 }
 

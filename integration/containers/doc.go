@@ -1,11 +1,15 @@
-// Package containers tests the container image as users start it: with Testcontainers for Go,
-// Java, Node and Python, with the start sequences of further Testcontainers modules, with a
-// volume, and together with other containers. It is a module of its own, because
-// testcontainers-go has many dependencies.
+// Package containers tests the container image in the ways in which users start it:
 //
-// The tests need a container engine and the image; "make integration" provides both. Begin
-// with module_test.go. The start sequences are in replays.go.
+//   - with Testcontainers for Go, Java, Node and Python;
+//   - with copies of the startup sequences of other Testcontainers modules (replays.go);
+//   - with a volume;
+//   - together with other containers.
 //
-// Tests of the running broker are elsewhere: in package broker, in compat, and, for the binary
-// as a process, in integration.
+// The package is a separate Go module, because testcontainers-go has many dependencies.
+//
+// The tests need a container engine and the image; "make integration" provides both. Begin with
+// module_test.go.
+//
+// The behavior of a running broker is tested elsewhere: in the packages broker, compat and
+// integration.
 package containers

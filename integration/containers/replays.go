@@ -84,7 +84,8 @@ const (
 	noZooKeeper = "no ZooKeeper was started"
 )
 
-// startZooKeeper starts ZooKeeper in the container, as scripts for Kafka before 4.0 do.
+// startZooKeeper holds the shell commands that start ZooKeeper in the container. Startup scripts for
+// Kafka versions before 4.0 contain these commands.
 var startZooKeeper = joinLines(
 	"echo 'clientPort=2181' > zookeeper.properties",
 	"echo 'dataDir=/var/lib/zookeeper/data' >> zookeeper.properties",
@@ -93,7 +94,8 @@ var startZooKeeper = joinLines(
 	"export KAFKA_ZOOKEEPER_CONNECT='localhost:2181'",
 )
 
-// formatInConfigure makes the image's configure script format the data directory.
+// formatInConfigure holds shell commands that edit the image's configure script, so that this script
+// also formats the data directory.
 var formatInConfigure = joinLines(
 	"sed -i '/KAFKA_ZOOKEEPER_CONNECT/d' /etc/confluent/docker/configure",
 	`echo 'kafka-storage format --ignore-formatted -t "4L6g3nShT-eMCtK--X86sw" -c /etc/kafka/kafka.properties' >> /etc/confluent/docker/configure`,
@@ -190,10 +192,11 @@ func rustStartupSequences() map[string]startupSequence {
 	}}
 }
 
-// strimziStartupSequences returns the startup sequence of Strimzi's test container, which uses a
-// server.properties file and calls Kafka's scripts from the working directory. The startup
-// script's file mode is 700 in decimal, not octal, so the file's group may execute it but its
-// owner may not.
+// strimziStartupSequences returns the startup sequence of Strimzi's test container. Its script writes
+// a server.properties file and calls Kafka's scripts by relative paths.
+//
+// Strimzi gives the script the file mode 700 in decimal, which is 0o1274. With this mode, the file's
+// group may execute the script, but the file's owner may not.
 func strimziStartupSequences() map[string]startupSequence {
 	const script = "/testcontainers_start.sh"
 	return map[string]startupSequence{"strimzi": {

@@ -15,7 +15,8 @@ type Anomaly struct {
 
 func (a Anomaly) String() string { return a.Name + ": " + a.Text }
 
-// FindAnomalies returns the anomalies of a history.
+// FindAnomalies checks the recorded client operations of a test run, and returns all anomalies that
+// it finds.
 func FindAnomalies(h *History) []Anomaly {
 	c := newAnomalyChecker(h)
 	c.checkOffsetValueConflicts()
@@ -129,9 +130,12 @@ func (c *anomalyChecker) checkOffsetValueConflicts() {
 	})
 }
 
-// checkReadCommittedIsolation finds records that a read_committed client must not receive: aborted records
-// (G1a), records that nobody sent (phantom), and records of the client's own open transaction
-// (precommitted-read).
+// checkReadCommittedIsolation finds records that a read_committed client received but must not
+// receive. It reports these anomalies:
+//
+//   - "G1a": the record belongs to an aborted transaction.
+//   - "phantom": nobody sent the record.
+//   - "precommitted-read": the record belongs to the client's own open transaction.
 func (c *anomalyChecker) checkReadCommittedIsolation() {
 	look := func(reader *ClientOperation, r Record) {
 		switch w := c.writer[r.Value]; {
@@ -155,10 +159,12 @@ func (c *anomalyChecker) checkReadCommittedIsolation() {
 	}
 }
 
-// checkLostWrites finds committed records that are missing at the end of the run. The anomaly is
-// "lost-write" if later records of the partition exist, and "unseen" otherwise. It also finds
-// transactions with an unknown outcome that are only partly present ("torn"). Such a
-// transaction counts as committed if a client has read one of its records.
+// checkLostWrites finds committed records that are missing at the end of the run. If the outcome of a
+// transaction is unknown, a record counts as committed if a client has read it. The anomalies are:
+//
+//   - "lost-write": a record is missing, and its partition has later records.
+//   - "unseen": a record is missing, and its partition has no later records.
+//   - "torn": a transaction has an unknown outcome, and only some of its records are present.
 func (c *anomalyChecker) checkLostWrites() {
 	last := make(map[Partition]int64)
 	for p, records := range c.Final {
@@ -194,11 +200,12 @@ func (c *anomalyChecker) checkLostWrites() {
 }
 
 // forEachConsecutiveRecordPair calls f for each pair of consecutive records with the same client and
-// partition. The first callback selects the records of an operation, such as the polled or the sent
-// records.
+// partition. The callback "of" selects which records of an operation to use, such as the polled
+// records or the sent records.
 //
-// f receives the previous record, the current record, and whether both belong to the same
-// operation. The previous record is nil at the start and after a reset of the consumer's position.
+// f receives the previous record, the current record, and whether both belong to the same operation.
+// The previous record is nil for a client's first record in a partition, and after a reset of the
+// consumer's position.
 func (c *anomalyChecker) forEachConsecutiveRecordPair(of func(*ClientOperation) []Record, f func(before *Record, r *Record, within bool)) {
 	type step struct {
 		record *Record
@@ -232,8 +239,8 @@ func addPrefixIfInternalAnomaly(name string, one bool) string {
 	return name
 }
 
-// checkPollOrder finds consumers that go backwards (nonmonotonic-poll) or skip records that existed at
-// that time (poll-skip).
+// checkPollOrder finds consumers that read offsets out of order (anomaly "nonmonotonic-poll"), and
+// consumers that skip committed records (anomaly "poll-skip").
 func (c *anomalyChecker) checkPollOrder() {
 	c.forEachConsecutiveRecordPair(func(op *ClientOperation) []Record { return op.Polls }, func(before, r *Record, one bool) {
 		if before == nil {
@@ -252,9 +259,9 @@ func (c *anomalyChecker) checkPollOrder() {
 	})
 }
 
-// checkSendOrder finds records of a producer whose offsets are not in send order
-// (nonmonotonic-send). Records of other producers may be interleaved, because Kafka does not
-// isolate writes.
+// checkSendOrder checks that the records of one producer have increasing offsets in the order in
+// which it sent them (anomaly "nonmonotonic-send"). Kafka allows records of other producers in
+// between, so gaps are not an anomaly.
 func (c *anomalyChecker) checkSendOrder() {
 	c.forEachConsecutiveRecordPair(func(op *ClientOperation) []Record { return op.Sends }, func(before, r *Record, one bool) {
 		if before != nil && r.Offset <= before.Offset {
@@ -303,9 +310,9 @@ func findInputValueOfOutput(op *ClientOperation, value string) string {
 	return ""
 }
 
-// checkWatermarks finds high watermarks and last stable offsets that decrease, and last stable
-// offsets above the high watermark. It ignores responses from an earlier leader epoch,
-// because, as in Kafka, a former leader returns stale offsets until it learns about the new
+// checkWatermarks checks that high watermarks and last stable offsets never decrease. It also checks
+// that a last stable offset never exceeds the high watermark. It ignores responses from an earlier
+// leader epoch: as in Kafka, a former leader returns stale offsets until it learns about the new
 // leader.
 func (c *anomalyChecker) checkWatermarks() {
 	last := make(map[Partition]WatermarkSample)
@@ -327,8 +334,9 @@ func (c *anomalyChecker) checkWatermarks() {
 	}
 }
 
-// checkCommittedOffsets finds committed offsets that decrease or disappear; the tests never reset
-// offsets. Like checkWatermarks, it ignores responses from an earlier leader epoch.
+// checkCommittedOffsets finds committed offsets that decrease or disappear. Both are anomalies,
+// because the tests never reset offsets. It ignores responses from a former group coordinator, which
+// have an earlier leader epoch.
 func (c *anomalyChecker) checkCommittedOffsets() {
 	type key struct {
 		group     string

@@ -11,10 +11,13 @@ import (
 	"gonum.org/v1/gonum/graph/topo"
 )
 
-// checkDependencyCycles finds cycles of operations in which each operation reads a write of the
-// previous one (anomaly "G1c"). It also finds cycles that appear when operations must keep their
-// real-time order (anomaly "G1c-realtime"). It ignores the order between writes, because Kafka lets
-// the writes of different producers interleave.
+// checkDependencyCycles reports two kinds of cycles between operations:
+//
+//   - "G1c": each operation in the cycle reads a record that the previous operation wrote.
+//   - "G1c-realtime": each operation reads such a record, or begins after the previous one ended.
+//
+// It ignores the order between writes, because Kafka lets the writes of different producers
+// interleave.
 func (c *anomalyChecker) checkDependencyCycles() {
 	reads := simple.NewDirectedGraph()
 	for n := range c.ops {
@@ -59,9 +62,9 @@ func (c *anomalyChecker) reportCycles(name string, g *simple.DirectedGraph) bool
 	return found
 }
 
-// addRealtimeEdges adds a path from each operation to all operations that began after it ended. The
-// paths go through a chain of nodes that represent points in time, which needs fewer edges
-// than connecting each pair directly.
+// addRealtimeEdges adds to the graph a path from each operation to all operations that began after it
+// ended. The paths go through a chain of extra nodes, which represent points in time. This needs
+// fewer edges than one edge for each pair of operations.
 func (c *anomalyChecker) addRealtimeEdges(g *simple.DirectedGraph) {
 	type moment struct {
 		at    time.Duration

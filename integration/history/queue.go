@@ -25,7 +25,8 @@ type ShareSession struct {
 	Deliveries     []RecordDelivery
 }
 
-// AcknowledgementType is a member's decision about a record. Except for Ignore, the values are those of the protocol.
+// AcknowledgementType says how a share group member acknowledges a record. The values match the Kafka
+// protocol, except for Ignore, which means that the member sends no acknowledgement.
 type AcknowledgementType int8
 
 // The decisions of a member.
@@ -37,13 +38,14 @@ const (
 	Renew // The member renews the lock once, and then lets it expire.
 )
 
-// RecordDelivery is one acquisition of one record.
+// RecordDelivery describes one delivery of a record to a share group member, and the member's
+// acknowledgement.
 type RecordDelivery struct {
 	Record
 	Count                    int // The delivery count in the response.
 	FetchSent, FetchAnswered time.Duration
 	Ack                      AcknowledgementType
-	AckOutcome               OperationOutcome // Aborted means that the broker refused it.
+	AckOutcome               OperationOutcome // Aborted means that the broker refused the acknowledgement.
 	AckSent, AckAnswered     time.Duration
 }
 
@@ -58,9 +60,10 @@ func (d shareSessionDelivery) String() string {
 	return fmt.Sprintf("%s in leader epoch %d: %+v", d.session.Member, d.session.LeaderEpoch, d.RecordDelivery)
 }
 
-// FindShareGroupAnomalies returns the anomalies of a run that ended with an empty queue:
+// FindShareGroupAnomalies returns the anomalies of a test run. The run must have continued until the
+// share group had no more records to deliver. The anomalies are:
 //
-//   - never-delivered: no member received a produced record.
+//   - never-delivered: a record was produced, but no member received it.
 //   - unfinished: deliveries stopped before an accept, a reject or the delivery limit.
 //   - wrong-value: a delivery does not have the value that was produced at its offset.
 //   - count-out-of-range: a delivery count is below one or above the limit.
@@ -109,19 +112,22 @@ func (h *ShareGroupHistory) findRecordAnomaly(record Record, deliveries []shareS
 	return ""
 }
 
-// findDeliveryConflict returns the name of an anomaly in two deliveries of the same record, or "".
+// findDeliveryConflict compares two deliveries of the same record. If they conflict, it returns the
+// name of the anomaly. Otherwise it returns "".
 func (h *ShareGroupHistory) findDeliveryConflict(first, second shareSessionDelivery) string {
 	if second.FetchAnswered < first.FetchAnswered {
 		first, second = second, first
 	}
-	// A deposed leader can deliver records until it learns of its successor.
+	// A delivery from an older leader epoch is not an anomaly, because a former leader can deliver
+	// records until it learns of the new leader.
 	if second.session.LeaderEpoch < first.session.LeaderEpoch {
 		return ""
 	}
 	sameLeader := first.session.LeaderEpoch == second.session.LeaderEpoch
 	afterAck := first.AckOutcome == Committed && first.AckAnswered < second.FetchSent
-	// A fetch that was already waiting can also get the record after the acknowledgement. The higher count
-	// shows the order, if the lock cannot have ended before the acknowledgement was confirmed.
+	// The second fetch may have been sent before the acknowledgement, and may have waited in the
+	// broker. Its delivery still came after the acknowledgement if it has a higher delivery count,
+	// and if the broker confirmed the acknowledgement while the first record lock was still held.
 	ackedWithinLock := first.AckOutcome == Committed &&
 		first.AckAnswered < min(first.FetchSent+h.minRecordLockDuration(), first.session.ConfirmedUntil)
 	afterAck = afterAck || sameLeader && ackedWithinLock && second.Count > first.Count
@@ -136,7 +142,8 @@ func (h *ShareGroupHistory) findDeliveryConflict(first, second shareSessionDeliv
 	return ""
 }
 
-// minRecordLockDuration returns how long a lock lasts at least, by the clock of the history.
+// minRecordLockDuration returns the shortest time for which the broker may hold a record lock. It is
+// the configured duration minus a margin for imprecise timers.
 func (h *ShareGroupHistory) minRecordLockDuration() time.Duration {
 	const timerPrecision = 10 * time.Millisecond
 	return h.LockDuration - timerPrecision

@@ -1,7 +1,8 @@
-// Package mixed tests clusters in which each node is a process of Moldau or of Apache Kafka. Both
-// start from the same settings file, and Apache's tools judge the result.
+// Package mixed tests clusters that contain both Moldau processes and Apache Kafka processes. Both
+// kinds of node start from the same settings file. The tests check the results with Apache Kafka's
+// tools.
 //
 // The tests take minutes and need the build tag "mixed". Run them with "make mixed", which builds the
-// binary and fetches Apache Kafka. Begin reading in cluster_test.go, and for TLS, SASL and ACLs in
-// security_test.go.
+// binary and downloads Apache Kafka. Start reading in cluster_test.go. The tests of TLS, SASL and
+// ACLs are in security_test.go.
 package mixed

@@ -50,8 +50,8 @@ func main() {
 }
 
 // run injects faults into the source code, one at a time, and prints whether the tests detect each
-// fault. The faults are shuffled and numbered from 1. The parameter "after" is the number of faults
-// to skip, and "count" is the last fault to test.
+// fault. It shuffles the faults with seed and numbers them from 1. It tests the faults with the
+// numbers after+1 to count.
 func run(ctx context.Context, root string, folders []string, after, count int, seed uint64, limit time.Duration, command []string) error {
 	commands, err := splitArgsIntoCommands(command)
 	if err != nil {
@@ -158,8 +158,8 @@ func (p mutationTester) runTestsWithoutMutation(ctx context.Context) error {
 	}
 }
 
-// testMutation injects a fault, runs the test commands, and returns whether they detected the
-// fault.
+// testMutation injects a fault and runs the test commands. The returned verdict says whether they
+// detected the fault.
 func (p mutationTester) testMutation(ctx context.Context, s mutationSite) (verdict string, err error) {
 	binary, err := p.buildMutant(ctx, s)
 	if ctx.Err() != nil {

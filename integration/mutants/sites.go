@@ -37,8 +37,8 @@ func collapseToOneLine(text string) string {
 	return text
 }
 
-// findMutationsInFolder returns the possible mutations in all non-test files under folder that are built
-// on this system.
+// findMutationsInFolder returns the possible mutations in the Go files under folder. It skips tests,
+// test data, and files for Windows or macOS.
 func findMutationsInFolder(root, folder string) ([]mutationSite, error) {
 	var sites []mutationSite
 	err := filepath.WalkDir(filepath.Join(root, folder), func(path string, d os.DirEntry, err error) error {
@@ -145,8 +145,8 @@ func isKafkaErrorCode(n *ast.SelectorExpr) bool {
 	return ok && id.Name == "kerr" && n.Sel.Name != "ErrorForCode" && n.Sel.Name != "Error" && n.Sel.Name != "TypedErrorForCode"
 }
 
-// kafkaErrorCodesInFile returns the error codes of package kerr in a file, in the order of their first
-// use.
+// kafkaErrorCodesInFile returns the Kafka error codes (package kerr) that a source file uses, in the
+// order of their first use.
 func kafkaErrorCodesInFile(file *ast.File) []string {
 	var codes []string
 	ast.Inspect(file, func(n ast.Node) bool {

@@ -23,8 +23,8 @@ func NewRAMDisk(t *testing.T, sizeBytes int64) RAMDisk {
 	return d
 }
 
-// Fill uses up all free space. A file can still grow to the end of its last page, so the first
-// write that fails is usually written in part.
+// Fill uses up all free space of the disk. An existing file can still grow to the end of its last
+// page. Therefore the first write that fails usually stores some of its bytes.
 func (d RAMDisk) Fill(t *testing.T) {
 	t.Helper()
 	f, err := os.Create(d.fillerFilePath())

@@ -43,7 +43,8 @@ func NewVirtualHost(t *testing.T, n int) VirtualHost {
 	return h
 }
 
-// RemoveAddress takes the host's address away. The host does not answer packets to it any more.
+// RemoveAddress removes the host's IP address, so the host no longer answers packets that are sent to
+// this address.
 func (h VirtualHost) RemoveAddress(t *testing.T) {
 	t.Helper()
 	runCommand(t, append(h.Exec, "ip", "address", "flush", "dev", "eth0")...)

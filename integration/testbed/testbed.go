@@ -1,10 +1,10 @@
-// Package testbed gives each process of a test its own network address and its own disk, so
-// that the test can drop packets and fill disks.
+// Package testbed gives each process of a test its own network address and its own disk, so that the
+// test can drop packets and fill disks.
 //
-// The test runs again in new Linux namespaces (see EnsureLinuxNamespaces), which have no route to the outside and
-// end with the test. Each host is a network namespace, and the test's own namespace is the router
-// between the hosts. The package needs unprivileged user namespaces or root, and the programs
-// unshare, nsenter, mount, ip and nft.
+// EnsureLinuxNamespaces restarts the test in new Linux namespaces. These namespaces have no route to
+// the outside, and they disappear when the test ends. Each VirtualHost is a network namespace, and
+// the test's own namespace is the router between the hosts. The package needs unprivileged user
+// namespaces or root, and the programs unshare, nsenter, mount, ip and nft.
 package testbed
 
 import (
@@ -18,9 +18,10 @@ import (
 // new Linux namespaces.
 const insideVariable = "MOLDAU_INSIDE_TESTBED"
 
-// EnsureLinuxNamespaces reports whether the test already runs in its own Linux namespaces. If not, EnsureLinuxNamespaces
-// reruns the test in a child process in new namespaces, with the given extra flags, and
-// reports the child's result through t. The caller must then return.
+// EnsureLinuxNamespaces returns true if the test already runs in its own Linux namespaces. Otherwise
+// it reruns the test in a child process, in new namespaces and with the given extra flags. It then
+// reports the child's result through t and returns false. In that case the calling test must return
+// at once.
 func EnsureLinuxNamespaces(t *testing.T, flags ...string) bool {
 	t.Helper()
 	if os.Getenv(insideVariable) != "" {

@@ -1,4 +1,4 @@
-// Package replication tests what a cluster promises about replicated partitions: their leaders,
-// where replicas are, and what survives a change of the leader. Each test runs whole nodes in a
-// testing/synctest bubble, with Kafka's default timeouts. Begin with cluster_test.go.
+// Package replication tests replicated partitions in a cluster: leader election, replica placement,
+// and which data survives a leader change. Each test runs complete nodes in a testing/synctest
+// bubble, with Kafka's default timeouts. Start reading in cluster_test.go.
 package replication

@@ -1,3 +1,4 @@
-// Package suite contains only tests. They run the compatibility suite (package compat) and its
-// random requests (compat/differential) against in-process brokers, and check the reports.
+// Package suite contains only tests. They run the Kafka compatibility suite (package compat) against
+// in-process brokers, and check its reports. They do the same with the random requests of package
+// compat/differential.
 package suite
