@@ -18,8 +18,8 @@ type AppendResult struct {
 	// TimestampMs is the newest timestamp of the batch. With LogAppendTime it is the time of
 	// the append.
 	TimestampMs int64
-	// Duplicate says that the batch had been appended before. The other fields describe that
-	// first append. The caller must wait for replication as for a new batch.
+	// Duplicate is true if the same batch was appended before. The offsets and the timestamp then
+	// describe that earlier append. The caller must still wait until the batch is replicated.
 	Duplicate bool
 	// FlushDue is true if at least Config.FlushMessages records are not synced. The caller must then
 	// call Flush before it acknowledges the batch. The caller must not hold its own lock during Flush,
@@ -40,9 +40,9 @@ func (l *Log) Append(now time.Time, b batch.Batch, epoch int32, o producer.Appen
 	return l.appendAsLeader(now, b, epoch, o, producer.Trusted, 0)
 }
 
-// AppendWithVerificationGuard appends, as the leader, a batch that may begin a transaction. g is
-// the verification guard (KIP-890) that TxnVerificationGuard returned for the batch. See Append for
-// the errors.
+// AppendWithVerificationGuard is like Append, but for a batch that may begin a transaction. g is the
+// token that TxnVerificationGuard returned before the caller verified the transaction with the
+// coordinator (KIP-890). The errors are the same as for Append.
 func (l *Log) AppendWithVerificationGuard(now time.Time, b batch.Batch, epoch int32, o producer.AppendOrigin, g producer.VerificationGuard) (AppendResult, error) {
 	return l.appendAsLeader(now, b, epoch, o, g, 0)
 }
@@ -150,9 +150,9 @@ func (l *Log) AppendAsFollower(now time.Time, batches []byte) error {
 	return l.Err()
 }
 
-// ReserveDiskSpace reserves disk space for the next append of up to n bytes, if the file system
-// supports that. It is for callers that cannot roll back if the append fails. Only the log's
-// single writer may call it.
+// ReserveDiskSpace reserves n bytes of disk space for the next append, if the file system supports
+// reservations. A caller that cannot undo its own changes after a failed append uses it to detect a
+// full disk in advance. It must not run concurrently with appends or truncations.
 func (l *Log) ReserveDiskSpace(n int) error {
 	if err := l.Err(); err != nil {
 		return err
@@ -208,8 +208,8 @@ func (l *Log) validateReplicaBatches(batches []byte) (batchSummary, error) {
 	return x, nil
 }
 
-// writeBatches appends batches to the active segment, and begins a new segment first if necessary. It
-// logs when writes begin to fail and when they succeed again.
+// writeBatches appends batches to the active segment, and rolls a new segment first if necessary. It
+// logs one message when writes start to fail, and another when they succeed again.
 func (l *Log) writeBatches(now time.Time, batches []byte, x batchSummary) error {
 	err := l.tryWriteBatches(now, batches, x)
 	switch refused := err != nil; {

@@ -2,5 +2,6 @@
 
 package logstore
 
-// checkInvariants verifies the invariants of Log in builds with the tag invariants.
+// checkInvariants does nothing in normal builds. With the build tag "invariants", the version in
+// check.go checks the invariants of Log.
 func (l *Log) checkInvariants() {}

@@ -10,9 +10,9 @@ import (
 
 // offsetCheckpointFile is a checkpoint file of the data directory, with one offset for each log.
 //
-// After a failed write, it is unknown whether the file holds the old or the new offsets. The store
-// assumes the worse case, the higher offset, which could lose data after a crash. It also rewrites
-// the file at the next checkpoint, even if no offset has changed.
+// After a failed write, the file may hold the old or the new offsets. The store then assumes that it
+// holds the higher offset of each log, because an offset that is too high can cause data loss after a
+// crash. The store also rewrites the file at the next checkpoint, even if no offset has changed.
 type offsetCheckpointFile struct {
 	name     string
 	most     map[partitionKey]int64 // The highest offsets that the file on disk may contain.
@@ -49,8 +49,8 @@ func sortedCheckpointEntries(values map[partitionKey]int64) []checkpoint.Partiti
 }
 
 // collectCheckpointOffsets returns each partition's offset for a checkpoint file. For an open log,
-// the first callback supplies the offset, or returns false to omit the log. A log that failed to
-// open keeps its previously checkpointed offset, which the second callback supplies.
+// the callback "tell" returns the offset, or false to omit the log. A log that failed to open keeps
+// its old offset, which the callback "found" selects from the checkpoints read at startup.
 func (s *Store) collectCheckpointOffsets(tell func(*Log) (int64, bool), found func(checkpointOffsets) int64) map[partitionKey]int64 {
 	all := make(map[partitionKey]int64)
 	s.mu.Lock()
@@ -83,9 +83,9 @@ func (s *Store) writeOffsetCheckpoints() error {
 	return s.writeRecoveryPointsLocked()
 }
 
-// writeStartOffsetsLocked writes the checkpoint of log start offsets. Unlike Kafka, it also
-// includes a start offset that equals the first segment's base offset, because deleted older
-// segments may reappear after a power failure.
+// writeStartOffsetsLocked writes the checkpoint of log start offsets. Kafka omits a start offset that
+// equals the base offset of the log's first segment. This function includes it, because older
+// segments that were deleted may reappear after a power failure.
 func (s *Store) writeStartOffsetsLocked() error {
 	return s.pointsFile.starts.write(s, s.collectCheckpointOffsets(func(l *Log) (int64, bool) { return l.StartOffset(), l.StartOffset() > 0 },
 		func(p checkpointOffsets) int64 { return p.start }))

@@ -15,9 +15,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// errCleaningStopped ends a round of compaction early because the log was truncated, deleted or
-// closed, because retention removed its segments, or because the broker stops. The log is
-// unchanged.
+// errCleaningStopped means that a round of compaction ended early. This happens if the log was
+// truncated, deleted or closed, if retention removed the segments, or if the broker is stopping. The
+// segments that were being compacted stay unchanged.
 var errCleaningStopped = errors.New("compaction was stopped")
 
 // maxCleanedBytes is the largest size of a compacted segment, because indexes store positions
@@ -27,7 +27,8 @@ const maxCleanedBytes = math.MaxInt32
 // cleanBufferBytes is the size of the write buffer for compacted segments.
 const cleanBufferBytes = 1 << 20
 
-// planCompaction returns the plan for a round of compaction, and the closed segments.
+// planCompaction returns the plan for a round of compaction. It also returns a description of each
+// segment except the active one.
 func (l *Log) planCompaction(now time.Time, st *logState) (compact.Plan, []compact.SegmentInfo, error) {
 	rules := l.config.Load().compactionRules()
 	if rules.MaxLag > 0 { // Segment.FirstBatchTimestamp requires the writer lock.
@@ -88,9 +89,9 @@ func (c *compactionRound) run(p compact.Plan, list []compact.SegmentInfo) (compa
 	for below < len(list) && list[below].Base < keys.NextOffsetToScan() {
 		below++
 	}
-	// Write the recovery point to disk before compacting. Compaction can leave an offset gap between
-	// segments. If compaction is later turned off, crash recovery treats such a gap above the recovery
-	// point as lost records; see checkGapAfterSegment.
+	// Write the recovery point to disk before compacting, because compaction can leave an offset gap
+	// between segments. If the gap were above the stored recovery point and compaction were later
+	// turned off, crash recovery would mistake the gap for lost records (see checkGapAfterSegment).
 	if err := c.log.store.writeOffsetCheckpoints(); err != nil {
 		return compact.Stats{}, 0, err
 	}
@@ -285,13 +286,13 @@ func (w *compactedSegmentWriter) flush() error {
 	return err
 }
 
-// finish completes the .cleaned files and syncs them and their directory. This must happen before
-// they replace the source segments.
+// finish completes the .cleaned files and syncs them and their directory. Call it before these files
+// replace the source segments.
 //
-// The argument is the base offset of the last non-empty source segment. If compaction removed all
-// batches from that offset on, finish adds an empty segment there, so that the new segments still
-// cover that source segment. Otherwise crash recovery would keep the source segment, and deleted
-// values could reappear.
+// filled is the base offset of the last non-empty source segment. If compaction removed all batches
+// from that offset on, finish adds an empty segment at that offset. The reason is that crash recovery
+// removes only the source segments within the offset range of the new segments. A source segment that
+// remained could bring deleted values back.
 func (w *compactedSegmentWriter) finish(filled int64) error {
 	if len(w.made) == 0 { // The source segments had no batches.
 		if err := w.startSegment(); err != nil {
@@ -328,13 +329,18 @@ func (w *compactedSegmentWriter) deleteFiles() error {
 	return errors.Join(errs...)
 }
 
-// replaceWithCompactedSegments replaces the source segments with the compacted segments, whose files
-// must already be durable. end is the offset after the last source segment. Reads that are in
-// progress on the source segments continue. Appends wait during the swap.
+// replaceWithCompactedSegments replaces the source segments with the compacted segments (fresh),
+// whose files must already be durable. end is the offset after the last source segment. Reads of the
+// source segments can continue, but appends wait.
 //
-// After a crash, recoverInterruptedCompaction undoes the swap if a .cleaned file still exists, and
-// completes the swap otherwise. Therefore the renames to .swap must be durable before a source
-// segment is removed, and the removals must be durable before a compacted file gets its final name.
+// The replacement has three steps, and each step must be durable before the next one begins:
+//
+//  1. Rename the compacted files from .cleaned to .swap.
+//  2. Remove the source segments.
+//  3. Give the .swap files their final names.
+//
+// After a crash, recoverInterruptedCompaction undoes the replacement if a .cleaned file still exists.
+// Otherwise it completes the replacement.
 func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []*segment.Segment, end int64) error {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -373,9 +379,9 @@ func (l *Log) replaceWithCompactedSegments(c *compactionRound, sources, fresh []
 	return nil
 }
 
-// undoSegmentSwap deletes the compacted files of an incomplete segment swap. If the deletion fails,
-// it marks the log as failed, because the next startup would find the files and complete the
-// swap.
+// undoSegmentSwap deletes the compacted segments after they failed to replace the old segments. If
+// the deletion also fails, it marks the log as failed, because the next startup would find the
+// remaining files and complete the replacement.
 func (l *Log) undoSegmentSwap(fresh []*segment.Segment, why error) error {
 	for _, seg := range fresh {
 		for _, suffix := range []string{segment.SwapSuffix, segment.CleanedSuffix} {
@@ -418,9 +424,9 @@ func (l *Log) replaceWithCompactedFiles(sources, fresh []*segment.Segment) error
 	return l.removeProducerSnapshots(func(offset int64) bool { return slices.Contains(gone, offset) })
 }
 
-// moveToNextSegment adjusts a log position after compaction has replaced the given segments. A
-// position at the very end of these segments moves to the start of the next segment. Other
-// positions are unchanged.
+// moveToNextSegment returns the position m, corrected for a compaction that has replaced the source
+// segments. If m is at the very end of these segments, the result is the start of the next segment,
+// whose base offset is end. Otherwise the result is m.
 func (m LogPosition) moveToNextSegment(sources []*segment.Segment, end int64) LogPosition {
 	if m.Offset >= end && m.Segment >= sources[0].BaseOffset() && m.Segment < end {
 		return LogPosition{m.Offset, end, 0}

@@ -15,18 +15,18 @@ import (
 // CleanerConfig limits the resources of compaction. The zero value of a field means its
 // default.
 type CleanerConfig struct {
-	// MapBytes limits the memory of the key-to-offset map of a compaction round. Each key
-	// takes 24 bytes, regardless of its length. While the map is being resized, it temporarily
-	// needs 50% more. Default 128 MiB. Kafka's log.cleaner.dedupe.buffer.size.
+	// MapBytes limits the memory of the key-to-offset map of a compaction round. Each key takes 24
+	// bytes, regardless of its length. While the map is being resized, it temporarily needs 50% more.
+	// Default 128 MiB. It corresponds to Kafka's log.cleaner.dedupe.buffer.size.
 	MapBytes int64
-	// MapLoad is the maximum load factor of the key-to-offset map, from 0 to 1. Default 0.9.
-	// Kafka's log.cleaner.io.buffer.load.factor.
+	// MapLoad is the maximum load factor of the key-to-offset map, from 0 to 1. Default 0.9. It
+	// corresponds to Kafka's log.cleaner.io.buffer.load.factor.
 	MapLoad float64
-	// BytesPerSecond limits reads and writes together. Default: no limit. Kafka's
+	// BytesPerSecond limits reads and writes together. Default: no limit. It corresponds to Kafka's
 	// log.cleaner.io.max.bytes.per.second.
 	BytesPerSecond float64
-	// Backoff is how long to wait if no log needs compaction. Default 15 s, at least 100 ms.
-	// Kafka's log.cleaner.backoff.ms.
+	// Backoff is how long to wait if no log needs compaction. Default 15 s, at least 100 ms. It
+	// corresponds to Kafka's log.cleaner.backoff.ms.
 	Backoff time.Duration
 }
 
@@ -43,11 +43,12 @@ func (c CleanerConfig) withDefaults() CleanerConfig {
 }
 
 // RunCleaner compacts logs, one at a time, until ctx ends. It starts with the log that has the
-// highest dirty ratio. Call it once, after Load; it must return before Close. It calls
-// settings before each round, so the configuration can change at run time.
+// highest dirty ratio. It calls the settings function before each pass over the logs, so the
+// configuration can change at run time. Call RunCleaner once, after Load, and wait for it to return
+// before you call Close.
 //
-// If a log is damaged, RunCleaner logs an error and skips that log until the broker restarts.
-// After a disk error it retries the log later.
+// If a log is damaged, RunCleaner logs an error and skips that log until the broker restarts. After a
+// disk error it retries the log later.
 func (s *Store) RunCleaner(ctx context.Context, settings func() CleanerConfig) {
 	for ctx.Err() == nil {
 		cfg := settings().withDefaults()
@@ -184,8 +185,8 @@ type byteRateLimiter struct {
 	spent          float64 // Bytes processed in the current period.
 }
 
-// pacerNap is the minimum time that the compaction throttle sleeps. pacerWindow limits how
-// much idle time can be saved up for a later burst.
+// These constants tune byteRateLimiter. pacerNap is the shortest time that the limiter sleeps.
+// pacerWindow is the longest idle time for which the limiter allows a later burst above the rate.
 const (
 	pacerNap    = 50 * time.Millisecond
 	pacerWindow = 300 * time.Millisecond

@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// manyLogs is the minimum number of changed logs for which shutdown syncs the whole file
-// system instead of each log. Syncing one log takes six fsync calls. For a few logs that is
-// still faster, because a file system sync also waits for the writes of other programs.
+// manyLogs is the number of changed logs from which shutdown syncs the whole file system at once.
+// With fewer logs, it is faster to sync each log, although that takes six fsync calls per log. The
+// reason is that a file system sync also waits for the writes of other programs.
 const manyLogs = 256
 
 // closeLogs writes the indexes and producer snapshots of all logs, and syncs their files. If one
@@ -70,8 +70,8 @@ func (l *Log) prepareClose() error {
 	if err := l.takeProducerSnapshot(l.writer.tail); err != nil {
 		return l.wrapIOError("close", err)
 	}
-	// Treat the active segment as complete, so that the next sync covers its indexes as well as its
-	// data.
+	// Queue the active segment for a sync like a rolled segment, so that the next sync covers its
+	// indexes as well as its data.
 	if st.activeSegment().HasUnsyncedIndexes() || l.FlushedOffset() < st.end.Offset {
 		l.sync.names.recordChange() // New index files may need a directory sync.
 		l.sealSegment(st.activeSegment())
@@ -105,9 +105,9 @@ func (l *Log) syncAndCloseFiles() error {
 	return nil
 }
 
-// syncWholeFileSystem makes many logs durable at shutdown by syncing the whole file system instead
-// of each file. It syncs twice: after writing the temporary leader epoch files, and after renaming
-// them. If it fails, no log is marked as synced.
+// syncWholeFileSystem makes many logs durable at shutdown by syncing the whole file system instead of
+// each file. It writes the leader epoch files under temporary names, syncs, renames the files, and
+// syncs again. If it fails, it marks no log as synced.
 func (s *Store) syncWholeFileSystem(v vfs.VolumeSyncer, logs []*Log) error {
 	logs = slices.DeleteFunc(slices.Clone(logs), func(l *Log) bool { return !l.isOnlyActiveSegmentUnsynced() || !v.ContainsDir(l.Dir()) })
 	if len(logs) < manyLogs {

@@ -11,61 +11,62 @@ import (
 
 // Config configures one log. The zero value of a field means its default, except for booleans.
 type Config struct {
-	// SegmentBytes is the maximum size of a segment. Default 1 GiB, at most 2^31-1. Kafka's
-	// segment.bytes.
+	// SegmentBytes is the maximum size of a segment. Default 1 GiB, at most 2^31-1. It corresponds to
+	// Kafka's segment.bytes.
 	SegmentBytes int64
-	// SegmentAge is the maximum difference between timestamps in a segment. Default 7 days.
-	// Kafka's segment.ms.
+	// SegmentAge is the maximum difference between timestamps in a segment. Default 7 days. It
+	// corresponds to Kafka's segment.ms.
 	SegmentAge time.Duration
-	// SegmentJitter is the maximum random time that is subtracted from SegmentAge, so that
-	// many logs do not roll their segments at the same time. Default 0. Kafka's
+	// SegmentJitter is the maximum random time that is subtracted from SegmentAge, so that many logs
+	// do not roll their segments at the same time. Default 0. It corresponds to Kafka's
 	// segment.jitter.ms.
 	SegmentJitter time.Duration
-	// SegmentIndexBytes is the maximum size of each index of a segment. Default 10 MiB. Kafka's
-	// segment.indexFile.bytes.
+	// SegmentIndexBytes is the maximum size of each index of a segment. Default 10 MiB. It
+	// corresponds to Kafka's segment.index.bytes.
 	SegmentIndexBytes int64
-	// IndexIntervalBytes is the number of log bytes between two index entries. Default 4096. Kafka's
-	// index.interval.bytes.
+	// IndexIntervalBytes is the number of log bytes between two index entries. Default 4096. It
+	// corresponds to Kafka's index.interval.bytes.
 	IndexIntervalBytes int64
 
-	// RetentionBytes is the size above which old segments are removed. Default and negative: no
-	// limit. Kafka's retention.bytes.
+	// RetentionBytes is the log size above which old segments are removed. Zero (the default) or a
+	// negative value means no limit. It corresponds to Kafka's retention.bytes.
 	RetentionBytes int64
-	// RetentionAge is how long a segment is kept after its newest timestamp. Default 7 days;
-	// negative: forever. Kafka's retention.ms.
+	// RetentionAge is how long a segment is kept after its newest timestamp. The default is 7 days,
+	// and a negative value means forever. It corresponds to Kafka's retention.ms.
 	RetentionAge time.Duration
-	// Delete and Compact are Kafka's cleanup.policy. If both are false, only segments below the
-	// log start are removed.
+	// Delete and Compact correspond to the values "delete" and "compact" of Kafka's cleanup.policy.
+	// If both are false, the log removes only segments below the log start offset.
 	Delete, Compact bool
 
 	// MinCleanableRatio is the fraction of uncompacted data, from 0 to 1, above which a log is
-	// compacted. Default 0.5; negative means 0. Kafka's min.cleanable.dirty.ratio.
+	// compacted. Default 0.5; negative means 0. It corresponds to Kafka's min.cleanable.dirty.ratio.
 	MinCleanableRatio float64
-	// MinCompactionLag is the minimum age of a segment's newest record before it is compacted.
-	// Kafka's min.compaction.lag.ms.
+	// MinCompactionLag delays the compaction of a segment until its newest record has this age. It
+	// corresponds to Kafka's min.compaction.lag.ms.
 	MinCompactionLag time.Duration
 	// MaxCompactionLag is the age after which a record is compacted, regardless of MinCleanableRatio.
-	// The active segment is rolled when it reaches this age. Default: never. Kafka's
-	// max.compaction.lag.ms.
+	// The active segment is rolled when it reaches this age. Default: never. It corresponds to
+	// Kafka's max.compaction.lag.ms.
 	MaxCompactionLag time.Duration
-	// DeleteRetention is how long compaction keeps tombstones, and markers of transactions
-	// without remaining records. Default 24 hours. Kafka's delete.retention.ms.
+	// DeleteRetention is how long compaction keeps tombstones. It also applies to a transaction
+	// marker after all records of its transaction are removed. Default 24 hours. It corresponds to
+	// Kafka's delete.retention.ms.
 	DeleteRetention time.Duration
 
 	// FlushMessages is the number of unsynced records at which Append starts to set
-	// AppendResult.FlushDue. Default: never. Kafka's flush.messages.
+	// AppendResult.FlushDue. Default: never. It corresponds to Kafka's flush.messages.
 	FlushMessages int64
 	// FlushInterval is the age of an unsynced record after which Store.RunMaintenance syncs the log.
-	// Default: never. Kafka's flush.ms.
+	// Default: never. It corresponds to Kafka's flush.ms.
 	FlushInterval time.Duration
 
-	// FileDeleteDelay is how long the files of removed segments are kept. Default 1 minute.
-	// Kafka's file.delete.delay.ms.
+	// FileDeleteDelay is how long the files of removed segments are kept. Default 1 minute. It
+	// corresponds to Kafka's file.delete.delay.ms.
 	FileDeleteDelay time.Duration
-	// ProducerIDExpiry is how long an idle producer is remembered. Default 1 day. Kafka's
-	// producer.id.expiration.ms.
+	// ProducerIDExpiry is how long an idle producer is remembered. Default 1 day. It corresponds to
+	// Kafka's producer.id.expiration.ms.
 	ProducerIDExpiry time.Duration
-	// Preallocate reserves SegmentBytes of disk space for each new segment. Kafka's
+	// Preallocate reserves SegmentBytes of disk space for each new segment. It corresponds to Kafka's
 	// preallocate.
 	Preallocate bool
 }
@@ -100,7 +101,7 @@ func (c *Config) compactionRules() compact.Settings {
 }
 
 // maxSegmentAge returns the maximum difference between timestamps in a segment. In a compacted log it
-// is at most MaxCompactionLag, because the active segment is not compacted.
+// is at most MaxCompactionLag, because records cannot be compacted until their segment is rolled.
 func (c *Config) maxSegmentAge() time.Duration {
 	if c.Compact && c.MaxCompactionLag > 0 {
 		return min(c.SegmentAge, c.MaxCompactionLag)

@@ -14,8 +14,8 @@ type PartitionDir struct {
 	Partition int32
 }
 
-// ListPartitionDirs lists the partitions in the data directory, except those whose directories were
-// renamed as deleted or stray.
+// ListPartitionDirs lists the partitions in the data directory. It skips the metadata log, and
+// directories with the suffix -delete, -stray or -future.
 func (s *Store) ListPartitionDirs() ([]PartitionDir, error) {
 	entries, err := s.fs.ReadDir(s.dir)
 	if err != nil {
@@ -34,8 +34,9 @@ func (s *Store) ListPartitionDirs() ([]PartitionDir, error) {
 	return list, nil
 }
 
-// InspectPartitionDir reads the topic's id and the newest leader epoch from a partition's directory.
-// The id is zero and the epoch -1 if their files are missing or damaged.
+// InspectPartitionDir reads the topic id and the newest leader epoch from a partition's directory.
+// The id is zero if partition.metadata is missing or damaged. The epoch is -1 if the leader epoch
+// file is missing or damaged.
 func (s *Store) InspectPartitionDir(d PartitionDir) (topicID [16]byte, epoch int32, err error) {
 	dir := s.path(partitionDirName(d.Topic, d.Partition))
 	topicID, err = checkpoint.ReadTopicID(s.fs, filepath.Join(dir, checkpoint.PartitionMetadata))

@@ -13,9 +13,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// AssignEpoch records that a leader epoch begins at the end of the log. The leader epoch file
-// is only written after the first append, because two syncs for every partition would delay the
-// start of a large broker.
+// AssignEpoch records in memory that a leader epoch begins at the end of the log. The log writes the
+// leader epoch file only after the first append. Writing the file takes two syncs, and doing that at
+// once for every partition would delay the start of a large broker.
 func (l *Log) AssignEpoch(epoch int32) {
 	end := l.EndPosition().Offset
 	l.mu.Lock()
@@ -49,9 +49,10 @@ func (l *Log) EpochForOffset(offset int64) int32 {
 	return l.mu.epochs.EpochForOffset(offset)
 }
 
-// loadEpochs reads the leader epoch file. If the file was modified while the broker was stopped,
-// but the .log files were not, it uses the copy of the epochs saved at shutdown. Otherwise, if the
-// file is damaged or contradicts the batches, it rebuilds the epochs from the batches.
+// loadEpochs reads the leader epoch file. "was" is the log's state as saved at the last shutdown, or
+// nil. If the epoch file has changed since then but the .log files have not, loadEpochs uses the
+// saved epochs. Otherwise, if the file is damaged or contradicts the batches, it rebuilds the epochs
+// from the batches.
 func (l *Log) loadEpochs(segs []*segment.Segment, files fileStatsByName, start int64, was *shutdownManifestEntry) error {
 	list, err := checkpoint.ReadEpochs(l.fs, l.filePath(checkpoint.LeaderEpochs))
 	reason := errIfCheckpointCorrupt(err)
@@ -90,9 +91,9 @@ func haveSameLogFiles(a, b fileStatsByName) bool {
 	return maps.Equal(logs(a), logs(b))
 }
 
-// checkEpochsMatchSegment checks that the leader epoch list agrees with the first batch of the
-// newest non-empty segment. The first result describes a mismatch, and the second result is a read
-// error. A batch below the log start offset is not checked.
+// checkEpochsMatchSegment checks that the leader epoch list agrees with the first batch of the newest
+// non-empty segment. It skips the check if that batch is below the log start offset. It returns a
+// mismatch in reason, and a read error in err.
 func checkEpochsMatchSegment(e checkpoint.LeaderEpochList, segs []*segment.Segment, start int64) (reason, err error) {
 	for _, seg := range slices.Backward(segs) {
 		first, ok, err := firstBatchHeader(seg)

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// ErrSegmentRemoved means that retention or compaction has removed the segment of a Span. The caller
-// must release the Span and read again.
+// ErrSegmentRemoved means that retention or compaction has removed the segment that a BatchSpan
+// refers to. The caller must release the BatchSpan and read again.
 var ErrSegmentRemoved = errors.New("the segment was removed during the read")
 
 // OffsetOutOfRangeError means that an offset is outside the log.
@@ -31,8 +31,8 @@ func (e *UnexpectedAppendOffsetError) Error() string {
 	return fmt.Sprintf("batch at offset %d cannot follow a log that ends at %d", e.Base, e.End)
 }
 
-// BatchTooLargeError means that a batch is larger than a segment. Kafka answers
-// RECORD_LIST_TOO_LARGE.
+// BatchTooLargeError means that a batch is larger than the maximum segment size. It corresponds to
+// Kafka's error code RECORD_LIST_TOO_LARGE.
 type BatchTooLargeError struct {
 	SizeBytes, SegmentBytes int64
 }
@@ -41,8 +41,8 @@ func (e *BatchTooLargeError) Error() string {
 	return fmt.Sprintf("batch of %d bytes exceeds the topic's segment.bytes of %d", e.SizeBytes, e.SegmentBytes)
 }
 
-// StorageError means that a disk operation failed. The log is unchanged. Kafka answers
-// KAFKA_STORAGE_ERROR.
+// StorageError means that a disk operation failed. The log is unchanged. The error corresponds to
+// Kafka's error code KAFKA_STORAGE_ERROR.
 type StorageError struct {
 	Op  string // The operation, such as "append", "roll" or "read".
 	Dir string // The partition's directory.
@@ -55,9 +55,9 @@ func (e *StorageError) Error() string {
 
 func (e *StorageError) Unwrap() error { return e.Err }
 
-// LogFailedError means that the log refuses writes until the broker restarts, because a sync
-// failed or an incomplete write could not be undone. Err is the first error. Kafka answers
-// KAFKA_STORAGE_ERROR.
+// LogFailedError means that the log refuses writes until the broker restarts, because a sync failed
+// or an incomplete write could not be undone. Err is the error that caused this state. LogFailedError
+// corresponds to Kafka's error code KAFKA_STORAGE_ERROR.
 type LogFailedError struct {
 	Dir string
 	Err error

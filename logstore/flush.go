@@ -32,9 +32,9 @@ type diskSyncState struct {
 	snapshots sync.Mutex // Held while producer snapshots are synced.
 }
 
-// sealedSegment is a list entry for a segment that was closed for appends and waits for a sync. A
-// truncation can reopen a segment, so the same segment can be closed twice. This wrapper lets the
-// two entries be told apart.
+// sealedSegment is an entry in the list of segments that are closed for appends and wait for a sync.
+// The same segment can enter the list twice, because a truncation can make it active again. Each
+// entry has its own pointer, so a sync can remove exactly the entries that it covered.
 type sealedSegment struct{ *segment.Segment }
 
 // dirSyncTracker tracks which changes to a directory are durable, by giving each change a
@@ -87,12 +87,14 @@ func (l *Log) recoveryPoint() int64 {
 	return min(point, l.state.Load().activeSegment().BaseOffset())
 }
 
-// Flush syncs everything that was appended before the call. Concurrent calls share one sync. If
-// a sync fails, the log refuses writes until the broker restarts (*LogFailedError): the kernel may
-// have dropped the data, and another sync would report success.
+// Flush syncs everything that was appended before the call. Concurrent calls share one sync.
+//
+// If a sync fails, Flush returns a *LogFailedError, and the log refuses writes until the broker
+// restarts. A retry would be unsafe, because the kernel may have dropped the data and would still
+// report success for the next sync.
 func (l *Log) Flush() error { return l.flushTo(l.EndPosition().Offset, true) }
 
-// flushSealedSegments syncs all segments but the active one, and their indexes.
+// flushSealedSegments syncs the data and the indexes of all rolled (no longer active) segments.
 func (l *Log) flushSealedSegments() error {
 	if !l.hasUnsyncedSealedSegments() {
 		return nil
@@ -108,8 +110,9 @@ func (l *Log) hasUnsyncedSealedSegments() bool {
 	return len(l.sync.mu.sealed) > 0
 }
 
-// flushTo blocks until all records below the target offset are durable. If the second argument is
-// false, it also waits until the indexes of all rolled segments are durable.
+// flushTo blocks until all records below the target offset are durable. If active is true, the sync
+// includes the active segment. If active is false, flushTo also waits until the indexes of all rolled
+// segments are durable.
 func (l *Log) flushTo(target int64, active bool) error {
 	for l.sync.flushed.Load() < target || !active && l.hasUnsyncedSealedSegments() {
 		if err := l.Err(); err != nil {
@@ -218,8 +221,9 @@ func (l *Log) syncProducerSnapshots() error {
 	return nil
 }
 
-// syncDirectories syncs the partition's directory and its parent, if they have unsynced entries for
-// this log.
+// syncDirectories syncs the partition's directory if files in it were created, renamed or removed
+// since the last sync. It also syncs the data directory if the creation of the partition's directory
+// is not durable yet.
 func (l *Log) syncDirectories() error {
 	err := l.sync.names.syncIfNeeded(l.sync.names.changed.Load(), func() error { return l.fs.SyncDir(l.Dir()) })
 	if err != nil {
@@ -241,9 +245,9 @@ func (l *Log) syncFile(name string) (err error) {
 	return f.Sync()
 }
 
-// advanceFlushedOffset records that the log is durable up to the given end offset. It does nothing
-// if the log was truncated after the caller read the log state st. The parameter "all" is true if
-// the active segment was synced too.
+// advanceFlushedOffset records the result of a sync: the log is durable up to the offset end. st is
+// the log's state from before the sync. If the log has been truncated since then, the function does
+// nothing. The parameter "all" is true if the sync included the active segment.
 func (l *Log) advanceFlushedOffset(st *logState, end, covered int64, all bool, synced []*sealedSegment) {
 	l.sync.mu.Lock()
 	defer l.sync.mu.Unlock()

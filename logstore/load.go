@@ -20,8 +20,8 @@ type checkpointOffsets struct {
 }
 
 // load opens a log whose directory exists. After an unclean shutdown it scans the segments that may
-// not have been synced. The last argument is the log's state as saved at shutdown. It is nil unless
-// the log's files have changed since then.
+// not have been synced. If a clean shutdown saved the log's state and the files have changed since
+// then, the parameter "was" holds the saved state. Otherwise it is nil.
 func (l *Log) load(now time.Time, clean bool, p checkpointOffsets, was *shutdownManifestEntry) error {
 	found, err := l.listDirectory()
 	if err != nil {
@@ -169,12 +169,13 @@ func (f *logDirListing) openSegments(l *Log, now time.Time) []*segment.Segment {
 	return segs
 }
 
-// checkSegmentAfterCleanShutdown returns the reason why a segment must be scanned despite a clean shutdown, or
-// nil. The given manifest entry may be nil.
+// checkSegmentAfterCleanShutdown returns an error if the segment must be scanned although the last
+// shutdown was clean. The error gives the reason. "was" holds the file sizes and modification times
+// that the shutdown saved; it may be nil.
 //
-// If only some files of a segment have changed, the segment is scanned. If all files have new
-// modification times but unchanged sizes, the directory was probably copied; then
-// checkSegmentAfterCleanShutdown checks only the indexes and the last batch.
+// The segment needs a scan if a file has a new size, or if only some files have new modification
+// times. If all files have new times but the same sizes, the directory was probably copied. The
+// function then checks only the indexes and, in the newest segment, the last batch.
 func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fileStatsByName, was *shutdownManifestEntry) error {
 	if was == nil {
 		if err := seg.SanityCheckIndexes(newest); err != nil || !newest {
@@ -208,9 +209,9 @@ func checkSegmentAfterCleanShutdown(seg *segment.Segment, newest bool, files fil
 	return seg.CheckLastBatch()
 }
 
-// repairIndexes calls the callback for each of the first n segments. If the callback returns an
-// error, it rebuilds that segment's indexes. Valid batches are not changed. Invalid bytes are
-// removed only at the end of the log, where new batches will be appended.
+// repairIndexes rebuilds the indexes of those of the first n segments for which reasonToScan returns
+// an error. It never changes valid batches. It removes invalid bytes only at the end of the log,
+// because new batches will be appended there.
 func (l *Log) repairIndexes(now time.Time, segs []*segment.Segment, n int, reasonToScan func(i int) error) error {
 	for i, seg := range segs[:n] {
 		reason := reasonToScan(i)
@@ -257,8 +258,8 @@ func (s *Store) logSegmentDamage(d segment.DamageReport) {
 		slog.Int64("bytes", d.SizeBytes), slog.Int64("from_offset", d.From), slog.Int64("to_offset", d.To), slog.String("reason", d.Reason))
 }
 
-// newSegmentRecoveryCallback returns a function for Segment.Recover that updates the producer state and the
-// transaction index.
+// newSegmentRecoveryCallback returns the callback that Segment.Recover calls for each batch. The
+// callback updates the producer state p and the transaction index of seg.
 func (l *Log) newSegmentRecoveryCallback(seg *segment.Segment, p *producer.StateManager) func(batch.Batch) error {
 	return func(b batch.Batch) error {
 		m, err := parseTxnMarker(b)
@@ -272,12 +273,13 @@ func (l *Log) newSegmentRecoveryCallback(seg *segment.Segment, p *producer.State
 	}
 }
 
-// recoverSegments scans the segments from the recovery point on. It returns the remaining segments
-// and the producer state at their end.
+// recoverSegments scans the segments from the recovery point on. It returns the segments that remain
+// in the log, and the producer state at the end of the log.
 //
-// After a reboot, any unsynced data may be missing, so the log is truncated at the first invalid
-// batch. Without a reboot, the kernel has kept all writes, so an invalid batch means corruption and
-// only that batch is skipped. The metadata log never skips a batch.
+// If the machine was rebooted, any unsynced data may be missing, so the log is truncated at the first
+// invalid batch. If only the process was restarted, the kernel has kept all writes. An invalid batch
+// then means corruption, and only that batch is skipped. The metadata log is truncated in both cases,
+// because it must have no gap.
 func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpointOffsets) ([]*segment.Segment, *producer.StateManager, error) {
 	if len(segs) == 0 {
 		return nil, nil, nil
@@ -291,7 +293,8 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 		return nil, nil, err
 	}
 	l.mu.producers = prod // takeProducerSnapshot reads this field.
-	// Later producer snapshots may also be damaged, so delete and rebuild them.
+	// Delete the producer snapshots above the offset where the scan starts, because the crash may
+	// have damaged them. The scan writes them again.
 	if err := l.removeProducerSnapshots(func(o int64) bool { return o > segs[first].BaseOffset() }); err != nil {
 		return nil, nil, err
 	}
@@ -345,10 +348,10 @@ func (l *Log) recoverSegments(now time.Time, segs []*segment.Segment, p checkpoi
 	return segs, prod, nil
 }
 
-// checkGapAfterSegment detects batches that were lost at the end of segs[i], by comparing its end
-// offset with the next segment's base offset. If there is a gap, the first result describes it.
-// Gaps below the offset "from" are ignored, because compaction or interrupted retention may have
-// caused them.
+// checkGapAfterSegment detects batches that were lost at the end of segs[i]. It compares the end
+// offset of that segment with the base offset of the next segment, and describes a gap in the result
+// "reason". It ignores gaps below the offset "from", because compaction or interrupted retention may
+// have caused them.
 func (l *Log) checkGapAfterSegment(segs []*segment.Segment, i int, from int64) (reason, err error) {
 	if i+1 == len(segs) || segs[i+1].BaseOffset() <= from || l.config.Load().Compact {
 		return nil, nil
@@ -366,9 +369,9 @@ func (l *Log) checkGapAfterSegment(segs []*segment.Segment, i int, from int64) (
 	}, nil
 }
 
-// overflowsRelativeOffset reports whether the segment has an offset that is too far above the given
-// base offset to fit into a 32-bit index entry. It scans the batches, without using the indexes,
-// and stops at the first invalid batch.
+// overflowsRelativeOffset reports whether the segment has an offset that is more than 2^31-1 above
+// the offset "from". Such a distance does not fit into an index entry. The function scans the batches
+// without using the indexes, and stops at the first invalid batch.
 func overflowsRelativeOffset(seg *segment.Segment, from int64) (beyond bool, err error) {
 	err = seg.ForEachBatch(0, seg.Size(), func(b batch.Batch, _ int64) (bool, error) {
 		if b.CheckCRC() != nil {
@@ -448,9 +451,9 @@ func (l *Log) buildStateFromSegments(now time.Time, segs []*segment.Segment, p c
 	return st, err
 }
 
-// loadProducerStateAtStartup initializes the producer state at startup. If log recovery has already
-// rebuilt that state from the segments, the state is reused. If no producer snapshot exists after a
-// clean shutdown, empty snapshots are written, as in Kafka.
+// loadProducerStateAtStartup initializes the producer state. If crash recovery has already rebuilt
+// the state, the caller passes it as "scanned", and the function reuses it. If no producer snapshot
+// exists after a clean shutdown, the function writes empty snapshots, as Kafka does.
 func (l *Log) loadProducerStateAtStartup(now time.Time, st *logState, clean bool, scanned *producer.StateManager) error {
 	none := len(l.writer.snapshots) == 0
 	if err := l.removeProducerSnapshots(func(o int64) bool { return o > st.end.Offset || o < st.firstOffset() }); err != nil {
@@ -498,7 +501,8 @@ func (l *Log) createFiles() error {
 		return err
 	}
 	l.sync.names.recordChange()
-	// The checkpoint files may still contain offsets of a deleted log with the same name.
+	// Correct the checkpoint files, because they may still contain the offsets of a deleted log with
+	// the same name.
 	if err := l.store.rewriteCheckpointsIfAheadOfLog(l); err != nil {
 		return err
 	}

@@ -56,9 +56,10 @@ type Log struct {
 		jitter    time.Duration
 		touched   bool // The files have changed since the last clean shutdown.
 		refused   bool // The last write failed, for example because the disk was full.
-		// tail is the offset after the last batch on disk. It can be below the log end offset, because
-		// truncating in the middle of a batch removes the whole batch. New segments start at tail, so a
-		// gap between two segments tells recovery that batches were lost.
+		// tail is the offset after the last batch on disk. It can be below the log end offset,
+		// because a truncation in the middle of a batch removes the whole batch. A new segment starts
+		// at tail, so that segments normally have no offset gap between them. Crash recovery can then
+		// treat a gap as lost batches.
 		tail int64
 	}
 
@@ -143,8 +144,9 @@ func (l *Log) updateAndPublishState(change func(*logState)) {
 			l.checkInvariants()
 			return
 		}
-		// Find the file position of the last stable offset. This disk read is safe without l.mu, because
-		// the log has a single writer, so no truncation can run concurrently.
+		// The file position of the last stable offset is not cached, so read it from disk and try
+		// again. The read does not need l.mu: the log has a single writer, so no truncation can run
+		// concurrently.
 		at, err := l.positionOfOffset(next, missing)
 		if err != nil {
 			l.logger.Error("last stable offset cannot be read from disk, read_committed consumers receive no more records; check the disk and restart",
@@ -204,13 +206,15 @@ func (l *Log) positionOfOffset(s *logState, offset int64) (LogPosition, error) {
 	return LogPosition{offset, s.end.Segment, s.end.Position}, nil
 }
 
-// EndPosition returns the end of the log: the offset that the next record gets.
+// EndPosition returns the log end offset, which is the offset of the next record, and its position on
+// disk.
 func (l *Log) EndPosition() LogPosition { return l.state.Load().end }
 
 // HighWatermark returns the high watermark: offsets below it are committed.
 func (l *Log) HighWatermark() LogPosition { return l.state.Load().hw }
 
-// LastStablePosition returns the last stable offset: below it every transaction has ended.
+// LastStablePosition returns the last stable offset and its position on disk. All transactions below
+// this offset have ended.
 func (l *Log) LastStablePosition() LogPosition { return l.state.Load().stable }
 
 // StartOffset returns the log start offset. It may be in the middle of a batch.

@@ -7,8 +7,9 @@ import (
 // TimestampAndOffset is the result of an offset lookup by timestamp.
 type TimestampAndOffset = segment.TimestampAndOffset
 
-// OffsetByTime returns the first record with a timestamp at or after tsMs; false if there is
-// none. Timestamps need not increase. The result is exact, even inside a compressed batch.
+// OffsetByTime finds the first record whose timestamp is at or after tsMs. ok is false if there is no
+// such record. The search also works if the timestamps in the log are out of order. The result is
+// exact, even inside a compressed batch.
 func (l *Log) OffsetByTime(tsMs int64) (f TimestampAndOffset, ok bool, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
 		f, ok, err = l.offsetByTime(st, tsMs)
@@ -30,8 +31,8 @@ func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, 
 		if err != nil {
 			return TimestampAndOffset{}, false, l.wrapIOError("look up a timestamp", err)
 		}
-		// Kafka searches only this segment. This code continues with the next segment if all
-		// matching records in this one are below the log start offset.
+		// If all matching records in this segment are below the log start offset, ok is false, and
+		// the search continues in the next segment. Kafka would stop here instead.
 		if ok {
 			return f, true, nil
 		}
@@ -39,8 +40,8 @@ func (l *Log) offsetByTime(st *logState, tsMs int64) (TimestampAndOffset, bool, 
 	return TimestampAndOffset{}, false, nil
 }
 
-// OffsetOfMaxTimestamp returns the first record with the newest timestamp of the log; false if the
-// log is empty.
+// OffsetOfMaxTimestamp finds the record with the highest timestamp in the log. If several records
+// have that timestamp, it returns the first one. ok is false if the log is empty.
 func (l *Log) OffsetOfMaxTimestamp() (f TimestampAndOffset, ok bool, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
 		f, ok, err = l.offsetOfMaxTimestamp(st)

@@ -30,9 +30,10 @@ func (s *Store) scheduleFileDeletion(due time.Time, paths ...string) {
 	}
 }
 
-// RunMaintenance runs the periodic tasks that are due. It syncs closed segments and logs whose
-// FlushInterval has elapsed. It also writes checkpoints, applies retention, deletes the files of
-// removed segments, closes idle files and expires idle producers. Call it about once a second.
+// RunMaintenance runs the periodic tasks that are due. It syncs rolled segments, and it syncs each
+// log whose FlushInterval has elapsed. It also writes checkpoints, applies retention, deletes the
+// files of removed segments, closes idle files and expires idle producers. Call it about once a
+// second.
 //
 // An error means that the data directory could not be written. The next call tries again.
 func (s *Store) RunMaintenance(now time.Time) error {
@@ -94,8 +95,8 @@ func (s *Store) ApplyRetention(now time.Time) error {
 		return errors.Join(append(errs, err)...)
 	}
 	for _, l := range logs {
-		// The delay before the files are deleted must start at the current time. The variable "now" may
-		// be stale after checking all logs, so add the elapsed time.
+		// Add the elapsed time to "now", because checking all logs may have taken long. Otherwise the
+		// files would be deleted before Config.FileDeleteDelay has passed.
 		errs = append(errs, ignoreClosedError(l.deleteFilesOfRemovedSegments(now.Add(s.now().Sub(began)))))
 	}
 	return errors.Join(errs...)
@@ -112,8 +113,8 @@ func (s *Store) allLogs() []*Log {
 	return logs
 }
 
-// requestMaintenance marks the log for the next call of Store.RunMaintenance. RunMaintenance skips
-// unmarked logs, so idle logs cost almost nothing.
+// requestMaintenance asks the next call of Store.RunMaintenance to check whether this log needs a
+// sync. RunMaintenance skips that check for all other logs, so idle logs cost almost nothing.
 func (l *Log) requestMaintenance() {
 	if !l.due.Load() {
 		l.due.Store(true)

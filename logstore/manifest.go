@@ -19,12 +19,12 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// manifestName is the file name of the manifest, a summary of all logs. It is the only file in
-// a data directory that Kafka does not have. A clean shutdown writes it, so that the next
-// startup need not read each log. Without it, startup takes longer.
+// manifestName is the file name of the manifest. A clean shutdown saves the state of all logs in this
+// file, so that the next startup need not read each log. If the file is missing, startup only takes
+// longer. It is the only file that Moldau adds to Kafka's layout of a data directory.
 //
-// The manifest is used only after a clean shutdown, and only for partitions whose files all
-// have the recorded sizes and modification times.
+// Startup uses the manifest only after a clean shutdown. It uses the saved state of a partition only
+// if all files of the partition still have the saved sizes and modification times.
 const manifestName = ".moldau_manifest"
 
 // manifestVersion is the version of the manifest's file format. A manifest with another version is
@@ -76,8 +76,8 @@ func listFiles(fsys vfs.FS, dir string) (files fileStatsByName, unsettled bool, 
 	return files, unsettled, nil
 }
 
-// shutdownManifestEntry returns the manifest entry for a closed log. It returns false if the next
-// startup must read the log's files instead.
+// shutdownManifestEntry returns the state of a closed log, for the manifest file that a clean
+// shutdown writes. It returns false if the next startup must read the log's files instead.
 func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	files, _, err := listFiles(l.fs, l.Dir())
 	if err != nil {
@@ -85,8 +85,9 @@ func (l *Log) shutdownManifestEntry() (shutdownManifestEntry, bool) {
 	}
 	l.writer.Lock()
 	defer l.writer.Unlock()
-	// Make the next startup read this log's files if segments removed by retention are still on disk,
-	// or if all batches are below the log start offset.
+	// Do not save this log's state in two cases: retention has removed segments whose files are still
+	// on disk, or all batches are below the log start offset. The next startup then reads the log's
+	// files.
 	if len(l.writer.retired) > 0 || l.writer.tail < l.StartOffset() {
 		return shutdownManifestEntry{}, false
 	}
@@ -248,9 +249,12 @@ func encodeShutdownManifest(all map[partitionKey]shutdownManifestEntry) []byte {
 	return b
 }
 
-// fileKinds lists common file names and suffixes, so that the manifest file can store a list index
-// instead of a name. For a segment file, the manifest stores the index of the suffix and then the
-// base offset. For an unlisted name, it stores 0 and then the full name.
+// fileKinds lists common file names and suffixes. To save space, the manifest file encodes a file
+// name in one of three ways:
+//
+//   - A name in this list: its index in the list.
+//   - The name of a segment file: the index of its suffix, then the base offset.
+//   - Any other name: 0, then the full name.
 var fileKinds = [...]string{
 	"", checkpoint.PartitionMetadata, checkpoint.LeaderEpochs,
 	segment.LogSuffix, segment.IndexSuffix, segment.TimeIndexSuffix, segment.TxnIndexSuffix, segment.SnapshotSuffix,

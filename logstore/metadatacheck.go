@@ -9,8 +9,10 @@ import (
 )
 
 // checkMetadataBatches reads the whole metadata log and reports whether it is intact. If it is not,
-// the caller must recover the log as after a crash. Crash recovery accepts gaps between offsets, so
-// this function itself truncates a segment at a batch with a damaged offset or leader epoch.
+// the caller must run crash recovery on the log.
+//
+// If a batch has a damaged offset or leader epoch, this function truncates the segment at that batch.
+// It cannot leave this to crash recovery, because crash recovery accepts gaps between offsets.
 func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) (intact bool, err error) {
 	for _, seg := range segs {
 		position, reason := findBatchWithBadOffsetOrEpoch(seg, cleanShutdown)
@@ -28,9 +30,10 @@ func (l *Log) checkMetadataBatches(segs []*segment.Segment, cleanShutdown bool) 
 	return true, nil
 }
 
-// findBatchWithBadOffsetOrEpoch returns the file position of the first batch whose offset or leader epoch does
-// not fit its neighbours, and a description. The checksum does not cover these two fields. The
-// position is -1 if the segment is intact, or if another kind of damage comes first.
+// findBatchWithBadOffsetOrEpoch finds the first batch that does not start at the next expected
+// offset, or whose leader epoch is out of order. The batch checksum cannot detect damage in these two
+// fields. The function returns the file position of the batch and an error that describes the damage.
+// The position is -1 if the segment is intact, or if another kind of damage comes first.
 func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (position int64, reason error) {
 	position = -1
 	nextOffset, epoch, epochBefore, previousPosition := seg.BaseOffset(), int32(-1), int32(-1), int64(0)
@@ -40,9 +43,9 @@ func findBatchWithBadOffsetOrEpoch(seg *segment.Segment, cleanShutdown bool) (po
 			return true, nil
 		}
 		position = at
-		// If the previous batch has a higher epoch than both of its neighbours, report it as the damaged
-		// batch. This is safe only after a clean shutdown, because a power failure can bring back
-		// truncated batches of an older epoch.
+		// If the previous batch has a higher epoch than both of its neighbours, the previous batch is
+		// the damaged one. This conclusion holds only after a clean shutdown. After a power failure,
+		// the current batch may instead be an old, truncated batch that has reappeared.
 		if cleanShutdown && b.BaseOffset() == nextOffset && b.LeaderEpoch() >= epochBefore {
 			position = previousPosition
 		}

@@ -8,9 +8,10 @@ import (
 	"github.com/moldau-broker/moldau/logstore/compact"
 )
 
-// Metrics are the metrics of all logs of a broker, named moldau_logstore_<what>_<unit>. They
-// have no label for the topic, because there may be thousands; use DescribeLogDirs for sizes. A
-// nil *Metrics does nothing.
+// Metrics holds the Prometheus metrics of all logs of a broker. Their names have the form
+// moldau_logstore_<what>_<unit>. They have no topic label, because a broker may have thousands of
+// topics. Use the DescribeLogDirs API to get the size of each partition. A nil *Metrics records
+// nothing.
 type Metrics struct {
 	AppendBytes  prometheus.Counter   // moldau_logstore_append_bytes_total
 	Rolls        prometheus.Counter   // moldau_logstore_segment_rolls_total

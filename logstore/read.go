@@ -10,12 +10,13 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// Read returns whole batches from a single segment, at most maxBytes in total. It starts with
-// the batch that contains the offset "from", or else the next batch, and stops before upTo. If
-// minOne is set, it returns the first batch even if that batch exceeds maxBytes. The span is
-// empty if the first batch does not fit or if there is no record below upTo.
+// Read returns whole batches from a single segment, at most maxBytes in total. It starts with the
+// batch that contains the offset "from", or with the next batch if no batch contains it. It stops
+// before upTo. If minOne is set, it returns the first batch even if that batch exceeds maxBytes. The
+// result is empty if the first batch does not fit or if there is no record below upTo.
 //
-// If from is below the start or above the end of the log, the error is an *OffsetOutOfRangeError.
+// If "from" is below the log start offset or above the log end offset, the error is an
+// *OffsetOutOfRangeError.
 func (l *Log) Read(from int64, maxBytes int, upTo LogPosition, minOne bool) (span BatchSpan, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
 		span, err = l.readBatchSpan(st, from, maxBytes, upTo, minOne)
@@ -158,8 +159,9 @@ func (l *Log) Batches(from, to int64) iter.Seq2[batch.Batch, error] {
 	}
 }
 
-// forEachBatch calls yield for each batch that contains offsets in [from, to). If the bool argument
-// is true, it skips damaged batches. If yield returns false, it stops and returns nil.
+// forEachBatch calls yield for each batch that contains offsets in [from, to). If the parameter
+// "past" is true, it skips damaged batches instead of returning an error. If yield returns false,
+// forEachBatch stops and returns nil.
 func (s *logState) forEachBatch(from, to int64, past bool, yield func(batch.Batch, error) bool) error {
 	for i := s.segmentIndexOf(from); i < len(s.segments); i++ {
 		seg := s.segments[i]
@@ -222,8 +224,8 @@ func (l *Log) AbortedTxns(from, upTo int64) ([]producer.AbortedTxn, error) {
 }
 
 // AbortedTxnsInSpan returns the aborted transactions that a read_committed consumer needs to filter
-// the given range of batches. Like Kafka, it may also return transactions that end after this
-// range. It returns ErrSegmentRemoved if the span's segment is no longer in the log.
+// the batches in s. As in Kafka, the result may also include transactions that come after these
+// batches. It returns ErrSegmentRemoved if the segment of these batches is no longer in the log.
 func (l *Log) AbortedTxnsInSpan(s BatchSpan) ([]producer.AbortedTxn, error) {
 	if s.r == nil {
 		return nil, nil
@@ -233,8 +235,9 @@ func (l *Log) AbortedTxnsInSpan(s BatchSpan) ([]producer.AbortedTxn, error) {
 	if err == nil {
 		found, err = l.AbortedTxns(s.r.at.Offset, upTo)
 	}
-	// The span keeps its records readable, but not the index of their aborted transactions. Without
-	// this check, a consumer would take aborted records for committed ones.
+	// Fail if the segment was removed meanwhile. Its records are still readable through s, but its
+	// transaction index is not. The list of aborted transactions could then be incomplete, and a
+	// consumer would treat aborted records as committed.
 	if st := l.state.Load(); st.segments[st.segmentIndexOf(s.r.seg.BaseOffset())] != s.r.seg {
 		return nil, ErrSegmentRemoved
 	}
@@ -242,8 +245,8 @@ func (l *Log) AbortedTxnsInSpan(s BatchSpan) ([]producer.AbortedTxn, error) {
 }
 
 // AbortedTxnsForEmptyFetch returns the aborted transactions for a fetch that got no records because
-// the first batch exceeded its size limit. As in Kafka, the result is the same as if that batch had
-// been returned.
+// the first batch was larger than the fetch size limit. As in Kafka, the result is the same as if the
+// fetch had returned that batch.
 func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []producer.AbortedTxn, err error) {
 	err = l.retryIfSegmentRemoved(func(st *logState) error {
 		seg, p, _, ok, err := l.locateBatchForRead(st, from, upTo)
@@ -262,8 +265,8 @@ func (l *Log) AbortedTxnsForEmptyFetch(from int64, upTo LogPosition) (found []pr
 	return found, err
 }
 
-// offsetUpperBoundForPosition returns an offset that is higher than every offset in the batches that begin
-// before the given byte position in seg.
+// offsetUpperBoundForPosition returns an exclusive upper bound for the offsets of the batches in seg
+// that begin before the given byte position.
 func (l *Log) offsetUpperBoundForPosition(st *logState, seg *segment.Segment, position int64) (int64, error) {
 	offset, ok, err := seg.OffsetUpperBoundForPosition(position)
 	switch i := st.segmentIndexOf(seg.BaseOffset()); {

@@ -2,9 +2,9 @@ package logstore
 
 import "sort"
 
-// recentBatches is the number of newest batches whose file positions a log caches. It is
-// enough to serve consumers at the end of the log, and to locate a high watermark that lags by
-// a few fetches.
+// recentBatches is the maximum number of batch positions in a batchPositionCache. This number is
+// enough for consumers that read at the end of the log, and for a high watermark that is a few
+// follower fetches behind the end.
 const recentBatches = 32
 
 // batchPositionCache remembers the positions of the newest batches, so that reads at the end of the log

@@ -7,14 +7,14 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// ApplyRetention removes old segments and returns their number. It applies the log start offset,
-// then retention.bytes, then retention.ms. It never removes uncommitted records, and always keeps
-// one segment. Age is based on record timestamps, so a timestamp in the future delays a segment's
-// expiry.
+// ApplyRetention removes old segments and returns how many it removed. It first removes the segments
+// below the log start offset. Then it applies retention.bytes, and then retention.ms. It never
+// removes records at or above the high watermark, and the log always keeps one segment. The age of a
+// segment is based on record timestamps, so a timestamp in the future delays its removal.
 //
-// Removed segments can no longer be read, but Store.RunMaintenance deletes their files only after
-// the new log start offset is durable. Otherwise a crash could bring back some of the files and
-// leave a gap in the log.
+// Removed segments can no longer be read, but Store.RunMaintenance deletes their files only after the
+// new log start offset is durable. Otherwise a crash could bring back some of the files and leave a
+// gap in the log.
 func (l *Log) ApplyRetention(now time.Time) (removed int, err error) {
 	l.writer.Lock()
 	defer l.writer.Unlock()
@@ -101,8 +101,8 @@ func (l *Log) newestRecordTime(s *segment.Segment) (time.Time, error) {
 	return newest.Add(-l.store.opt.SkippedSince(newest)), nil
 }
 
-// Each retention rule below returns how many of the oldest segments to remove. A rule stops at
-// the first segment that must be kept.
+// Each of the following count functions returns how many segments a retention rule allows to be
+// removed. It starts at the oldest segment and stops at the first segment that must be kept.
 
 // countSegmentsBelowStartOffset counts segments that are wholly below the log start.
 func countSegmentsBelowStartOffset(segs []segmentRetentionInfo, start int64) int {

@@ -21,7 +21,8 @@ func (l *Log) shouldRollSegment(now time.Time, x batchSummary) (bool, error) {
 		return false, nil
 	}
 	waited, err := active.AgeForRollCheck(x.newest, now)
-	// Add the time that a test has skipped between the segment's first batch and the new one.
+	// Tests can move the clock forward. If a test did so between the segment's first batch and the
+	// new batch, count the skipped time as part of the segment's age.
 	newest := time.UnixMilli(x.newest)
 	skipped := max(0, l.store.opt.SkippedSince(newest.Add(-waited))-l.store.opt.SkippedSince(newest))
 	return waited > cfg.maxSegmentAge()-l.writer.jitter-skipped, err
@@ -67,10 +68,13 @@ func (l *Log) roll(now time.Time, base int64) error {
 	return nil
 }
 
-// syncBeforeRoll syncs to disk before a new segment is started, if the log is compacted or has only
-// one segment. In these cases, crash recovery could not detect lost data, so a follower would not
-// fetch it again. Recovery would assume that compaction had removed the records, or that retention
-// had deleted the first segment.
+// syncBeforeRoll runs before a new segment is started. It syncs in two cases in which crash recovery
+// could not detect lost data, so a follower would not fetch that data again:
+//
+//   - In a compacted log, it syncs the active segment and the directories. Recovery would assume that
+//     compaction had removed the lost records.
+//   - In a log with one segment, it syncs the directories. If the segment's file were lost, recovery
+//     would assume that retention had deleted it.
 func (l *Log) syncBeforeRoll(st *logState) error {
 	if l.config.Load().Compact {
 		if err := st.activeSegment().Sync(false); err != nil {
@@ -93,10 +97,10 @@ func (l *Log) removePartlyCreatedSegment(fresh *segment.Segment, why error) erro
 	return why
 }
 
-// undoRoll removes a new segment after the first append to it has failed, and restores the segments
-// of the given earlier state. This is needed only if the new segment begins after an offset gap,
-// because the next append may have offsets inside that gap. The removal is synced before any
-// further append, so that a crash cannot bring the file back.
+// undoRoll removes a new segment after the first append to it has failed. It restores the segments of
+// the state "before". The caller needs this only if the new segment begins after an offset gap,
+// because the next append may have offsets below the segment's base offset. undoRoll syncs the
+// removal, so that a crash cannot bring the file back.
 func (l *Log) undoRoll(before *logState) error {
 	fresh, old := l.state.Load().activeSegment(), before.activeSegment()
 	l.updateAndPublishState(func(s *logState) {

@@ -11,14 +11,16 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// recoverInterruptedCompaction undoes or completes a compaction that was interrupted, and deletes removed
-// files.
+// recoverInterruptedCompaction undoes or completes a compaction that was interrupted. It also deletes
+// the files with the suffix .deleted.
 //
-// Compaction writes .cleaned files, renames them to .swap in descending order of base offset,
-// and then replaces the old segments. If a .cleaned file still exists, the old segments are
-// intact, so recoverInterruptedCompaction deletes the .cleaned files and the .swap files with higher base
-// offsets. Otherwise the .swap files are complete, and recoverInterruptedCompaction replaces the old
-// segments with them.
+// Compaction writes .cleaned files, renames them to .swap in descending order of base offset, and
+// then replaces the old segments. So there are two cases:
+//
+//   - A .cleaned file still exists. The old segments are intact, and the function deletes the
+//     .cleaned files and the .swap files with the same or higher base offsets.
+//   - No .cleaned file exists. The .swap files are complete, and the function replaces the old
+//     segments with them.
 func (l *Log) recoverInterruptedCompaction() error {
 	entries, err := l.fs.ReadDir(l.Dir())
 	if err != nil {

@@ -91,9 +91,10 @@ func (l *Log) pruneProducerSnapshots(segs []*segment.Segment) error {
 	})
 }
 
-// loadProducerState rebuilds the producer state as of offset end. It reads the newest snapshot at
-// or below end, and replays the batches after it. It deletes a damaged snapshot and falls back
-// to the previous one, because starting with an empty state would let duplicate batches in.
+// loadProducerState rebuilds the producer state as of the offset "end". It reads the newest producer
+// snapshot at or below that offset, and replays the batches after the snapshot. If the snapshot is
+// damaged, it deletes it and uses the previous one. It does not simply start with an empty state,
+// because the log would then accept duplicate batches.
 func (l *Log) loadProducerState(st *logState, end int64, now time.Time) error {
 	if err := l.removeProducerSnapshots(func(o int64) bool { return o > end || o < st.firstOffset() }); err != nil {
 		return err

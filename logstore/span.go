@@ -9,10 +9,10 @@ import (
 	"github.com/moldau-broker/moldau/logstore/internal/segment"
 )
 
-// BatchSpan is a range of whole batches in a segment file. The file stays open and mapped until
-// Release, even if the log is truncated or deleted.
+// BatchSpan is a byte range of a segment file that contains whole batches. The file stays open and
+// memory-mapped until Release is called, even if the log is truncated or deleted.
 //
-// The zero Span is empty. Calling Release on one copy of a Span releases all copies.
+// The zero BatchSpan is empty. Calling Release on one copy of a BatchSpan releases all copies.
 type BatchSpan struct{ r *pinnedSegmentRange }
 
 type pinnedSegmentRange struct {
@@ -53,8 +53,8 @@ func (s BatchSpan) StartPosition() LogPosition {
 	return s.r.at
 }
 
-// ShrinkToByteRange reduces the span and all its copies to the bytes in [from, to). Both positions must be batch
-// boundaries. Call it before AppendMappedBuffers.
+// ShrinkToByteRange reduces s and all copies of s to the bytes in [from, to). Both positions are
+// relative to the start of s, and must be batch boundaries. Call it before AppendMappedBuffers.
 func (s BatchSpan) ShrinkToByteRange(from, to int) {
 	s.r.at.Position += int64(from)
 	s.r.n, s.r.held = int64(to-from), 0
@@ -80,8 +80,8 @@ func (s BatchSpan) AppendMappedBuffers(dst net.Buffers) (net.Buffers, bool) {
 }
 
 // File returns the descriptor of the segment file and the byte position at which the batches start,
-// for use with sendfile. ok is false if the Span is empty or the file system has no descriptors.
-// The descriptor is valid until Release.
+// for use with sendfile. ok is false if s is empty or the file system has no file descriptors. The
+// descriptor is valid until Release.
 func (s BatchSpan) File() (fd uintptr, offset int64, ok bool) {
 	if s.r == nil {
 		return 0, 0, false

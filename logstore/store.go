@@ -20,7 +20,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Options configures a Store. Dir is required; the zero value of another field means its
+// Options configures a Store. Dir is required. In every other field, the zero value selects the
 // default.
 type Options struct {
 	Dir     string       // The data directory, one of Kafka's log.dirs. Created if it does not exist.
@@ -30,7 +30,8 @@ type Options struct {
 	Rand    *rand.Rand   // For segment.jitter.ms. Default: a random seed.
 
 	// LoadThreads is the number of logs that are opened in parallel. Shutdown closes max(LoadThreads,
-	// closeThreads) logs in parallel. Default 2. Kafka's num.recovery.threads.per.data.dir.
+	// closeThreads) logs in parallel. Default 2. It corresponds to Kafka's
+	// num.recovery.threads.per.data.dir.
 	LoadThreads int
 	// MaxFiles is the maximum number of idle files that stay open. Files in use are not limited.
 	// Default 8192; set it to half of the process's file descriptor limit.
@@ -39,28 +40,28 @@ type Options struct {
 	// system calls instead. Default 16384, a quarter of Linux's default limit per process.
 	MaxMaps int
 
-	// HighWatermarkInterval is how often the high watermarks are checkpointed. Default 5 s. Kafka's
-	// replica.high.watermark.checkpoint.interval.ms.
+	// HighWatermarkInterval is how often the high watermarks are checkpointed. Default 5 s. It
+	// corresponds to Kafka's replica.high.watermark.checkpoint.interval.ms.
 	//
 	// PointsInterval is how often the recovery points and log start offsets are checkpointed. Default
-	// 60 s. Kafka's log.flush.offset.checkpoint.interval.ms and
+	// 60 s. It corresponds to Kafka's log.flush.offset.checkpoint.interval.ms and
 	// log.flush.start.offset.checkpoint.interval.ms.
 	//
-	// RetentionInterval is how often retention is applied. Default 5 min. Kafka's
+	// RetentionInterval is how often retention is applied. Default 5 min. It corresponds to Kafka's
 	// log.retention.check.interval.ms.
 	HighWatermarkInterval, PointsInterval, RetentionInterval time.Duration
 	// FirstRetention is the delay between the first call of RunMaintenance and the first retention
-	// check, at most RetentionInterval. Default 0. Kafka's log.initial.task.delay.ms, which
-	// defaults to 30 s.
+	// check. It is limited to RetentionInterval. It corresponds to Kafka's log.initial.task.delay.ms,
+	// but its default is 0 instead of 30 s.
 	FirstRetention time.Duration
 	// IdleAfter is how long a file may be unused before it is closed. Default 30 s.
 	IdleAfter time.Duration
-	// ProducerExpiryInterval is how often expired producers are removed; see
-	// Config.ProducerIDExpiry. Default 10 min. Kafka's
-	// producer.id.expiration.check.interval.ms.
+	// ProducerExpiryInterval is how often expired producers are removed; see Config.ProducerIDExpiry.
+	// Default 10 min. It corresponds to Kafka's producer.id.expiration.check.interval.ms.
 	ProducerExpiryInterval time.Duration
-	// SkippedSince returns how much older a record with this timestamp is than the clock says, because
-	// a test has skipped time. Default: always 0.
+	// SkippedSince is for tests that move the clock forward. It returns how much time the test has
+	// skipped since the given time. The store adds this duration to the age of a record with that
+	// timestamp. The default function always returns 0.
 	SkippedSince func(time.Time) time.Duration
 	// Accept is called with the content of meta.properties before Open changes anything. If
 	// Accept rejects the directory with an error, Open returns that error. Default: accept
@@ -116,8 +117,9 @@ type Store struct {
 
 	logsToLoad atomic.Int64 // See RemainingLogsToLoad.
 
-	// These maps hold the per-partition data that Open read from the checkpoint files and the manifest
-	// file. They are nil after Load.
+	// Open fills these maps with the per-partition data from the checkpoint files and from the
+	// manifest, the file in which a clean shutdown saves the state of the logs. Load sets them to
+	// nil.
 	points   map[partitionKey]checkpointOffsets
 	manifest map[partitionKey]shutdownManifestEntry
 
@@ -144,8 +146,8 @@ type Store struct {
 	retentionRun   sync.Mutex           // Held by ApplyRetention.
 	cleanerTurn    chan struct{}        // Holds a token while logs are compacted.
 	// pointsFile holds the checkpoint files for recovery points and log start offsets. Its mutex
-	// serializes the writes, because an outdated offset that is too high could lose records after a
-	// crash.
+	// serializes the writes, so that older offsets cannot overwrite newer ones. An outdated offset
+	// may be too high, which could cause the loss of records after a crash.
 	pointsFile struct {
 		sync.Mutex
 		recovery, starts offsetCheckpointFile
@@ -243,8 +245,8 @@ func (s *Store) readDataDirMetadata() error {
 		return toFormatTooNewError(err)
 	}
 	if !s.clean {
-		// Sync the directory, because a killed process may have left unsynced directory
-		// entries, and the following checks assume that those entries are durable.
+		// A killed process may have left unsynced entries in the data directory. Sync them now,
+		// because the rest of the startup assumes that they are durable.
 		if err := s.fs.SyncDir(s.dir); err != nil {
 			return &DirNotWritableError{s.dir, err}
 		}
@@ -281,9 +283,10 @@ func (s *Store) readDataDirMetadata() error {
 	return nil
 }
 
-// compareAndUpdateBootID reports whether the machine has stayed up since the directory was last used. If
-// so, even unsynced writes are intact. It compares the current boot id with the one in the
-// lock file, and returns false if the system has no boot id.
+// compareAndUpdateBootID reports whether the machine has run without a reboot since the data
+// directory was last used. If so, even unsynced writes are intact. It compares the current boot id
+// with the id in the lock file, and stores the current id there if they differ. It returns false if
+// the system has no boot id.
 func (s *Store) compareAndUpdateBootID() bool {
 	id := vfs.BootID(s.fs)
 	if id == "" {
@@ -413,8 +416,8 @@ func (l *Log) initEmpty(now time.Time) {
 	l.state.Store(&logState{segments: []*segment.Segment{first}})
 }
 
-// DeleteLog renames the directory of a log at once and deletes it after Config.FileDeleteDelay.
-// Running reads can finish.
+// DeleteLog closes a log and renames its directory immediately. The store deletes the directory after
+// Config.FileDeleteDelay, so reads that are in progress can finish.
 func (s *Store) DeleteLog(l *Log) error { return s.closeAndRenameLog(l, deleteSuffix) }
 
 // MarkLogAsStray closes a log and renames its directory to one that ends in -stray. Nothing is
@@ -461,8 +464,8 @@ func (l *Log) closeIdleFiles() {
 	}
 }
 
-// now returns the current time. The store passes it as an argument to the packages that never
-// read the clock themselves.
+// now returns the current time. The store reads the clock here and passes the time to its helper
+// packages, which never read the clock themselves.
 func (s *Store) now() time.Time { return time.Now() }
 
 // randomJitter returns a random duration from 0 up to, but not including, the given limit.

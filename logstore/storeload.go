@@ -70,7 +70,8 @@ func (s *Store) Load(ctx context.Context, cfg func(topic string, partition int32
 // RemainingLogsToLoad returns how many logs Load still has to open. Any goroutine may call it.
 func (s *Store) RemainingLogsToLoad() int64 { return s.logsToLoad.Load() }
 
-// scanPartitionDirs returns the partitions in the directory, and schedules deleted ones for removal.
+// scanPartitionDirs returns the partitions in the data directory. It also schedules the deletion of
+// directories that have the suffix -delete.
 func (s *Store) scanPartitionDirs() ([]partitionKey, error) {
 	entries, err := s.fs.ReadDir(s.dir)
 	if err != nil {
@@ -168,8 +169,8 @@ func (s *Store) loadPartition(key partitionKey, cfg func(string, int32, [16]byte
 	return err
 }
 
-// isCorruptOrOldFormatError reports whether an error is about the content of a log's files. Other errors are
-// about the disk.
+// isCorruptOrOldFormatError reports whether err means that a log's files are corrupt or use message
+// format 0 or 1. It returns false for other errors, such as a failed disk operation.
 func isCorruptOrOldFormatError(err error) bool {
 	_, corrupt := errors.AsType[*CorruptSegmentError](err)
 	_, batch := errors.AsType[*batch.CorruptError](err)
@@ -177,11 +178,12 @@ func isCorruptOrOldFormatError(err error) bool {
 	return corrupt || batch || old
 }
 
-// readTopicID reads the topic id from the partition.metadata file in dir. The second argument is
-// the id saved at the last shutdown, or zero if no saved id can be trusted.
+// readTopicID reads the topic id from the partition.metadata file in dir. The parameter "recorded" is
+// the id that the last shutdown saved, or zero if no saved id can be trusted.
 //
-// If the file is missing, is damaged or differs from the saved id, readTopicID repairs the file and
-// returns the saved id. Without a saved id, it returns zero for a missing or damaged file.
+// If there is a saved id, readTopicID returns it, and repairs the file if the file is missing, is
+// damaged or holds another id. If there is no saved id, it returns zero for a missing or damaged
+// file.
 func (s *Store) readTopicID(dir string, recorded [16]byte) ([16]byte, error) {
 	path := filepath.Join(dir, checkpoint.PartitionMetadata)
 	id, err := checkpoint.ReadTopicID(s.fs, path)

@@ -44,8 +44,9 @@ func (l *Log) Truncate(to int64) error {
 }
 
 func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
-	// Show readers the shortened log before changing the files, so that new reads do not see the data
-	// being removed. A read in progress gets an error, or bytes that fail the client's checksum.
+	// Make the shortened log visible to readers before changing the files, so that new reads do not
+	// see the data being removed. A read that is already in progress may get an error. It may also
+	// return wrong bytes, which the client detects with the batch checksum.
 	l.writer.touched = true
 	i := st.segmentIndexOf(to)
 	seg, doomed := st.segments[i], st.segments[i+1:]
@@ -63,7 +64,7 @@ func (l *Log) truncateLocked(now time.Time, st *logState, to int64) error {
 		s.end = end
 		s.start = min(s.start, to)
 		s.cuts++
-		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The second case: the high watermark is in an offset gap at the new end.
+		if s.hw.Offset >= to || s.hw.Segment > end.Segment { // The high watermark can also be in a removed segment if it is in an offset gap.
 			s.hw = LogPosition{min(s.hw.Offset, to), end.Segment, end.Position}
 		}
 	})
@@ -158,10 +159,12 @@ func (l *Log) resetToEmptyAt(now time.Time, start int64) error {
 	return nil
 }
 
-// AdvanceStartOffset raises the log start offset, for DeleteRecords and for followers. Records below
-// it can no longer be read; the next retention check removes segments that are wholly below it.
-// An offset below the current start changes nothing. An offset above the high watermark is an
-// *OffsetOutOfRangeError.
+// AdvanceStartOffset raises the log start offset, for example for a DeleteRecords request. Records
+// below the new start can no longer be read, and the next retention check removes the segments that
+// contain only such records.
+//
+// If offset is below the current start, nothing changes. If offset is above the high watermark, the
+// error is an *OffsetOutOfRangeError.
 func (l *Log) AdvanceStartOffset(offset int64) error {
 	st := l.state.Load()
 	if offset > st.hw.Offset {
@@ -187,8 +190,8 @@ func (l *Log) advanceStartOffset(offset int64) {
 	l.requestMaintenance()
 }
 
-// removeTrailingSegments removes segments from the end of the log, the last one first. Each removal is durable
-// before the next one, so that a crash leaves no gap.
+// removeTrailingSegments removes the given segments from the end of the log, newest first. It syncs
+// each removal before it starts the next one, so that a crash cannot leave a gap in the log.
 func (l *Log) removeTrailingSegments(doomed []*segment.Segment) error {
 	for i := len(doomed) - 1; i >= 0; i-- {
 		if err := l.scheduleSegmentDeletion(l.store.now(), doomed[i:i+1]); err != nil {

@@ -24,20 +24,21 @@ type VerificationError struct {
 
 func (f *VerificationError) Error() string { return f.Path + ": " + f.What }
 
-// VerifyPartitionDir checks the files in the directory of a closed partition. It returns all errors as
-// joined *VerificationError values, or nil. It checks what Kafka's kafka-dump-log checks, and more:
+// VerifyPartitionDir checks the files in the directory of a closed partition. It returns all errors
+// as joined *VerificationError values, or nil. It makes the checks of Kafka's kafka-dump-log tool,
+// and more:
 //
-//	batches are complete, their checksums are right, and their offsets increase, with dense
-//	without gaps (compaction leaves some);
-//	each header has the right record count, last offset and newest timestamp;
-//	each offset index entry has the last offset of the batch at its position;
-//	each time index entry has the last offset and the newest timestamp of a batch, and no
-//	earlier record is newer;
-//	transaction indexes and producer snapshots can be decoded;
-//	the leader epoch file matches the batches.
+//   - Batches are complete, their checksums are right, and their offsets increase.
+//   - If dense is true, the offsets have no gaps. Pass false for a compacted log.
+//   - Each batch header has the right record count, last offset and newest timestamp.
+//   - Each offset index entry has the last offset of the batch that it points to.
+//   - Each time index entry has the last offset and the newest timestamp of a batch. No earlier
+//     record has a newer timestamp.
+//   - Transaction indexes and producer snapshots can be decoded.
+//   - The leader epoch file matches the batches.
 //
-// To be an independent check, VerifyPartitionDir shares only the whole-file decoders with the rest of the
-// storage code.
+// VerifyPartitionDir is meant as an independent check of the storage code. So it reuses only the
+// functions that decode whole files.
 func VerifyPartitionDir(fsys vfs.FS, dir string, dense bool) error {
 	v := &partitionDirVerifier{fs: fsys, dir: dir, dense: dense}
 	if err := v.run(); err != nil {

@@ -48,7 +48,8 @@ func NewRecordFilter(keys *OffsetMap, now time.Time, deleteRetention time.Durati
 	return f
 }
 
-// AddAbortedTxns registers the aborted transactions of the upcoming batches; see TxnTracker.
+// AddAbortedTxns registers the aborted transactions whose abort markers are in the batches that
+// compaction reads next.
 func (f *RecordFilter) AddAbortedTxns(list []producer.AbortedTxn) { f.txns.AddAbortedTxns(list) }
 
 // Stats returns the statistics so far.
@@ -117,9 +118,9 @@ func (f *RecordFilter) mustKeepEmptyBatch(b batch.Batch) bool {
 	return b.NextOffset() == f.hw || f.isLastBatchOfProducer(b)
 }
 
-// isLastBatchOfProducer reports whether this batch is needed to restore a producer's sequence
-// number or epoch. That is the producer's last data batch or, if it has none, a control batch of
-// its current epoch.
+// isLastBatchOfProducer reports whether b is needed to restore its producer's sequence number or
+// epoch. The producer's last data batch is needed. If the producer has no data batch, the control
+// batches of its current epoch are needed instead.
 func (f *RecordFilter) isLastBatchOfProducer(b batch.Batch) bool {
 	e, ok := f.producers[b.ProducerID()]
 	switch {

@@ -44,10 +44,12 @@ type keyHash [2]uint64
 // minSlots is the minimum number of slots in the hash table of an OffsetMap.
 const minSlots = 1 << 10
 
-// NewOffsetMap returns an empty map for the records at or above the offset "start". sizeBytes is
-// its memory limit and load is its maximum load factor (Kafka's log.cleaner.dedupe.buffer.size and
-// log.cleaner.io.buffer.load.factor). The secret makes hash collisions unpredictable. Close frees
-// the memory.
+// NewOffsetMap returns an empty map for the records at or above the offset "start". The caller must
+// call Close to free the map's memory.
+//
+//   - sizeBytes is the memory limit (Kafka's log.cleaner.dedupe.buffer.size).
+//   - load is the maximum load factor (Kafka's log.cleaner.io.buffer.load.factor).
+//   - secret is hashed with each key, so that nobody can predict hash collisions.
 func NewOffsetMap(start, sizeBytes int64, load float64, secret [16]byte, memory MemoryAllocator) *OffsetMap {
 	m := &OffsetMap{
 		memory: memory, most: int(min(max(sizeBytes/slotBytes, 2), math.MaxInt32)),
@@ -77,20 +79,20 @@ func (m *OffsetMap) NextOffsetToScan() int64 { return m.end }
 // Len returns the number of keys.
 func (m *OffsetMap) Len() int { return m.used }
 
-// IsFull reports whether the map has run out of space for new keys. If so, this compaction round
-// stops at the offset m.End().
+// IsFull reports whether the map has run out of space for new keys. If so, the compaction round stops
+// at the offset that NextOffsetToScan returns.
 func (m *OffsetMap) IsFull() bool { return m.full }
 
-// Utilization returns the used share of the table, from 0 to 1.
+// Utilization returns the number of keys divided by the maximum number of slots, from 0 to 1.
 func (m *OffsetMap) Utilization() float64 { return float64(m.used) / float64(m.most) }
 
 // SkipToOffset marks all records below the given offset as processed, without adding their keys to
 // the map.
 func (m *OffsetMap) SkipToOffset(offset int64) { m.end = max(m.end, offset) }
 
-// AddBatch adds the keys of the batch's records to the map, skipping offsets below m.End(). It
-// returns false if the map runs out of space. m.End() is then the offset of the first record that
-// did not fit.
+// AddBatch adds the keys of the batch's records to the map. It skips records below NextOffsetToScan.
+// It returns false if the map runs out of space. NextOffsetToScan then returns the offset of the
+// first record that did not fit.
 func (m *OffsetMap) AddBatch(b batch.Batch) (bool, error) {
 	s := b.NewRecordScanner()
 	defer s.Close()
@@ -176,11 +178,12 @@ func writeSlot(slot []byte, h keyHash, next int64) {
 	binary.LittleEndian.PutUint64(slot[16:], uint64(next))
 }
 
-// findSlotForHash returns the position of a hash in a table, or of a free slot for it. There must be a
+// findSlotForHash returns the byte position of the slot that holds the hash h. If h is not in the
+// table, it returns the position of the free slot where h belongs. The table must have at least one
 // free slot.
 func findSlotForHash(table []byte, h keyHash) int {
-	// The high 64 bits of the product are a uniformly distributed slot index, for any table
-	// size.
+	// Multiply the hash by the number of slots, and use the high 64 bits of the product as the slot
+	// index. This index is uniformly distributed for any table size.
 	n, _ := bits.Mul64(h[0], uint64(len(table)/slotBytes))
 	for at := int(n) * slotBytes; ; at += slotBytes {
 		if at == len(table) {

@@ -52,10 +52,12 @@ func (p Plan) ShouldRun(r Settings) bool {
 	return p.DirtyBytes > 0 && (p.Overdue || p.DirtyRatio() > r.MinRatio)
 }
 
-// NewPlan plans a compaction round over the closed segments of a log with the offsets [start, end).
-// The parameter "checkpoint" is the offset up to which the log is already compacted, or 0 if
-// unknown. The parameter "decided" is the last stable offset. Compaction stays below the last
-// stable offset, because later records are not committed or may still be aborted.
+// NewPlan plans a compaction round over the closed segments of a log that has the offsets [start,
+// end).
+//
+// The parameter "checkpoint" is the offset up to which the log is already compacted, or 0 if unknown.
+// The parameter "decided" is the last stable offset. Compaction stays below that offset, because
+// later records may not be replicated yet, or their transaction may still be aborted.
 func NewPlan(segs []SegmentInfo, r Settings, now time.Time, checkpoint, start, end, decided int64) Plan {
 	p := Plan{From: max(checkpoint, start)}
 	if checkpoint > end {
@@ -84,11 +86,12 @@ func NewPlan(segs []SegmentInfo, r Settings, now time.Time, checkpoint, start, e
 // SegmentSizeLimits are the maximum sizes of a compacted segment.
 type SegmentSizeLimits struct {
 	SizeBytes  int64 // Kafka's segment.bytes.
-	IndexBytes int64 // Size of each index. Kafka's segment.indexFile.bytes.
+	IndexBytes int64 // Size of each index. Kafka's segment.index.bytes.
 }
 
-// GroupSegmentsBySize splits segs into runs of consecutive segments that compaction merges, and returns the
-// end index of each run. It uses the segment sizes before compaction.
+// GroupSegmentsBySize splits segs into groups of consecutive segments. Compaction merges each group
+// into one segment. The sizes before compaction decide how many segments fit into a group. For each
+// group, the result has the index in segs after the group's last segment.
 func GroupSegmentsBySize(segs []SegmentInfo, l SegmentSizeLimits) (ends []int) {
 	for i := 0; i < len(segs); {
 		first := segs[i]

@@ -98,7 +98,8 @@ func (t *TxnTracker) TrackControlBatch(b batch.Batch) (needless bool, entry *pro
 // control records.
 const maxControlBytes = 1 << 10
 
-// controlBatchType returns the type of a control batch; false if the batch is empty.
+// controlBatchType returns the type of the control record in b. The second result is false if the
+// batch has no records.
 func controlBatchType(b batch.Batch) (int16, bool, error) {
 	it := b.Records(maxControlBytes)
 	defer it.Close()

@@ -52,8 +52,8 @@ func ParseAbortedTxn(b []byte) AbortedTxn {
 	}
 }
 
-// DecodeTxnIndex decodes the transaction index of the segment with the given base offset. The error
-// is a *CorruptTxnIndexError.
+// DecodeTxnIndex decodes the transaction index of the segment with the given base offset. If the
+// index is damaged, it returns a *CorruptTxnIndexError.
 func DecodeTxnIndex(b []byte, base int64) ([]AbortedTxn, error) {
 	if len(b)%AbortedLen != 0 {
 		return nil, &CorruptTxnIndexError{len(b) / AbortedLen, fmt.Sprintf("%d bytes left over", len(b)%AbortedLen)}

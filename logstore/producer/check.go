@@ -34,18 +34,18 @@ func (o AppendOrigin) String() string {
 	return "unknown"
 }
 
-// BatchCheckResult is the result of a successful CheckBatch. If Duplicate is set, the batch must not be
-// appended again, and the other fields describe the original append. The response to a
-// duplicate must still wait for replication.
+// BatchCheckResult is the result of a successful CheckBatch. If Duplicate is set, the batch must not
+// be appended again, and the other fields describe the original append. The broker must still wait
+// until the original batch is replicated before it responds.
 type BatchCheckResult struct {
 	Duplicate   bool
 	Base, Last  int64 // First and last offset.
 	TimestampMs int64
 }
 
-// StaleEpochError means that the producer was replaced by one with a newer epoch. It maps to
-// INVALID_PRODUCER_EPOCH. A Produce response must not use PRODUCER_FENCED, because the client
-// could then not abort its transaction and continue (KIP-588).
+// StaleEpochError means that a producer with a newer epoch has replaced this producer. It maps to
+// INVALID_PRODUCER_EPOCH. A Produce response must not use PRODUCER_FENCED instead, because that error
+// would prevent the client from aborting its transaction and continuing (KIP-588).
 type StaleEpochError struct {
 	ProducerID     int64
 	Epoch, Current int16
@@ -75,8 +75,8 @@ func (e *OutOfOrderSequenceError) Error() string {
 	return fmt.Sprintf("producer %d of epoch %d sent sequence %d, expected %d", e.ProducerID, e.Epoch, e.First, e.Want)
 }
 
-// InvalidTxnStateError means that a producer with an open transaction sent a batch that is not part of it.
-// It maps to INVALID_TXN_STATE.
+// InvalidTxnStateError means that a producer sent a non-transactional batch while it has an open
+// transaction. It maps to INVALID_TXN_STATE.
 type InvalidTxnStateError struct {
 	ProducerID int64
 	TxnFirst   int64 // First offset of the open transaction.
@@ -97,10 +97,12 @@ func (e *CoordinatorFencedError) Error() string {
 	return fmt.Sprintf("transaction marker of producer %d comes from coordinator epoch %d, replaced by %d", e.ProducerID, e.Epoch, e.Current)
 }
 
-// CheckBatch decides whether a data batch may be appended, or is a duplicate. It ignores the
-// batch's offsets. Batches without a producer id are always accepted. Use CheckTxnMarker for
-// transaction markers. g is the verification guard returned by StartTxnVerification. Errors are
-// *StaleEpochError, *OutOfOrderSequenceError, *InvalidTxnStateError and *UnverifiedTxnError.
+// CheckBatch decides whether a data batch may be appended, or is a duplicate. It ignores the batch's
+// offsets, and accepts every batch without a producer id. Use CheckTxnMarker for transaction markers.
+//
+// g is the token from StartTxnVerification, which shows that the coordinator has verified the
+// transaction (KIP-890). The possible errors are *StaleEpochError, *OutOfOrderSequenceError,
+// *InvalidTxnStateError and *UnverifiedTxnError.
 func (s *StateManager) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationGuard) (BatchCheckResult, error) {
 	if h.ProducerID() < 0 || h.IsControl() || o == Replica {
 		return BatchCheckResult{}, nil
@@ -123,8 +125,8 @@ func (s *StateManager) CheckBatch(h batch.Batch, o AppendOrigin, g VerificationG
 		}
 	}
 	if !ok {
-		// The producer is new or expired, or its records were deleted, so any sequence is
-		// accepted (KIP-360).
+		// Accept any sequence number, because the producer is unknown (KIP-360). It is new, it has
+		// expired, or its records were deleted.
 		return BatchCheckResult{}, nil
 	}
 	return BatchCheckResult{}, e.checkDataBatch(h, o)
@@ -172,10 +174,13 @@ func (e *producerEntry) nextSeq(epoch int16) (want int32, any bool) {
 // CheckTxnMarker returns a *StaleEpochError or a *CoordinatorFencedError if a transaction marker must
 // not be appended. Markers replicated from the leader are always accepted.
 //
-// txnVersion is the transaction version in the WriteTxnMarkers request. From version 2 on
-// (KIP-890), the coordinator bumps the producer epoch for every marker. So a marker with an
-// unchanged epoch is stale if a transaction is open. If no transaction is open, such a marker is a
-// retry and is accepted.
+// txnVersion is the transaction version in the WriteTxnMarkers request. From version 2 on (KIP-890),
+// the coordinator increases the producer epoch for every marker. If a marker then still has the
+// producer's current epoch, there are two cases:
+//
+//   - If a transaction is open, the marker is rejected as stale, unless the epoch has reached its
+//     maximum.
+//   - If no transaction is open, the marker is a retry and is accepted.
 func (s *StateManager) CheckTxnMarker(h batch.Batch, m TxnMarker, o AppendOrigin, txnVersion int16) error {
 	e, ok := s.producers[h.ProducerID()]
 	if !ok || o == Replica {

@@ -18,8 +18,9 @@ const (
 	// NoGuard means that the batch was not verified with the transaction coordinator. It is used if
 	// the batch's transaction is already open in this partition.
 	NoGuard VerificationGuard = 0
-	// Trusted makes a batch skip transaction verification. It is used if verification is
-	// disabled (Kafka's transaction.partition.verification.enable) or was already done.
+	// Trusted is the VerificationGuard that lets a batch skip transaction verification. It is used if
+	// verification is disabled (Kafka's transaction.partition.verification.enable) or was already
+	// done.
 	Trusted VerificationGuard = math.MaxUint64
 )
 
@@ -45,10 +46,12 @@ type pendingTxnVerification struct {
 	timestampMs int64
 }
 
-// StartTxnVerification returns a token that the producer's first batch of a transaction needs. The
-// caller asks the coordinator whether this partition is in the transaction. If so, the caller
-// passes the token when it appends the batch. The result is NoGuard if the transaction is already
-// open here. The only possible error is *StaleEpochError.
+// StartTxnVerification returns the token that is needed to append the first batch of a transaction
+// (KIP-890). The caller then asks the coordinator whether this partition is in the transaction. If
+// so, the caller passes the token when it appends the batch.
+//
+// The result is NoGuard if the transaction is already open in this partition. The only possible error
+// is *StaleEpochError.
 func (s *StateManager) StartTxnVerification(v TxnVerificationRequest, nowMs int64) (VerificationGuard, error) {
 	if e, ok := s.producers[v.ProducerID]; ok {
 		switch {
@@ -80,15 +83,15 @@ func (s *StateManager) nextVerificationGuard() VerificationGuard {
 }
 
 // CopyVerificationGuardCounter copies the counter that generates transaction verification tokens
-// (VerificationGuard) from the old State. This keeps the tokens unique when a log replaces its
+// (VerificationGuard) from the old StateManager. This keeps the tokens unique when a log replaces its
 // producer state.
 func (s *StateManager) CopyVerificationGuardCounter(old *StateManager) {
 	s.lastGuard = max(s.lastGuard, old.lastGuard)
 }
 
-// clearTxnVerification forgets that the producer's transaction was verified (KIP-890), because the
-// marker ends that transaction. It keeps a verification for the producer's next transaction, which
-// may begin before this marker arrives.
+// clearTxnVerification removes the producer's verification state (KIP-890), because the marker ends
+// the producer's transaction. The state stays if it already belongs to the producer's next
+// transaction, whose verification can begin before this marker arrives.
 func (s *StateManager) clearTxnVerification(marker batch.Batch) {
 	id := marker.ProducerID()
 	if v := s.verifying[id]; v != nil && !(v.epochBump && v.epoch == marker.ProducerEpoch()) {
@@ -116,8 +119,9 @@ func (s *StateManager) checkVerificationGuard(h batch.Batch, g VerificationGuard
 	return nil
 }
 
-// checkUnverifiedTxnSequence checks the base sequence of a batch if the producer's transaction is still being
-// verified with the coordinator.
+// checkUnverifiedTxnSequence checks the base sequence of a batch whose transaction is being verified
+// with the coordinator. The sequence must not be above the lowest one seen during the verification.
+// It must be 0 if the producer is unknown and gets a new epoch for each transaction.
 func (s *StateManager) checkUnverifiedTxnSequence(h batch.Batch) error {
 	p := s.verifying[h.ProducerID()]
 	if p == nil {

@@ -7,8 +7,8 @@ import (
 	"math"
 )
 
-// A snapshot file has a version, a CRC-32C of everything after it, a count, and the entries.
-// Integers are big-endian.
+// Layout of a producer snapshot file: a version, a CRC-32C checksum of the rest of the file, the
+// number of entries, and the entries. Integers are big-endian.
 const (
 	snapshotVersion = 1
 
@@ -52,7 +52,8 @@ func EncodeSnapshot(entries []StateEntry) []byte {
 	return b
 }
 
-// DecodeSnapshot decodes a snapshot file. The error is a *CorruptSnapshotError.
+// DecodeSnapshot decodes a producer snapshot file. If the file is damaged, it returns a
+// *CorruptSnapshotError.
 func DecodeSnapshot(b []byte) ([]StateEntry, error) {
 	if len(b) < snapshotHeadLen {
 		return nil, &CorruptSnapshotError{fmt.Sprintf("%d bytes are too short", len(b))}

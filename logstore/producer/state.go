@@ -1,21 +1,23 @@
-// Package producer tracks the producers of one partition: which batch each idempotent producer
-// may send next, which transactions are open, and the last stable offset.
+// Package producer tracks the producers of one partition: which batch each idempotent producer may
+// send next, which transactions are open, and the last stable offset.
 //
-// Check decides whether a batch may be appended. Apply updates the state after the append, and
-// during recovery. Batches must be passed in log order. State accesses neither the clock nor
-// files. Begin with state.go, then read check.go for the rules, snapshot.go for the snapshots
-// that avoid replaying the whole log at startup, and aborted.go for the transaction index.
+// StateManager holds this state. Its method CheckBatch decides whether a batch may be appended.
+// ApplyBatch updates the state after the append, and during recovery. Batches must be passed in log
+// order. StateManager accesses neither the clock nor files. Begin with state.go, then read check.go
+// for the rules, snapshot.go for the snapshots that avoid replaying the whole log at startup, and
+// aborted.go for the transaction index.
 //
-// The rules are those of Kafka's ProducerStateManager and ProducerAppendInfo (KIP-98, KIP-360,
-// KIP-890): five batches are remembered, a duplicate must match one of them exactly, and a
-// snapshot has only the last one.
+// The package follows the rules of Kafka's classes ProducerStateManager and ProducerAppendInfo
+// (KIP-98, KIP-360, KIP-890). It remembers the last five batches of each producer. A new batch is a
+// duplicate only if it matches one of them exactly. A snapshot stores only the last batch of each
+// producer.
 //
-// A transaction may begin in a partition only if the coordinator has added the partition to it
-// (guard.go). Otherwise the coordinator would never write a marker there, and the transaction
-// would hang.
+// A transaction may begin in a partition only if the coordinator has added the partition to the
+// transaction; guard.go checks this. Otherwise the coordinator would never write a marker to that
+// partition, and the transaction would hang.
 //
-// Package logstore reads and writes the files. The broker's API maps the errors to error codes
-// and asks the coordinator.
+// Package logstore reads and writes the files. The broker's API layer maps the errors to error codes,
+// and asks the coordinator to verify transactions.
 package producer
 
 import (
@@ -29,20 +31,20 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// windowBatches is how many batches of a producer are remembered to find duplicates. Clients
-// have at most five requests in flight.
+// windowBatches is how many recent batches of each producer are remembered to detect duplicates. Five
+// are enough, because an idempotent producer has at most five requests in flight.
 const windowBatches = 5
 
 // StateManager holds the state of all producers of one partition.
 //
-// State is not safe for concurrent use. Only the goroutine that owns the partition may call
-// its methods.
+// It is not safe for concurrent use. Only the goroutine that owns the partition may call its methods.
 //
-// Invariants, which the tests verify:
+// The tests verify these invariants:
 //
-//	an entry has an open transaction exactly if ongoing has it
-//	ongoing and unreplicated are ordered by first offset
-//	every offset in it is below mapEnd
+//   - A producer's entry has an open transaction if and only if the list "ongoing" contains that
+//     transaction.
+//   - The lists "ongoing" and "unreplicated" are sorted by first offset.
+//   - Every stored offset is below mapEnd, the offset up to which batches have been applied.
 type StateManager struct {
 	expiry    time.Duration
 	producers map[int64]*producerEntry // Nil if there are none, as in most partitions.
@@ -217,7 +219,8 @@ func (e *producerEntry) addRecentBatch(a batchMetadata) {
 	e.n++
 }
 
-// lastBatch returns the producer's newest batch in its epoch.
+// lastBatch returns the producer's newest batch. It returns false if the producer has no batch in its
+// current epoch.
 func (e *producerEntry) lastBatch() (batchMetadata, bool) {
 	if e.n == 0 {
 		return batchMetadata{}, false
@@ -225,8 +228,8 @@ func (e *producerEntry) lastBatch() (batchMetadata, bool) {
 	return e.window[e.n-1], true
 }
 
-// beginTxn inserts an open transaction into s.ongoing, sorted by first offset. Transactions
-// arrive out of order only when a snapshot is loaded.
+// beginTxn inserts an open transaction into s.ongoing, and keeps that list sorted by first offset. A
+// simple append is not enough, because a snapshot may list the transactions in any order.
 func (s *StateManager) beginTxn(t txnOffsetRange) {
 	i, _ := slices.BinarySearchFunc(s.ongoing, t, compareTxnsByFirstOffset)
 	s.ongoing = slices.Insert(s.ongoing, i, t)
@@ -252,10 +255,12 @@ func (s *StateManager) completeTxn(done *CompletedTxn) {
 	}
 }
 
-// FirstUnstableOffset returns the first offset of the oldest unstable transaction, or false if
-// there is none. A transaction is unstable until the high watermark passes its marker. The last
-// stable offset is the minimum of the returned offset and the high watermark, but at least the log
-// start offset.
+// FirstUnstableOffset returns the first offset of the oldest unstable transaction, or false if there
+// is none. A transaction is unstable until the high watermark passes its marker.
+//
+// The caller derives the last stable offset from the result:
+//
+//	max(log start offset, min(first unstable offset, high watermark))
 func (s *StateManager) FirstUnstableOffset() (int64, bool) {
 	switch {
 	case len(s.ongoing) == 0 && len(s.unreplicated) == 0:

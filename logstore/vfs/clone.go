@@ -2,11 +2,12 @@ package vfs
 
 import "slices"
 
-// CloneMemFileSystems returns a copy of each file system. All copies show the same moment, and all their data
-// counts as synced. A copy shares the bytes of a file with the original until one of them changes that
-// file, so the cost depends only on the number of files.
+// CloneMemFileSystems returns a copy of each file system. All copies are taken at the same moment,
+// and all their data counts as synced. File contents are shared (copy-on-write), so the cost depends
+// only on the number of files.
 //
-// Concurrent calls must pass the same file systems in the same order.
+// The function locks the file systems in the given order. To avoid a deadlock, concurrent calls must
+// pass the same file systems in the same order.
 func CloneMemFileSystems(originals ...*MemFS) []*MemFS {
 	for _, m := range originals {
 		m.mu.Lock()

@@ -16,8 +16,8 @@ const (
 	// CrashKeepAll keeps all changes, as kill -9 does.
 	CrashKeepAll
 	// CrashPrefix keeps the changes made before a random cutoff time, like a journaling file system.
-	// In 50% of the crashes, the whole disk has one cutoff. Otherwise each file and the directory tree
-	// have their own cutoffs, so a new file may exist without its content.
+	// In half of the crashes, one cutoff applies to the whole disk. In the other half, each file has
+	// its own cutoff, and so does the directory tree. A new file may then exist without its content.
 	CrashPrefix
 	// CrashSubset keeps a random subset of the directory changes and of the written blocks
 	// (512 B or 4 KiB). Lost blocks read as zeros, and a file may extend past its last
@@ -175,8 +175,8 @@ func randomCrashPoint(rng *rand.Rand, seqs []uint64) uint64 {
 	return seqs[i]
 }
 
-// fileContentAtCrashPoint returns a file's durable content after applying the unsynced changes with a
-// sequence number < cut.
+// fileContentAtCrashPoint returns the content of a file after a simulated crash. This is the durable
+// content plus the unsynced changes whose sequence number is below cut.
 func fileContentAtCrashPoint(n *inode, cut uint64) []byte {
 	buf := slices.Clone(n.durable)
 	for _, e := range n.pending {
@@ -187,8 +187,8 @@ func fileContentAtCrashPoint(n *inode, cut uint64) []byte {
 	return buf
 }
 
-// applyRandomUnsyncedBlocks returns a file's durable content after applying randomly chosen blocks of its
-// unsynced changes.
+// applyRandomUnsyncedBlocks returns the content of a file after a simulated crash. This is the
+// durable content plus randomly chosen blocks of the unsynced changes.
 func applyRandomUnsyncedBlocks(rng *rand.Rand, n *inode, blockBytes int64) []byte {
 	if len(n.pending) == 0 {
 		return slices.Clone(n.durable)
@@ -238,8 +238,8 @@ func (m *MemFS) chooseTornWriteLocked(rng *rand.Rand) (unsyncedFileEdit, bool) {
 	return writes[rng.IntN(len(writes))], true
 }
 
-// applyTornWrite copies a part of a write to buf: its beginning, or its end, because a disk may write
-// sectors in any order.
+// applyTornWrite copies only a part of the write e to buf. The part is either the beginning or the
+// end of the write, because a disk may write sectors in any order.
 func applyTornWrite(rng *rand.Rand, buf []byte, e unsyncedFileEdit) []byte {
 	at := 1 + rng.Int64N(int64(len(e.data))-1)
 	switch rng.IntN(3) {

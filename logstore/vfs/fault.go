@@ -75,8 +75,9 @@ func (e Call) IsMutation() bool {
 type FaultRule struct {
 	// Op is the kind of calls that fail, or OpAny.
 	Op Op
-	// Path is a pattern as in path.Match for the last elements of the path: "*.log" matches all
-	// such files, "a-0/*.log" those in a-0. Empty matches all. For a rename, either name may
+	// Path selects the files whose calls fail. It is a path.Match pattern for the last elements of a
+	// path. For example, "*.log" matches all log files, and "a-0/*.log" matches the log files in the
+	// directory a-0. An empty pattern matches every path. For a rename, the old or the new name may
 	// match.
 	Path string
 	// Skip is how many matching calls succeed before the first one fails.
@@ -89,7 +90,7 @@ type FaultRule struct {
 	PartialBytes int
 	// Discard simulates a failed sync on Linux: the unsynced bytes never reach the disk, although
 	// reads still return them and the next sync succeeds. It works only with the in-memory file
-	// system, Mem.
+	// system, MemFS.
 	Discard bool
 }
 
@@ -114,8 +115,8 @@ func matchPathSuffix(pattern, name string) bool {
 	return ok
 }
 
-// FaultFS wraps a file system for tests. It makes calls fail, calls a hook before each call, and
-// records calls. Any goroutine may use it.
+// FaultFS wraps a file system for tests. It can inject errors into file system calls, run a hook
+// before each call, and record a trace of the calls. Any goroutine may use it.
 type FaultFS struct {
 	inner FS
 

@@ -62,7 +62,7 @@ func (ff *faultFile) Stat() (fs.FileInfo, error) {
 	return runWithFaultInjection(ff.f, Call{Op: OpStat, Path: ff.path}, ff.File.Stat)
 }
 
-// Close closes the underlying file, even if it returns an injected error.
+// Close always closes the underlying file, even if a fault rule makes Close return an error.
 func (ff *faultFile) Close() error {
 	e := Call{Op: OpClose, Path: ff.path}
 	if r := ff.f.runHookAndFindFault(e); r != nil {

@@ -16,11 +16,12 @@ import (
 	"time"
 )
 
-// MemFS is a file system in memory that knows which changes are durable. Calls always see all
-// changes; only SimulateCrash loses some. Any goroutine may use it.
+// MemFS is an in-memory file system that tracks which changes are durable. Normal calls see all
+// changes, whether they are synced or not. Unsynced changes can be lost only in the copy that
+// SimulateCrash returns. Any goroutine may use a MemFS.
 //
-// Creations, removals and renames are kept in one ordered list for all directories, because a
-// rename may affect two directories.
+// Creations, removals and renames are kept in one ordered list for all directories, because a rename
+// may affect two directories.
 type MemFS struct {
 	mu struct {
 		sync.RWMutex
@@ -89,7 +90,7 @@ func (o directoryChange) affectedEntries() []dirEntryKey {
 	return ps
 }
 
-// NewMemFS returns an empty file system. Its root is the current directory.
+// NewMemFS returns an empty file system. It resolves relative paths from its root directory.
 func NewMemFS() *MemFS {
 	m := &MemFS{}
 	m.mu.now = time.Now
@@ -399,7 +400,8 @@ func usedBytes(n *inode) int64 {
 	return sum
 }
 
-// Lock implements FS. The file system that SimulateCrash returns has no locks.
+// Lock implements FS. Locks do not survive a crash: no file is locked in the copy that SimulateCrash
+// returns.
 func (m *MemFS) Lock(name string) (io.Closer, error) {
 	f, err := m.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o644)
 	if err != nil {

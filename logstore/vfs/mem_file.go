@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// memFile is an open file of the in-memory file system Mem.
+// memFile is an open file of the in-memory file system MemFS.
 type memFile struct {
 	m      *MemFS
 	n      *inode
@@ -135,7 +135,7 @@ func (f *memFile) Stat() (fs.FileInfo, error) {
 	return newFileInfo(f.n, filepath.Base(f.name)), nil
 }
 
-// Allocate does nothing, because a Mem is never full.
+// Allocate reserves no space, because a MemFS is never full.
 func (f *memFile) Allocate(off, n int64) error {
 	if err := f.checkAccess("allocate", true); err != nil {
 		return err

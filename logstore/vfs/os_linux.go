@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allocate reserves disk blocks. With FALLOC_FL_KEEP_SIZE the file size does not change, so
-// readers and recovery see only what was written. For EOPNOTSUPP and ENOSYS, errors.Is reports
-// errors.ErrUnsupported.
+// allocate reserves disk blocks. It passes FALLOC_FL_KEEP_SIZE to keep the file size unchanged, so
+// that readers and recovery see only the written bytes. If the system does not support this
+// (EOPNOTSUPP or ENOSYS), the error matches errors.ErrUnsupported.
 func allocate(f *os.File, off, n int64) error {
 	return retryOnEINTR(func() error {
 		return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, off, n)

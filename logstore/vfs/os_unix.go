@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syncDir syncs a directory. Some network file systems cannot do that and return EINVAL, which
-// is ignored as in Kafka.
+// syncDir syncs a directory. Some network file systems cannot sync a directory and return EINVAL.
+// Like Kafka, syncDir ignores this error.
 func syncDir(name string) (err error) {
 	d, err := os.Open(name)
 	if err != nil {

@@ -1,15 +1,20 @@
-// Package vfs is the file system interface of the log store. Tests replace it by a simulation
-// of power cuts.
+// Package vfs is the file system interface of the log store. It lets tests replace the real file
+// system and simulate power failures.
 //
-// OS is the machine's file system. Mem is in memory and knows which changes are durable; its
-// Crash method returns the file system after a power cut. Fault wraps another file system and
-// makes calls fail, records them, or calls a hook before them. Begin with FS and File, then
-// read crash.go.
+// There are three implementations:
 //
-// This package promises only the durability that POSIX guarantees. File.Sync makes the content
-// and size of a file durable, but not its directory entry. FS.SyncDir makes the entries of one
-// directory durable, but not the content of the files. After a power failure, each unsynced
-// write may survive completely, in part or not at all.
+//   - OS is the machine's file system.
+//   - MemFS is in memory and tracks which changes are durable. Its SimulateCrash method returns the
+//     file system as it could look after a power failure.
+//   - FaultFS wraps another file system. It can inject errors, record calls, and run a hook before
+//     each call.
+//
+// Begin with FS and File, then read crash.go.
+//
+// This package promises only the durability that POSIX guarantees. File.Sync makes the content and
+// size of a file durable, but not its directory entry. FS.SyncDir makes the entries of one directory
+// durable, but not the content of the files. After a power failure, each unsynced write may survive
+// completely, in part or not at all.
 //
 // Memory mappings are in logstore/internal/mmap.
 package vfs
@@ -26,8 +31,8 @@ import (
 // FS is a file system: it opens, renames and removes files. Paths use the operating system's
 // syntax. Errors are *fs.PathError or *os.LinkError. Any goroutine may call the methods.
 type FS interface {
-	// OpenFile opens a file as os.OpenFile does, but refuses O_APPEND, because all writes have
-	// a position.
+	// OpenFile opens a file as os.OpenFile does. It refuses O_APPEND, because every write must give
+	// an explicit file position (WriteAt).
 	OpenFile(name string, flag int, perm fs.FileMode) (File, error)
 	// Remove deletes a file or an empty directory.
 	Remove(name string) error
@@ -43,8 +48,9 @@ type FS interface {
 	Stat(name string) (fs.FileInfo, error)
 	// SyncDir makes creations, renames and removals in a directory durable.
 	SyncDir(name string) error
-	// Lock creates the file if necessary and locks it until the result is closed or the process
-	// ends. If it is locked already, the error wraps ErrLocked.
+	// Lock locks a file, and creates the file if necessary. The lock is held until the caller closes
+	// the returned io.Closer or the process ends. If the file is already locked, the error wraps
+	// ErrLocked.
 	Lock(name string) (io.Closer, error)
 }
 
@@ -56,28 +62,31 @@ type File interface {
 	io.Closer
 	// Truncate truncates the file to size bytes, or extends it with zeros.
 	Truncate(size int64) error
-	// Sync makes the content and the size durable. After an error the file cannot be trusted,
-	// because the kernel may have dropped the changes, even if the next Sync succeeds.
+	// Sync makes the file's content and size durable. If Sync fails, the kernel may have dropped the
+	// unsynced changes. The file then cannot be trusted, even if a later Sync succeeds.
 	Sync() error
 	// Stat describes the file.
 	Stat() (fs.FileInfo, error)
 	// Allocate reserves disk space for the byte range [off, off+n), without changing the file size. If
 	// that is not supported, the error wraps errors.ErrUnsupported, and the caller may continue.
 	Allocate(off, n int64) error
-	// Fd returns the file descriptor, for mmap and sendfile; false if there is none. It is
-	// valid until Close.
+	// Fd returns the file descriptor, for use with mmap and sendfile. The descriptor is valid until
+	// Close. Fd returns false if the file has no descriptor.
 	Fd() (uintptr, bool)
 }
 
 // ErrLocked means that another process or open file has the lock.
 var ErrLocked = errors.New("locked by another process")
 
-// tmpSuffix is the suffix of a file that WriteFileAtomic has not finished, as in Kafka.
+// tmpSuffix is the suffix of the temporary file that WriteFileAtomic writes and then renames. Kafka
+// uses the same suffix.
 const tmpSuffix = ".tmp"
 
-// WriteFileAtomic replaces the content of a file durably. After a power cut the file has either
-// the old or the new content. It writes path.tmp first, which may remain after a crash; the
-// next call overwrites it. Calls for the same path must not overlap.
+// WriteFileAtomic replaces the content of a file durably. After a power failure, the file has either
+// the old or the new content.
+//
+// WriteFileAtomic first writes the temporary file path + ".tmp". If a crash leaves that file behind,
+// the next call overwrites it. Calls for the same path must not run concurrently.
 func WriteFileAtomic(fsys FS, path string, data []byte) error {
 	return replaceFileAtomically(fsys, path, data, 0o644)
 }
@@ -139,8 +148,8 @@ func ReadFile(fsys FS, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Do not allocate memory for the size that Stat returns, because it may be wrong for sparse
-	// or special files.
+	// Let the buffer grow while reading. Do not allocate it in advance, because the size from Stat
+	// may be misleading for sparse or special files.
 	data, err := io.ReadAll(io.NewSectionReader(f, 0, info.Size()))
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", path, err)

@@ -15,9 +15,9 @@ type linuxVolumeSyncer struct {
 	stat unix.Stat_t
 }
 
-// wrapAsVolumeSyncer wraps the lock file in a VolumeSyncer if it is on ext4 or XFS. Otherwise it returns f
-// unchanged, because on other file systems, such as FUSE, syncfs may return before the data is
-// durable.
+// wrapAsVolumeSyncer wraps the lock file f in a VolumeSyncer if f is on ext4 or XFS and the kernel
+// reports syncfs errors. Otherwise it returns f unchanged. Other file systems, such as FUSE, are
+// excluded because their syncfs may return before the data is durable.
 func wrapAsVolumeSyncer(f *os.File) io.Closer {
 	v := &linuxVolumeSyncer{File: f}
 	var kind unix.Statfs_t
@@ -51,7 +51,7 @@ func (v *linuxVolumeSyncer) SyncAll() error {
 	if err := retryOnEINTR(func() error { return unix.Syncfs(int(v.Fd())) }); err != nil {
 		return &os.PathError{Op: "syncfs", Path: v.Name(), Err: err}
 	}
-	// Sync again to flush the disk cache, because on ext4 without a journal, syncfs writes its
-	// last blocks after its own cache flush.
+	// Also sync the lock file, which flushes the disk's write cache once more. This is needed on ext4
+	// without a journal, where syncfs writes some blocks after it has flushed the cache.
 	return v.Sync()
 }

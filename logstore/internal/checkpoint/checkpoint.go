@@ -1,13 +1,14 @@
-// Package checkpoint reads and writes the small files of a data directory: offset checkpoints,
-// leader epochs, partition.metadata, meta.properties and the clean shutdown file. The formats
-// are Kafka's.
+// Package checkpoint reads and writes the small files of a data directory: offset checkpoints, leader
+// epochs, partition.metadata, meta.properties and the clean shutdown file. The files have the same
+// formats as in Kafka.
 //
-// Each file has Encode and Decode functions for its content, and Read and Write functions for
-// the file. Write replaces the file durably. If a file is damaged, the error is an *CorruptFileError; if a
-// newer release wrote it, a *UnknownVersionError. Begin with offsets.go.
+// Each kind of file has Encode and Decode functions for its content, and Read and Write functions
+// that access the disk. The Write functions replace the file durably. If a file is damaged, the error
+// is a *CorruptFileError. If a newer release wrote the file, the error is an *UnknownVersionError.
+// Begin with offsets.go.
 //
-// This package does not decide when files are written or what happens after damage; see
-// logstore. Producer snapshots are in logstore/producer.
+// Package logstore decides when the files are written and how to handle a damaged file. Producer
+// snapshots are in logstore/producer.
 package checkpoint
 
 import (
@@ -110,8 +111,8 @@ func encodeEntries[T any](entries []T, line func([]byte, T) []byte) []byte {
 }
 
 // decodeEntries decodes the format written by encodeEntries. It calls parse with the fields of each
-// line; parse returns the reason why they are invalid, or "". As in Kafka, an empty file and a
-// file with only a version have no entries.
+// entry. parse returns "" if the fields are valid, and otherwise the reason why they are invalid. As
+// in Kafka, a file has no entries if it is empty or contains only the version.
 func decodeEntries(data []byte, fields int, parse func([]string) (reason string)) error {
 	const version = 0
 	lines := splitLines(data)

@@ -25,9 +25,9 @@ type LeaderEpochList []EpochEntry
 // Assign records that the given offset belongs to the given leader epoch. It removes conflicting
 // entries: those with a newer epoch or a higher start offset. It reports whether the list changed.
 //
-// If the epoch is already in the list, its start offset stays the same. Kafka differs: when it
-// removes a newer epoch, it also moves this start offset, and with it the end of the previous
-// epoch.
+// If the epoch is already in the list, its start offset stays the same. Kafka behaves differently if
+// it has to remove a newer epoch. It then moves the start offset of the given epoch, which also moves
+// the end of the previous epoch.
 func (e *LeaderEpochList) Assign(epoch int32, start int64) (changed bool) {
 	keep := len(*e)
 	for keep > 0 && ((*e)[keep-1].Epoch > epoch || (*e)[keep-1].Start > start) {
@@ -45,7 +45,7 @@ func (e *LeaderEpochList) Assign(epoch int32, start int64) (changed bool) {
 	return true
 }
 
-// Latest returns the newest epoch; false if there is none.
+// Latest returns the entry of the newest epoch. It returns false if the list is empty.
 func (e LeaderEpochList) Latest() (EpochEntry, bool) {
 	if len(e) == 0 {
 		return EpochEntry{}, false
@@ -62,8 +62,9 @@ func (e *LeaderEpochList) TruncateFromEnd(end int64) (changed bool) {
 	return changed
 }
 
-// TruncateFromStart removes the epochs that end at or below the new log start offset. The epoch
-// that contains this offset then begins at it. TruncateFromStart reports whether anything changed.
+// TruncateFromStart removes the epochs that end at or below start, the new log start offset. If an
+// epoch contains that offset, the epoch's start offset is raised to start. TruncateFromStart reports
+// whether the list changed.
 func (e *LeaderEpochList) TruncateFromStart(start int64) (changed bool) {
 	above := sort.Search(len(*e), func(i int) bool { return (*e)[i].Start > start })
 	if above == 0 || above == 1 && (*e)[0].Start == start {
@@ -74,11 +75,13 @@ func (e *LeaderEpochList) TruncateFromStart(start int64) (changed bool) {
 	return true
 }
 
-// EndOffsetForEpoch returns a leader epoch and its end offset, as Kafka's OffsetForLeaderEpoch does. The newest
-// epoch ends at logEnd. If the requested epoch is not in the list, the result describes the closest
-// earlier epoch. If there is no earlier epoch, EndOffsetForEpoch returns the requested epoch and the start offset
-// of the first entry. It returns (-1, -1) if the requested epoch is negative or newer than all
-// entries.
+// EndOffsetForEpoch returns a leader epoch and its end offset, as Kafka's OffsetForLeaderEpoch API
+// does. The newest epoch ends at logEnd. If the requested epoch is not in the list, the result is:
+//
+//   - (-1, -1), if the requested epoch is negative or newer than all entries;
+//   - the requested epoch and the start offset of the first entry, if the requested epoch is older
+//     than all entries;
+//   - otherwise, the closest earlier epoch and its end offset.
 func (e LeaderEpochList) EndOffsetForEpoch(epoch int32, logEnd int64) (found int32, end int64) {
 	if epoch < 0 {
 		return -1, -1

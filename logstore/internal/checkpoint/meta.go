@@ -142,8 +142,8 @@ func newInvalidPropertyError(data []byte, key, value, reason string) error {
 	return e
 }
 
-// ReadMetaProperties reads meta.properties. If the file is missing, the error wraps fs.ErrNotExist; then
-// the directory is not formatted.
+// ReadMetaProperties reads meta.properties. If the file is missing, the error wraps fs.ErrNotExist. A
+// missing file means that the data directory is not formatted.
 func ReadMetaProperties(fsys vfs.FS, path string) (MetaPropertiesContent, error) {
 	return readAndDecodeFile(fsys, path, DecodeMetaProperties)
 }

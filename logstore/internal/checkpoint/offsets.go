@@ -6,7 +6,7 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// Offset checkpoints of a data directory, with one line per partition.
+// Names of the offset checkpoint files in a data directory. Each file has one line per partition.
 const (
 	RecoveryPoints = "recovery-point-offset-checkpoint" // Offsets below are flushed.
 	LogStarts      = "log-start-offset-checkpoint"      // Log start offsets that are not a segment's base offset.
@@ -30,8 +30,8 @@ func EncodeOffsets(offsets []PartitionOffset) []byte {
 	})
 }
 
-// DecodeOffsets decodes an offset checkpoint. If a partition has two lines, it returns both;
-// as in Kafka, the later line takes precedence.
+// DecodeOffsets decodes an offset checkpoint file. If a partition appears in two lines, both entries
+// are returned. The caller should use the later entry, as Kafka does.
 func DecodeOffsets(data []byte) (offsets []PartitionOffset, err error) {
 	err = decodeEntries(data, 3, func(f []string) string {
 		partition, err := strconv.ParseInt(f[1], 10, 32)

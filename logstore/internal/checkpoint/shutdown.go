@@ -26,8 +26,9 @@ func EncodeCleanShutdownFile(brokerEpoch int64) []byte {
 	return fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, brokerEpoch)
 }
 
-// DecodeCleanShutdownFile returns the broker epoch recorded at shutdown (KIP-966). Kafka before 4.0
-// wrote an empty file; decoding it returns a *CorruptFileError, although the shutdown was clean.
+// DecodeCleanShutdownFile returns the broker epoch recorded at shutdown (KIP-966). An empty file
+// gives a *CorruptFileError. Such a file still means a clean shutdown, because Kafka before 4.0 wrote
+// an empty file.
 func DecodeCleanShutdownFile(data []byte) (brokerEpoch int64, err error) {
 	var c cleanShutdownJSON
 	if err := json.Unmarshal(data, &c); err != nil {

@@ -1,14 +1,16 @@
-// Package mmap maps files into memory, read-only, so that the kernel can send their bytes to a
-// socket without a copy in the Go heap.
+// Package mmap maps files into memory, read-only, so that the kernel can send their bytes to a socket
+// without a copy in the Go heap.
 //
-// A Map stays mapped until it is closed and its last pin is gone, because a segment may be
-// deleted while a response is sent from it. Pass mapped bytes only to system calls such as
-// writev. Go code must not read them: a page fault blocks the thread, and if the file was
-// truncated, it kills the process with SIGBUS. A system call returns EFAULT instead.
+// A segment may be deleted while the broker still sends a response from it. So a Mapping stays in
+// memory until Close was called and every reader has called Unpin.
 //
-// If Supported is false, Open fails and callers read the file instead.
+// Pass mapped bytes only to system calls such as writev. Go code must not read them, because a page
+// fault blocks the thread. Also, if the file was truncated, a read from Go code kills the process
+// with SIGBUS, while a system call only returns EFAULT.
 //
-// This package does not decide which files are mapped; see logstore/internal/segment.
+// If the constant Supported is false, Open fails, and callers must use ordinary file reads.
+//
+// Package logstore/internal/segment decides which files are mapped.
 package mmap
 
 import (
@@ -31,9 +33,9 @@ type Mapping struct {
 	state atomic.Int64
 }
 
-// Open maps the first size bytes of a file, which may be closed afterwards. The file may be
-// shorter than size and grow later, but bytes past its current end must not be accessed. If
-// the file or the system does not support mappings, the error wraps errors.ErrUnsupported.
+// Open maps the first size bytes of f into memory. The caller may close f afterwards. The file may be
+// shorter than size and grow later, but bytes past its current end must not be accessed. If the file
+// or the system does not support mappings, the error wraps errors.ErrUnsupported.
 func Open(f vfs.File, size int64) (*Mapping, error) {
 	fd, ok := f.Fd()
 	if !ok || !Supported {

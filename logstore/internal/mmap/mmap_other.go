@@ -4,8 +4,8 @@ package mmap
 
 import "errors"
 
-// Supported reports whether the system can map files. Windows could, but it cannot delete,
-// rename or truncate a mapped file.
+// Supported reports whether this package can map files on this system. It is false on Windows,
+// because Windows cannot delete, rename or truncate a mapped file.
 const Supported = false
 
 func mapFile(uintptr, int) ([]byte, error) { return nil, errors.ErrUnsupported }

@@ -8,8 +8,8 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// WriteBatches appends whole batches to the data file with one write and adds them to the
-// indexes. If the write fails, it truncates the file to its old size. If that fails, too, the
+// WriteBatches appends whole batches to the data file with one write and adds them to the indexes. If
+// the write fails, WriteBatches truncates the file to its old size. If the truncation also fails, the
 // error is a *TornWriteError.
 func (s *Segment) WriteBatches(batches []byte) error {
 	if err := s.ensureTimestampsLoaded(); err != nil {
@@ -90,8 +90,8 @@ func (s *Segment) maybeAddIndexEntries(h batch.Batch, pos int64) {
 	s.sinceEntry += int64(h.Size())
 }
 
-// maxRecordTimestamp returns the newest timestamp of the records in a batch. A batch that compaction has
-// emptied has none, although its header still has a timestamp.
+// maxRecordTimestamp returns the newest timestamp of the records in a batch. If compaction has
+// removed all records, it returns NoTimestamp, although the batch header still has a timestamp.
 func maxRecordTimestamp(h batch.Batch) int64 {
 	if h.RecordCount() == 0 {
 		return NoTimestamp
@@ -145,9 +145,9 @@ func (s *Segment) FinalizeIndexes() error {
 	return errors.Join(s.offsets.flush(), s.times.flush())
 }
 
-// Sync syncs the data file and, if the argument is true, the index files. The indexes need a sync
-// only if crash recovery will skip this segment, because recovery rebuilds the indexes of the
-// segments that it scans.
+// Sync syncs the data file. If sealed is true, it also syncs the index files. Pass true if crash
+// recovery will skip this segment. Otherwise the indexes need no sync, because recovery rebuilds
+// them.
 func (s *Segment) Sync(sealed bool) error {
 	f, err := s.data.Pin(false)
 	if err != nil {
@@ -164,7 +164,8 @@ func (s *Segment) Sync(sealed bool) error {
 	return errors.Join(s.offsets.sync(), s.times.sync(), s.txns.sync())
 }
 
-// CloseIdleFiles closes the files that are not in use.
+// CloseIdleFiles closes the segment's files. A file that is in use stays open until its last user
+// calls Unpin.
 func (s *Segment) CloseIdleFiles() {
 	for _, f := range s.dataAndIndexFiles() {
 		f.Close()
@@ -189,9 +190,10 @@ func (s *Segment) HasIndexCapacity(last, indexBytes int64) bool {
 	return true
 }
 
-// AgeForRollCheck returns the segment's age, which decides when the log rolls a new segment. The age is
-// the timestamp of the new batch (newest) minus the timestamp of the first batch. If the first
-// batch has no timestamp, the age is the time since the segment was created.
+// AgeForRollCheck returns the segment's age, which decides when the log rolls a new segment. The
+// parameter newest is the timestamp of the batch that is about to be appended. The age is newest
+// minus the timestamp of the segment's first batch. If the first batch has no timestamp, the age is
+// the time since the segment was created.
 func (s *Segment) AgeForRollCheck(newest int64, now time.Time) (time.Duration, error) {
 	first, ok, err := s.FirstBatchTimestamp()
 	if err != nil {
@@ -211,8 +213,9 @@ func (s *Segment) AgeForRollCheck(newest int64, now time.Time) (time.Duration, e
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// FirstBatchTimestamp returns the maximum timestamp of the first batch, or false if there is none. Only
-// the log's writer may call it.
+// FirstBatchTimestamp returns the maximum timestamp of the segment's first batch. It returns false if
+// the segment is empty or that batch has no timestamp. Only the goroutine that writes the log may
+// call it.
 func (s *Segment) FirstBatchTimestamp() (int64, bool, error) {
 	if s.Size() == 0 {
 		return 0, false, nil

@@ -5,8 +5,9 @@ import (
 	"io/fs"
 )
 
-// Rename replaces the extra suffix of the segment's file names, such as ".swap". It renames the
-// data file first, and ignores missing files.
+// Rename renames the segment's files so that they end with the given extra suffix, such as ".swap".
+// The new suffix replaces any previous extra suffix. Rename starts with the data file, and ignores
+// missing files.
 func (s *Segment) Rename(suffix string) error {
 	old := *s.suffix.Load()
 	for _, kind := range []string{LogSuffix, IndexSuffix, TimeIndexSuffix, TxnIndexSuffix} {
@@ -19,8 +20,8 @@ func (s *Segment) Rename(suffix string) error {
 	return nil
 }
 
-// PinAllFiles opens the existing files and keeps them open, so that reads continue while they are
-// renamed.
+// PinAllFiles opens the segment's existing files and keeps them open until the caller calls release.
+// This lets reads continue while the files are renamed.
 func (s *Segment) PinAllFiles() (release func(), err error) {
 	var held []*FileHandle
 	release = func() {

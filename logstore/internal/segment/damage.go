@@ -8,11 +8,11 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// DamageReport is a damaged range of the data file that is followed by a valid batch.
+// DamageReport describes a range of damaged bytes in a segment's data file.
 type DamageReport struct {
 	CorruptBatchError       // Position of the damage and its description.
 	SizeBytes         int64 // Length of the range.
-	From, To          int64 // Offsets that may be lost: [From, To).
+	From, To          int64 // Offsets that may be lost: [From, To). To is -1 if unknown.
 }
 
 // DamagedRange is the damaged range [From, To) of positions in the data file.
@@ -50,7 +50,8 @@ func (s *Segment) skipKnownDamagedRange(pos int64) int64 {
 	return pos
 }
 
-// NextDamagedRangeStart returns the start of the next damaged range after pos, or limit if that is lower.
+// NextDamagedRangeStart returns the file position where the first damaged range after pos begins. It
+// returns limit if no such range begins before limit.
 func (s *Segment) NextDamagedRangeStart(pos, limit int64) int64 {
 	for _, h := range s.DamagedRanges() {
 		if h.From > pos {
@@ -104,9 +105,10 @@ func (s *Segment) findNextValidBatch(r *readAheadReader, pos, size, from int64) 
 	return 0, false, nil
 }
 
-// skipDamagedRange returns the position of the next valid batch after a read at pos has failed. If there
-// is no valid batch before the limit, it returns the original read error. Unless quiet is true, it
-// reports the damage to FilePool.OnDamage.
+// skipDamagedRange returns the position of the next valid batch after damaged bytes. The caller's
+// read at pos has failed with the error "why". If no valid batch follows before the file position
+// limit, skipDamagedRange returns that error. It reports the damage to FilePool.OnDamage unless quiet
+// is true.
 func (s *Segment) skipDamagedRange(f *FileHandle, pos, limit, from int64, why error, quiet bool) (next int64, err error) {
 	corrupt, ok := errors.AsType[*CorruptBatchError](why)
 	if !ok {

@@ -1,25 +1,26 @@
-// Package segment reads and writes one segment of a log: the data file, which is a sequence of
-// record batches, and its sparse indexes. The formats are Kafka's.
+// Package segment reads and writes one segment of a log: the data file, which is a sequence of record
+// batches, and its sparse indexes. The files have the same formats as in Kafka. A segment with base
+// offset 42 has these files:
 //
 //	00000000000000000042.log        batches, the first at offset 42 or above
-//	00000000000000000042.index      8 bytes per entry: offset-42 i32, position i32
-//	00000000000000000042.timeindex  12 bytes per entry: timestamp i64, offset-42 i32
-//	00000000000000000042.txnindex   34 bytes per entry; only if a transaction was aborted
+//	00000000000000000042.index      8 bytes per entry: relative offset int32, position int32
+//	00000000000000000042.timeindex  12 bytes per entry: timestamp int64, relative offset int32
+//	00000000000000000042.txnindex   34 bytes per entry; exists only if a transaction was aborted
 //
-// An entry of the offset index has the last offset of a batch and the batch's position. There
-// are at least index.interval.bytes of batches between two entries. An entry of the time index
-// has a timestamp and the last offset of the batch with that timestamp; no earlier record is
-// newer.
+// A relative offset is an offset minus the base offset. An entry of the offset index has the last
+// offset of a batch and the batch's position. There are at least index.interval.bytes of batches
+// between two entries. An entry of the time index has a timestamp and the last offset of the batch
+// with that timestamp. No earlier record has a newer timestamp.
 //
-// Files are opened on demand, and closed if they are idle or if the FilePool has too many open
-// files. New index entries are buffered in memory, so that an append needs only one write. A
-// crash loses the buffered entries, and the recovery scan rebuilds them.
+// Files are opened on demand, and closed if they are idle or if the FilePool has too many open files.
+// New index entries are buffered in memory, so that an append needs only one write. A crash loses the
+// buffered entries, and the recovery scan rebuilds them.
 //
-// Begin with segment.go, then read locate.go for offset lookup, and recover.go for the scan
-// after an unclean shutdown.
+// Begin with segment.go, then read locate.go for offset lookup, and recover.go for the scan after an
+// unclean shutdown.
 //
-// Only one goroutine may write to a Segment, any number may read. Readers pass the position up
-// to which they may read.
+// Only one goroutine may write to a Segment, but any number of goroutines may read it. Readers pass
+// the file position up to which they may read.
 //
-// Package logstore decides which segment has an offset, and when segments begin and end.
+// Package logstore decides which segment holds an offset, and when segments begin and end.
 package segment

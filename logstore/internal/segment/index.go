@@ -16,8 +16,8 @@ const (
 	timeEntryBytes   = 12
 )
 
-// tailBytes is how many bytes of index entries are buffered before they are written. The buffer
-// reduces index writes to about 2 per 1,000 appends.
+// tailBytes is how many bytes of index entries are buffered before they are written to the file. With
+// this buffer, 1,000 appends to the log cause only about 2 writes to an index file.
 const tailBytes = 4096
 
 // indexFile is a sorted file of fixed-size entries. The newest entries may still be buffered in
@@ -51,9 +51,9 @@ func (x *indexFile) add(entry []byte) {
 // file.
 func (x *indexFile) needsFlush() bool { return len(x.tail) >= tailBytes } // No lock needed: only the writer changes tail.
 
-// flush writes the buffered entries to the file. It creates the file even if there are no
-// entries, because a closed segment must have its index files. After an error the entries stay
-// buffered, and the next flush overwrites the partial write. Only the writer may call it.
+// flush writes the buffered entries to the file. It creates the file even if there are no entries,
+// because a closed segment must have its index files. After an error the entries stay buffered, and
+// the next flush overwrites the partial write. Only the goroutine that writes the log may call it.
 func (x *indexFile) flush() error {
 	if x.exists && len(x.tail) == 0 {
 		return nil

@@ -49,9 +49,11 @@ func (s *Segment) LocateBatch(offset, limit int64) (BatchPosition, bool, error) 
 const maxBadEntries = 4
 
 // findScanStartPosition returns the file position where a scan for the given offset should start. The
-// position comes from the offset index, or is 0. An index entry is used only if it points to a
-// batch whose base offset does not exceed the entry's offset. So a damaged index makes a search
-// slower, but never hides a batch.
+// position comes from the offset index, or is 0 if the index has no usable entry.
+//
+// The function checks each entry before using it: the entry must point to a batch that starts at or
+// below the entry's offset. So a damaged index can slow a search down, but cannot make it miss a
+// batch.
 func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (int64, error) {
 	rel := min(offset-s.base, math.MaxInt32)
 	if rel <= 0 {
@@ -75,7 +77,8 @@ func (s *Segment) findScanStartPosition(w *batchHeaderReader, offset int64) (int
 	return 0, err
 }
 
-// lookupPositionByOffset returns the position of the last index entry at or below offset, or 0.
+// lookupPositionByOffset finds the last offset index entry at or below offset, and returns the data
+// file position that the entry points to. It returns 0 if there is no such entry.
 func (s *Segment) lookupPositionByOffset(offset int64) (int64, error) {
 	w := s.newBatchHeaderReader(s.Size())
 	defer w.close()
@@ -85,14 +88,15 @@ func (s *Segment) lookupPositionByOffset(offset int64) (int64, error) {
 // ignoreEOF replaces an end-of-file error with nil. Such an error means that the index was
 // truncated during a lookup. The caller then searches from the beginning of the segment.
 func ignoreEOF(err error) error {
-	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // ReadAt and at return them unwrapped.
+	if err == io.EOF || err == io.ErrUnexpectedEOF { //nolint:errorlint // ReadAt and bytesAt return them unwrapped.
 		return nil
 	}
 	return err
 }
 
-// OffsetUpperBoundForPosition returns an exclusive upper bound for the offsets of all batches that begin before the
-// given file position. It returns false if the index has no entry at or after that position.
+// OffsetUpperBoundForPosition returns an offset that is higher than every offset in the batches that
+// begin before the given file position. It returns false if the offset index has no entry at or after
+// that position.
 func (s *Segment) OffsetUpperBoundForPosition(position int64) (int64, bool, error) {
 	i, n, err := s.offsets.search(func(e []byte) bool { return int64(parseOffsetIndexEntry(e).pos) >= position })
 	if err != nil || i == n {
@@ -168,8 +172,8 @@ func (s *Segment) ScanForEndOffset() (int64, error) {
 	return end, nil
 }
 
-// ForEachBatchHeader calls visit for the header of each batch until visit returns false. It skips damaged
-// bytes. A header is valid until visit returns.
+// ForEachBatchHeader calls visit for the header of each batch until visit returns false. It skips
+// damaged bytes. visit must not keep the header after it returns.
 func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) error {
 	size, from := s.Size(), s.base
 	w := s.newBatchHeaderReader(size)
@@ -196,8 +200,9 @@ func (s *Segment) ForEachBatchHeader(visit func(h batch.Batch) (goOn bool)) erro
 	return nil
 }
 
-// ForEachBatchHeaderInRange calls visit for the header of each batch between two file positions, until
-// visit returns false or a header is damaged. A header is valid until visit returns.
+// ForEachBatchHeaderInRange calls visit for the header of each batch between the file positions pos
+// and limit. It stops if visit returns false or a header is damaged. visit must not keep the header
+// after it returns.
 func (s *Segment) ForEachBatchHeaderInRange(pos, limit int64, visit func(batch.Batch) bool) error {
 	w := s.newBatchHeaderReader(limit)
 	defer w.close()
@@ -242,7 +247,8 @@ func (w *batchHeaderReader) close() {
 	}
 }
 
-// readHeaderAt returns the header of the batch at pos. It is valid until the next call.
+// readHeaderAt returns the header of the batch at pos. The next call may overwrite the returned
+// bytes.
 func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if w.err != nil {
 		return nil, w.err

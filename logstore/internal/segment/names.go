@@ -41,8 +41,8 @@ func ParseFileName(name string) (base int64, suffix string, ok bool) {
 	return base, name[digits:], err == nil
 }
 
-// Dir is the directory of a log. All segments share it, because the directory may be renamed
-// while they are in use.
+// Dir holds the path of a log's directory. All segments of the log share one Dir, so that they all
+// see the new path if the directory is renamed.
 type Dir struct{ path atomic.Pointer[string] }
 
 // NewDir returns a Dir at path.

@@ -11,12 +11,11 @@ import (
 	"github.com/moldau-broker/moldau/logstore/vfs"
 )
 
-// FilePool limits the open files and mappings of all segments of a store. It may close a file that
-// is not in use; the next use opens it again.
+// FilePool limits the number of open files and memory mappings of all segments in a store. It may
+// close a file that is not in use. The next use opens the file again.
 //
-// The pool never closes a file that is in use, so the number of open files may exceed the
-// limit. The limit on mappings is strict: once it is reached, files are read instead of
-// mapped.
+// The pool never closes a file that is in use, so the number of open files may exceed the limit. The
+// limit on memory mappings is strict. Once it is reached, callers must use ordinary file reads.
 type FilePool struct {
 	fs                vfs.FS
 	maxFiles, maxMaps int
@@ -62,8 +61,8 @@ func (p *FilePool) CloseIdleFiles() {
 	closeHandles(closing)
 }
 
-// addOpenFile adds a file that was just opened, and closes others if there are too many. The caller
-// holds f's lock.
+// addOpenFile adds the newly opened file f to the pool. If the pool then has too many open files, it
+// closes idle files. The caller holds f.mu.
 func (p *FilePool) addOpenFile(f *PooledFile) {
 	p.mu.Lock()
 	f.slot = len(p.mu.open)
@@ -73,8 +72,9 @@ func (p *FilePool) addOpenFile(f *PooledFile) {
 	closeHandles(closing)
 }
 
-// closeHalfOfIdleFiles closes half of the files that are not in use, because the process has no
-// descriptor left. The caller may hold a PooledFile's lock.
+// closeHalfOfIdleFiles closes idle files until half of the pool's open files are closed, or no idle
+// file is left. It is called when the process has run out of file descriptors. The caller may hold a
+// PooledFile's lock.
 func (p *FilePool) closeHalfOfIdleFiles() {
 	p.mu.Lock()
 	half := len(p.mu.open) / 2
@@ -122,9 +122,11 @@ func (p *FilePool) evictFilesLocked(enough func() bool) (closing []*FileHandle) 
 	return closing
 }
 
-// tryEvictFileLocked removes the i-th file from the pool, unless the file is in use or was used since
-// the last eviction attempt. It uses TryLock on the file to avoid a deadlock, because other code
-// locks the file first and the pool second.
+// tryEvictFileLocked removes the i-th file from the pool and returns the handle to close. It returns
+// nil if the file is in use or was used since the last eviction attempt.
+//
+// It locks the file with TryLock to avoid a deadlock. The caller already holds the pool's lock, but
+// other code locks the file first and the pool second.
 func (p *FilePool) tryEvictFileLocked(i int) *FileHandle {
 	f := p.mu.open[i]
 	if f.used.Swap(false) || !f.mu.TryLock() {
@@ -171,8 +173,8 @@ type PooledFile struct {
 	slot int         // Index in pool.mu.open. Guarded by the pool's lock.
 }
 
-// FileHandle is an open file. From Pin to Unpin it stays usable, even if the file is renamed or
-// deleted.
+// FileHandle is an open file that PooledFile.Pin returns. It stays usable until the caller calls
+// Unpin, even if the file is renamed or deleted.
 type FileHandle struct {
 	vfs.File
 
@@ -239,10 +241,9 @@ func (h *FileHandle) close() {
 // mapping.
 const minMapBytes = 1 << 20
 
-// PinMemoryMapping maps at least the byte range [0, end) of the file into memory. The returned bytes stay
-// valid until the caller calls Unpin on the mapping. PinMemoryMapping returns false if the file cannot be
-// mapped or if there are too many mappings. The caller must hold a reference to h (see
-// PooledFile.Pin).
+// PinMemoryMapping maps at least the byte range [0, end) of the file into memory. The returned bytes
+// stay valid until the caller calls Unpin on the mapping. The last result is false if the file cannot
+// be mapped or if there are too many mappings. The caller must not have released h with Unpin yet.
 func (h *FileHandle) PinMemoryMapping(end int64) (*mmap.Mapping, []byte, bool) {
 	if !mmap.Supported {
 		return nil, nil, false

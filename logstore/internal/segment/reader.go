@@ -30,8 +30,8 @@ func newReadAheadReader(f vfs.File, start, limit int64) *readAheadReader {
 
 func (r *readAheadReader) close() { chunks.Put(r.chunk) }
 
-// bytesAt returns n bytes at pos. They are valid until the next call. If the range extends past
-// the end of the file or the limit, the error is io.ErrUnexpectedEOF.
+// bytesAt returns n bytes from the file position pos. The next call may overwrite the returned bytes.
+// If the range extends past the end of the file or past r.limit, the error is io.ErrUnexpectedEOF.
 func (r *readAheadReader) bytesAt(pos, n int64) ([]byte, error) {
 	if pos+n > r.limit {
 		return nil, io.ErrUnexpectedEOF

@@ -19,13 +19,14 @@ type RecoveryResult struct {
 	End       int64          // Offset after the last valid batch.
 }
 
-// Recover scans the data file and rebuilds the indexes. It passes each valid batch to the callback,
-// which may call AddAbortedTxn. The scan stops at damaged bytes, or skips them if the boolean
-// argument is true. Recover does not change the data file; see TruncateInvalidTail.
+// Recover scans the data file and rebuilds the indexes. It passes each valid batch to visit, which
+// may call AddAbortedTxn. If the parameter "past" is true, the scan skips damaged bytes. Otherwise it
+// stops at the first damage. Recover does not change the data file. Use TruncateInvalidTail to remove
+// invalid bytes at its end.
 //
-// A valid batch is complete and has format 2 and a correct checksum. Offsets and leader epochs must
-// not decrease from one batch to the next. Kafka does not check the epoch. Recover does, because
-// after a power failure, truncated batches can reappear behind newer batches.
+// A batch is valid if it is complete, has message format 2 and has a correct checksum. Also, offsets
+// and leader epochs must not decrease from one batch to the next. Unlike Kafka, Recover checks the
+// epochs, because a power failure can make truncated batches reappear after newer batches.
 func (s *Segment) Recover(past bool, visit func(b batch.Batch) error) (found RecoveryResult, err error) {
 	if err := s.deleteIndexes(); err != nil {
 		return found, err
@@ -159,9 +160,9 @@ func (c *recoveryScanner) checkOffsetAndEpochOrder(h batch.Batch, pos int64) err
 }
 
 // checkOrderWithNextBatch returns an error if the batch at pos has a damaged offset or leader epoch.
-// The checksum does not cover these fields, so the function compares neighboring batches. If the
-// next batch correctly follows the earlier batches but cannot follow this one, then this batch is
-// damaged.
+// The checksum does not cover these fields, so the function compares the batch with its neighbors.
+// The batch counts as damaged if the next batch is in order with the earlier batches, but out of
+// order with the batch at pos.
 func (c *recoveryScanner) checkOrderWithNextBatch(pos int64) error {
 	h, err := c.r.bytesAt(pos, batch.HeaderLen)
 	if err != nil || c.s.checkBatchHeader(h, pos, c.size) != nil {

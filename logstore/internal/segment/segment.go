@@ -12,8 +12,8 @@ import (
 // NoTimestamp means that a batch or segment has no timestamp.
 const NoTimestamp = -1
 
-// Segment is one segment of a log. Only the log's writer may call methods that write. Any
-// goroutine may call the others.
+// Segment is one segment of a log. Only the goroutine that writes the log may call the methods that
+// modify the segment. Any goroutine may call the read-only methods.
 type Segment struct {
 	base     int64
 	dir      *Dir
@@ -33,7 +33,7 @@ type Segment struct {
 	holes    atomic.Pointer[[]DamagedRange]
 	damageAt atomic.Int64 // Position of the last reported damage, plus 1.
 
-	// The following fields are used only by the log's writer.
+	// Only the goroutine that writes the log uses the following fields.
 	reserved   bool          // More disk space is reserved than used.
 	sinceEntry int64         // Size of the batches since the last offset index entry.
 	created    time.Time     // Gives the segment's age if it has no timestamps.
@@ -96,7 +96,7 @@ func newSegment(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *
 	return s
 }
 
-// New returns an empty segment without files; see CreateDataFile.
+// New returns an empty segment that has no files yet. Call CreateDataFile to create its data file.
 func New(pool *FilePool, dir *Dir, base, interval int64, now time.Time) *Segment {
 	s := newSegment(pool, dir, base, interval, now)
 	s.lastTime = optionalInt64{NoTimestamp, true}
@@ -137,8 +137,8 @@ func Open(pool *FilePool, dir *Dir, base, interval int64, have FileSizes, now ti
 	return s
 }
 
-// SanityCheckIndexes returns an error if the index files cannot be used. It checks only their sizes, unless
-// thorough is set.
+// SanityCheckIndexes returns an error if the index files cannot be used. It checks that the files
+// exist and have valid sizes. If thorough is true, it also reads and checks some of their entries.
 func (s *Segment) SanityCheckIndexes(thorough bool) error {
 	switch {
 	case !s.offsets.exists:

@@ -8,7 +8,7 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// TimestampAndOffset is a record that was found by its timestamp.
+// TimestampAndOffset describes the record that a search by timestamp has found.
 type TimestampAndOffset struct {
 	Offset      int64
 	TimestampMs int64
@@ -29,8 +29,8 @@ func (s *Segment) FindRecordByTimestamp(ts, from, limit int64) (TimestampAndOffs
 	})
 }
 
-// FindMaxTimestampRecord returns the first record with the segment's newest timestamp. ts and offset are
-// the results of MaxTimestampAndOffset.
+// FindMaxTimestampRecord returns the first record with the segment's newest timestamp. The caller
+// gets ts and offset from MaxTimestampAndOffset. limit is the file position where the search stops.
 func (s *Segment) FindMaxTimestampRecord(ts, offset, limit int64) (TimestampAndOffset, bool, error) {
 	start, err := s.lookupPositionByOffset(offset)
 	if err != nil {
@@ -74,7 +74,8 @@ func (s *Segment) findRecord(start, limit int64, may func(batch.Batch) bool, is 
 		size := int64(h.Size())
 		if may(h) {
 			epoch := h.LeaderEpoch()
-			// The header describes a single record completely, and reading a large record is expensive.
+			// If the batch has only one record, the header already gives its offset and timestamp.
+			// Avoid reading the record, because it may be large.
 			if h.RecordCount() == 1 && h.LastOffsetDelta() == 0 && is(h.BaseOffset(), h.MaxTimestamp()) {
 				return TimestampAndOffset{h.BaseOffset(), h.MaxTimestamp(), epoch}, true, nil
 			}
@@ -106,8 +107,8 @@ func firstMatchingRecord(b batch.Batch, is func(offset, ts int64) bool) (offset,
 	return 0, 0, false, s.Err()
 }
 
-// ForEachBatch calls visit for each batch between the positions start and limit, without checking
-// checksums. A batch is valid until visit returns.
+// ForEachBatch calls visit for each batch between the file positions start and limit. It does not
+// verify checksums. visit must not keep the batch after it returns.
 func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	f, err := s.data.Pin(false)
 	if err != nil {
@@ -139,8 +140,9 @@ func (s *Segment) ForEachBatch(start, limit int64, visit func(b batch.Batch, pos
 	return nil
 }
 
-// ForEachValidBatch calls visit for each valid batch between the positions start and limit. If the
-// parameter past is true, it skips damaged bytes; otherwise it returns a *CorruptBatchError for them.
+// ForEachValidBatch calls visit for each valid batch between the file positions start and limit. If
+// the parameter "past" is true, it skips damaged bytes. Otherwise it returns a *CorruptBatchError at
+// the first damage.
 func (s *Segment) ForEachValidBatch(start, limit int64, past bool, visit func(b batch.Batch, pos int64) (goOn bool, err error)) error {
 	from := s.base
 	for {

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Truncate removes every batch whose last offset is >= to, with its index entries. It syncs
-// the file, so that a power failure cannot make the removed batches reappear after newer
-// batches.
+// Truncate removes every batch whose last offset is at or above the offset "to". It also removes the
+// index entries of these batches. It syncs the data file, so that a power failure cannot make the
+// removed batches reappear after newer batches.
 func (s *Segment) Truncate(to int64, now time.Time) error {
 	p, ok, err := s.LocateBatch(to, s.Size())
 	if err != nil {

@@ -29,7 +29,7 @@ type txnIndex struct {
 
 func (x *txnIndex) entryCount() int64 { return x.size.Load() / txnEntryBytes }
 
-// add adds an entry, and creates the file for the first one.
+// add appends an entry to the transaction index. It creates the file if necessary.
 func (x *txnIndex) add(a producer.AbortedTxn) error {
 	f, err := x.file.Pin(true)
 	if err != nil {
@@ -160,8 +160,9 @@ func (s *Segment) AddAbortedTxn(a producer.AbortedTxn) error {
 	return s.txns.add(a)
 }
 
-// ForEachAbortedTxn calls visit for the aborted transactions of this segment that overlap [from, upTo).
-// It returns false if later segments cannot contain any more such transactions.
+// ForEachAbortedTxn calls visit for each aborted transaction of this segment that overlaps the offset
+// range [from, upTo). The result "more" is true if the caller must also search later segments for
+// such transactions.
 func (s *Segment) ForEachAbortedTxn(from, upTo int64, visit func(producer.AbortedTxn)) (more bool, err error) {
 	more = true
 	i, err := s.txns.searchByMarkerOffset(from)

@@ -8,10 +8,10 @@ import (
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
 
-// CheckAllIndexEntries validates index files that may have changed while the broker was stopped, and
-// returns an error if they cannot be used. Unlike SanityCheckIndexes, it reads every entry. It also
-// checks the newest indexed timestamp against its batch, because retention depends on that
-// timestamp.
+// CheckAllIndexEntries returns an error if the index files cannot be used. It is meant for files that
+// may have changed while the broker was stopped. Unlike SanityCheckIndexes, it reads every entry. It
+// also compares the last timestamp in the time index with the batch that the entry points to, because
+// retention depends on that timestamp.
 func (s *Segment) CheckAllIndexEntries() error {
 	if err := s.SanityCheckIndexes(true); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (s *Segment) CheckAllIndexEntries() error {
 	return err
 }
 
-// forEachEntry calls visit for every entry in the file until it returns an error.
+// forEachEntry calls visit for every entry in the file. It stops if visit returns an error.
 func (x *indexFile) forEachEntry(visit func(entry []byte) error) error {
 	if x.stored == 0 {
 		return nil
