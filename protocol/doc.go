@@ -1,15 +1,14 @@
-// Package protocol reads and writes Kafka's formats. It knows nothing about brokers.
+// Package protocol and its subpackages read and write Kafka's data formats. They contain no broker
+// logic. This package itself handles request frames and their headers. The subpackages are:
 //
-//   - batch: checks, changes, reads and builds record batches (magic 2). Begin there to
-//     see what a broker does with a client's records.
+//   - batch: checks, changes, reads and builds record batches (magic 2). Begin there to see what a
+//     broker does with a client's records.
 //   - codec: compresses and decompresses the records of a batch as streams.
 //   - metadata: the records of the cluster metadata log.
 //   - config: the settings of topics, brokers and groups.
 //   - keystore, jaas, scram, oauthlogin: the parts of TLS and SASL that brokers and tools share.
 //   - pattern: compiles the regular expressions in requests.
 //
-// This package itself holds request frames and their headers.
-//
-// These packages define neither the request and response types (see franz-go's kmsg) nor error
-// codes. They return typed errors, which the broker's API layer maps to Kafka's error codes.
+// The request and response types come from franz-go's kmsg package. The packages here define no Kafka
+// error codes. They return typed errors, which the broker's API layer maps to error codes.
 package protocol

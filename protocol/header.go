@@ -13,8 +13,8 @@ import (
 // correlation id and a null client id.
 const MinRequestBytes = 2 + 2 + 4 + 2
 
-// RequestHeader is the header of a request, in version 1 or 2. Only ControlledShutdown
-// used version 0, and Kafka 4.0 removed it.
+// RequestHeader is the header of a request, in header version 1 or 2. Header version 0 is not
+// supported, because only the ControlledShutdown API used it, and Kafka 4.0 removed that API.
 type RequestHeader struct {
 	Key         int16
 	Version     int16
@@ -34,12 +34,13 @@ func (e *RequestHeaderError) Error() string {
 	return fmt.Sprintf("malformed request header: %s (best guess of the API: %d %s)", e.Reason, e.Key, kmsg.NameForKey(e.Key))
 }
 
-// ReadRequestHeader parses the header of a request frame and returns the body after it.
-// Both share the frame's memory.
+// ReadRequestHeader parses the header of a request frame and returns the header and the body. Both
+// share the frame's memory.
 //
-// An unknown API key is an error, because the header's length cannot be determined. An unknown
-// version is accepted, and its header is parsed as in the newest version. This lets the broker
-// respond to ApiVersions and include the client id in a warning.
+// An unknown API key is an error, because the header's length then cannot be determined. An unknown
+// API version is accepted, and the header is parsed as for the newest known version. The broker can
+// therefore still respond to an ApiVersions request that is too new. It can also include the client
+// id in its warning about an unsupported version.
 func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 	if len(frame) < 2 {
 		return h, nil, &RequestHeaderError{Key: -1, Reason: "no API key"}
@@ -54,7 +55,8 @@ func ReadRequestHeader(frame []byte) (h RequestHeader, body []byte, err error) {
 		return h, nil, &RequestHeaderError{Key: h.Key, Reason: "unknown API key"}
 	}
 
-	// The client id never has a compact length, even in flexible headers.
+	// The client id always has a 2-byte length, even in flexible versions, where other strings have a
+	// varint length.
 	n := int(int16(binary.BigEndian.Uint16(frame[8:])))
 	body = frame[MinRequestBytes:]
 	switch {
@@ -89,12 +91,12 @@ func AppendRequestHeader(dst []byte, h RequestHeader) []byte {
 	return dst
 }
 
-// AppendResponseHeader appends the header of a response: the correlation id, and in
-// flexible versions an empty set of tagged fields.
+// AppendResponseHeader appends the header of a response. The header has the correlation id and, in
+// flexible versions, an empty set of tagged fields.
 //
-// The response to ApiVersions never has tagged fields. The client sends this request
-// before it knows the broker's versions, so it must be able to read a response of version
-// 0 to a request of any version (KIP-511).
+// The header of an ApiVersions response never has tagged fields (KIP-511). A client sends ApiVersions
+// before it knows which versions the broker supports. The broker may answer in version 0 instead of
+// the requested version, so the header must be the same in all versions.
 func AppendResponseHeader(dst []byte, key, version int16, correlation int32) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(correlation))
 	if key != int16(kmsg.ApiVersions) && IsFlexibleVersion(key, version) {
@@ -146,8 +148,8 @@ func firstFlexibleVersions() (first [kmsg.MaxKey + 1]int16) {
 	return first
 }
 
-// skipTags skips a set of tagged fields. Request headers have none so far, and Kafka
-// ignores unknown ones.
+// skipTags skips a set of tagged fields and returns the remaining bytes. Skipping is safe, because
+// the protocol defines no tagged fields for headers so far, and Kafka also ignores unknown tags.
 func skipTags(b []byte) ([]byte, error) {
 	count, n := binary.Uvarint(b)
 	if n <= 0 || count > uint64(len(b)) {

@@ -14,23 +14,25 @@ const (
 	DefaultUnauthenticatedBytes = 512 << 10
 )
 
-// DecodeFactor is the maximum ratio of a decoded request's memory to its size on the wire. The kmsg
-// decoder allocates a whole array in advance, and checks only that the element count does not
-// exceed the remaining bytes. The worst case is the topic array of Produce v12, with a ratio of 88.
+// DecodeFactor is an upper bound on how many times larger a request can be in memory than on the
+// wire. The factor is high because the kmsg decoder allocates a whole array before it reads the
+// elements. The decoder checks only that the element count does not exceed the number of remaining
+// bytes. The worst case is the topic array of Produce v12, with a factor of 88.
 const DecodeFactor = 90
 
-// FrameSizeLimits bounds the size of request frames in bytes, without the 4 bytes of the size
-// field. A zero field means its default.
+// FrameSizeLimits holds the maximum sizes of request frames in bytes. The sizes do not include the
+// frame's 4-byte length prefix. A limit of 0 means that the default applies.
 type FrameSizeLimits struct {
-	// Produce bounds Produce requests. Default 100 MiB. Kafka's socket.request.max.bytes.
+	// Produce is the maximum size of a Produce request (Kafka's socket.request.max.bytes). The
+	// default is 100 MiB.
 	Produce int
-	// Other is the maximum size of any request except Produce. The default of 8 MiB is far more than
-	// clients send. It is lower than Kafka's limit (socket.request.max.bytes), because a request can
-	// use much more memory after decoding. The server may lower it further to fit
-	// queued.max.request.bytes.
+	// Other is the maximum size of any request except Produce. The default is 8 MiB, which is far
+	// more than clients send. This limit is lower than Kafka's socket.request.max.bytes, because a
+	// request can use much more memory after decoding. The server may lower the limit further, so
+	// that a decoded request fits into queued.max.request.bytes.
 	Other int
-	// Unauthenticated bounds requests before authentication. Default 512 KiB. Kafka's
-	// sasl.server.max.receive.size.
+	// Unauthenticated is the maximum size of a request before the client has authenticated (Kafka's
+	// sasl.server.max.receive.size). The default is 512 KiB.
 	Unauthenticated int
 }
 

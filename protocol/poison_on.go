@@ -2,8 +2,8 @@
 
 package protocol
 
-// poisonFreedBuffer overwrites a buffer that is returned to its pool, so that a reader that still
-// uses it fails visibly.
+// poisonFreedBuffer fills a buffer with garbage when the buffer returns to its pool. Code that
+// wrongly continues to use the buffer then fails visibly.
 func poisonFreedBuffer(b []byte) {
 	for i := range b {
 		b[i] = 0xDB

@@ -9,8 +9,9 @@ type Buffer struct {
 	class int8 // Index into BufferPool.classes; -1 if the buffer is too large for the pool.
 }
 
-// Pooled buffers have 4 KiB, 16 KiB, ... 4 MiB. Larger ones are rare and left to the
-// garbage collector, so that one huge request does not keep its memory allocated.
+// Pooled buffers come in six sizes, from 4 KiB to 4 MiB. Each size is four times the previous one.
+// Larger buffers are rare and are not pooled, so that the memory of one huge request does not stay
+// allocated.
 const (
 	minClassBits = 12
 	classes      = 6
@@ -24,8 +25,8 @@ const (
 )
 
 // BufferPool reuses buffers of a few fixed sizes. Reusing a buffer takes 30 ns, while new memory
-// costs 0.5 ms per MiB in page faults. Garbage collections free unused buffers. The zero BufferPool
-// is ready to use, from any goroutine.
+// costs 0.5 ms per MiB in page faults. The garbage collector frees pooled buffers that stay unused.
+// The zero value is ready to use, and is safe for concurrent use.
 type BufferPool struct {
 	classes [classes]sync.Pool
 }

@@ -10,25 +10,27 @@ import (
 // sizeBytes is the length of a frame's size field.
 const sizeBytes = 4
 
-// freeBytes is the largest buffer that is allocated for a frame before its data has been
-// received. It is large enough to receive a typical Produce request in one read.
+// freeBytes is the buffer size that every connection may use without reserving memory. A FrameReader
+// allocates at most this much for a frame before the frame's data arrives. The size is large enough
+// to receive a typical Produce request in one read.
 const freeBytes = 64 << 10
 
-// aheadBytes is how many bytes a FrameReader may read beyond the end of a large Peek. It is large
-// enough for the fields between two batches of a Produce request. It is kept small because the
-// extra bytes must later be moved to the start of the buffer.
+// aheadBytes is how many extra bytes a FrameReader may read from the connection when Peek asks for
+// more than SmallBuffer bytes. The extra bytes are enough to hold the fields between two batches of a
+// Produce request. The value is small because the FrameReader must later copy the extra bytes to the
+// start of its buffer.
 const aheadBytes = 64
 
 // ErrFrameEnd reports that the frame has fewer bytes than requested.
 var ErrFrameEnd = errors.New("the request has fewer bytes than its fields need")
 
-// FrameReader reads request frames from a connection: NextFrame starts the next frame, Peek waits
-// for some or all of its bytes, and Skip consumes them.
+// FrameReader reads request frames from a connection. NextFrame starts the next frame, Peek waits for
+// some or all bytes of that frame, and Skip consumes them.
 //
-// While the client sends nothing, the FrameReader holds no pooled buffer. The first bytes of a
-// frame arrive in a small array of at most 4 KiB. The first 64 KiB of buffer are available to every
-// connection. Beyond that, the buffer grows only when it is full, to four times its size. So a
-// client cannot force a large allocation just by announcing a large frame.
+// While the client sends nothing, the FrameReader holds no pooled buffer. It reads the first bytes of
+// a frame into its own array of at most 4 KiB, and only then takes a buffer from the pool. The buffer
+// may grow to 64 KiB at once. Beyond 64 KiB, it grows only when it is full, and then by a factor of
+// four. So a client cannot force a large allocation just by announcing a large frame.
 //
 // Only one goroutine at a time may use a FrameReader.
 type FrameReader struct {
@@ -115,10 +117,10 @@ func (f *FrameReader) ReadRawFrame(maxBytes int) ([]byte, error) {
 	return frame, err
 }
 
-// growInitialReadBuffer grows the buffer that receives the start of each frame to at least n bytes.
-// Later frames of this size then need only one read. For a client that sends many small requests, a
-// second read would cost about 10% of the processing time. The buffer does not grow for frames
-// larger than SmallBuffer, which need several reads anyway.
+// growInitialReadBuffer grows f.first, the buffer for the first read of each frame, to at least n
+// bytes. Later frames of up to n bytes then need one read instead of two. The second read would cost
+// about 10% of the processing time of a small request. The function does nothing if n exceeds
+// SmallBuffer, because such frames need several reads anyway.
 func (f *FrameReader) growInitialReadBuffer(n int) {
 	if len(f.first) < n && n <= SmallBuffer {
 		f.first = make([]byte, 1<<bits.Len(uint(n-1)))
@@ -194,8 +196,8 @@ func (f *FrameReader) Close() {
 // KiB (freeBytes) do not count.
 func bytesToReserve(b *Buffer) int { return max(0, len(b.B)-freeBytes) }
 
-// PushBackByte pushes back a byte that the caller read directly from the stream. The FrameReader's buffer
-// must be empty.
+// PushBackByte makes b the next byte that the FrameReader returns. Use it for a byte that the caller
+// read directly from the connection. The FrameReader's buffer must be empty.
 func (f *FrameReader) PushBackByte(b byte) {
 	f.ReleaseBuffer()
 	if f.buf != nil {
@@ -242,8 +244,8 @@ func (f *FrameReader) fillBuffer(n int) error {
 	if err := f.compactOrGrowBuffer(n); err != nil {
 		return err
 	}
-	// Read at most aheadBytes past the end of a large request, because those bytes belong to the
-	// next request and must be copied later.
+	// If the caller needs many bytes, read at most aheadBytes more than it needs, because the extra
+	// bytes must later be copied to the start of the buffer.
 	end := len(f.buf.B)
 	if n > SmallBuffer {
 		end = min(end, f.r+n+aheadBytes)

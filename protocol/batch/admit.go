@@ -9,37 +9,43 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// ValidationRules are the conditions that a client's batch must meet, mostly settings of the topic.
+// ValidationRules are the conditions that a client's batch must meet. Most of them come from the
+// topic's settings.
 type ValidationRules struct {
 	// NowMs is the time of the append, in ms.
 	NowMs int64
 	// LogAppendTime is true if message.timestamp.type is LogAppendTime. All records then get NowMs as
 	// their timestamp.
 	LogAppendTime bool
-	// BeforeMaxMs and AfterMaxMs bound the difference between a record's timestamp and NowMs:
-	// message.timestamp.before.max.ms and message.timestamp.after.max.ms. Both must be set
-	// unless LogAppendTime is true. Kafka's defaults are MaxInt64 and one hour.
+	// BeforeMaxMs and AfterMaxMs limit how far a record's timestamp may be before and after NowMs.
+	// They are message.timestamp.before.max.ms (Kafka's default: MaxInt64) and
+	// message.timestamp.after.max.ms (Kafka's default: one hour). If LogAppendTime is false, the
+	// caller must set both.
 	BeforeMaxMs, AfterMaxMs int64
-	// Compacted rejects records without a key, because cleanup.policy contains compact.
+	// Compacted is true if cleanup.policy contains "compact". Records without a key are then
+	// rejected.
 	Compacted bool
-	// Recompress stores the batch with Codec and Level, regardless of the client's codec. It
-	// is set if compression.type is not "producer".
+	// Recompress is true if the topic's compression.type is not "producer". A batch that uses another
+	// codec is then recompressed with the fields Codec and Level.
 	Recompress bool
 	Codec      codec.Codec
 	Level      int
-	// MaxBytes bounds the batch, both as sent and as stored: max.message.bytes. Zero
-	// means no bound.
+	// MaxBytes is max.message.bytes. It limits the size of the batch both before and after
+	// recompression. Zero means no limit.
 	MaxBytes int
 	// HeaderOnly limits validation to the batch header and the CRC. This avoids decompression, which
-	// is the broker's main cost for compressed batches. The records are still checked if they must be
-	// rewritten, if the topic is compacted or has a lower bound for timestamps, or if the header's
-	// timestamps are out of bounds.
+	// is the broker's main cost for compressed batches. The records are still checked in these cases:
+	//   - The batch must be recompressed.
+	//   - The topic is compacted.
+	//   - The topic limits how old a timestamp may be.
+	//   - The header has a timestamp out of range, or has the LogAppendTime flag.
 	HeaderOnly bool
-	// AllowZstd accepts zstd, which Produce allows from version 7 on.
+	// AllowZstd is true if the batch may use zstd. Produce requests allow zstd in version 7 and
+	// later.
 	AllowZstd bool
-	// MaxRecordBytes bounds each decompressed record of a compressed batch:
-	// max.decompressed.message.bytes. Zero means no bound. Like Kafka, ValidateForAppend does not limit
-	// the total decompressed size; it holds only a small part of the decompressed data in
+	// MaxRecordBytes is max.decompressed.message.bytes. It limits the decompressed size of each
+	// record in a compressed batch. Zero means no limit. As in Kafka, the decompressed size of the
+	// whole batch has no limit. Validation holds only a small part of the decompressed data in
 	// memory.
 	MaxRecordBytes int64
 }
@@ -52,20 +58,22 @@ func (r *ValidationRules) targetCodec(c codec.Codec) codec.Codec {
 	return c
 }
 
-// ValidateForAppend validates the records that a client sent for one partition, and prepares them
-// for the log. The input must contain exactly one batch. If the topic's rules require it,
-// ValidateForAppend modifies the batch in place, or returns a new batch if the records must be
-// rewritten. The caller must still set the offset and the leader epoch.
+// ValidateForAppend validates the records that a client sent for one partition, and prepares them for
+// the log. The input must contain exactly one batch. ValidateForAppend may update the batch header in
+// place. If the records must be rewritten, it returns a new batch instead. The caller must still set
+// the base offset and the leader epoch.
 //
-// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError and *UnsupportedCodecError. ValidateForAppend
-// runs its checks in the same order as Kafka, and leaves the input unchanged on error. Like Kafka,
-// it ignores an incomplete batch after the first batch.
+// Errors are *CorruptError, *InvalidRecordsError, *TooLargeError and *UnsupportedCodecError.
+// ValidateForAppend runs its checks in the same order as Kafka, and leaves the input unchanged on
+// error. Like Kafka, it ignores an incomplete batch after the first batch.
 //
-// Where Kafka answers UNKNOWN_SERVER_ERROR, ValidateForAppend returns a more specific error. It
-// returns an *InvalidRecordsError for records that cannot be decompressed, and for compressed
-// records whose offset deltas are not 0, 1, 2, …. It returns a *UnsupportedCodecError for an unknown codec.
-// Kafka stores wrong offset deltas of uncompressed records, so that two records can have the same
-// offset; ValidateForAppend corrects them.
+// In three cases, Kafka answers UNKNOWN_SERVER_ERROR and this function is more specific:
+//   - The records cannot be decompressed: *InvalidRecordsError.
+//   - The offset deltas of compressed records are not 0, 1, 2, …: *InvalidRecordsError.
+//   - The codec is unknown: *UnsupportedCodecError.
+//
+// If uncompressed records have wrong offset deltas, ValidateForAppend corrects the deltas. Kafka
+// stores them unchanged, so two records can get the same offset there.
 func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	b, err := ParseSingleBatch(in, r.AllowZstd)
 	if err != nil {
@@ -154,9 +162,10 @@ func checkHeader(b Batch, r *ValidationRules) error {
 	return nil
 }
 
-// areHeaderTimestampsInRange reports whether the batch header alone shows that all record timestamps
-// are in the allowed range. The header does not have the smallest timestamp. So if the oldest
-// allowed timestamp is above 0, the caller must check each record.
+// areHeaderTimestampsInRange reports whether the batch header alone proves that all record timestamps
+// are in the allowed range. If not, the caller must check each record. The result is always false if
+// the lowest allowed timestamp is above 0, because the header does not contain the smallest record
+// timestamp.
 func areHeaderTimestampsInRange(b Batch, r *ValidationRules) bool {
 	if b.UsesLogAppendTime() {
 		return false
@@ -180,8 +189,9 @@ func (r *ValidationRules) timestampBounds() (lo, hi int64) {
 	return lo, hi
 }
 
-// SetLogAppendTime sets the timestamp of all records to the time of the append. If a topic uses
-// LogAppendTime, the leader calls it for batches that the broker itself creates.
+// SetLogAppendTime sets the timestamp of all records to nowMs, the time of the append. The partition
+// leader calls it when it appends a batch that the broker itself created to a topic that uses
+// LogAppendTime.
 func (b Batch) SetLogAppendTime(nowMs int64) {
 	updateHeaderTimestamp(b, &ValidationRules{LogAppendTime: true, NowMs: nowMs}, NoTimestamp)
 }

@@ -1,18 +1,20 @@
-// Package batch reads, checks and builds Kafka's record batches (magic 2), the unit that
+// Package batch reads, checks and builds Kafka's record batches (magic 2). A batch is the unit that
 // producers send, logs store and consumers read.
 //
-// A Batch is a byte slice in wire format. Its methods read the header in place, the leader
-// writes the offset and epoch into it, and the records stay as the client compressed them.
-// Copying or decoding the records would take most of a broker's time. Admit checks a client's
-// batch as Kafka's LogValidator does. Records and NewRecordScanner read the records. Builder creates new
-// batches. Begin with ParseFirstBatch and ValidateForAppend.
+// A Batch is a byte slice in wire format. Its methods read and write the header in place, and the
+// records stay as the client compressed them. The package avoids copying and decoding records,
+// because that would take most of a broker's time.
+//
+// Begin with ParseFirstBatch and ValidateForAppend. ValidateForAppend checks a client's batch with
+// the same rules as Kafka's class LogValidator. Batch.Records and Batch.NewRecordScanner read the
+// records. Builder creates new batches.
 //
 // Batches come from untrusted clients. This package never panics on malformed input, and never
 // allocates memory based on a length field alone.
 //
-// This package does not handle offset assignment, producer sequences or files (see logstore),
-// error codes (see the broker's API layer), or the formats before magic 2, which Kafka 4.0
-// stopped accepting.
+// Package logstore handles offset assignment, producer sequences and files. The broker's API layer
+// chooses the error codes. The formats before magic 2 are not supported; Kafka 4.0 also stopped
+// accepting them.
 package batch
 
 import (
@@ -68,15 +70,16 @@ const (
 	attrDeleteHorizon = 1 << 6
 )
 
-// smallestLegacyLength is the value of the length field in the smallest magic 0 message. Kafka
-// treats a smaller length as corruption, without checking the magic byte.
+// smallestLegacyLength is the lowest valid value of the length field. It is the length of the
+// smallest message in the oldest format (magic 0). Kafka treats a lower value as corruption, without
+// checking the magic byte.
 const smallestLegacyLength = 14
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Batch is one record batch, including its header. Methods that access header fields need only the
-// first HeaderLen bytes; Payload, CheckCRC, UpdateCRC, Records and NewRecordScanner need the whole batch.
-// ParseFirstBatch returns whole batches.
+// first HeaderLen bytes. RawRecords, CheckCRC, UpdateCRC, Records and NewRecordScanner need the whole
+// batch. ParseFirstBatch returns whole batches.
 type Batch []byte
 
 // ParseFirstBatch returns the first batch of the input, and the remaining bytes. It checks only that the
@@ -144,7 +147,8 @@ func (b Batch) Attributes() int16 { return int16(binary.BigEndian.Uint16(b[atAtt
 
 func (b Batch) setAttributes(a int16) { binary.BigEndian.PutUint16(b[atAttributes:], uint16(a)) }
 
-// Codec returns the compression codec. It may be unknown in a batch from a client.
+// Codec returns the compression codec. A batch from a client may have an invalid codec number, so
+// check the result with IsKnown.
 func (b Batch) Codec() codec.Codec { return codec.Codec(b.Attributes() & attrCodec) }
 
 // UsesLogAppendTime reports whether the batch's timestamp type is LogAppendTime. If so, MaxTimestamp is
@@ -163,8 +167,8 @@ func (b Batch) IsControl() bool { return b.Attributes()&attrControl != 0 }
 // timestamps are still relative to BaseTimestamp.
 func (b Batch) HasDeleteHorizon() bool { return b.Attributes()&attrDeleteHorizon != 0 }
 
-// LastOffsetDelta returns the last offset of the original batch, relative to BaseOffset.
-// Compaction does not change it.
+// LastOffsetDelta returns the offset of the batch's last record, relative to BaseOffset. The value
+// stays the same if compaction removes that record.
 func (b Batch) LastOffsetDelta() int32 {
 	return int32(binary.BigEndian.Uint32(b[atLastOffsetDelta:]))
 }

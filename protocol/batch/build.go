@@ -8,8 +8,9 @@ import (
 	"github.com/moldau-broker/moldau/protocol/codec"
 )
 
-// HeaderFields holds the header fields that the creator of a batch chooses. The zero value means
-// producer id 0; use DefaultHeaderFields for a batch without a producer.
+// HeaderFields holds the header fields that the creator of a batch chooses. In the zero value,
+// ProducerID is 0, which is a real producer id. For a batch without a producer, use
+// DefaultHeaderFields.
 type HeaderFields struct {
 	BaseOffset  int64
 	LeaderEpoch int32
@@ -93,9 +94,9 @@ func (bl *Builder) Build() Batch {
 	return b
 }
 
-// NewEmptyBatch returns a batch without records. Compaction writes such a batch to preserve the last
-// offset or the producer's sequence number. maxTimestampMs is the maximum timestamp of the
-// original batch.
+// NewEmptyBatch returns a batch without records. When compaction removes all records of a batch, it
+// may write an empty batch instead, to preserve the last offset or the producer's sequence number.
+// maxTimestampMs is the maximum timestamp of the replaced batch.
 func NewEmptyBatch(m HeaderFields, lastOffsetDelta int32, maxTimestampMs int64) Batch {
 	m.Codec = codec.None
 	b := make(Batch, HeaderLen)

@@ -14,9 +14,9 @@ type recordValidator struct {
 	rules ValidationRules
 	batch Batch
 
-	// lo and hi are the lowest and the highest valid timestamp. If the producer wrongly set the
-	// LogAppendTime flag, the range is made empty, so that every record gets the full check in
-	// checkKeyAndTimestamp.
+	// lo and hi are the lowest and the highest valid timestamp. checkKeyAndTimestamp is called for
+	// every record outside this range. If the producer set the LogAppendTime flag, which is not
+	// allowed, lo is greater than hi, so that every record is outside the range.
 	lo, hi int64
 
 	newest      int64 // The largest timestamp so far.
@@ -27,11 +27,11 @@ type recordValidator struct {
 	timestamp bool  // At least one record has an invalid timestamp.
 }
 
-// checkRecords checks the records of b. It returns their largest timestamp, or NoTimestamp if they
-// have none. It also reports whether their offset deltas are 0, 1, 2, ….
+// checkRecords validates the records of b. newest is their largest timestamp, or NoTimestamp if they
+// have none. dense is true if their offset deltas are 0, 1, 2, ….
 //
-// As in Kafka, validation errors of individual records are collected. A record that cannot be
-// parsed stops the check, and only its error is returned.
+// Like Kafka, checkRecords continues after a record with an invalid key or timestamp, and lists all
+// such records in one error. If it cannot parse a record, it stops and returns only the parse error.
 func checkRecords(b Batch, r *ValidationRules) (newest int64, dense bool, err error) {
 	c := recordValidator{rules: *r, batch: b, newest: NoTimestamp}
 	c.lo, c.hi = r.timestampBounds()
@@ -138,10 +138,11 @@ func (c *recordValidator) checkCompressedRecords() error {
 	return nil
 }
 
-// checkKeyAndTimestamp records at most one error for a record. It first checks that a record of a
-// compacted topic has a key. Then, if the topic uses CreateTime and the record has a timestamp (not
-// -1), the timestamp must be in the allowed range. Otherwise, the batch must not have the
-// LogAppendTime flag. Kafka has the same rules.
+// checkKeyAndTimestamp validates one record and adds at most one error to c. Like Kafka, it applies
+// only the first of these rules whose condition is true:
+//  1. If the topic is compacted and the record has no key, the record is invalid.
+//  2. If the topic uses CreateTime and ts is not -1, ts must be in the allowed range.
+//  3. If the batch has the LogAppendTime flag, the record is invalid.
 func (c *recordValidator) checkKeyAndTimestamp(index int32, ts int64, hasKey bool) {
 	r := &c.rules
 	lo, hi := r.timestampBounds()

@@ -48,8 +48,8 @@ func NewControlBatch(m HeaderFields, timestampMs int64, recs ...ControlRecord) B
 }
 
 // NewEndTxnMarker returns the commit or abort marker for the transaction of producer m.ProducerID.
-// coordinatorEpoch is the leader epoch of the transaction coordinator's partition; it is used
-// to detect markers from a stale coordinator.
+// coordinatorEpoch is the leader epoch of the coordinator's __transaction_state partition. Brokers
+// use this epoch to detect markers from a stale coordinator.
 func NewEndTxnMarker(m HeaderFields, commit bool, coordinatorEpoch int32, timestampMs int64) Batch {
 	m.Transactional = true
 	marker := ControlRecord{Type: ControlAbort, Value: binary.BigEndian.AppendUint32([]byte{0, 0}, uint32(coordinatorEpoch))}

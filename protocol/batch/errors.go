@@ -12,8 +12,8 @@ type CorruptError struct {
 	// Offset is the base offset in the header, which may itself be wrong.
 	Offset int64
 	Reason string
-	// Legacy means that the only problem is magic 0 or 1. Kafka then answers a producer
-	// with INVALID_RECORD instead of CORRUPT_MESSAGE.
+	// Legacy is true if the data is rejected only because it has an old message format (magic 0 or
+	// 1). Kafka then answers a producer with INVALID_RECORD instead of CORRUPT_MESSAGE.
 	Legacy bool
 	// Err is the cause if there is one, such as codec.ErrCorrupt.
 	Err error
@@ -33,8 +33,8 @@ func newCorruptError(in []byte, format string, args ...any) *CorruptError {
 	return &CorruptError{Offset: Batch(in).BaseOffset(), Reason: fmt.Sprintf(format, args...)}
 }
 
-// InvalidRecordsError reports an intact batch with content that is not allowed: Kafka's
-// INVALID_RECORD, or INVALID_TIMESTAMP if Timestamp is set.
+// InvalidRecordsError reports a batch that is not corrupt but breaks a validation rule. Kafka's error
+// code for it is INVALID_RECORD, or INVALID_TIMESTAMP if the field Timestamp is true.
 type InvalidRecordsError struct {
 	// Timestamp means that at least one record has an invalid timestamp. Kafka then responds
 	// with INVALID_TIMESTAMP for the whole batch.
@@ -51,8 +51,8 @@ type RecordError struct {
 	Message string
 }
 
-// MaxRecordErrors bounds InvalidRecordsError.Records. Kafka has no bound, but a compressed batch
-// of a megabyte can hold a hundred million invalid records.
+// MaxRecordErrors limits the length of InvalidRecordsError.Records. Kafka has no such limit. It is
+// needed because a compressed batch of one megabyte can hold a hundred million invalid records.
 const MaxRecordErrors = 10_000
 
 func (e *InvalidRecordsError) Error() string {

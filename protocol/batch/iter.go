@@ -9,7 +9,7 @@ import (
 )
 
 // RecordIterator iterates over the records of a batch and decompresses them incrementally. Unlike a
-// Scanner, it holds the whole current record in memory. Only one goroutine may use it. Use it
+// RecordScanner, it holds the whole current record in memory. Only one goroutine may use it. Use it
 // like this:
 //
 //	it := b.Records(maxRecordBytes)
@@ -17,7 +17,7 @@ import (
 //	for it.Next() {
 //		use(it.Offset(), it.Record())
 //	}
-//	if err := it.Err(); err != nil {
+//	return it.Err()
 type RecordIterator struct {
 	batch          Batch  // Only the batch header.
 	flat           []byte // The unread records of an uncompressed batch.
@@ -29,11 +29,14 @@ type RecordIterator struct {
 	err            error
 }
 
-// Records returns an iterator over the records of b, which must be a complete batch. To bound
-// memory use, a record of a compressed batch that exceeds maxRecordBytes is an error; 0 means
-// no limit. Like Kafka's iterator, it reads the number of records given in the header and
-// treats trailing bytes as corruption. If that number is 0, it reads nothing. RecordIterator.Err reports
-// all errors.
+// Records returns an iterator over the records of b, which must be a complete batch.
+// RecordIterator.Err reports all errors.
+//
+// If b is compressed, the iterator fails at a record larger than maxRecordBytes. This limits memory
+// use. 0 means no limit.
+//
+// Like Kafka, the iterator reads as many records as the header declares, and treats any bytes after
+// them as corruption. If the header declares 0 records, the iterator reads nothing.
 func (b Batch) Records(maxRecordBytes int64) *RecordIterator {
 	it := &RecordIterator{batch: b[:HeaderLen], left: b.RecordCount(), maxRecordBytes: cmp.Or(maxRecordBytes, math.MaxInt32)}
 	switch {

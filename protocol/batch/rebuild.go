@@ -12,10 +12,10 @@ import (
 // errFull stops the compression of a batch as soon as the output exceeds the size limit.
 var errFull = errors.New("batch is full")
 
-// recompressBatch returns a new batch with the records of b, compressed with the target codec, with
-// offset deltas 0, 1, 2, …. The records must already be validated. They are streamed from the
-// decompressor to the compressor, so only the new batch, at most max.message.bytes, is held in
-// memory.
+// recompressBatch copies the records of b into a new batch that is compressed with the target codec.
+// It renumbers the offset deltas as 0, 1, 2, …. The caller must have validated the records. The
+// records are streamed, so the only large allocation is the new batch, which max.message.bytes
+// limits.
 func recompressBatch(b Batch, r *ValidationRules, target codec.Codec) (Batch, error) {
 	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: r.MaxBytes}
 	var base int64
@@ -43,10 +43,12 @@ func recompressBatch(b Batch, r *ValidationRules, target codec.Codec) (Batch, er
 	return finalizeHeader(out.b, attrs, base, newest), nil
 }
 
-// FilterRecords returns a new batch with the records that the keep callback accepts. It calls keep
-// once for each record index, in order. The callback must accept at least one record. The header
-// and the records' offsets and timestamps stay the same. Unless deleteHorizonMs is NoTimestamp, it
-// becomes the batch's delete horizon: the time from which compaction may drop tombstones or the
+// FilterRecords returns a new batch with the records for which keep returns true. It calls keep once
+// for each record, in order. keep must return true at least once. The records keep their offsets and
+// timestamps. The header keeps its offset range, its producer fields and its codec.
+//
+// If deleteHorizonMs is not NoTimestamp, it becomes the delete horizon of the new batch. The delete
+// horizon is the earliest time at which compaction may drop the batch's tombstones or transaction
 // marker.
 //
 // FilterRecords streams the records, so it needs little memory apart from the new batch.

@@ -43,9 +43,9 @@ func (e *recordSizeError) Error() string {
 // minRecordLen is the length of the smallest record: seven fields of one byte.
 const minRecordLen = 7
 
-// recordFieldReader reads the fields of a record. If a field extends past the end of the data, c.bad is
-// set, and that field and all later ones read as zero. The caller therefore needs to check
-// c.bad only once, at the end.
+// recordFieldReader reads the fields of a record. If a field extends past the end of the data, the
+// reader sets its flag "bad", and returns zero for that field and all later fields. So the caller
+// needs to check the flag only once, at the end.
 type recordFieldReader struct {
 	p   []byte
 	bad bool

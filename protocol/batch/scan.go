@@ -40,8 +40,9 @@ func fieldEndPosition(i int, n int32) int {
 	return i
 }
 
-// readShortVarint reads a varint of one or two bytes at p[i]. p must have at least i+2 bytes. If
-// the varint is longer, the result is >= the constant tooLong and must not be used.
+// readShortVarint reads a varint of one or two bytes at p[i], and returns its value and the index of
+// the next byte. p must have at least i+2 bytes. If the varint has more than two bytes, the value is
+// wrong; the caller detects this by u >= tooLong.
 func readShortVarint(p []byte, i int) (u uint32, next int) {
 	u = uint32(p[i])
 	if u < 0x80 {
@@ -53,10 +54,12 @@ func readShortVarint(p []byte, i int) (u uint32, next int) {
 // tooLong is the smallest number whose varint encoding needs more than two bytes.
 const tooLong = 1 << 14
 
-// scanRecordFast is the fast path of scanRecord for typical records, which have no headers and only
-// varints of at most two bytes. p starts with the record's length field, and n is the length
-// of the whole record. n is 0 if the record is not typical, is invalid or is close to the end
-// of p; the caller must then use scanRecord.
+// scanRecordFast is the fast path of scanRecord. It handles only records that have no headers and
+// whose varints have at most two bytes. p starts at the record's length field. n is the length of the
+// whole record.
+//
+// n is 0 if the fast path cannot handle the record, if the record is invalid, or if the record is too
+// close to the end of p. The caller must then use scanRecord.
 func scanRecordFast(p []byte) (s scannedRecord, n int) {
 	if len(p) < 9 {
 		return s, 0
@@ -85,9 +88,9 @@ func scanRecordFast(p []byte) (s scannedRecord, n int) {
 	}, end
 }
 
-// scanRecord validates one record; p holds its bytes after the length field. It accepts the
-// same records as Record.parse, but extracts only a few fields for speed, because it runs for
-// every produced record.
+// scanRecord validates one record. p holds the record's bytes after the length field. scanRecord
+// accepts the same records as Record.parse, but extracts only a few fields. It must be fast, because
+// it runs for every produced record.
 func scanRecord(p []byte) (s scannedRecord, err error) {
 	if len(p) < minRecordLen-1 {
 		return s, errRecordFields

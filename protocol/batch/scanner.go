@@ -5,16 +5,16 @@ import (
 	"io"
 )
 
-// RecordScanner iterates over the records of a batch without needing a whole record in memory, so it
-// uses little memory regardless of the decompressed size. It validates every record as Records
-// does. Only one goroutine may use it. Use it like this:
+// RecordScanner iterates over the records of a batch, but never needs a whole record in memory. So it
+// uses little memory even for very large records. It validates every record in the same way as
+// RecordIterator. Only one goroutine may use it. Use it like this:
 //
-//	s := b.Scan()
+//	s := b.NewRecordScanner()
 //	defer s.Close()
 //	for s.Next(io.Discard) {
 //		use(s.Offset(), s.Timestamp())
 //	}
-//	if err := s.Err(); err != nil {
+//	return s.Err()
 type RecordScanner struct {
 	batch    Batch // Only the batch header.
 	win      *decompressingReader

@@ -1,8 +1,8 @@
 package batch
 
-// Records use signed (zigzag) varints. A length is a 32-bit varint of at most 5 bytes. A timestamp
-// delta is a 64-bit varint of at most 10 bytes. Like Kafka, these functions reject longer varints
-// and ignore bits that do not fit the integer type.
+// Maximum sizes of the signed (zigzag) varints in a record, in bytes. Lengths are 32-bit varints, and
+// the timestamp delta is a 64-bit varint. Like Kafka, the decoders in this file reject longer
+// varints, and ignore bits that do not fit the integer type.
 
 const (
 	maxVarint32Len = 5

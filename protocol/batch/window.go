@@ -24,7 +24,7 @@ type decompressingReader struct {
 	buf      []byte
 	pos, end int
 	consumed int64         // Total number of decompressed bytes consumed so far.
-	src      io.ReadCloser // The decompressor; nil if buf is the batch's own payload.
+	src      io.ReadCloser // The decompressor; nil if the batch is not compressed.
 	err      error         // Error that ended reading; io.EOF at the normal end.
 }
 
@@ -78,9 +78,9 @@ func (w *decompressingReader) fillBuffer(n int) bool {
 	return w.end-w.pos >= n
 }
 
-// growBuffer decompresses until n unread bytes are buffered, and enlarges the buffer if necessary. The
-// buffer doubles only when it is full, so a wrong length field cannot make it more than twice as
-// large as the actual data.
+// growBuffer decompresses until n unread bytes are buffered, and reports whether it succeeded. It
+// doubles the buffer if necessary, but only when the buffer is full. So even if n comes from a wrong
+// length field, the buffer grows to at most twice the size of the actual data.
 func (w *decompressingReader) growBuffer(n int) bool {
 	for !w.fillBuffer(min(n, len(w.buf))) || n > len(w.buf) {
 		if w.err != nil {
@@ -134,8 +134,8 @@ func (w *decompressingReader) copyTo(dst io.Writer, n int64) bool {
 	return true
 }
 
-// readErrorOrDefault returns the error of the decompressor if there is one, and otherwise the given
-// fallback error.
+// readErrorOrDefault returns the error that ended reading, such as a decompression error. If there is
+// none, or if it is io.EOF, readErrorOrDefault returns its argument.
 func (w *decompressingReader) readErrorOrDefault(cut error) error {
 	if w.err != nil && !errors.Is(w.err, io.EOF) {
 		return w.err

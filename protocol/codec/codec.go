@@ -1,14 +1,20 @@
-// Package codec compresses and decompresses the records of a batch.
+// Package codec compresses and decompresses the records of a batch. Begin with NewReader and
+// Compress.
 //
-// A broker decompresses untrusted data, so all decompression is streamed: a reader holds only
-// a limited window of the output, and reports corruption as ErrCorrupt. The window is at most
-// 8 MiB for zstd and lz4 and 32 KiB for gzip. For snappy it is one block, which is at most 22
-// times its compressed size. One zstd reader at a time may have a window of 128 MiB. Readers
-// and writers are pooled, because creating one costs more than decompressing a small batch.
+// A broker decompresses untrusted data, so all decompression is streamed. A reader reports corruption
+// as ErrCorrupt, and holds only a limited part of the output in memory:
+//   - gzip: 32 KiB.
+//   - snappy: one block, which is at most 22 times as large as its compressed form.
+//   - lz4: at most 8 MiB.
+//   - zstd: at most 8 MiB, except that one reader at a time may hold up to 128 MiB.
 //
-// The formats are those of Kafka's Java client: a gzip member, snappy in
-// "xerial" framing (a bare snappy block is read too), an LZ4 frame of
-// independent blocks, a zstd frame. Begin with NewReader and Compress.
+// Readers and writers are pooled, because creating one costs more than decompressing a small batch.
+//
+// The package uses the same formats as Kafka's Java client:
+//   - gzip: a standard gzip stream.
+//   - snappy: the framing of snappy-java ("xerial"). Readers also accept a block without framing.
+//   - lz4: an LZ4 frame with independent blocks.
+//   - zstd: a standard zstd frame.
 //
 // This package does not know the layout of batches or records; see protocol/batch.
 package codec
@@ -30,8 +36,8 @@ const (
 	Zstd   Codec = 4
 )
 
-// DefaultLevel selects Kafka's default level of each codec: -1 for gzip (zlib's 6), 9 for
-// lz4 (the fast compressor), 3 for zstd.
+// DefaultLevel selects Kafka's default compression level for the codec. The defaults are -1 for gzip
+// (the same as zlib level 6), 9 for lz4 (which selects the fast compressor), and 3 for zstd.
 const DefaultLevel = 0
 
 var (

@@ -16,8 +16,9 @@ type encoder interface {
 	Reset(w io.Writer)
 }
 
-// encoderPoolKey is a codec together with a level of its compression library. Each combination has
-// its own encoder pool; there are few pools, because the libraries have few levels.
+// encoderPoolKey identifies a pool of encoders by codec and compression level. The level uses the
+// scale of the compression library, not the scale of Kafka. The libraries have few levels, so there
+// are few pools.
 type encoderPoolKey struct {
 	codec Codec
 	level int
@@ -26,8 +27,8 @@ type encoderPoolKey struct {
 // encoders holds the idle encoders: a *sync.Pool for each encoderPoolKey.
 var encoders sync.Map
 
-// newEncoderPoolKey converts a Kafka compression level to the level of the codec's compression
-// library.
+// newEncoderPoolKey returns the pool key for a codec and a Kafka compression level. It converts the
+// level to the matching level of the codec's library.
 func newEncoderPoolKey(c Codec, level int) encoderPoolKey {
 	switch c {
 	case Gzip:
@@ -41,11 +42,12 @@ func newEncoderPoolKey(c Codec, level int) encoderPoolKey {
 	}
 }
 
-// NewWriter returns a writer that compresses into w. level is Kafka's
-// compression.<codec>.level, or DefaultLevel. A level out of range becomes the nearest
-// valid one, and codecs without levels ignore it. The caller must call Close, also after
-// an error, because it returns the encoder to its pool. Close finishes the compressed
-// data and does not close w.
+// NewWriter returns a writer that compresses into w. level is Kafka's compression.<codec>.level, or
+// DefaultLevel. A level out of range becomes the nearest valid level. Codecs that have no levels
+// ignore the argument.
+//
+// The caller must call Close, even after an error, because Close returns the encoder to its pool.
+// Close writes the end of the compressed data, but does not close w.
 func NewWriter(w io.Writer, c Codec, level int) (io.WriteCloser, error) {
 	if c == None {
 		return &compressingWriter{enc: passthroughEncoder{w}}, nil

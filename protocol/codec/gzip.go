@@ -7,7 +7,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// gzipDecoder reads one or more gzip members, as Java's GZIPInputStream does.
+// gzipDecoder decompresses gzip data. Like Java's GZIPInputStream, it accepts several concatenated
+// gzip streams ("members").
 type gzipDecoder struct {
 	in passthroughDecoder
 	zr gzip.Reader

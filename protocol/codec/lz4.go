@@ -36,8 +36,8 @@ type lz4Decoder struct {
 func newLZ4Decoder() *lz4Decoder {
 	d := &lz4Decoder{}
 	d.zr = lz4.NewReader(lz4InputReader{d})
-	// Concurrency 1 is the default. Set it explicitly, because a higher value would start
-	// goroutines.
+	// A concurrency above 1 would make the library start goroutines. So set it to 1 explicitly,
+	// although that is the default.
 	if err := d.zr.Apply(lz4.ConcurrencyOption(1)); err != nil {
 		panic("BUG: " + err.Error())
 	}
@@ -68,8 +68,8 @@ func (d *lz4Decoder) release() bool {
 	return true
 }
 
-// lz4InputReader feeds the LZ4 library: first the rewritten frame header, if there is one, then the
-// rest of the frame.
+// lz4InputReader supplies the compressed input to the LZ4 library. If the decoder rewrote the frame
+// header to disable the content checksum, it returns the new header instead of the original.
 type lz4InputReader struct{ *lz4Decoder }
 
 func (in lz4InputReader) Read(p []byte) (int, error) {
@@ -104,9 +104,9 @@ func lz4HeaderChecksum(head []byte) byte {
 	return byte((h ^ h>>16) >> 8)
 }
 
-// checkLZ4Frame checks a frame's structure without decompressing it, and rejects the same
-// frames as Kafka. The LZ4 library alone would also accept legacy, skippable and concatenated
-// frames, and dependent blocks. No bytes may follow the frame in src.
+// checkLZ4Frame checks that src is exactly one valid LZ4 frame, without decompressing it. It rejects
+// the same frames as Kafka. The check is needed because the LZ4 library accepts more than Kafka:
+// legacy frames, skippable frames, concatenated frames, and blocks that depend on earlier blocks.
 func checkLZ4Frame(src []byte) error {
 	if len(src) < 7 || binary.LittleEndian.Uint32(src) != lz4Magic {
 		return fmt.Errorf("%w: no LZ4 frame header", ErrCorrupt)

@@ -10,7 +10,8 @@ import (
 // decoder is a pooled decompressor of one codec. One stream uses it at a time.
 type decoder interface {
 	io.Reader
-	// reset starts a new input. It may read the header, but must not read the content.
+	// reset makes the decoder read from src. It may parse the header of the compression format, but
+	// must not decompress any data yet.
 	reset(src []byte) error
 	// release drops the decoder's reference to the compressed input. It reports whether the decoder
 	// uses little enough memory to be pooled for reuse.
@@ -117,8 +118,8 @@ func (s *decompressingReader) Close() error {
 }
 
 // passthroughDecoder is the decoder for uncompressed data. The other decoders also use it to read
-// their input. It replaces bytes.Reader, whose whole content the zstd library would decompress at
-// once.
+// their input. They do not use bytes.Reader, because the zstd library would then decompress the whole
+// input at once instead of streaming it.
 type passthroughDecoder struct{ rest []byte }
 
 func (p *passthroughDecoder) Read(b []byte) (int, error) {

@@ -13,12 +13,12 @@ import (
 // header followed by chunks. Each chunk is a big-endian length followed by a snappy block.
 const (
 	xerialMagic     = "\x82SNAPPY\x00"
-	xerialHeaderLen = len(xerialMagic) + 8 // Version and lowest compatible version, both 1.
+	xerialHeaderLen = len(xerialMagic) + 8 // After the magic: version and lowest compatible version, both 1.
 	xerialChunk     = 32 << 10             // Raw bytes in a chunk, snappy-java's default.
 )
 
-// snappyExpansion is the maximum ratio of decompressed to compressed size: at most, a 3-byte
-// snappy copy instruction produces 64 bytes.
+// snappyExpansion is the maximum ratio of decompressed size to compressed size. The most compact
+// snappy instruction takes 3 bytes and produces 64 bytes, and 64/3 rounds up to 22.
 const snappyExpansion = 22
 
 // snappyKeepBytes is the largest buffer that an idle decoder keeps.
@@ -96,9 +96,10 @@ func (d *snappyDecoder) decodeNextBlock() error {
 	return err
 }
 
-// usesS2Extension reports whether a block uses the repeat instruction of S2, an extension of snappy. A
-// repeat is encoded as a copy with an 11-bit offset of zero. The s2 library accepts it, but
-// other Kafka clients do not. Detecting corrupt blocks is left to the library.
+// usesS2Extension reports whether a block uses the "repeat" instruction of S2, an extension of
+// snappy. Such blocks must be rejected: the s2 library decodes them, but Kafka clients with a
+// standard snappy decoder cannot. A repeat is encoded as a copy instruction whose 11-bit offset is
+// zero. This function does not detect corrupt blocks; the s2 library does that.
 func usesS2Extension(block []byte) bool {
 	_, i := binary.Uvarint(block)
 	for i < len(block) {

@@ -17,15 +17,15 @@ const (
 	// the content size, and the header has no window descriptor byte.
 	zstdSingleSegment = 1 << 5
 
-	// zstdWindowBytes is the initial limit on a decoder's window size; see limitWindowSize. The
-	// library allocates the window before it decodes any data, so this limit bounds the memory
-	// that a malicious frame can claim.
+	// zstdWindowBytes is the largest window size with which a decoder starts (see limitWindowSize).
+	// The zstd library allocates the window before it decodes any data. So this limit bounds the
+	// memory that a malicious frame header can make the library allocate.
 	zstdWindowBytes = 8 << 20
-	// zstdWindowByte is the window descriptor byte of a zstd frame header for an 8 MiB window, which
-	// is 2^(10+13) bytes.
+	// zstdWindowByte is the window descriptor byte that declares an 8 MiB window in a zstd frame
+	// header. Its upper five bits hold the exponent 13, and the window has 2^(10+13) bytes.
 	zstdWindowByte = 13 << 3
-	// zstdLongestWindowBytes is the largest window that a frame may request. libzstd, and
-	// so every Java consumer, rejects larger ones.
+	// zstdLongestWindowBytes is the largest window that a frame may request. Java consumers could not
+	// read a frame with a larger window, because they use libzstd, which has the same limit.
 	zstdLongestWindowBytes = 128 << 20
 	// zstdBlockBytes is the largest decompressed block.
 	zstdBlockBytes = 128 << 10
@@ -82,10 +82,10 @@ func (d *zstdDecoder) reset(src []byte) error {
 	return d.zr.Reset(zstdInputReader{d})
 }
 
-// limitWindowSize reduces the window size in the frame header to zstdWindowBytes if it is larger.
-// High compression levels request up to 128 MiB even for small inputs, but the window only has
-// to cover the longest back-reference. If a back-reference exceeds zstdWindowBytes, Read
-// restarts with the full window.
+// limitWindowSize lowers the window size in the frame header to at most zstdWindowBytes, to save
+// memory. High compression levels request a window of up to 128 MiB even for small inputs, but
+// decoding only needs a window as long as the longest back-reference. If the reduced window turns out
+// to be too small, Read restarts with the original window size.
 func (d *zstdDecoder) limitWindowSize(src []byte, h zstd.Header) error {
 	window := h.WindowSize
 	if h.SingleSegment {
@@ -98,9 +98,9 @@ func (d *zstdDecoder) limitWindowSize(src []byte, h zstd.Header) error {
 	if window > zstdLongestWindowBytes {
 		return fmt.Errorf("%w: window of %d bytes, at most %d are supported", ErrCorrupt, window, zstdLongestWindowBytes)
 	}
-	// Clear the zstd single-segment flag, because only a header without it can specify a window size.
-	// This does not change the length of the content size field, because the content here always has
-	// at least 256 bytes.
+	// Write a new frame header with the smaller window size. Clear the single-segment flag, because a
+	// header with this flag has no window size field. Clearing the flag would change the length of
+	// the content size field only for content below 256 bytes, and this content is larger.
 	binary.LittleEndian.PutUint32(d.head[:], zstdMagic)
 	d.head[4] = src[4] &^ zstdSingleSegment
 	d.head[5] = zstdWindowByte
@@ -157,8 +157,8 @@ func (d *zstdDecoder) release() bool {
 	return true
 }
 
-// zstdInputReader feeds the zstd library: first the rewritten frame header, if there is one, then
-// the rest of the input.
+// zstdInputReader supplies the compressed input to the zstd library. If limitWindowSize rewrote the
+// frame header, it returns the new header instead of the original.
 type zstdInputReader struct{ *zstdDecoder }
 
 func (in zstdInputReader) Read(p []byte) (int, error) {
@@ -193,7 +193,10 @@ func toZstdLibraryLevel(level int) zstd.EncoderLevel {
 	return zstd.EncoderLevelFromZstd(level)
 }
 
-// isInSynctestBubble reports whether the caller runs in a testing/synctest bubble, whose clock starts in
-// the year 2000. Users run the broker there with package brokertest. The zstd library uses channels,
-// and the process crashes if a pool passes a channel from one bubble to another.
+// isInSynctestBubble reports whether the caller runs in a testing/synctest bubble. It recognizes a
+// bubble by its fake clock, which starts in the year 2000. Users of package brokertest run the broker
+// in such bubbles.
+//
+// Code in a bubble must not return zstd encoders or decoders to a pool. They contain channels, and
+// the process crashes if one bubble uses a channel that another bubble created.
 func isInSynctestBubble() bool { return time.Now().UTC().Year() < 2020 }

@@ -40,8 +40,8 @@ func stripListenerPrefix(name string) string {
 	return base
 }
 
-// removed lists the broker settings that Kafka removed in 4.0. Old configuration files may
-// still contain them. Like Kafka 4, Moldau warns about unknown settings.
+// removed lists the broker settings that Kafka removed in 4.0. Old configuration files may still
+// contain them, and Moldau then logs a warning, as Kafka 4 does for unknown settings.
 var removed = map[string]bool{
 	"advertised.host.name":                    true,
 	"advertised.port":                         true,
@@ -64,9 +64,9 @@ func IsRemovedBrokerSetting(name string) bool {
 	return removed[name] || strings.HasPrefix(name, "zookeeper.")
 }
 
-// plugins maps prefixes of setting names to the built-in Kafka plugins that read those
-// settings. Kafka's list of broker settings omits them, because each plugin reads its own
-// settings. Moldau has no such plugins.
+// plugins maps a prefix of setting names to the Kafka plugin that reads those settings. Kafka ships
+// these plugins, but does not list their settings among the broker settings. Moldau does not have
+// these plugins.
 var plugins = []struct{ prefix, plugin string }{
 	{"metrics.jmx.", "metrics by JMX"},
 	{"remote.log.metadata.", "tiered storage"},

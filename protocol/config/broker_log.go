@@ -1,6 +1,7 @@
 package config
 
-// CordonedLogDirs is the name of the setting that keeps new replicas away from a broker (KIP-1066).
+// CordonedLogDirs is the name of the setting that lists the log directories of a broker that must not
+// get new replicas (KIP-1066).
 const CordonedLogDirs = "cordoned.log.dirs"
 
 // logSettings lists the broker settings for logs: the defaults of topic settings, and log

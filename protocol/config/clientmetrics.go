@@ -15,6 +15,7 @@ var clientMetricsDefs = newSettingsTable([]*SettingDefinition{
 	},
 })
 
-// ClientMetricsSettings lists the settings of client metrics subscriptions (KIP-714, resource type
-// 16), sorted by name. They take effect only on brokers that have an admin listener.
+// ClientMetricsSettings lists the settings of client metrics subscriptions (KIP-714, config resource
+// type 16), sorted by name. They take effect only on brokers that have an admin listener (Moldau's
+// HTTP port for metrics and health checks).
 func ClientMetricsSettings() []*SettingDefinition { return clientMetricsDefs.sorted }

@@ -42,11 +42,12 @@ const (
 	Inert SupportLevel = iota
 	// Works means that the setting does what Kafka's documentation says.
 	Works
-	// Ignored settings configure a feature that this release lacks. The broker logs a warning
-	// and starts anyway, because ignoring them risks neither data loss nor security.
+	// Ignored marks the settings of a feature that this release lacks. If such a setting is set, the
+	// broker logs a warning and starts anyway, because ignoring it cannot lose data or weaken
+	// security.
 	Ignored
-	// Rejected settings prevent the broker from starting, because the user would otherwise
-	// rely on a protection that this release does not provide.
+	// Rejected marks the settings of a protection that this release lacks. If such a setting is set,
+	// the broker refuses to start, because the user would otherwise rely on that protection.
 	Rejected
 )
 
@@ -76,8 +77,8 @@ type SettingDefinition struct {
 	// NoDefault means that the value is null unless the user sets it.
 	NoDefault bool
 	Class     SupportLevel
-	// Instead is set for a setting that the broker ignores. It describes how the broker behaves
-	// instead.
+	// Instead is set only if the broker ignores the setting. The text tells the user what the broker
+	// does instead of applying the setting.
 	Instead string
 	Update  UpdateMode
 	// Doc describes the setting in one sentence.
@@ -94,15 +95,15 @@ type SettingDefinition struct {
 // Synonym is a broker setting that gives a topic setting its default.
 type Synonym struct {
 	Name string
-	// Factor converts the value to the unit of the topic setting, for example 3,600,000
-	// from hours to milliseconds.
+	// Factor is the multiplier that converts the broker setting's value to the unit of the topic
+	// setting. For example, it is 3,600,000 for hours to milliseconds.
 	Factor int64
 }
 
 // IsSensitive reports whether the value must not be shown.
 func (d *SettingDefinition) IsSensitive() bool { return d.Type == Password || d.Type == Unknown }
 
-// A InvalidValueError describes why a setting's value is invalid. Its message matches Kafka's.
+// InvalidValueError describes why a setting's value is invalid. Its message matches Kafka's.
 type InvalidValueError struct {
 	Name, Value string
 	Why         string
@@ -123,9 +124,9 @@ func (e *InvalidListValueError) Error() string {
 	return fmt.Sprintf("Configuration '%s' %s", e.Name, e.Why)
 }
 
-// NormalizeValue checks a value and returns it in Kafka's form: without surrounding spaces,
-// booleans in lower case, lists without spaces and repeated items. The error is a
-// *InvalidValueError or a *InvalidListValueError.
+// NormalizeValue validates a value and normalizes it as Kafka does. It trims spaces, writes booleans
+// in lower case, and removes duplicate items and the spaces around items from lists. The error is an
+// *InvalidValueError or an *InvalidListValueError.
 func (d *SettingDefinition) NormalizeValue(value string) (string, error) {
 	v := strings.TrimSpace(value)
 	var err error
@@ -203,8 +204,8 @@ func (d *SettingDefinition) normalizeInteger(given, v string) (string, error) {
 		return "", d.newInvalidValueError(given, "Not a number of type "+d.Type.String())
 	}
 	if d.check.number != nil {
-		// Compare as float64, as Kafka does, so that bounds near 2^63 are rounded in the same
-		// way.
+		// Compare as float64, because Kafka does. Values near 2^63 then get the same rounding as in
+		// Kafka.
 		if why := d.check.number(float64(n)); why != "" {
 			return "", d.newInvalidValueError(v, why)
 		}
@@ -299,8 +300,9 @@ func enumValidator(words ...string) valueValidator {
 	}}
 }
 
-// listValidator returns a validator for list settings. No item may be empty, and if words are given,
-// every item must be one of them.
+// listValidator returns a validator for list settings. The validator rejects empty items, and accepts
+// an empty list only if emptyAllowed is true. If words is not empty, every item must be one of the
+// words.
 func listValidator(emptyAllowed bool, words ...string) valueValidator {
 	c := valueValidator{list: func(items []string) string {
 		if len(items) == 0 && !emptyAllowed {

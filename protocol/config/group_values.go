@@ -16,8 +16,9 @@ import (
 // has its default in group.share.session.timeout.ms, and its bounds in
 // group.share.min.session.timeout.ms and group.share.max.session.timeout.ms.
 
-// The group setting and the broker setting for the streams assignor. Only here is the broker
-// setting's name not simply "group." plus the group setting's name.
+// The names of the group setting that selects the streams assignor, and of the matching broker
+// setting. This pair is an exception: for all other group settings, the matching broker setting has
+// the same name with the prefix "group.".
 const (
 	streamsAssignor  = "streams.assignor.name"
 	streamsAssignors = "group.streams.assignors"
@@ -40,8 +41,9 @@ func (l LayeredSettings) GroupSynonyms(d *SettingDefinition) []ValueWithSource {
 	return append(out, ValueWithSource{Name: d.Name, Value: d.Default, Source: SourceDefault})
 }
 
-// GroupValueLookup returns a function that looks up the effective value of a group setting by name. A
-// dynamic value is limited to the broker's bounds, because they may have changed since it was set.
+// GroupValueLookup returns a function that looks up the effective value of a group setting by name.
+// The function clamps a dynamically set integer to the broker's current minimum and maximum, because
+// these limits may have changed after the value was set.
 func (l LayeredSettings) GroupValueLookup() ValueLookup {
 	return func(name string) string {
 		d, ok := LookupGroupSetting(name)
@@ -54,7 +56,7 @@ func (l LayeredSettings) GroupValueLookup() ValueLookup {
 		}
 		value, err := d.NormalizeValue(first.Value)
 		if err != nil {
-			return d.Default // A controller with other rules has accepted the value.
+			return d.Default // The controller that stored the value had different validation rules.
 		}
 		if n, err := strconv.ParseInt(value, 10, 64); err == nil && d.Type == Int {
 			least, most := l.groupSettingBounds(name)
@@ -64,9 +66,9 @@ func (l LayeredSettings) GroupValueLookup() ValueLookup {
 	}
 }
 
-// DynamicGroupValues returns the effective value of each group setting that was set dynamically,
-// either on the group or through the matching "group." broker setting. It returns nil if there are
-// none.
+// DynamicGroupValues returns the effective values of the group settings that were set dynamically, or
+// nil if there are none. This includes settings of the group itself, and dynamic broker settings that
+// have the same name with the prefix "group.".
 func (l LayeredSettings) DynamicGroupValues() (values map[string]string) {
 	add := func(name string) {
 		if _, ok := LookupGroupSetting(name); !ok {
@@ -103,8 +105,8 @@ func (l LayeredSettings) groupSettingBounds(name string) (least, most int64) {
 	return bound(".min.", math.MinInt64), bound(".max.", math.MaxInt64)
 }
 
-// ValidateGroupSettings checks the settings in l.Group, also against the broker's bounds. The error
-// messages match Kafka's.
+// ValidateGroupSettings validates the settings in l.Group. Integer values must also be within the
+// minimum and maximum that the broker's settings define. The error messages match Kafka's.
 func (l LayeredSettings) ValidateGroupSettings() error {
 	for _, name := range sortedKeys(l.Group) {
 		if err := l.validateGroupSetting(name, l.Group[name]); err != nil {

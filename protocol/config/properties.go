@@ -11,9 +11,10 @@ import (
 	"github.com/magiconair/properties"
 )
 
-// ParseProperties reads a Java properties file like java.util.Properties: ISO 8859-1 with
-// \uXXXX escapes and continued lines. If a key is repeated, its last value counts. `${}`
-// is not expanded. name is the file name for the error.
+// ParseProperties parses a properties file in the same way as java.util.Properties. The text is ISO
+// 8859-1, and may have \uXXXX escapes and continuation lines. If a key is repeated, the last value
+// wins. References of the form ${...} are not expanded. name is the file name, which is used only in
+// error messages.
 func ParseProperties(name string, text []byte) (map[string]string, error) {
 	loader := properties.Loader{Encoding: properties.ISO_8859_1, DisableExpansion: true}
 	p, err := loader.LoadBytes(text)
@@ -21,8 +22,9 @@ func ParseProperties(name string, text []byte) (map[string]string, error) {
 		return nil, fmt.Errorf("%s is not a properties file: %w", name, err)
 	}
 	for _, key := range p.Keys() {
-		// Reject a PEM value that ends early. Its remaining lines would be parsed as setting names, and
-		// warnings about unknown settings would then print the private key.
+		// Reject a PEM value without its END line, which happens if a line lacks the trailing
+		// backslash. The remaining lines of the PEM text would become setting names, and the warnings
+		// about unknown settings would then print the private key.
 		if value, _ := p.Get(key); strings.Count(value, "-----BEGIN") > strings.Count(value, "-----END") {
 			return nil, fmt.Errorf("%s: the PEM text of %s has no end; end each of its lines but the last with a backslash", name, key)
 		}

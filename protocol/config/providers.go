@@ -13,10 +13,15 @@ import (
 // providerReference matches ${PROVIDER:KEY} and ${PROVIDER:PATH:KEY}.
 var providerReference = regexp.MustCompile(`\$\{([^}:]+):(?:([^}:]*):)?([^}]*)\}`)
 
-// ResolveProviderReferences returns the settings with references such as ${env:PASSWORD} replaced (KIP-421).
-// It supports Kafka's providers for files, directories and environment variables, if config.providers
-// declares them. A reference to a missing value is an error, because the reference itself must never
-// become a password. Use it only for local settings, never for values from the network.
+// ResolveProviderReferences returns a copy of the settings in which references such as
+// ${env:PASSWORD} are replaced by their values (KIP-421). It supports Kafka's providers for files,
+// directories and environment variables. config.providers must declare each provider.
+//
+// If a referenced value does not exist, the function fails, because the literal text of the reference
+// could otherwise become a password.
+//
+// The function reads local files and environment variables, so never call it with settings that came
+// from the network.
 func ResolveProviderReferences(settings map[string]string) (map[string]string, error) {
 	declared := SplitList(settings["config.providers"])
 	out := maps.Clone(settings)

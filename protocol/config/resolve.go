@@ -38,10 +38,10 @@ type ValueWithSource struct {
 	Source ValueSource
 }
 
-// BrokerSynonyms returns the synonyms of a broker setting for DescribeConfigs, highest precedence
-// first. They include equivalent settings, such as log.retention.hours for log.retention.ms. The
-// list starts at the requested setting itself, so it omits equivalent settings with a higher
-// precedence.
+// BrokerSynonyms lists the values of a broker setting, highest precedence first, as DescribeConfigs
+// returns them. The list includes equivalent settings, such as log.retention.hours for
+// log.retention.ms. It starts at the first value of the named setting itself; values of equivalent
+// settings that come before that value are left out.
 func (l LayeredSettings) BrokerSynonyms(name string) []ValueWithSource {
 	all := l.lookupInBrokerLayers(brokerSynonymNames(name))
 	for i, e := range all {
@@ -167,7 +167,7 @@ func brokerSynonymNames(name string) []string {
 }
 
 // ValueLookup is a function that looks up a setting's value by name. Its methods panic if they cannot
-// parse a value, because every value was validated when it was set.
+// parse a number. That would be a bug, because every value is validated when it is set.
 type ValueLookup func(name string) string
 
 // Int returns the named setting as an integer.

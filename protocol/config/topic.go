@@ -64,9 +64,9 @@ var dropped = map[string]bool{
 // IsRemovedTopicSetting reports whether Kafka removed a topic setting in 4.0.
 func IsRemovedTopicSetting(name string) bool { return dropped[name] }
 
-// ValidateTopicSettings validates the names and values of one topic's settings, checks them for
-// conflicts, and returns them normalized. The def function supplies the defaults of unset
-// settings. The error messages match Kafka's.
+// ValidateTopicSettings validates the names and values of one topic's settings, and returns the
+// normalized settings. It also checks for conflicts between settings; for that check, it calls def to
+// get the default of a setting that the topic does not set. The error messages match Kafka's.
 func ValidateTopicSettings(set map[string]string, def func(name string) string) (map[string]string, error) {
 	out := make(map[string]string, len(set))
 	for _, name := range sortedKeys(set) {
@@ -137,7 +137,7 @@ func gzipLevelValidator() valueValidator {
 		func(n int64) bool { return n == -1 || n >= 1 && n <= 9 })
 }
 
-// topicSettings lists the topic settings of Kafka 4.4 (LogConfig).
+// topicSettings lists the topic settings of Kafka 4.4, which Kafka defines in its class LogConfig.
 func topicSettings() []*SettingDefinition {
 	return []*SettingDefinition{
 		{
@@ -281,8 +281,8 @@ func topicSettings() []*SettingDefinition {
 			Doc:      "How old records grow before their segment is deleted; -1 keeps them for ever.", check: minValidator(-1),
 		},
 		{
-			// Kafka 4 requires at least 1 MiB. Moldau keeps the old minimum, because test
-			// suites written for Kafka 3.x set smaller values
+			// Kafka 4 requires segment.bytes to be at least 1 MiB. Moldau keeps Kafka 3's minimum of
+			// 14 bytes, because test suites written for Kafka 3.x set values below 1 MiB
 			// (docs/deviations.md#segment-bytes-minimum).
 			Name: SegmentBytes, Type: Int, Default: "1073741824", Class: Works, Synonyms: logPrefixedSynonym(SegmentBytes),
 			Doc: "How large a segment grows before the next one begins.", check: minValidator(14),

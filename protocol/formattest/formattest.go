@@ -1,5 +1,5 @@
-// Package formattest reads the example files of docs/format for tests, which compare the
-// documented formats with the code.
+// Package formattest is a test helper that reads the example files in docs/format. Tests use these
+// files to check that the code matches the documented binary formats.
 package formattest
 
 import (

@@ -1,7 +1,8 @@
-// Package jaas parses Java's login configuration, in which Kafka's users write their SASL
-// credentials: the setting sasl.jaas.config, and the file of java.security.auth.login.config.
+// Package jaas parses JAAS, Java's login configuration format, in which Kafka users write their SASL
+// credentials. The text comes from the setting sasl.jaas.config, or from the file that
+// java.security.auth.login.config names.
 //
-// Errors give a position but never quote the text, because it contains passwords.
+// Errors give a position but never quote the text, because the text contains passwords.
 package jaas
 
 import (
@@ -69,7 +70,7 @@ func newParser(text string) *parser {
 	return p
 }
 
-// advanceToNextToken drops n bytes, and the space and comments after them.
+// advanceToNextToken skips n bytes of the input, and any whitespace and comments after them.
 func (p *parser) advanceToNextToken(n int) {
 	p.rest = p.rest[n:]
 	p.rest = p.rest[len(spaceOrComment.FindString(p.rest)):]

@@ -80,8 +80,9 @@ func (s unparsedStore) decodeKeyAndCerts(withKey bool, keyPassword string) (key 
 	return nil, nil, errors.New("the format is not PEM, JKS or PKCS12")
 }
 
-// pemBlock matches a PEM block, even without line breaks. A properties file joins the lines of a
-// block, and encoding/pem cannot read the result.
+// pemBlock matches a PEM block, even if the block has no line breaks. encoding/pem cannot read such a
+// block. It occurs when PEM text is a value in a properties file, because the properties parser joins
+// the lines.
 var pemBlock = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END`)
 
 func (s unparsedStore) decodePEM(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
@@ -132,7 +133,8 @@ func encodeJKSPassword(password string) (latin1 []byte) {
 
 func (s unparsedStore) decodeJKS(withKey bool, keyPassword string) (key any, certs []*x509.Certificate, err error) {
 	ks := jks.New(jks.WithOrderedAliases(), jks.WithCaseExactAliases())
-	// Without a password, Java reads a truststore without checking its digest.
+	// If a truststore has no password, ignore an invalid digest (the file's integrity check), because
+	// Java does not check the digest in that case.
 	if err := ks.Load(strings.NewReader(s.content), encodeJKSPassword(s.password)); err != nil &&
 		(withKey || s.password != "" || !strings.Contains(err.Error(), "invalid digest")) {
 		return nil, nil, fmt.Errorf("the password is wrong, or the JKS file is damaged: %w", err)
@@ -184,10 +186,10 @@ func (s unparsedStore) decodePKCS12(withKey bool) (key any, certs []*x509.Certif
 	return key, certs, nil
 }
 
-// removeLeafCertIssuers removes one copy of each certificate in the issuer chain of certs[0], the
-// certificate of the private key. When Java uses a PKCS12 keystore as a truststore, it does not
-// trust this chain. It trusts an issuer only if the file also contains that issuer as a separate
-// entry.
+// removeLeafCertIssuers removes the issuer chain of certs[0] from certs. certs[0] is the certificate
+// of the private key. The reason is that Java does not trust this chain when it uses a PKCS12
+// keystore as a truststore. Java does trust an issuer that the file contains a second time, as a
+// separate entry. So the function removes only one copy of each issuer.
 func removeLeafCertIssuers(certs []*x509.Certificate) []*x509.Certificate {
 	for c := certs[0]; !bytes.Equal(c.RawIssuer, c.RawSubject); {
 		i := slices.IndexFunc(certs, func(issuer *x509.Certificate) bool { return bytes.Equal(issuer.RawSubject, c.RawIssuer) })

@@ -13,15 +13,17 @@ import (
 	"github.com/moldau-broker/moldau/protocol/config"
 )
 
-// ServerTLSConfig returns the configuration of a listener. It applies ssl.enabled.protocols,
-// ssl.cipher.suites and ssl.client.auth. Without a keystore, the caller must add a certificate.
+// ServerTLSConfig returns the TLS configuration of a listener. It applies ssl.enabled.protocols,
+// ssl.cipher.suites and ssl.client.auth. If no keystore is configured, the caller must add a
+// certificate to the result.
 func (s KeyAndTrustStores) ServerTLSConfig(get SettingLookup) (*tls.Config, error) {
 	c, err := s.baseTLSConfig(get)
 	if err != nil {
 		return nil, err
 	}
 	c.ClientCAs = s.Trusted
-	// Without a truststore, crypto/tls would accept client certificates of every public authority.
+	// Ask for client certificates only if a truststore is configured. Otherwise crypto/tls would
+	// accept a certificate from any public certificate authority.
 	switch auth := get("ssl.client.auth"); strings.ToLower(auth) {
 	case "", "none":
 	case "requested":
@@ -39,7 +41,9 @@ func (s KeyAndTrustStores) ServerTLSConfig(get SettingLookup) (*tls.Config, erro
 	return c, nil
 }
 
-// NewClientSettingLookup looks up the settings of a client. The check of host names is on by default.
+// NewClientSettingLookup returns a SettingLookup for the given client settings. If
+// ssl.endpoint.identification.algorithm is not set, the lookup returns Kafka's default "https", which
+// enables the host name check.
 func NewClientSettingLookup(values map[string]string) SettingLookup {
 	return func(name string) string {
 		value, ok := values[name]
@@ -50,11 +54,12 @@ func NewClientSettingLookup(values map[string]string) SettingLookup {
 	}
 }
 
-// ClientTLSConfig returns the TLS configuration for a connection to host. Without a truststore, the
-// certificate authorities of the operating system are trusted.
+// ClientTLSConfig returns the TLS configuration for a connection to host. If no truststore is
+// configured, the client trusts the certificate authorities of the operating system.
 //
-// An empty ssl.endpoint.identification.algorithm disables the host name check. So if the user did
-// not configure that setting, the Settings callback must return Kafka's default, "https".
+// An empty ssl.endpoint.identification.algorithm disables the host name check. So if the user did not
+// configure that setting, the function get must return Kafka's default, "https".
+// NewClientSettingLookup returns such a function.
 func (s KeyAndTrustStores) ClientTLSConfig(get SettingLookup, host string) (*tls.Config, error) {
 	c, err := s.baseTLSConfig(get)
 	if err != nil {

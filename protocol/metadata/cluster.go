@@ -19,8 +19,9 @@ func (r *ConfigRecord) readOrWriteFields(c *fieldCodec) {
 	c.readOrWriteTaggedFields()
 }
 
-// FeatureLevelRecord sets the finalized level of a feature. This record always has version 0,
-// because logs and snapshots start with it to declare their metadata.version.
+// FeatureLevelRecord sets the finalized level of a feature. Logs and snapshots start with such a
+// record to declare their metadata.version. So the record always has version 0: a reader must decode
+// it before it knows the metadata.version.
 type FeatureLevelRecord struct {
 	Name         string
 	FeatureLevel int16 // 0: the feature is off.
@@ -35,8 +36,8 @@ func (r *FeatureLevelRecord) readOrWriteFields(c *fieldCodec) {
 	c.readOrWriteTaggedFields()
 }
 
-// ProducerIDsRecord assigns a block of producer ids to a broker. The block ends before
-// NextProducerID.
+// ProducerIDsRecord assigns a block of producer ids to a broker. NextProducerID is the first id after
+// the block.
 type ProducerIDsRecord struct {
 	BrokerID       int32
 	BrokerEpoch    int64

@@ -6,11 +6,13 @@ import (
 	"math"
 )
 
-// fieldCodec reads or writes the fields of one record, in the order of its schema. Each record type uses
-// the same method for reading and writing, so the two always match.
+// fieldCodec reads or writes the fields of one record, in the order of the record's schema. Each
+// record type has a single method for both reading and writing, so its decoder and encoder always
+// match.
 //
 // Reading stops at the first error: err is set, and all later fields read as zero. Writing never
-// returns an error, but panics if a field is set that does not exist in the chosen record version.
+// returns an error. It panics if the record sets a field that the chosen record version does not
+// have.
 type fieldCodec struct {
 	reading bool
 	version int16
@@ -232,9 +234,9 @@ func (c *fieldCodec) readOrWriteNullableUUIDs(v *[][16]byte) {
 	readOrWriteNullableArray(c, v, 16, c.readOrWriteUUID)
 }
 
-// readOrWriteVersionedField reads or writes a field that was added in the given record version. In older
-// versions it skips the field. Writing an older version panics unless the field has its default
-// value.
+// readOrWriteVersionedField handles a field that exists only in record version "from" and later. In
+// those versions, it calls walk to read or write the field. In older versions, it skips the field.
+// set is true if the field differs from its default; writing an older version then panics.
 func (c *fieldCodec) readOrWriteVersionedField(from int16, set bool, walk func()) {
 	switch {
 	case c.version >= from:

@@ -15,9 +15,10 @@ const (
 	ControlVoters         int16 = 6
 )
 
-// ControlRecord is the value of a KRaft control record: a pointer to LeaderChangeMessage, SnapshotHeaderRecord,
-// SnapshotFooterRecord, KRaftVersionRecord or VotersRecord. Unlike a metadata record, it has no
-// prefix with type and version; the version is one of its fields.
+// ControlRecord is the value of a KRaft control record. It is a pointer to LeaderChangeMessage,
+// SnapshotHeaderRecord, SnapshotFooterRecord, KRaftVersionRecord or VotersRecord. Unlike a metadata
+// record, the encoded value does not start with a prefix that holds the type and version. The type is
+// in the record's key, and the version is an ordinary field.
 type ControlRecord interface {
 	// ControlType returns the type in the record's key.
 	ControlType() int16

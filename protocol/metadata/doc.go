@@ -1,16 +1,17 @@
-// Package metadata reads and writes the records of a KRaft cluster's metadata log in
-// Kafka's format.
+// Package metadata reads and writes the records of a KRaft cluster's metadata log in Kafka's format.
 //
-// A record's value is a frame (frame version 1, record key and record version, each an
-// unsigned varint), followed by the fields in Kafka's flexible encoding. The log record's
-// own key is null. Each record type is a Go struct whose method fields lists its fields
-// once, for both reading and writing. Begin with record.go (Encode and Decode), then
-// topic.go for the most common records. Level (level.go) names the levels of
-// metadata.version and returns the record versions that each allows.
+// A metadata record has a null key. Its value starts with a prefix of three unsigned varints: the
+// frame version (always 1), the record type and the record version. The record's fields follow in
+// Kafka's flexible encoding.
 //
-// The KRaft control records (leader change, snapshot header and footer, kraft.version, voters)
-// have no prefix with type and version. They are defined in control.go.
+// Each record type is a Go struct. Its method readOrWriteFields lists the fields once, for both
+// reading and writing. Begin with EncodeRecord and DecodeRecord in record.go, then read topic.go for
+// the most common records. VersionLevel (level.go) names the levels of metadata.version and tells
+// which record versions each level allows.
 //
-// This package does not handle record batches (see protocol/batch) or interpret the records
-// (see coordinator/controller).
+// The KRaft control records (leader change, snapshot header and footer, kraft.version, voters) do not
+// have the prefix. They are defined in control.go.
+//
+// This package does not handle record batches (see protocol/batch) or interpret the records (see
+// coordinator/controller).
 package metadata

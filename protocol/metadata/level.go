@@ -179,11 +179,12 @@ func (r *BrokerRegistrationChangeRecord) minRequiredVersion() int16 {
 	return 0
 }
 
-// DefaultFeatureLevels returns the levels with which Kafka starts a new cluster of this
-// metadata.version, for all other features except kraft.version.
+// DefaultFeatureLevels returns the feature levels that Kafka gives a new cluster whose
+// metadata.version is l. The result does not include metadata.version and kraft.version.
 func (l VersionLevel) DefaultFeatureLevels() map[string]int16 {
 	defaults := map[string]int16{}
-	// firstVersions[i] is the first metadata.version at which the feature has level i+1.
+	// For each feature, firstVersions[i] is the oldest metadata.version at which the feature's
+	// default level is at least i+1.
 	for name, firstVersions := range map[string][]VersionLevel{
 		FeatureTransaction: {24, 24}, FeatureGroup: {22}, FeatureELR: {26}, FeatureShare: {28, 31}, FeatureStreams: {29},
 	} {

@@ -37,9 +37,9 @@ const (
 	featureBytes  = 1 + 2 + 2 + 1
 )
 
-// RegisterBrokerRecord registers a broker. In a snapshot it holds the current registration. Later
-// versions added InControlledShutdown (v1), IsMigratingZkBroker (v2), LogDirs (v3) and
-// CordonedLogDirs (v4).
+// RegisterBrokerRecord registers a broker. In a snapshot, the record holds the broker's current
+// registration, including all later changes. Record version 1 added InControlledShutdown, version 2
+// IsMigratingZkBroker, version 3 LogDirs, and version 4 CordonedLogDirs.
 type RegisterBrokerRecord struct {
 	BrokerID             int32
 	IsMigratingZkBroker  bool // Always false: ZooKeeper is gone.
@@ -104,7 +104,8 @@ func (r *FenceBrokerRecord) readOrWriteFields(c *fieldCodec) {
 	c.readOrWriteTaggedFields()
 }
 
-// UnfenceBrokerRecord unfences a broker; see FenceBrokerRecord.
+// UnfenceBrokerRecord unfences a broker. Since 3.3, Kafka writes BrokerRegistrationChangeRecord
+// instead, but still reads this record.
 type UnfenceBrokerRecord struct {
 	ID    int32
 	Epoch int64

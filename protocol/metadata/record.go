@@ -159,7 +159,7 @@ func DecodeRecord(in []byte) (Record, error) {
 	return r, err
 }
 
-// DecodeRecordAndVersion is like Decode, and also returns the record's version.
+// DecodeRecordAndVersion is like DecodeRecord, but also returns the record's version.
 func DecodeRecordAndVersion(in []byte) (Record, int16, error) {
 	c := fieldCodec{reading: true, in: in}
 	var frame, key, version uint64

@@ -81,10 +81,11 @@ func (r *PartitionRecord) readOrWriteFields(c *fieldCodec) {
 	)
 }
 
-// PartitionChangeRecord changes a partition. Create it with NewPartitionChangeRecord. Nil slices,
-// LeaderAsBefore and RecoveryAsBefore mean that the field does not change. Each record
-// increments the partition epoch. A record that sets Leader, even to the current leader, also
-// increments the leader epoch.
+// PartitionChangeRecord changes a partition. Create it with NewPartitionChangeRecord. A field does
+// not change if its value is a nil slice, LeaderAsBefore or RecoveryAsBefore.
+//
+// Each record increments the partition epoch. A record that sets Leader also increments the leader
+// epoch, even if the leader stays the same.
 type PartitionChangeRecord struct {
 	PartitionID         int32
 	TopicID             [16]byte

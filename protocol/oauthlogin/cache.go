@@ -14,12 +14,13 @@ const (
 	// requestPause is the minimum time between token requests. It protects the identity provider from
 	// nodes that repeat a failing login.
 	requestPause = time.Second
-	// requestTimeout is shorter than the 10 s in which a connection must be set up. The caller can
-	// therefore report that the identity provider is the cause.
+	// requestTimeout limits a token request. It is shorter than the 10 s timeout for setting up a
+	// connection. So if the identity provider is slow, the token request fails first, and the error
+	// names the real cause.
 	requestTimeout = 8 * time.Second
-	// renewalTimeout limits a token request while the old token is still valid. It is short, because
-	// logins between controllers wait for this request, and a controller starts an election after 2 s
-	// without contact.
+	// renewalTimeout limits a token request while the old token is still valid. It must be short,
+	// because a controller waits for this request when it logs in to another controller. After 2 s
+	// without contact between them, an election starts.
 	renewalTimeout = time.Second
 )
 
@@ -45,12 +46,13 @@ func newTokenCache(request func(context.Context) (string, error)) *tokenCache {
 	return c
 }
 
-// markTokenRejected records that a broker rejected the token, so that the cache renews it early. The
-// identity provider may have withdrawn the key that signed the token.
+// markTokenRejected records that a broker rejected the token, so that the cache renews the token
+// early. A broker can reject an unexpired token if the identity provider has withdrawn the key that
+// signed it.
 func (c *tokenCache) markTokenRejected() { c.rejected.Store(true) }
 
-// getOrRenewToken returns the token. Like Kafka, it renews the token after 80% of its lifetime. If the renewal
-// fails, get returns the old token until that token expires.
+// getOrRenewToken returns the cached token. Like Kafka, it renews the token after 80% of the token's
+// lifetime. If the renewal fails, it keeps returning the old token until that token expires.
 func (c *tokenCache) getOrRenewToken(ctx context.Context) (string, error) {
 	var s tokenCacheState
 	select {
@@ -58,8 +60,8 @@ func (c *tokenCache) getOrRenewToken(ctx context.Context) (string, error) {
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
-	// The request continues if the caller gives up, so that the next login finds a token even if the
-	// identity provider is slower than the caller's timeout.
+	// Request the token in a goroutine that continues even if ctx ends. If the identity provider is
+	// too slow for this login, the next login then finds the token in the cache.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

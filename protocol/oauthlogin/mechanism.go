@@ -1,8 +1,9 @@
-// Package oauthlogin is the client side of SASL/OAUTHBEARER, for the tools and for connections
-// between nodes. It gets tokens from a file, or from an identity provider with the client credentials
-// grant (KIP-768). Start reading at NewMechanism. Errors never contain a token or a client secret.
+// Package oauthlogin is the client side of SASL/OAUTHBEARER. Moldau's command-line tools and the
+// connections between nodes use it. It reads tokens from a file, or requests them from an identity
+// provider with OAuth's client credentials grant (KIP-768). Start reading at NewMechanism. Errors
+// never contain a token or a client secret.
 //
-// The package does not validate tokens, and has no JWT bearer grant (KIP-1139).
+// The package does not validate tokens, and does not support the JWT bearer grant (KIP-1139).
 package oauthlogin
 
 import (
@@ -36,11 +37,11 @@ var builtInClasses = []string{
 type saslMechanism struct {
 	token      func(context.Context) (string, error)
 	onRejected func()
-	extensions map[string]string // KIP-342.
+	extensions map[string]string // SASL extensions to send with the token (KIP-342).
 }
 
-// NewMechanism returns the mechanism for Kafka's client settings and the options of the JAAS login
-// module. It does not contact the identity provider before the first login.
+// NewMechanism creates the OAUTHBEARER mechanism from Kafka's client settings and from the options of
+// the JAAS login module. The mechanism does not contact the identity provider until the first login.
 func NewMechanism(get keystore.SettingLookup, jaasOptions map[string]string) (sasl.Mechanism, error) {
 	for _, name := range []string{"sasl.login.callback.handler.class", "sasl.oauthbearer.jwt.retriever.class"} {
 		class := get(name)
@@ -79,15 +80,17 @@ func (*saslMechanism) Name() string { return "OAUTHBEARER" }
 func (m *saslMechanism) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
 	token, err := m.token(ctx)
 	if err != nil {
-		// Do not wrap the cause, because callers would mistake it for a network error of the broker.
+		// Include only the text of err, and do not wrap it. Callers could otherwise mistake a network
+		// error of the identity provider for a network error of the broker.
 		return nil, nil, fmt.Errorf("%w: %s", ErrNoToken, err.Error())
 	}
 	_, message, err := oauth.Auth{Token: token, Extensions: m.extensions}.AsMechanism().Authenticate(ctx, host)
 	return &saslSession{onRejected: m.onRejected}, message, err
 }
 
-// saslSession is one login. Unlike the session of franz-go, it acknowledges a rejection (RFC 7628,
-// section 3.2.3). Only then does the broker send its error code and its reason.
+// saslSession is the client's state during one login. Unlike the OAUTHBEARER session of the franz-go
+// library, it sends an acknowledgement when the broker rejects the token (RFC 7628, section 3.2.3).
+// The broker sends its error code and reason only after this acknowledgement.
 type saslSession struct {
 	onRejected func()
 	rejected   bool

@@ -1,8 +1,8 @@
 // Package pattern compiles the regular expressions that clients send in requests.
 //
-// Package regexp matches in linear time, but its own limits allow an expression of a few KiB that
-// takes seconds and hundreds of MiB to compile. This package rejects such expressions first
-// (docs/deviations.md#pattern-size).
+// Go's package regexp matches in linear time, but compiling can be expensive. It accepts expressions
+// of a few KiB that need seconds and hundreds of MiB to compile. This package rejects such
+// expressions before it compiles them (docs/deviations.md#pattern-size).
 package pattern
 
 import (
@@ -12,11 +12,13 @@ import (
 )
 
 const (
-	// maxSize limits the bytes of an expression, and the estimated instructions of its program. It
-	// is enough for an expression that lists a thousand topic names.
+	// maxSize limits both the length of an expression in bytes and the estimated number of
+	// instructions in its compiled form. The limit is high enough for an expression that lists a
+	// thousand topic names.
 	maxSize = 32 << 10
-	// maxUnicodeClasses limits the classes that are expensive to parse. One \pL takes 5 KiB, and one
-	// case-insensitive range over all of Unicode takes milliseconds.
+	// maxUnicodeClasses limits the number of Unicode character classes in an expression, because they
+	// are expensive to parse. One \pL takes 5 KiB of memory, and one case-insensitive range over all
+	// of Unicode takes milliseconds.
 	maxUnicodeClasses = 16
 )
 
@@ -32,7 +34,8 @@ func CompileFullMatchRegexp(expr string) (*regexp.Regexp, error) {
 	if len(expr) > maxSize || mayHaveClasses && len(unicodeClass.FindAllStringIndex(expr, -1)) > maxUnicodeClasses {
 		return nil, tooLarge
 	}
-	// Parse the expression alone, because unbalanced parentheses could pair with those added below.
+	// Parse the expression before wrapping it in \A(?:...)\z. Otherwise an invalid expression such as
+	// "a)(b" would be accepted, because its parentheses would pair with those of the wrapper.
 	parsed, err := syntax.Parse(expr, syntax.Perl)
 	if err != nil {
 		return nil, err

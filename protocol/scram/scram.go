@@ -1,8 +1,8 @@
 // Package scram derives the SCRAM credentials that Kafka stores in its metadata log (RFC 5802,
-// KIP-84), and the passwords of delegation tokens (KIP-48). Like Kafka, it uses passwords as
-// UTF-8 without SASLprep.
+// KIP-84). It also derives the passwords of delegation tokens (KIP-48). Like Kafka, it uses the UTF-8
+// bytes of a password directly, without SASLprep normalization.
 //
-// Not here: the exchange with a client (broker/internal/security/sasl).
+// The SCRAM exchange with a client is in package broker/internal/security/sasl.
 package scram
 
 import (
@@ -79,8 +79,8 @@ func (m Mechanism) HMAC(key []byte, text string) []byte {
 	return h.Sum(nil)
 }
 
-// SaltPassword is the function Hi of RFC 5802. It is slow by design. It fails only in Go's
-// FIPS-only mode, for a salt of less than 16 bytes.
+// SaltPassword derives the salted password with PBKDF2, which RFC 5802 calls Hi. It is slow by
+// design. It fails only if Go runs in FIPS-only mode and the salt has fewer than 16 bytes.
 func (m Mechanism) SaltPassword(password string, salt []byte, iterations int32) ([]byte, error) {
 	salted, err := pbkdf2.Key(m.newHash, password, salt, int(iterations), m.newHash().Size())
 	if err != nil {
