@@ -1,0 +1,58 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/moldau-broker/moldau/logstore/producer"
+	"github.com/moldau-broker/moldau/logstore/vfs"
+)
+
+// TestRetentionDuringCommittedRead removes the segment of an aborted transaction while a
+// read_committed fetch reads it. The fetch must start again, and then finds that its offset is gone.
+func TestRetentionDuringCommittedRead(t *testing.T) {
+	for name, read := range map[string]func(*Partition) (foundAborted bool, err error){
+		"a consumer's fetch": func(p *Partition) (bool, error) {
+			r, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20, Isolation: Committed})
+			r.Span.Release()
+			return len(r.Aborted) > 0, err
+		},
+		"a share group's fetch": func(p *Partition) (bool, error) {
+			span, batches, err := p.ReadBatches(BatchReadRequest{OffsetCount: 10, MaxBytes: 1 << 20, Isolation: Committed})
+			span.Release()
+			return slices.ContainsFunc(batches, func(b BatchInfo) bool { return b.Aborted }), err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := one(t)
+			cfg := defaults()
+			cfg.Log.RetentionAge = time.Hour
+			h.cfg["t"] = cfg
+			h.c.create()
+			p := h.partition()
+			if _, err := p.Produce(time.Now(), transactional(7, 0, "aborted"), ProduceOptions{Guard: producer.Trusted}); err != nil {
+				t.Fatal(err)
+			}
+			endTxn(t, p, 7, false)
+			if found, err := read(p); !found || err != nil {
+				t.Fatalf("before the removal: found the aborted transaction: %v, error: %v", found, err)
+			}
+
+			h.fault.SetBeforeCallHook(func(vfs.Call) {
+				h.fault.SetBeforeCallHook(nil)
+				if _, err := p.log.ApplyRetention(time.Now().Add(2 * time.Hour)); err != nil {
+					t.Error(err)
+				}
+			})
+			found, err := read(p)
+			if _, ok := errors.AsType[*OffsetError](err); !ok {
+				t.Errorf("found the aborted transaction: %v, error: %v, want an *OffsetError", found, err)
+			}
+			if err := p.Err(); err != nil {
+				t.Errorf("the partition went offline: %v", err)
+			}
+		})
+	}
+}
