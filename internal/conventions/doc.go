@@ -1,5 +1,7 @@
-// Package conventions contains only tests. They check rules for the whole repository: which
-// directory may import which (layering_test.go), that files named in the documentation exist
-// (docs_test.go, docs_format_test.go), that each known bug of other brokers has a test
-// (cases_test.go), and that tests do not sleep (sleep_test.go).
+// Package conventions contains only tests. They check rules for the whole repository, such as:
+//
+//   - A directory imports only the directories that it is allowed to import (layering_test.go).
+//   - Files that the documentation names exist (docs_test.go, docs_format_test.go).
+//   - Each known bug of other brokers has a test (cases_test.go).
+//   - Tests do not sleep (sleep_test.go).
 package conventions
