@@ -21,7 +21,7 @@ import (
 
 const (
 	// maxRestored limits the partition count of a restored topic, because the count is derived
-	// from directory names, which can contain any number.
+	// from directory names, which can contain any number. A topic with more directories may exceed it.
 	maxRestored = 10_000
 	// restoreBatch is how many metadata records are appended at once.
 	restoreBatch = 1_000
@@ -144,16 +144,16 @@ type lostTopicRestorer struct {
 // restoreTopic builds the metadata records for the parts of a topic that exist on disk but are
 // missing from the cluster metadata: the whole topic, some partitions, or newer leader epochs.
 func (r *lostTopicRestorer) restoreTopic(name string, found []partitionDirInfo) {
+	// Ignore a directory such as "orders-20261225", because it is a backup and not a partition.
+	limit := int32(max(maxRestored, len(found)))
+	found = slices.DeleteFunc(slices.Clone(found), func(p partitionDirInfo) bool { return p.number >= limit })
 	id := r.topicID(name, found)
 	known, ok := r.im.Topic(name)
 	if id == ([16]byte{}) {
 		return
 	}
-	found = slices.DeleteFunc(slices.Clone(found), func(p partitionDirInfo) bool { return p.id != id && p.id != [16]byte{} })
+	found = slices.DeleteFunc(found, func(p partitionDirInfo) bool { return p.id != id && p.id != [16]byte{} })
 	count := slices.MaxFunc(found, func(a, b partitionDirInfo) int { return cmp.Compare(a.number, b.number) }).number + 1
-	if count > maxRestored {
-		return
-	}
 	var have []*controller.Partition
 	switch {
 	case ok && known.ID == id:

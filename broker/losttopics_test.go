@@ -50,10 +50,15 @@ func TestDamagedMetadataLog(t *testing.T) {
 				if err := disk.MkdirAll("/data/backup-2026", 0o755); err != nil { // No partition.
 					t.Fatal(err)
 				}
+				copyTopicID(t, disk, "first-0", "first-20261225")
+				copyTopicID(t, disk, "last-0", "last-2147483647")
 				for range 2 { // The second start finds nothing to restore.
 					w = start(t, disk, nil)
 					for _, topic := range []string{"first", "last"} {
 						cl = w.client()
+						if all, err := kadm.NewClient(cl).ListTopics(t.Context()); err != nil || len(all[topic].Partitions) != 1 {
+							t.Fatalf("topic %s has %d partitions, want 1; error: %v", topic, len(all[topic].Partitions), err)
+						}
 						cl.AddConsumeTopics(topic)
 						consume(t, cl, 3)
 						cl.Close()
@@ -75,5 +80,20 @@ func TestDamagedMetadataLog(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// copyTopicID creates a directory that looks like a partition of the same topic, as a manual backup does.
+func copyTopicID(t *testing.T, disk vfs.FS, from, to string) {
+	t.Helper()
+	id, err := vfs.ReadFile(disk, "/data/"+from+"/partition.metadata")
+	if err == nil {
+		err = disk.MkdirAll("/data/"+to, 0o755)
+	}
+	if err == nil {
+		err = vfs.WriteFileAtomic(disk, "/data/"+to+"/partition.metadata", id)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
