@@ -126,7 +126,13 @@ func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlterat
 	if !had {
 		old = s.cfg.Schema.DefaultValue(kind, op.Key)
 	}
-	items := slices.DeleteFunc(splitCommaList(old), func(v string) bool { return v == "" })
+	return new(op.ApplyToList(old)), nil
+}
+
+// ApplyToList returns a comma-separated list after this change. The operation must be APPEND or
+// SUBTRACT, and the value must not be nil.
+func (op ConfigAlteration) ApplyToList(list string) string {
+	items := slices.DeleteFunc(splitCommaList(list), func(v string) bool { return v == "" })
 	if op.Op == kmsg.IncrementalAlterConfigOpSubtract {
 		toRemove := countOccurrences(splitCommaList(*op.Value)) // As in Kafka, subtracting an item removes only one occurrence of it.
 		items = slices.DeleteFunc(items, func(v string) bool {
@@ -141,7 +147,7 @@ func (s *Shard) configValueAfterChange(kind ConfigResourceType, op ConfigAlterat
 			}
 		}
 	}
-	return new(strings.Join(items, ",")), nil
+	return strings.Join(items, ",")
 }
 
 func countOccurrences(items []string) map[string]int {
@@ -153,10 +159,10 @@ func countOccurrences(items []string) map[string]int {
 }
 
 // splitCommaList splits s at commas. Like Java's String.split(","), it drops empty parts at the end.
-// It always returns at least one part, which may be empty.
+// An empty string gives one empty part.
 func splitCommaList(s string) []string {
 	parts := strings.Split(s, ",")
-	for len(parts) > 1 && parts[len(parts)-1] == "" {
+	for s != "" && len(parts) > 0 && parts[len(parts)-1] == "" {
 		parts = parts[:len(parts)-1]
 	}
 	return parts

@@ -184,10 +184,13 @@ func (e *HandlerEnv) checkBrokerConfigChange(c *Conn, r resourceConfigChanges, r
 		maps.Copy(after, e.Image().ResourceConfig(controller.KindBroker, r.name))
 	}
 	for _, o := range r.ops {
-		if o.Op == kmsg.IncrementalAlterConfigOpDelete || o.Value == nil {
+		switch {
+		case o.Op == kmsg.IncrementalAlterConfigOpDelete || o.Value == nil:
 			delete(after, o.Key)
-		} else {
+		case o.Op == kmsg.IncrementalAlterConfigOpSet:
 			after[o.Key] = *o.Value
+		default:
+			after[o.Key] = o.ApplyToList(after[o.Key])
 		}
 	}
 	if err := e.CheckDynamicSettings(after); err != nil {

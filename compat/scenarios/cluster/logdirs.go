@@ -15,6 +15,7 @@ var logdirsScenarios = []scenario.Scenario{
 	{ID: "cluster.log-dirs.some", Says: "DescribeLogDirs with named partitions returns only these, without those that do not exist.", Refs: []string{"KIP-113"}, Run: testDescribeLogDirsOfNamedPartitions},
 	{ID: "cluster.log-dirs.whole-answer", Says: "DescribeLogDirs returns every field of the requested partitions.", Refs: []string{"KIP-113", "KIP-827"}, Run: testDescribeLogDirsResponse},
 	{ID: "cluster.log-dirs.cordoned", Says: "A broker whose directories are cordoned gets no new replicas, and still serves its old ones.", Refs: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testCordonedLogDirs},
+	{ID: "cluster.log-dirs.cordoned-list", Says: "After APPEND or SUBTRACT on cordoned.log.dirs, the broker validates the resulting list.", Refs: []string{"KIP-1066"}, Since: "4.4", Alone: true, Run: testCordonedLogDirsAreValidatedAsList},
 }
 
 func testDescribeLogDirs(t *scenario.T) {
@@ -97,6 +98,25 @@ func testDescribeLogDirsResponse(t *scenario.T) {
 			})}
 		}))
 	})
+}
+
+func testCordonedLogDirsAreValidatedAsList(t *scenario.T) {
+	if !t.HasAPIVersion(kmsg.DescribeLogDirs, 5) {
+		t.SkipNotApplicable("the broker has no DescribeLogDirs 5")
+	}
+	const setting = "cordoned.log.dirs"
+	dir := scenario.RoundTrip[*kmsg.DescribeLogDirsResponse](t, 5, kmsg.NewPtrDescribeLogDirsRequest()).Dirs[0].Dir
+	validate := func(op kmsg.IncrementalAlterConfigOp, item string) int16 {
+		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: true, Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: t.NodeIDString(),
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: setting, Op: op, Value: &item}},
+		}}}
+		return scenario.RequireOneElement(t, "resources", scenario.RoundTrip[*kmsg.IncrementalAlterConfigsResponse](t, 1, req).Resources).ErrorCode
+	}
+	t.ResetConfigsOnCleanup(1, kmsg.ConfigResourceTypeBroker, t.NodeIDString(), setting)
+	t.SetConfigsAndWait(kmsg.ConfigResourceTypeBroker, t.NodeIDString(), setting+"="+dir)
+	t.RequireErrorCode("appending * to a directory", validate(kmsg.IncrementalAlterConfigOpAppend, "*"), kerr.InvalidRequest)
+	t.RequireNoErrorCode("subtracting an unknown directory", validate(kmsg.IncrementalAlterConfigOpSubtract, "/unknown"))
 }
 
 func testCordonedLogDirs(t *scenario.T) {

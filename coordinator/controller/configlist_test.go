@@ -1,0 +1,26 @@
+package controller
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// The cases follow ConfigurationControlManager.incrementalAlterConfigResource in Kafka.
+func TestApplyToList(t *testing.T) {
+	const add, subtract = kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract
+	for name, tc := range map[string]struct {
+		list        string
+		op          kmsg.IncrementalAlterConfigOp
+		value, want string
+	}{
+		"APPEND adds only new items":       {"a,b", add, "b,c", "a,b,c"},
+		"APPEND of a comma adds nothing":   {"a", add, ",", "a"},
+		"SUBTRACT removes one occurrence":  {"a,b,a", subtract, "a", "b,a"},
+		"SUBTRACT ignores an unknown item": {"a", subtract, "b", "a"},
+	} {
+		if got := (ConfigAlteration{Op: tc.op, Value: &tc.value}).ApplyToList(tc.list); got != tc.want {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}
