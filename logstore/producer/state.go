@@ -302,7 +302,7 @@ func (s *StateManager) ExpireIdleProducers(nowMs int64) (expired int) {
 	case len(s.producers) == 0:
 		s.producers = nil
 	case expired > 3*len(s.producers):
-		s.producers = maps.Clone(s.producers)
+		s.producers = maps.Collect(maps.All(s.producers)) // maps.Clone would keep the size of the table.
 	}
 	return expired
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"reflect"
+	"runtime"
 	"testing"
 	"time"
 
@@ -259,6 +260,28 @@ func TestEmptyControlBatchChangesNothing(t *testing.T) {
 	if e, _ := s.LookupProducer(1); e.Epoch != 0 || e.TxnFirst != 0 || s.AppliedEndOffset() != 2 {
 		t.Errorf("entry %+v, map end %d", e, s.AppliedEndOffset())
 	}
+}
+
+func TestExpiryFreesMemory(t *testing.T) {
+	heapBytes := func() int64 {
+		runtime.GC()
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	s := New(time.Second)
+	before := heapBytes()
+	const producers = 100_000
+	applyAll(t, s, head{offset: 0, pid: 0, ts: 1000})
+	for i := range int64(producers) {
+		s.producers[i] = s.producers[0] // applyAll would check all producers after each batch.
+	}
+	applyAll(t, s, head{offset: 1, pid: producers, ts: 2000})
+	s.ExpireIdleProducers(2000)
+	if used := heapBytes() - before; s.ProducerCount() != 1 || used > 256<<10 {
+		t.Errorf("%d producers use %d bytes, want one producer and less than 256 KiB", s.ProducerCount(), used)
+	}
+	runtime.KeepAlive(s)
 }
 
 func TestExpiry(t *testing.T) {
