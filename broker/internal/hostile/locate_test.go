@@ -3,6 +3,7 @@ package hostile
 import (
 	"bytes"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -61,7 +62,19 @@ func TestLocateKnowsPlaces(t *testing.T) {
 	}
 }
 
-// Every mutation has to change something, mostly, or the siege besieges nothing.
+func TestNullReplacesLongString(t *testing.T) {
+	r := kmsg.NewPtrHeartbeatRequest()
+	r.Version, r.Group, r.MemberID, r.InstanceID = 4, "group", "me", new(strings.Repeat("i", 200))
+	frame := EncodeAndLocateFields(r)
+	frame.Fields = []FieldPosition{{Kind: Text, Offset: 13, Width: 2, Compact: true}}
+	got := setFieldToNull(rand.New(rand.NewPCG(1, 2)), frame, frame)
+	r.InstanceID = nil
+	if want := r.AppendTo(nil); !bytes.Equal(got, want) {
+		t.Errorf("got %x, want %x", got, want)
+	}
+}
+
+// TestMutate checks that each kind of mutation usually changes the request.
 func TestMutate(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	f := NewRequestGenerator(rng, []string{"t"}, []string{"g"})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/moldau-broker/moldau/protocol/batch"
 )
@@ -96,12 +97,11 @@ func setFieldToNull(rng *rand.Rand, f, other EncodedRequest) []byte {
 	if !ok {
 		return truncateBody(rng, f, other)
 	}
-	body := f.CopyBodyAndSetField(at, -1)
 	// Remove the field's content as well, so that the rest of the request stays valid.
-	if n := int(f.FieldValue(at)); at.Kind != Array && n > 0 && at.Offset+at.Width+n <= len(body) {
-		return append(body[:at.Offset+at.Width:at.Offset+at.Width], body[at.Offset+at.Width+n:]...)
+	if start, n := at.Offset+at.Width, int(f.FieldValue(at)); at.Kind != Array && n > 0 && start+n <= len(f.Body) {
+		f.Body = slices.Concat(f.Body[:start], f.Body[start+n:])
 	}
-	return body
+	return f.CopyBodyAndSetField(at, -1)
 }
 
 func truncateBody(rng *rand.Rand, f, _ EncodedRequest) []byte {
