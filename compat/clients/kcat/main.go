@@ -132,7 +132,7 @@ func canBatchTogether(a, b script.Record) bool {
 		return canSendRecordAsTextLine(a) && canSendRecordAsTextLine(b)
 	}
 	same := slices.EqualFunc(a.Headers, b.Headers, func(x, y script.Header) bool { return x.Key == y.Key && bytes.Equal(x.Value, y.Value) })
-	return same && a.Key == nil && a.Value != nil && b.Value != nil
+	return same && a.Key == nil && len(a.Value) > 0 && len(b.Value) > 0
 }
 
 func (p *producer) sendBatch(topic string, records []script.Record) error {
