@@ -54,11 +54,10 @@ func (t *T) MustProduce(topic string, b Batch) int64 {
 
 // PartitionToFetch is a partition to fetch.
 type PartitionToFetch struct {
-	Partition    int32
-	Offset       int64
-	MaxBytes     int32 // Default 1 MiB.
-	currentEpoch int32 // CurrentLeaderEpoch. 0 means unset; to send epoch 0, build the request manually.
-	LastEpoch    int32 // LastFetchedEpoch. 0 means unset.
+	Partition int32
+	Offset    int64
+	MaxBytes  int32 // Default 1 MiB.
+	LastEpoch int32 // LastFetchedEpoch. 0 means unset.
 }
 
 // NewFetchRequest returns a Fetch request that uses no fetch session and does not wait for data.
@@ -83,9 +82,6 @@ func (t *T) NewFetchRequestTopic(version int16, topic string, parts ...Partition
 		rp.CurrentLeaderEpoch, rp.LastFetchedEpoch = -1, -1
 		if p.MaxBytes == 0 {
 			rp.PartitionMaxBytes = 1 << 20
-		}
-		if p.currentEpoch != 0 {
-			rp.CurrentLeaderEpoch = p.currentEpoch
 		}
 		if p.LastEpoch != 0 {
 			rp.LastFetchedEpoch = p.LastEpoch
