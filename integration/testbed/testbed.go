@@ -43,7 +43,7 @@ func EnsureLinuxNamespaces(t *testing.T, flags ...string) bool {
 func runCommand(t *testing.T, line ...string) {
 	t.Helper()
 	if os.Getenv(insideVariable) == "" {
-		t.Fatalf("%q would change the real machine; call Enter first", line)
+		t.Fatalf("%q would change the real machine; call EnsureLinuxNamespaces first", line)
 	}
 	if out, err := exec.Command(line[0], line[1:]...).CombinedOutput(); err != nil {
 		t.Fatalf("%q: %v\n%s", line, err, out)

@@ -47,7 +47,7 @@ func (ff *faultFile) Sync() error {
 	if r.Discard {
 		d, ok := ff.File.(interface{ discardUnsyncedWrites() })
 		if !ok {
-			panic("BUG: Rule.Discard needs a Mem below the Fault")
+			panic("BUG: FaultRule.Discard works only if the FaultFS wraps a MemFS")
 		}
 		d.discardUnsyncedWrites()
 	}
