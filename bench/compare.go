@@ -469,7 +469,7 @@ func (c brokerComparison) runWorkloadOnce(ctx context.Context, w workload, p *br
 func (c brokerComparison) measureIdlePartitionCost(ctx context.Context, peers []*brokerProcess, to map[string]*startupAndIdleResult) {
 	var there []*brokerProcess
 	for _, p := range peers {
-		if p.name == nameBaseline || p.name == nameHeader {
+		if p.name == nameMinimalServer || p.name == nameHeader {
 			continue
 		}
 		s := to[p.name]

@@ -97,12 +97,12 @@ func TestBrokerThatDies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found := r.cells[nameBaseline].err; found == nil || !strings.Contains(found.Error(), "floor ended by itself") {
+	if found := r.cells[nameMinimalServer].err; found == nil || !strings.Contains(found.Error(), "floor ended by itself") {
 		t.Errorf("the row says %v", found)
 	}
 	r, err = c.runWorkload(t.Context(), allWorkloads(workloadScale(c.scale))[1], []*brokerProcess{p})
-	if err != nil || r.cells[nameBaseline].err != nil || r.cells[nameBaseline].Records == 0 {
-		t.Errorf("the next row: %+v, %v", r.cells[nameBaseline], err)
+	if err != nil || r.cells[nameMinimalServer].err != nil || r.cells[nameMinimalServer].Records == 0 {
+		t.Errorf("the next row: %+v, %v", r.cells[nameMinimalServer], err)
 	}
 }
 

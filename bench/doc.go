@@ -5,7 +5,7 @@
 // machine, they also report its CPU time and memory.
 //
 // Absolute numbers depend on the machine and on what else runs on it. So `make bench` (compare.go)
-// runs each workload against several brokers in turn. One of them is MinimalServer (baseline.go),
+// runs each workload against several brokers in turn. One of them is MinimalServer (minimalserver.go),
 // which the reports call "floor". It does only what every broker must do: framing, CRC, write and
 // sendfile. The meaningful result is a broker's cost divided by the cost of MinimalServer.
 //

@@ -9,7 +9,7 @@ import (
 // TestEstimate: more to do takes longer, what is not asked for nothing, and what is
 // left shrinks to nothing.
 func TestEstimate(t *testing.T) {
-	peers := []*brokerProcess{{name: nameBaseline}, {name: nameOurs}}
+	peers := []*brokerProcess{{name: nameMinimalServer}, {name: nameOurs}}
 	c := brokerComparison{scale: 0.25, runs: 1, partitions: 100, groups: 100, progress: &strings.Builder{}}
 	base := c.newTimeLeftEstimator(peers).timeLeft()
 	for name, change := range map[string]func(*brokerComparison){

@@ -257,7 +257,7 @@ func newMinimalServerProcess(dir string) (*brokerProcess, error) {
 	}
 	self, err := os.Executable()
 	return &brokerProcess{
-		name: nameBaseline, addr: addr, log: filepath.Join(dir, "floor.log"),
+		name: nameMinimalServer, addr: addr, log: filepath.Join(dir, "floor.log"),
 		argv: []string{self, "floor", "--listen", addr, "--dir", dir},
 	}, err
 }

@@ -63,7 +63,7 @@ type chartBar struct {
 func (f comparisonResults) chartBarsForRow(r workloadReportRow) []chartBar {
 	var found []chartBar
 	for _, name := range f.peers {
-		if x, known := r.ratioToMinimalServer(name); known && name != nameBaseline {
+		if x, known := r.ratioToMinimalServer(name); known && name != nameMinimalServer {
 			found = append(found, chartBar{name, x})
 		}
 	}
@@ -75,7 +75,7 @@ func (f comparisonResults) chartBarsForRow(r workloadReportRow) []chartBar {
 func (f comparisonResults) renderSVGChart() string {
 	var all []float64
 	height := topMargin
-	f.rows = slices.DeleteFunc(slices.Clone(f.rows), func(r workloadReportRow) bool { return slices.Contains(r.except, nameBaseline) })
+	f.rows = slices.DeleteFunc(slices.Clone(f.rows), func(r workloadReportRow) bool { return slices.Contains(r.except, nameMinimalServer) })
 	for _, r := range f.rows {
 		for _, b := range f.chartBarsForRow(r) {
 			all = append(all, b.ratio)

@@ -30,21 +30,21 @@ func TestVerdicts(t *testing.T) {
 		met   []bool
 	}{
 		"exactly at both limits": {plain, map[string]workloadResult{
-			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1500*time.Millisecond, 650)},
+			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1500*time.Millisecond, 650)},
 		}, []bool{true, true}},
 		"a little past both": {plain, map[string]workloadResult{
-			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1510*time.Millisecond, 640)},
+			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1510*time.Millisecond, 640)},
 		}, []bool{false, false}},
 		"as dear as one peer, cheaper than the other": {plain, map[string]workloadResult{
-			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(time.Second, 1000)},
+			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(time.Second, 1000)},
 			nameKfake: {Result: spent(time.Second, 1000)}, nameApache: {Result: spent(2*time.Second, 1000)},
 		}, []bool{true, true, false, true}},
 		"ours failed": {plain, map[string]workloadResult{
-			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {err: errors.New("no")},
+			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {err: errors.New("no")},
 			nameApache: {Result: spent(2*time.Second, 1000)},
 		}, []bool{false, false, false}},
 		"the floor was below the clock's tick": {workloadPerformanceGoals{cpuToFloor: 1.5}, map[string]workloadResult{
-			nameBaseline: {Result: spent(0, 1000)}, nameOurs: {Result: spent(0, 1000)},
+			nameMinimalServer: {Result: spent(0, 1000)}, nameOurs: {Result: spent(0, 1000)},
 		}, []bool{false}},
 		"memory": {workloadPerformanceGoals{anonBytes: 64 << 20, fileBytes: 256 << 20}, map[string]workloadResult{
 			nameOurs: {Result: spent(0, 1000)},
@@ -159,15 +159,15 @@ func TestReport(t *testing.T) {
 	dir := t.TempDir()
 	f := comparisonResults{
 		brokerComparison: brokerComparison{report: filepath.Join(dir, "r.md"), picture: filepath.Join(dir, "p.svg"), commit: "<abc>"},
-		peers:            []string{nameBaseline, nameOurs, nameApache},
+		peers:            []string{nameMinimalServer, nameOurs, nameApache},
 		rows: []workloadReportRow{{workload{name: "produce <x>", by: cpuPerGiB, want: workloadPerformanceGoals{cpuToFloor: 1.5}}, map[string]workloadResult{
-			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
+			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
 			nameApache: {err: errors.New("two\nlines"), failed: 2, runs: 3},
 		}}},
 		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it", count: 50, units: "things", want: restartPerformanceGoals{done: 2 * time.Second}}, map[string]restartResult{
 			nameOurs: {first: time.Second, done: 3 * time.Second}, nameApache: {err: errors.New("a|b")},
 		}}},
-		atRest:  map[string]*startupAndIdleResult{nameBaseline: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
+		atRest:  map[string]*startupAndIdleResult{nameMinimalServer: {}, nameOurs: {start: 31 * time.Millisecond}, nameApache: {err: errors.New("no")}},
 		machine: readMachineInfo(),
 	}
 	if err := f.writeReport(io.Discard); err != nil {
@@ -243,7 +243,7 @@ func TestWorkloads(t *testing.T) {
 		for _, name := range slices.Concat(w.want.below, w.want.notSlower, w.except) {
 			switch name {
 			case nameHeader, nameKfake, nameApache:
-			case nameBaseline: // It takes no part in what it does not know.
+			case nameMinimalServer: // It takes no part in what it does not know.
 				if !slices.Contains(w.except, name) {
 					t.Errorf("%s is held to the floor as to a broker", w.name)
 				}
@@ -260,12 +260,12 @@ func TestCutShort(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "r.md")
 	f := comparisonResults{
 		brokerComparison: brokerComparison{report: path},
-		peers:            []string{nameBaseline, nameOurs},
+		peers:            []string{nameMinimalServer, nameOurs},
 		rows: []workloadReportRow{{workload{name: "produce", by: cpuPerGiB}, map[string]workloadResult{
-			nameBaseline: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
+			nameMinimalServer: {Result: spent(time.Second, 1000)}, nameOurs: {Result: spent(1250*time.Millisecond, 900)},
 		}}},
 		restarted: []restartReportRow{{restartBenchmark{name: "comeback", done: "all of it"}, map[string]restartResult{nameOurs: {first: time.Second, done: 3 * time.Second}}}},
-		atRest:    map[string]*startupAndIdleResult{nameBaseline: {}, nameOurs: {}},
+		atRest:    map[string]*startupAndIdleResult{nameMinimalServer: {}, nameOurs: {}},
 		machine:   readMachineInfo(),
 	}
 	var out strings.Builder

@@ -104,11 +104,11 @@ func setCleanerBackoff(ctx context.Context, t TargetBroker, op kadm.IncrementalO
 	return nil
 }
 
-// keyBytes is the size of a record key in the compaction benchmark. versionBytes is the size of a
+// keyBytes is the size of a record key in the compaction benchmark. recordValueBytes is the size of a
 // record value.
 const (
-	keyBytes     = 16
-	versionBytes = 40
+	keyBytes         = 16
+	recordValueBytes = 40
 )
 
 // recordKeyForIndex returns key number i. Its last 8 bytes hold i in binary, so that
@@ -128,7 +128,7 @@ func shuffledIndex(i, n int64) int64 {
 
 // produceEachKeyTwice writes all keys, and then all keys again in another order.
 func (k *compactionTestTopic) produceEachKeyTwice(ctx context.Context, t TargetBroker) error {
-	load := ProduceConfig{RecordBytes: versionBytes, Acks: -1, Count: 2 * k.keys}
+	load := ProduceConfig{RecordBytes: recordValueBytes, Acks: -1, Count: 2 * k.keys}
 	opts, err := load.clientOptions(k.topic)
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func (k *compactionTestTopic) produceEachKeyTwice(ctx context.Context, t TargetB
 			cancel(fmt.Errorf("a record was not accepted: %w", err))
 		}
 	}
-	texts := generatePayloads(versionBytes-1, 1)
+	texts := generatePayloads(recordValueBytes-1, 1)
 	var values [2][][]byte
 	for version := range values {
 		for _, text := range texts {

@@ -37,7 +37,7 @@ func (m comparisonMetric) formatValue(r Result) string {
 // ratioToMinimalServer divides the named broker's measured value by the value measured for
 // MinimalServer, the benchmark's reference server. It returns false if either value is unknown.
 func (r workloadReportRow) ratioToMinimalServer(name string) (float64, bool) {
-	return r.ratioBetweenBrokers(name, nameBaseline, r.by.valueFromResult)
+	return r.ratioBetweenBrokers(name, nameMinimalServer, r.by.valueFromResult)
 }
 
 // ratioBetweenBrokers divides the first broker's measured value by the second broker's. It returns
@@ -74,7 +74,7 @@ func (r workloadReportRow) checkPerformanceGoals() []performanceGoalResult {
 		add(fmt.Sprintf("CPU ≤ %.1f × floor", limit), x, " ×", known, x <= limit)
 	}
 	if limit := r.want.rateToFloor; limit > 0 {
-		x, known := r.ratioBetweenBrokers(nameOurs, nameBaseline, Result.RecordsPerSecond)
+		x, known := r.ratioBetweenBrokers(nameOurs, nameMinimalServer, Result.RecordsPerSecond)
 		add(fmt.Sprintf("rate ≥ %.2f × floor", limit), x, " ×", known, x >= limit)
 	}
 	for _, other := range r.want.below {

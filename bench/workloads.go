@@ -9,12 +9,12 @@ import (
 
 // Names of the brokers in the report.
 const (
-	nameOurs     = "moldau"
-	nameHeader   = "moldau, header check"
-	nameOther    = "moldau, other build"
-	nameBaseline = "floor"
-	nameKfake    = "kfake"
-	nameApache   = "Apache Kafka"
+	nameOurs          = "moldau"
+	nameHeader        = "moldau, header check"
+	nameOther         = "moldau, other build"
+	nameMinimalServer = "floor"
+	nameKfake         = "kfake"
+	nameApache        = "Apache Kafka"
 )
 
 // comparisonMetric selects the metric by which brokers are compared in a workload.
@@ -152,7 +152,7 @@ func newTransactionWorkload(name string, producers int) workload {
 		transactions: recordsOfTransaction,
 		// Skip MinimalServer, the benchmark's reference server, because it does not support
 		// transactions.
-		except: []string{nameBaseline},
+		except: []string{nameMinimalServer},
 		play: func(ctx context.Context, t TargetBroker, s workloadScale) (Result, error) {
 			return MeasureTransactions(ctx, t, TransactionConfig{
 				RecordBytes: 1 << 10, Records: recordsOfTransaction, Producers: producers, CPU: s.cpuTimePerRun(),

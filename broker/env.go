@@ -209,8 +209,8 @@ func (r *runningNode) serveMetricsAndConsole() {
 	if r.adminRouter == nil {
 		return
 	}
-	r.metricsNode = r.newMetricsSources()
-	r.adminRouter.SetFallbackHandler(admin.Handler(admin.Options{
+	r.metricsNode = r.newMetricsExporter()
+	r.adminRouter.SetHandlerAfterStartup(admin.Handler(admin.Options{
 		NewGatherer: r.newPrometheusGatherer, KafkaMetrics: r.metricsNode, CACertificate: r.CACertificate(), Console: r.newWebConsole(),
 	}))
 }

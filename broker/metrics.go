@@ -10,9 +10,9 @@ import (
 	"github.com/moldau-broker/moldau/broker/internal/metrics"
 )
 
-// newMetricsSources returns a metrics exporter that reads from the components of this node. Call it
+// newMetricsExporter returns a metrics exporter that reads from the components of this node. Call it
 // only after the node has started.
-func (r *runningNode) newMetricsSources() *metrics.Exporter {
+func (r *runningNode) newMetricsExporter() *metrics.Exporter {
 	node := &metrics.Exporter{
 		ID: r.meta.NodeID, Image: r.control.image.Load, Registry: r.cfg.Gatherer,
 		IsReady: func() bool { return r.checkHealth().NotReadyReason == "" },

@@ -86,7 +86,7 @@ func (s *Store) ApplyRetention(now time.Time) error {
 			continue // The Raft layer deletes metadata segments after a snapshot.
 		}
 		_, err := l.ApplyRetention(now)
-		errs = append(errs, ignoreClosedError(err))
+		errs = append(errs, ignoreClosedOrFailedLogError(err))
 	}
 	s.pointsFile.Lock()
 	err := s.writeStartOffsetsLocked()
@@ -97,7 +97,7 @@ func (s *Store) ApplyRetention(now time.Time) error {
 	for _, l := range logs {
 		// Add the elapsed time to "now", because checking all logs may have taken long. Otherwise the
 		// files would be deleted before Config.FileDeleteDelay has passed.
-		errs = append(errs, ignoreClosedError(l.deleteFilesOfRemovedSegments(now.Add(s.now().Sub(began)))))
+		errs = append(errs, ignoreClosedOrFailedLogError(l.deleteFilesOfRemovedSegments(now.Add(s.now().Sub(began)))))
 	}
 	return errors.Join(errs...)
 }
@@ -141,7 +141,7 @@ func (l *Log) runPeriodicFlush(now time.Time) (err error) {
 	return err
 }
 
-func ignoreClosedError(err error) error {
+func ignoreClosedOrFailedLogError(err error) error {
 	if _, ok := errors.AsType[*ClosedError](err); ok {
 		return nil
 	}

@@ -118,6 +118,6 @@ func (l *Log) endOffsetOfSwapFile(base int64) (end int64, err error) {
 	}
 	s := segment.Open(l.pool, l.dir, base, 0, segment.FileSizes{Log: info.Size()}, time.Time{})
 	s.SetFileNameSuffix(segment.SwapSuffix)
-	defer s.CloseIdleFiles()
+	defer s.CloseFiles()
 	return s.ScanForEndOffset()
 }

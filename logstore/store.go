@@ -460,7 +460,7 @@ func (s *Store) closeAndRenameLog(l *Log, suffix string) error {
 // closeIdleFiles closes the log's idle files.
 func (l *Log) closeIdleFiles() {
 	for _, seg := range l.state.Load().segments {
-		seg.CloseIdleFiles()
+		seg.CloseFiles()
 	}
 }
 

@@ -352,10 +352,10 @@ func (g *classicGroup) memberProtocolMetadata(m *classicGroupMember) []byte {
 	panic(fmt.Sprintf("BUG: member %q does not know the group's protocol", m.id))
 }
 
-// isAwaitingJoinOrSync reports whether m is waiting for a JoinGroup or SyncGroup response. Such a
+// isExemptFromSessionTimeout reports whether m is waiting for a JoinGroup or SyncGroup response. Such a
 // member cannot send heartbeats, so its session must not expire. The result is always false for a
 // member that waits for its first rebalance, because that member is allowed to time out.
-func (m *classicGroupMember) isAwaitingJoinOrSync() bool {
+func (m *classicGroupMember) isExemptFromSessionTimeout() bool {
 	return !m.isNew && (m.join.isWaiting() || m.sync.isWaiting())
 }
 

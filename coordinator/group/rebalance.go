@@ -126,7 +126,7 @@ func (s *Shard) onSessionTimeout(g *group, id string) {
 		return
 	}
 	m := g.byID[id]
-	if m == nil || m.isAwaitingJoinOrSync() {
+	if m == nil || m.isExemptFromSessionTimeout() {
 		return
 	}
 	s.cfg.Logger.Info("member's session expired", slog.String("group", g.id), slog.String("member", id))

@@ -93,7 +93,7 @@ func ValidateForAppend(in []byte, r ValidationRules) (Batch, error) {
 	}
 	switch {
 	case target != b.Codec() || !dense && target == codec.None:
-		return recompressBatch(b, &r, target)
+		return rewriteBatch(b, &r, target)
 	case !dense:
 		return nil, newInvalidBatchError("offset deltas of the records are not 0, 1, 2, …")
 	}

@@ -12,11 +12,11 @@ import (
 // errFull stops the compression of a batch as soon as the output exceeds the size limit.
 var errFull = errors.New("batch is full")
 
-// recompressBatch copies the records of b into a new batch that is compressed with the target codec.
+// rewriteBatch copies the records of b into a new batch that is compressed with the target codec.
 // It renumbers the offset deltas as 0, 1, 2, …. The caller must have validated the records. The
 // records are streamed, so the only large allocation is the new batch, which max.message.bytes
 // limits.
-func recompressBatch(b Batch, r *ValidationRules, target codec.Codec) (Batch, error) {
+func rewriteBatch(b Batch, r *ValidationRules, target codec.Codec) (Batch, error) {
 	out := boundedWriter{b: append(make([]byte, 0, len(b)), b[:HeaderLen]...), max: r.MaxBytes}
 	var base int64
 	newest := int64(NoTimestamp)

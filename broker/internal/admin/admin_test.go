@@ -45,7 +45,7 @@ func TestHandler(t *testing.T) {
 	c.Inc()
 	health := admin.Health{State: admin.Recovery, NotReadyReason: "recovering logs", LogsToLoad: 7}
 	router := admin.NewRouter(func() admin.Health { return health })
-	router.SetFallbackHandler(admin.Handler(admin.Options{NewGatherer: gatherFrom(reg), CACertificate: []byte("the certificate")}))
+	router.SetHandlerAfterStartup(admin.Handler(admin.Options{NewGatherer: gatherFrom(reg), CACertificate: []byte("the certificate")}))
 	s := httptest.NewServer(router)
 	defer s.Close()
 

@@ -33,7 +33,7 @@ type Health struct {
 const startupWait = 2 * time.Second
 
 // Router is the HTTP handler of the admin listener. It answers health checks even while the node is
-// starting. It serves all other paths only after SetFallbackHandler has been called. It is safe for
+// starting. It serves all other paths only after SetHandlerAfterStartup has been called. It is safe for
 // concurrent use.
 type Router struct {
 	http.ServeMux
@@ -87,8 +87,8 @@ func (r *Router) registerGetRoute(path string, serve http.HandlerFunc) {
 	r.Handle("GET "+path+"/{$}", serve)
 }
 
-// SetFallbackHandler sets the handler for all paths that are not health checks. Call it only once.
-func (r *Router) SetFallbackHandler(h http.Handler) {
+// SetHandlerAfterStartup sets the handler for all paths that are not health checks. Call it only once.
+func (r *Router) SetHandlerAfterStartup(h http.Handler) {
 	r.startedHandler = h
 	close(r.started)
 }

@@ -318,7 +318,7 @@ func (f *fetchOperation) readPartitionRecords(r *partitionFetchState, left int, 
 	// follower needs that in two cases: it is not in the ISR, or this fetch has rejected a partition.
 	// The reason is that the leader records a follower's offset and broker epoch only during the
 	// first read of each fetch.
-	r.readAgain = res.More || res.OutOfSync || f.isFromFollower() && f.hadRefusal
+	r.readAgain = res.HasReadableRecords || res.OutOfSync || f.isFromFollower() && f.hadRefusal
 	r.span = res.Span
 	if r.span.Len() > 0 {
 		r.out.records = r.span

@@ -29,7 +29,7 @@ import (
 // permission already allows a broker to fetch every topic.
 func serveListOffsets(ctx context.Context, env *HandlerEnv, call *RawRequest, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := kmsg.NewPtrListOffsetsResponse()
-	view, twice := env.newPartitionLookup(call), findDuplicatePartitions(req)
+	view, twice := env.newPartitionLookup(call), duplicateFlagByPartition(req)
 	measuresLag := lag.HasRecordTimestampsTag(req) && env.hasClusterActionPermission(call.Conn)
 	served := newTopicResultMerger(func(into *kmsg.ListOffsetsResponseTopic, more kmsg.ListOffsetsResponseTopic) {
 		into.Partitions = append(into.Partitions, more.Partitions...)
@@ -130,9 +130,9 @@ type topicPartition struct {
 	partition int32
 }
 
-// findDuplicatePartitions returns a map with all partitions of the request. The value is true if the
+// duplicateFlagByPartition returns a map with all partitions of the request. The value is true if the
 // request lists the partition more than once.
-func findDuplicatePartitions(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
+func duplicateFlagByPartition(req *kmsg.ListOffsetsRequest) map[topicPartition]bool {
 	seen := make(map[topicPartition]bool)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {

@@ -26,7 +26,7 @@ func answerShareGroupInput(in any) any {
 	switch in := in.(type) {
 	case share.PartitionStateRequest:
 		return share.PartitionStateResult{}
-	case sharegroup.StatesToDeleteRequest:
+	case sharegroup.BeginGroupDeletionRequest:
 		return sharegroup.DeleteStateRequest{}
 	case sharegroup.InitializedPartitionsRequest:
 		return assign.PartitionSet{{1, 0xee}: {0}}

@@ -12,7 +12,7 @@ import (
 	"github.com/moldau-broker/moldau/coordinator/controller"
 )
 
-// recordTimesTag identifies a tagged field (KIP-482) with which Moldau brokers ask each other for
+// recordTimestampsTag identifies a tagged field (KIP-482) with which Moldau brokers ask each other for
 // record timestamps in ListOffsets. Without the field, a broker would have to fetch a whole batch for
 // each committed offset. Apache Kafka ignores the field, so if a Kafka broker leads a partition, the
 // lag is known in records but not in seconds.
@@ -20,9 +20,9 @@ import (
 // In the request, the field is a list of queries: topic id, partition (int32) and offset (int64). In
 // the response, it holds the result of replica.Partition.NextRecordTimestamp (int64) for each query.
 const (
-	recordTimesTag = 0x4d4c // A high number avoids Kafka's own tags, which start at 0.
-	queryBytes     = 16 + 4 + 8
-	answerBytes    = 8
+	recordTimestampsTag = 0x4d4c // A high number avoids Kafka's own tags, which start at 0.
+	queryBytes          = 16 + 4 + 8
+	answerBytes         = 8
 )
 
 // maxPositionsPerRequest limits how many committed offsets one request asks a leader about, because
@@ -66,7 +66,7 @@ func newListOffsetsRequest(positions []*GroupPartitionLag) *kmsg.ListOffsetsRequ
 		t := &req.Topics[topicIndex[key.topic]]
 		t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: replica.Latest})
 	}
-	req.UnknownTags.Set(recordTimesTag, queries)
+	req.UnknownTags.Set(recordTimestampsTag, queries)
 	return req
 }
 
@@ -93,7 +93,7 @@ func setLagFromListOffsets(now time.Time, resp *kmsg.ListOffsetsResponse, positi
 
 func findRecordTimestampsTag(tags *kmsg.Tags) (field []byte) {
 	tags.Each(func(tag uint32, value []byte) {
-		if tag == recordTimesTag {
+		if tag == recordTimestampsTag {
 			field = value
 		}
 	})
@@ -127,5 +127,5 @@ func AddRecordTimestampsTag(ctx context.Context, im *controller.Image, replicas 
 		offset := int64(binary.BigEndian.Uint64(query[20:]))
 		answers = binary.BigEndian.AppendUint64(answers, uint64(readNextRecordTimestamp(ctx, r, offset)))
 	}
-	resp.UnknownTags.Set(recordTimesTag, answers)
+	resp.UnknownTags.Set(recordTimestampsTag, answers)
 }

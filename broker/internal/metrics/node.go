@@ -2,7 +2,7 @@
 // own names, three variants of Kafka's JMX names, and the names of kafka_exporter. docs/metrics.md
 // describes them.
 //
-// Start reading at table.go, which defines all metrics. dialect.go has the naming schemes. scrape.go
+// Start reading at table.go, which defines all metrics. naming.go has the naming schemes. scrape.go
 // reads each part of the node's state when a metric first needs it. page.go writes each series
 // directly to the HTTP response. Between scrapes the package does no work.
 //

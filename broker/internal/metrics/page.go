@@ -18,7 +18,7 @@ import (
 func (n *Exporter) Gather(ctx context.Context) ([]*dto.MetricFamily, error) {
 	s := newScrapeState(ctx, n)
 	families, err := s.registered()
-	for _, f := range ownDialect.listMetricFamilies() {
+	for _, f := range moldauNamingScheme.listMetricFamilies() {
 		gathered := &dto.MetricFamily{Name: &f.name, Help: &f.help, Type: f.metricType().Enum()}
 		f.forEachSeries(s, func(value float64, l labelValues) {
 			m := new(dto.Metric)

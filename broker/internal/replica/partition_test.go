@@ -389,7 +389,7 @@ func TestReadLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, err := p.Read(time.Now(), ReadRequest{CurrentEpoch: -1, LastFetchedEpoch: -1, MaxBytes: tc.max, MinOne: tc.minOne})
-			if err != nil || r.More != tc.more || r.HighWatermark != 2 || r.End != 2 {
+			if err != nil || r.HasReadableRecords != tc.more || r.HighWatermark != 2 || r.End != 2 {
 				t.Fatalf("%+v, %v", r, err)
 			}
 			if got := valuesIn(t, bytesOf(t, r)); got != tc.want || (got == "") != (r.Span.Len() == 0) {

@@ -51,9 +51,9 @@ type ReadResult struct {
 	// Diverging is set if the reader's log has diverged from this log, and gives the epoch and
 	// offset of the divergence. The result then has no records.
 	Diverging *state.EpochEndOffset
-	// More is set if the log has readable records at the fetch offset, even if the size limit kept
+	// HasReadableRecords is set if the log has readable records at the fetch offset, even if the size limit kept
 	// them out of the result.
-	More bool
+	HasReadableRecords bool
 	// OutOfSync is set if the reader is a follower that is not in the ISR.
 	OutOfSync bool
 }
@@ -104,9 +104,9 @@ func (p *Partition) readOnce(now time.Time, q ReadRequest) (ReadResult, error) {
 		return ReadResult{}, p.handleLogError(err)
 	}
 	r.Span = span
-	r.More = q.Offset < upTo.Offset
+	r.HasReadableRecords = q.Offset < upTo.Offset
 	r.OutOfSync = q.Follower != nil && !slices.Contains(p.view.Load().ISR, q.Follower.ID)
-	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.More // If the first batch does not fit, Kafka lists no aborted transactions.
+	tooLong := q.MaxBytes > 0 && span.Len() == 0 && r.HasReadableRecords // If the first batch does not fit, Kafka lists no aborted transactions.
 	if q.Isolation == Committed && !tooLong {
 		if r.Aborted, err = p.abortedTxns(q.Offset, span, upTo); err != nil {
 			span.Release()

@@ -35,7 +35,7 @@ const (
 func (p *sharePartition) writePendingDeadLetters() {
 	g, m := p.group, p.group.manager
 	backoff := peer.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
-	for letters := p.pendingDeadLetters(); len(letters) > 0; letters = p.pendingDeadLetters() {
+	for letters := p.takePendingDeadLetters(); len(letters) > 0; letters = p.takePendingDeadLetters() {
 		end, err := p.writeDeadLetterBatch(letters)
 		if isNonRetriableKafkaError(err) {
 			// As in Kafka, a misconfigured dead-letter topic does not block the share group. The
@@ -71,9 +71,9 @@ func isNonRetriableKafkaError(err error) bool {
 	return ok && !refusal.Retriable && refusal.Code != kerr.UnknownServerError.Code
 }
 
-// pendingDeadLetters returns the records that wait to be written to the dead-letter topic. If there
+// takePendingDeadLetters returns the records that wait to be written to the dead-letter topic. If there
 // are none, it clears p.writingDeadLetters, and the calling goroutine must exit.
-func (p *sharePartition) pendingDeadLetters() (letters []inflight.DeadLetter) {
+func (p *sharePartition) takePendingDeadLetters() (letters []inflight.DeadLetter) {
 	p.group.mu.Lock()
 	defer p.group.mu.Unlock()
 	if p.window != nil {

@@ -114,7 +114,7 @@ func (c *Client) DeleteOffsets(ctx context.Context, groupID string, req group.Cl
 // DeleteGroupStates deletes the stored state of every partition of an empty share group. It does
 // nothing for any other group. If it returns an error code, the group must not be deleted.
 func (c *Client) DeleteGroupStates(ctx context.Context, groupID string) int16 {
-	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.StatesToDeleteRequest{Group: groupID})
+	reply, err := c.opts.Groups.CallShard(ctx, groupID, sharegroup.BeginGroupDeletionRequest{Group: groupID})
 	if err != nil {
 		return c.opts.ErrorCode(err)
 	}

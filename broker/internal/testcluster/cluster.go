@@ -63,7 +63,7 @@ func startCluster(cfg Config, from *Snapshot) (*Cluster, error) {
 		err = c.createNodes()
 	}
 	if err == nil {
-		err = c.restartFromSnapshot(from)
+		err = c.startNodesFromSnapshot(from)
 	}
 	c.nodesLock <- struct{}{}
 	if err != nil {

@@ -76,7 +76,7 @@ func (c *Cluster) Reset(advertise ...string) error {
 	if err := c.setAdvertisedAddresses(advertise); err != nil {
 		return err
 	}
-	return c.withNodesLocked(nil, func([]*node) error { return c.restartFromSnapshot(nil) })
+	return c.withNodesLocked(nil, func([]*node) error { return c.startNodesFromSnapshot(nil) })
 }
 
 // Restore is like Reset, but the nodes get the data of a snapshot.
@@ -84,13 +84,13 @@ func (c *Cluster) Restore(s *Snapshot) error {
 	if !c.isInMemory() || s.cfg.ClusterID != c.cfg.ClusterID || s.cfg.Nodes != c.cfg.Nodes {
 		return errors.New("the snapshot is from another cluster; fork it instead")
 	}
-	return c.withNodesLocked(nil, func([]*node) error { return c.restartFromSnapshot(s) })
+	return c.withNodesLocked(nil, func([]*node) error { return c.startNodesFromSnapshot(s) })
 }
 
-// restartFromSnapshot replaces the running brokers with new ones. They start with the snapshot's data, or
+// startNodesFromSnapshot replaces the running brokers with new ones. They start with the snapshot's data, or
 // with the initial data if the snapshot is nil. New client connections wait until this is done, so
 // clients do not back off and do not see missing topics.
-func (c *Cluster) restartFromSnapshot(from *Snapshot) error {
+func (c *Cluster) startNodesFromSnapshot(from *Snapshot) error {
 	for _, n := range c.nodes {
 		n.forEachPort(clientNetwork.pauseAccepting)
 		defer n.forEachPort(clientNetwork.resumeAccepting)
@@ -110,7 +110,7 @@ func (c *Cluster) restartFromSnapshot(from *Snapshot) error {
 	if c.brokerStarts > 0 {
 		c.firstProducerID += producerIDsPerReset
 	}
-	if err := c.restoreNodeStorage(from); err != nil {
+	if err := c.prepareNodeStorage(from); err != nil {
 		return err
 	}
 	if err := c.startNodes(c.nodes); err != nil {

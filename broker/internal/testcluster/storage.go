@@ -19,9 +19,9 @@ type nodeStorage struct {
 	fault *vfs.FaultFS // Nil unless the data is on disk.
 }
 
-// restoreNodeStorage gives each node its disk from the snapshot. If the snapshot is nil, each node gets
+// prepareNodeStorage gives each node its disk from the snapshot. If the snapshot is nil, each node gets
 // its initial disk.
-func (c *Cluster) restoreNodeStorage(from *Snapshot) (err error) {
+func (c *Cluster) prepareNodeStorage(from *Snapshot) (err error) {
 	if from != nil {
 		for i, disk := range vfs.CloneMemFileSystems(from.disks...) {
 			c.nodes[i].storage = newMemoryStorage(disk)

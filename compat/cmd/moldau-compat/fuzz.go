@@ -11,9 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/compat/differential"
 )
 
-// runFuzzCommand returns the "fuzz" subcommand, which sends the same random requests to two brokers
+// newFuzzCommand returns the "fuzz" subcommand, which sends the same random requests to two brokers
 // and prints the differences between their responses.
-func runFuzzCommand(out io.Writer) *cobra.Command {
+func newFuzzCommand(out io.Writer) *cobra.Command {
 	f := differential.Fuzzer{Out: out}
 	cmd := &cobra.Command{
 		Use:   "fuzz --bootstrap HOST:PORT --against HOST:PORT",

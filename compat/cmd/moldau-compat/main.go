@@ -89,7 +89,7 @@ func run(ctx context.Context, args []string, out, progress io.Writer) int {
 	f.BoolVar(&o.quick, "quick", false, "leave out slow scenarios")
 	f.BoolVar(&o.failFast, "fail-fast", false, "start no further scenario after one has failed")
 	f.BoolVar(&o.list, "list", false, "print the scenarios and exit")
-	cmd.AddCommand(runFuzzCommand(out), runSummaryCommand(out))
+	cmd.AddCommand(newFuzzCommand(out), newSummaryCommand(out))
 	cmd.SetArgs(args)
 	cmd.SetOut(out)
 	cmd.SetErr(progress)

@@ -11,9 +11,9 @@ import (
 	"github.com/moldau-broker/moldau/compat"
 )
 
-// runSummaryCommand returns the "summary" subcommand, which combines several JSON reports into one
+// newSummaryCommand returns the "summary" subcommand, which combines several JSON reports into one
 // Markdown table.
-func runSummaryCommand(out io.Writer) *cobra.Command {
+func newSummaryCommand(out io.Writer) *cobra.Command {
 	return &cobra.Command{
 		Use:   "summary REPORT.json...",
 		Short: "Print a Markdown table of reports that --format json wrote",

@@ -13,8 +13,8 @@ var followerScenarios = []scenario.Scenario{
 	{ID: "replication.follower.acks-0", Says: "A follower closes the connection after a Produce with acks=0, so that the client refreshes its metadata.", Run: testAcks0ProduceToFollower},
 	{ID: "replication.follower.fetch", Says: "From version 11 a consumer can fetch from a follower, which has the same bytes as the leader.", Refs: []string{"KIP-392"}, Since: "2.4", Run: testFetchFromFollower},
 	{ID: "replication.follower.fetch-waits", Says: "A fetch that waits at a follower returns when a new record is committed.", Refs: []string{"KIP-392"}, Since: "3.4", Run: testFetchFromFollowerWaitsForData},
-	{ID: "replication.follower.acks-all", Says: "When a Produce with acks=all returns, every in-sync replica has the records.", Run: skipUnlessThreeBrokers(testAcksAllReplicatesToISR)},
-	{ID: "replication.follower.delete-records", Says: "When DeleteRecords returns, every follower has moved its log start.", Refs: []string{"KIP-107"}, Since: "2.4", Run: skipUnlessThreeBrokers(testFollowersApplyDeleteRecords)},
+	{ID: "replication.follower.acks-all", Says: "When a Produce with acks=all returns, every in-sync replica has the records.", Run: makeScenarioRequireThreeBrokers(testAcksAllReplicatesToISR)},
+	{ID: "replication.follower.delete-records", Says: "When DeleteRecords returns, every follower has moved its log start.", Refs: []string{"KIP-107"}, Since: "2.4", Run: makeScenarioRequireThreeBrokers(testFollowersApplyDeleteRecords)},
 	{ID: "replication.hint.produce", Says: "From version 10 a Produce to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testProduceReturnsLeaderHint},
 	{ID: "replication.hint.fetch", Says: "From version 16 a Fetch with an old epoch or to the wrong broker returns the leader, its epoch and its address.", Refs: []string{"KIP-951"}, Since: "3.7", Run: testFetchReturnsLeaderHint},
 }

@@ -14,7 +14,7 @@ var moveScenarios = []scenario.Scenario{
 	{ID: "replication.move.duplicates", Says: "A new leader recognizes the last five batches of an idempotent producer as duplicates, and rejects gaps.", Refs: []string{"KIP-98"}, Since: "2.4", Run: testNewLeaderDetectsDuplicates},
 	{ID: "replication.move.timestamps", Says: "A new leader finds replicated records by their timestamps.", Since: "3.0", Run: testNewLeaderListsOffsetsByTimestamp},
 	{ID: "replication.move.waiting-fetch", Says: "A fetch that waits at the leader returns NOT_LEADER_OR_FOLLOWER when the leader changes, in versions that cannot read from followers.", Since: "2.4", Run: testLeaderChangeFailsPendingFetch},
-	{ID: "replication.move.transaction", Says: "An open transaction continues at a new leader, and its result is known at the next one.", Refs: []string{"KIP-98", "KIP-890"}, Since: "2.4", Run: skipUnlessThreeBrokers(scenario.ForEachTxnProtocol(testTransactionSurvivesLeaderChange))},
+	{ID: "replication.move.transaction", Says: "An open transaction continues at a new leader, and its result is known at the next one.", Refs: []string{"KIP-98", "KIP-890"}, Since: "2.4", Run: makeScenarioRequireThreeBrokers(scenario.ForEachTxnProtocol(testTransactionSurvivesLeaderChange))},
 }
 
 func testNewLeaderKeepsEpochHistory(t *scenario.T) {

@@ -19,9 +19,9 @@ func threeBrokerIDsOrSkip(t *scenario.T) (a, b, c int32) {
 	return nodes[0], nodes[1], nodes[2]
 }
 
-// skipUnlessThreeBrokers wraps a scenario function so that it runs only if the cluster has at least three
+// makeScenarioRequireThreeBrokers wraps a scenario function so that it runs only if the cluster has at least three
 // brokers.
-func skipUnlessThreeBrokers(run func(*scenario.T)) func(*scenario.T) {
+func makeScenarioRequireThreeBrokers(run func(*scenario.T)) func(*scenario.T) {
 	return func(t *scenario.T) {
 		threeBrokerIDsOrSkip(t)
 		run(t)

@@ -13,12 +13,12 @@ import (
 
 // placementScenarios test replica placement, and that all brokers agree on the metadata.
 var placementScenarios = []scenario.Scenario{
-	{ID: "replication.create.placement", Says: "The controller puts the replicas of a partition on different brokers, all in sync, and spreads the leaders.", Run: skipUnlessThreeBrokers(testNewTopicReplicaPlacement)},
-	{ID: "replication.create.too-many-replicas", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Run: skipUnlessThreeBrokers(testCreateWithTooManyReplicas)},
-	{ID: "replication.admin.any-broker", Says: "Every broker forwards requests that create, change and delete topics to the controller.", Refs: []string{"KIP-590"}, Since: "3.3", Run: skipUnlessThreeBrokers(testAdminRequestsOnEveryBroker)},
-	{ID: "replication.admin.broker-configs", Says: "Every broker accepts changes of its own configs and rejects those of other brokers, wherever the controller is.", Refs: []string{"KIP-226"}, Since: "3.3", Run: skipUnlessThreeBrokers(testBrokerConfigsOnEveryBroker)},
-	{ID: "replication.describe.any-broker", Says: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Since: "3.8", Run: skipUnlessThreeBrokers(testAllBrokersDescribeSameCluster)},
-	{ID: "replication.producer-ids", Says: "Different brokers never assign the same producer id.", Refs: []string{"KIP-730"}, Run: skipUnlessThreeBrokers(testProducerIDsAreUnique)},
+	{ID: "replication.create.placement", Says: "The controller puts the replicas of a partition on different brokers, all in sync, and spreads the leaders.", Run: makeScenarioRequireThreeBrokers(testNewTopicReplicaPlacement)},
+	{ID: "replication.create.too-many-replicas", Says: "CreateTopics returns INVALID_REPLICATION_FACTOR for more replicas than brokers.", Run: makeScenarioRequireThreeBrokers(testCreateWithTooManyReplicas)},
+	{ID: "replication.admin.any-broker", Says: "Every broker forwards requests that create, change and delete topics to the controller.", Refs: []string{"KIP-590"}, Since: "3.3", Run: makeScenarioRequireThreeBrokers(testAdminRequestsOnEveryBroker)},
+	{ID: "replication.admin.broker-configs", Says: "Every broker accepts changes of its own configs and rejects those of other brokers, wherever the controller is.", Refs: []string{"KIP-226"}, Since: "3.3", Run: makeScenarioRequireThreeBrokers(testBrokerConfigsOnEveryBroker)},
+	{ID: "replication.describe.any-broker", Says: "All brokers return the same cluster id, brokers, quorum leader and partitions.", Since: "3.8", Run: makeScenarioRequireThreeBrokers(testAllBrokersDescribeSameCluster)},
+	{ID: "replication.producer-ids", Says: "Different brokers never assign the same producer id.", Refs: []string{"KIP-730"}, Run: makeScenarioRequireThreeBrokers(testProducerIDsAreUnique)},
 	{ID: "replication.reassign.records", Says: "A reassignment copies the records to the new replica, and the old replica deletes its log.", Refs: []string{"KIP-455"}, Since: "2.4", Run: testReassignmentCopiesRecords},
 	{ID: "replication.reassign.log-start", Says: "A new replica begins at the leader's log start, also in the middle of a batch.", Refs: []string{"KIP-107"}, Since: "2.4", Run: testReassignmentKeepsLogStart},
 	{ID: "replication.elect.preferred", Says: "ElectLeaders gives a partition to its first replica and increases the leader epoch.", Refs: []string{"KIP-183"}, Since: "2.4", Run: testPreferredLeaderElection},

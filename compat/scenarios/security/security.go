@@ -11,7 +11,7 @@ import (
 )
 
 // All lists all scenarios of this package.
-var All = raiseScenarioTimeLimits(slices.Concat(tlsScenarios, skipUnlessSASLConfigured(slices.Concat(
+var All = raiseScenarioTimeLimits(slices.Concat(tlsScenarios, makeScenariosRequireSASL(slices.Concat(
 	handshakeScenarios, mechanismScenarios, sessionScenarios, userScenarios,
 	aclScenarios, authorizationScenarios, tokenScenarios, quotaScenarios,
 ))))
@@ -24,9 +24,9 @@ func raiseScenarioTimeLimits(scenarios []scenario.Scenario) []scenario.Scenario 
 	return scenarios
 }
 
-// skipUnlessSASLConfigured wraps the scenarios so that they are skipped if the test run has no SASL
+// makeScenariosRequireSASL wraps the scenarios so that they are skipped if the test run has no SASL
 // credentials for a super user.
-func skipUnlessSASLConfigured(scenarios []scenario.Scenario) []scenario.Scenario {
+func makeScenariosRequireSASL(scenarios []scenario.Scenario) []scenario.Scenario {
 	for i, s := range scenarios {
 		scenarios[i].Run = func(t *scenario.T) {
 			t.AdminLogin()

@@ -151,10 +151,10 @@ func (gs *Manager) beginDeleteOffsets(c group.PluginContext, req *kmsg.DeleteSha
 	return DeleteOffsetsPlan{deletion, resp}
 }
 
-// StatesToDeleteRequest asks which partition states must be deleted before DeleteGroups removes a
+// BeginGroupDeletionRequest asks which partition states must be deleted before DeleteGroups removes a
 // group. The reply is a DeleteStateRequest. If the group is a share group without members, the reply
 // lists all its topics. Otherwise the reply lists no topics.
-type StatesToDeleteRequest struct{ Group string }
+type BeginGroupDeletionRequest struct{ Group string }
 
 func (gs *Manager) beginGroupDeletion(c group.PluginContext, id string) DeleteStateRequest {
 	g := gs.groups[id]

@@ -163,7 +163,7 @@ func (gs *Manager) Handle(c group.PluginContext, t coordinator.RequestID, in any
 		reply = gs.beginAlterOffsets(c, in)
 	case *kmsg.DeleteShareGroupOffsetsRequest:
 		reply = gs.beginDeleteOffsets(c, in)
-	case StatesToDeleteRequest:
+	case BeginGroupDeletionRequest:
 		reply = gs.beginGroupDeletion(c, in.Group)
 	case InitializedPartitionsRequest:
 		reply = gs.listInitializedPartitions(in.Group)

@@ -115,7 +115,7 @@ func TestRecordsEqualKafkas(t *testing.T) {
 	c.submit(InitializeStateResult{InitializeStateRequest: c.beginAlteration(topic)})
 	c.heartbeat(memberID, c.heartbeat(memberID, epochJoins, topic).MemberEpoch)
 	c.heartbeat(memberID, epochLeaves)
-	c.submit(StatesToDeleteRequest{c.groupID})
+	c.submit(BeginGroupDeletionRequest{c.groupID})
 	c.submit(&kmsg.DeleteGroupsRequest{Groups: []string{c.groupID}})
 	if diff := cmp.Diff(want, c.records); diff != "" {
 		t.Error(diff)
@@ -180,7 +180,7 @@ func TestDeletedTopicIsForgotten(t *testing.T) {
 func TestGroupDeletionEndsIfTheGroupHasMembers(t *testing.T) {
 	c := newTestCoordinator()
 	c.heartbeat("a", epochJoins, "t")
-	if diff := cmp.Diff(DeleteStateRequest{ErrorCode: kerr.NonEmptyGroup.Code}, c.submit(StatesToDeleteRequest{"g"})); diff != "" {
+	if diff := cmp.Diff(DeleteStateRequest{ErrorCode: kerr.NonEmptyGroup.Code}, c.submit(BeginGroupDeletionRequest{"g"})); diff != "" {
 		t.Error(diff)
 	}
 }

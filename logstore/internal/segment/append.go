@@ -164,9 +164,9 @@ func (s *Segment) Sync(sealed bool) error {
 	return errors.Join(s.offsets.sync(), s.times.sync(), s.txns.sync())
 }
 
-// CloseIdleFiles closes the segment's files. A file that is in use stays open until its last user
+// CloseFiles closes the segment's files. A file that is in use stays open until its last user
 // calls Unpin.
-func (s *Segment) CloseIdleFiles() {
+func (s *Segment) CloseFiles() {
 	for _, f := range s.dataAndIndexFiles() {
 		f.Close()
 	}

@@ -228,10 +228,10 @@ type batchHeaderReader struct {
 	err   error // Error from opening the file.
 	quiet bool  // Do not report damage.
 
-	buf     *[bufferBytes]byte
-	have    []byte // The filled part of buf.
-	at      int64  // File position of the buffered bytes.
-	largest int64  // Size of the last batch.
+	buf            *[bufferBytes]byte
+	have           []byte // The filled part of buf.
+	at             int64  // File position of the buffered bytes.
+	lastBatchBytes int64  // Size of the last batch.
 }
 
 func (s *Segment) newBatchHeaderReader(limit int64) *batchHeaderReader {
@@ -265,7 +265,7 @@ func (w *batchHeaderReader) readHeaderAt(pos int64) (batch.Batch, error) {
 	if err := w.s.checkBatchHeader(h, pos, w.limit); err != nil {
 		return nil, err
 	}
-	w.largest = int64(h.Size())
+	w.lastBatchBytes = int64(h.Size())
 	return h[:batch.HeaderLen:batch.HeaderLen], nil
 }
 
@@ -280,7 +280,7 @@ func (w *batchHeaderReader) skipDamagedRange(pos, from int64, why error) (next i
 
 func (w *batchHeaderReader) fillBuffer(pos int64) error {
 	n := int64(bufferBytes)
-	if w.largest > n {
+	if w.lastBatchBytes > n {
 		n = batch.HeaderLen
 	}
 	n = min(n, w.limit-pos)

@@ -72,10 +72,10 @@ func (p *FilePool) addOpenFile(f *PooledFile) {
 	closeHandles(closing)
 }
 
-// closeHalfOfIdleFiles closes idle files until half of the pool's open files are closed, or no idle
+// closeUpToHalfOfFiles closes idle files until half of the pool's open files are closed, or no idle
 // file is left. It is called when the process has run out of file descriptors. The caller may hold a
 // PooledFile's lock.
-func (p *FilePool) closeHalfOfIdleFiles() {
+func (p *FilePool) closeUpToHalfOfFiles() {
 	p.mu.Lock()
 	half := len(p.mu.open) / 2
 	closing := p.evictFilesLocked(func() bool { return len(p.mu.open) <= half })
@@ -198,7 +198,7 @@ func (f *PooledFile) Pin(create bool) (*FileHandle, error) {
 		}
 		file, err := f.seg.pool.fs.OpenFile(f.path(), flag, 0o644)
 		if errors.Is(err, syscall.EMFILE) {
-			f.seg.pool.closeHalfOfIdleFiles()
+			f.seg.pool.closeUpToHalfOfFiles()
 			file, err = f.seg.pool.fs.OpenFile(f.path(), flag, 0o644)
 		}
 		if err != nil {

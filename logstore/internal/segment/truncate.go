@@ -92,7 +92,7 @@ func (s *Segment) reloadMaxTimestamp() error {
 // MarkDeleted appends ".deleted" to the file names and returns the new paths. Reads in
 // progress continue. Leftover ".deleted" files are removed at startup.
 func (s *Segment) MarkDeleted() ([]string, error) {
-	s.CloseIdleFiles() // Windows cannot rename an open file.
+	s.CloseFiles() // Windows cannot rename an open file.
 	var paths []string
 	var errs []error
 	suffix := DeletedSuffix

@@ -56,7 +56,7 @@ func runKafkaConsoleProducer(ctx context.Context, e *Env, args []string) error {
 	if err != nil {
 		return err
 	}
-	settings, reader, err := loadProducerAndReaderConfig(o)
+	settings, reader, err := loadProducerConfigAndParser(o)
 	var opts []kgo.Opt
 	if err == nil {
 		opts, err = producerClientOptions(settings)
@@ -156,9 +156,9 @@ func (e *Env) validateBootstrapServers(o *parsedOptions) error {
 	return nil
 }
 
-// loadProducerAndReaderConfig returns the producer's settings and the parser for input lines. It
+// loadProducerConfigAndParser returns the producer's settings and the parser for input lines. It
 // builds both from the command-line options and the properties files that they name.
-func loadProducerAndReaderConfig(o *parsedOptions) (properties, *textRecordParser, error) {
+func loadProducerConfigAndParser(o *parsedOptions) (properties, *textRecordParser, error) {
 	if err := o.validateValues("reader-config"); err != nil {
 		return nil, nil, err
 	}

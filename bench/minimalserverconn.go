@@ -12,7 +12,7 @@ import (
 
 // minimalServerConn handles the requests of one connection, one at a time.
 type minimalServerConn struct {
-	floor  *MinimalServer
+	server *MinimalServer
 	conn   *net.TCPConn
 	in     *bufio.Reader
 	name   [256]byte            // The topic being read.
@@ -30,7 +30,7 @@ const (
 )
 
 func newMinimalServerConn(f *MinimalServer, conn *net.TCPConn) *minimalServerConn {
-	return &minimalServerConn{floor: f, conn: conn, in: bufio.NewReaderSize(conn, smallRead)}
+	return &minimalServerConn{server: f, conn: conn, in: bufio.NewReaderSize(conn, smallRead)}
 }
 
 // requestReader reads the fields of one request from a connection. After the first error, all further
@@ -169,7 +169,7 @@ func (c *minimalServerConn) handleProduce(q requestHeader, r *requestReader) err
 	for range topics {
 		name := c.name[:min(r.readCompactLength(), len(c.name))]
 		r.readBytes(name)
-		topic := c.floor.findTopic(string(name))
+		topic := c.server.findTopic(string(name))
 		c.out = binary.AppendUvarint(c.out, uint64(len(name)+1))
 		c.out = append(c.out, name...)
 		partitions := r.readCompactLength()
@@ -189,7 +189,7 @@ func (c *minimalServerConn) handleProduce(q requestHeader, r *requestReader) err
 	if r.err != nil {
 		return r.err
 	}
-	c.floor.appended.wakeWaiters()
+	c.server.appended.wakeWaiters()
 	c.out = append(c.out, 0, 0, 0, 0, 0) // Throttle time, tags.
 	if acks == 0 {
 		return nil

@@ -35,7 +35,7 @@ var strimziLabelRules = []string{
 	"clientid", "clientId", "client_software_name", "clientSoftwareName", "client_software_version", "clientSoftwareVersion",
 }
 
-var ownDialect = namingScheme{column: func(m *metricDefinition) string { return m.own }, baseUnits: true}
+var moldauNamingScheme = namingScheme{column: func(m *metricDefinition) string { return m.own }, baseUnits: true}
 
 // namingSchemesForEndpoint returns the naming schemes of the HTTP endpoint /metrics/<name>, or nil if
 // there is no such endpoint.

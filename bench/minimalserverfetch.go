@@ -18,7 +18,7 @@ func (c *minimalServerConn) handleFetch(ctx context.Context, q requestHeader, re
 	deadline := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	var timer <-chan time.Time
 	for {
-		appended := c.floor.appended.waitChannel() // Before reading, so no append is missed.
+		appended := c.server.appended.waitChannel() // Before reading, so no append is missed.
 		total, unknown := c.buildFetchResponse(q, req)
 		if total > 0 || unknown || req.MinBytes <= 0 || deadline <= 0 {
 			return c.sendFetchResponse(total)
@@ -55,7 +55,7 @@ func (c *minimalServerConn) buildFetchResponse(q requestHeader, req *kmsg.FetchR
 	c.out = binary.AppendUvarint(c.out, uint64(len(req.Topics)+1))
 	left := int64(req.MaxBytes)
 	for _, t := range req.Topics {
-		topic := c.floor.findTopic(t.Topic)
+		topic := c.server.findTopic(t.Topic)
 		c.out = binary.AppendUvarint(c.out, uint64(len(t.Topic)+1))
 		c.out = append(c.out, t.Topic...)
 		c.out = binary.AppendUvarint(c.out, uint64(len(t.Partitions)+1))

@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// baselineVersions lists the API versions that MinimalServer supports. The franz-go client needs
+// minimalServerAPIVersions lists the API versions that MinimalServer supports. The franz-go client needs
 // these APIs to create a topic, write to it and read it. Within each listed range, all versions have
 // the same wire format.
-var baselineVersions = []struct{ key, low, high int16 }{
+var minimalServerAPIVersions = []struct{ key, low, high int16 }{
 	{keyProduce, 9, 11},
 	{keyFetch, 12, 12},
 	{keyListOffsets, 6, 6},
@@ -34,7 +34,7 @@ const (
 
 // supportsAPIVersion reports whether MinimalServer supports the version of a request.
 func supportsAPIVersion(q requestHeader) bool {
-	for _, v := range baselineVersions {
+	for _, v := range minimalServerAPIVersions {
 		if v.key == q.key {
 			return v.low <= q.version && q.version <= v.high
 		}
@@ -52,7 +52,7 @@ func (c *minimalServerConn) handleRequest(ctx context.Context, q requestHeader, 
 			// If the request version is too new, respond with version 0, as the protocol
 			// requires.
 			r.skip(r.left)
-			resp := c.floor.handleAPIVersions()
+			resp := c.server.handleAPIVersions()
 			resp.ErrorCode = codeBadVersion
 			return c.sendResponse(requestHeader{keyAPIVersions, 0, q.correlation}, resp)
 		}
@@ -75,18 +75,18 @@ func (c *minimalServerConn) handleRequest(ctx context.Context, q requestHeader, 
 	case *kmsg.FetchRequest:
 		return c.handleFetch(ctx, q, req)
 	case *kmsg.ApiVersionsRequest:
-		resp = c.floor.handleAPIVersions()
+		resp = c.server.handleAPIVersions()
 	case *kmsg.MetadataRequest:
-		resp = c.floor.handleMetadata(req)
+		resp = c.server.handleMetadata(req)
 	case *kmsg.ListOffsetsRequest:
-		resp = c.floor.handleListOffsets(req)
+		resp = c.server.handleListOffsets(req)
 	case *kmsg.CreateTopicsRequest:
-		resp = c.floor.handleCreateTopics(req)
+		resp = c.server.handleCreateTopics(req)
 	case *kmsg.DeleteTopicsRequest:
-		resp = c.floor.handleDeleteTopics(req)
+		resp = c.server.handleDeleteTopics(req)
 	case *kmsg.InitProducerIDRequest:
 		answer := kmsg.NewPtrInitProducerIDResponse()
-		answer.ProducerID, answer.ProducerEpoch = c.floor.nextProducerID(), 0
+		answer.ProducerID, answer.ProducerEpoch = c.server.nextProducerID(), 0
 		resp = answer
 	default:
 		return fmt.Errorf("BUG: API %d is offered and not served", q.key)
@@ -105,7 +105,7 @@ func (c *minimalServerConn) sendResponse(q requestHeader, resp kmsg.Response) er
 
 func (f *MinimalServer) handleAPIVersions() *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
-	for _, v := range baselineVersions {
+	for _, v := range minimalServerAPIVersions {
 		k := kmsg.NewApiVersionsResponseApiKey()
 		k.ApiKey, k.MinVersion, k.MaxVersion = v.key, v.low, v.high
 		resp.ApiKeys = append(resp.ApiKeys, k)
@@ -113,14 +113,14 @@ func (f *MinimalServer) handleAPIVersions() *kmsg.ApiVersionsResponse {
 	return resp
 }
 
-const baselineNode = 1
+const minimalServerNodeID = 1
 
 func (f *MinimalServer) handleMetadata(req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
 	b := kmsg.NewMetadataResponseBroker()
-	b.NodeID, b.Host, b.Port = baselineNode, f.host, f.port
+	b.NodeID, b.Host, b.Port = minimalServerNodeID, f.host, f.port
 	resp.Brokers = append(resp.Brokers, b)
-	resp.ControllerID = baselineNode
+	resp.ControllerID = minimalServerNodeID
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if req.Topics == nil {
@@ -146,8 +146,8 @@ func buildTopicMetadata(name string, t *minimalServerTopic) kmsg.MetadataRespons
 	}
 	for n := range t.partitions {
 		p := kmsg.NewMetadataResponseTopicPartition()
-		p.Partition, p.Leader, p.LeaderEpoch = int32(n), baselineNode, 0
-		p.Replicas, p.ISR = []int32{baselineNode}, []int32{baselineNode}
+		p.Partition, p.Leader, p.LeaderEpoch = int32(n), minimalServerNodeID, 0
+		p.Replicas, p.ISR = []int32{minimalServerNodeID}, []int32{minimalServerNodeID}
 		d.Partitions = append(d.Partitions, p)
 	}
 	return d
